@@ -19,10 +19,19 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
+impl Cli {
+    /// Parses the process's arguments. Without any, the command is `serve`.
+    pub(crate) fn from_arguments() -> Self {
+        let arguments = std::env::args_os();
+        let default = (arguments.len() == 1).then(|| "serve".into());
+        Self::parse_from(arguments.chain(default))
+    }
+}
+
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the server.
+    /// Run the server (the default without arguments).
     Serve(Box<ServeArgs>),
     /// Run the server in front of a back end, and hold streams for it.
     Proxy(Box<ProxyArgs>),

@@ -22,7 +22,6 @@ mod validity;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use mimalloc::MiMalloc;
 
 use cli::{Cli, Command};
@@ -36,7 +35,7 @@ fn main() -> ExitCode {
     // First of all: whatever makes a connection asks for the provider of the process.
     let installed = rustls::crypto::aws_lc_rs::default_provider().install_default();
     debug_assert!(installed.is_ok(), "nothing else installs a provider");
-    match Cli::parse().command {
+    match Cli::from_arguments().command {
         Command::Serve(args) => outcome::exit_code(serve::run(&args)),
         Command::Proxy(args) => outcome::exit_code(serve::run_proxy(&args)),
         Command::Token(command) => outcome::exit_code(token::run(&command)),
