@@ -5,7 +5,9 @@
     reason = "a panic of a helper is the failure report"
 )]
 
+#[path = "web/listener/mod.rs"]
 mod listener;
+#[path = "web/world/mod.rs"]
 mod world;
 
 use std::io::{Read, Write};

@@ -1,0 +1,6 @@
+//! Integration tests of the `channels` crate.
+
+mod presence;
+mod seats;
+mod support;
+mod watching;

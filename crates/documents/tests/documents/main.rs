@@ -1,0 +1,19 @@
+//! Integration tests of the `documents` crate.
+
+mod clocks;
+mod concurrency;
+mod crash;
+mod faults;
+mod folding;
+mod import;
+mod journal;
+mod layouts;
+mod links;
+mod opening;
+mod random;
+mod refusals;
+mod scale;
+mod silence;
+mod support;
+mod wiki;
+mod writing;

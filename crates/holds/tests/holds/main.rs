@@ -1,0 +1,4 @@
+//! Integration tests of the `holds` crate.
+
+mod hub;
+mod session;

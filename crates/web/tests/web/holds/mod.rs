@@ -1,0 +1,9 @@
+//! Streams and requests that are held for a back end, over real sockets.
+
+mod back_end;
+mod front;
+mod responses;
+mod sessions;
+mod signed;
+mod sockets;
+mod streams;

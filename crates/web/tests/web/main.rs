@@ -1,0 +1,18 @@
+//! Integration tests of the `web` crate.
+
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
+mod asking;
+mod channels;
+mod cookies;
+mod described;
+mod documents;
+mod holds;
+mod idempotency;
+mod listener;
+mod requests;
+mod silence;
+mod socket;
+mod stream;
+mod tls;
+mod world;

@@ -1,0 +1,5 @@
+//! Checks of the repository as a whole.
+
+mod cases;
+mod crate_graph;
+mod tidy;
