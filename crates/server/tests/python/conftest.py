@@ -7,7 +7,7 @@ import subprocess
 
 import httpx
 import pytest
-from waiting import wait_for
+from waiting import wait_for, wait_or_kill
 
 CONFIG = """
 [channels.lobby]
@@ -42,7 +42,7 @@ class Server:
     def kill(self):
         """Ends it as a crash does."""
         self.process.send_signal(signal.SIGKILL)
-        self.process.wait()
+        wait_or_kill(self.process)
 
     def write(self, path, body="# Tea"):
         """Publishes a document."""
@@ -55,3 +55,26 @@ def server(tmp_path_factory):
     server.start()
     yield server
     server.kill()
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport():
+    return handle_skip((yield))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report():
+    return handle_skip((yield))
+
+
+def handle_skip(report):
+    """Fails a skipped test in CI; elsewhere records its reason, "what: how to enable it"."""
+    if report.skipped and not hasattr(report, "wasxfail"):
+        reason = " ".join(report.longrepr[2].removeprefix("Skipped: ").split())
+        if os.environ.get("CI") == "true":
+            report.outcome = "failed"
+            report.longrepr = f"CI=true forbids skipping {reason}"
+        elif path := os.environ.get("TIDINGS_SKIPPED"):
+            with open(path, "a") as skipped:
+                print(reason, file=skipped)
+    return report

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import httpx
+from waiting import PATIENCE_S
 
 SCHEMATHESIS = Path(sys.executable).with_name("st")
 
@@ -34,14 +35,14 @@ def test_every_answer_to_made_up_requests_is_one_that_is_described(server, tmp_p
     command += ["--exclude-checks", "positive_data_acceptance"]
     for path in STREAMS:
         command += ["--exclude-path", path]
-    ran = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path)
+    ran = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=480)
     assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
 def test_curl_writes_reads_and_follows(server):
     def curl(*arguments):
         command = ["curl", "--silent", "--show-error", "--max-time", "60", *arguments]
-        return subprocess.run(command, capture_output=True, check=True).stdout
+        return subprocess.run(command, capture_output=True, check=True, timeout=PATIENCE_S).stdout
 
     tea = f"{server.url}/v1/documents/curl/tea.md"
     written = json.loads(curl("--request", "PUT", "--data-binary", "# Tea", tea))

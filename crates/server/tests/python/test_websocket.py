@@ -5,6 +5,7 @@ import os
 import subprocess
 
 from kosoku import FailureError, run_fuzzingclient
+from waiting import wait_or_kill
 
 # Compression, which is not offered.
 NOT_SPOKEN = ["12.*", "13.*"]
@@ -41,7 +42,7 @@ def test_the_codec_passes_every_case_but_those_of_compression():
         assert faults(url, results) == []
     finally:
         echo.kill()
-        echo.wait()
+        wait_or_kill(echo)
 
 
 def test_the_server_passes_every_case_that_asks_for_no_echo(server):

@@ -1,5 +1,6 @@
 """Waiting for what other processes do."""
 
+import subprocess
 import time
 
 # Only a hang reaches it: other tests share the machine.
@@ -13,3 +14,12 @@ def wait_for(look):
         assert time.monotonic() < end, "it never came"
         time.sleep(0.01)
     return found
+
+
+def wait_or_kill(process, timeout=PATIENCE_S):
+    """Returns the exit status of `process`, sending SIGKILL after `timeout` seconds."""
+    try:
+        return process.wait(timeout)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        return process.wait(PATIENCE_S)

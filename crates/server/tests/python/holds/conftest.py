@@ -1,5 +1,6 @@
 """Back ends behind the built server."""
 
+import postgres
 import pushpin
 import pytest
 from processes import KEY, BackEnd, Tidings
@@ -31,8 +32,6 @@ def grip(request, tmp_path_factory):
     back_end = BackEnd("grip:application", folder)
     if request.param == "tidings":
         front = Tidings(folder, back_end, PROXY_OVER_HTTP="/echo,/caller")
-    elif reason := pushpin.unpack():
-        pytest.skip(reason)
     else:
         front = pushpin.Pushpin(folder, back_end)
     front.start()
@@ -40,3 +39,11 @@ def grip(request, tmp_path_factory):
     yield front
     back_end.stop()
     front.stop()
+
+
+@pytest.fixture
+def database(request):
+    database = postgres.Postgres(*getattr(request, "param", []))
+    database.start()
+    yield database
+    database.stop()

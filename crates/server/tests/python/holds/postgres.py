@@ -1,6 +1,5 @@
 """A Postgres of its own, on a free port, that goes with its folder."""
 
-import glob
 import os
 import shutil
 import socket
@@ -9,10 +8,8 @@ import tempfile
 from pathlib import Path
 from urllib.parse import quote
 
-from waiting import wait_for
-
-BIN = next(iter(sorted(glob.glob("/usr/lib/postgresql/*/bin"), reverse=True)), None)
-
+import debian_packages
+from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 # A certificate as the manual of Postgres has it made.
 SIGN = ["openssl", "req", "-new", "-x509", "-days", "365", "-nodes", "-subj", "/CN=db.example"]
@@ -21,10 +18,15 @@ SIGN += ["-out", "server.crt", "-keyout", "server.key"]
 PASSWORD = "known to the database"
 
 
+def program(name):
+    return debian_packages.find("postgresql", f"usr/lib/postgresql/*/bin/{name}")
+
+
 class Postgres:
     """It trusts everyone, or, where it is to be secure, speaks TLS and asks for a password."""
 
     def __init__(self, is_secure=False):
+        self.bin = program("initdb").parent
         # It refuses to run as root, and nobody else may look into the folders of the tests.
         self.folder = tempfile.mkdtemp(prefix="postgres-")
         self.user = []
@@ -41,8 +43,9 @@ class Postgres:
 
     def start(self):
         data = f"{self.folder}/data"
-        make = ["initdb", "--username=app", "--no-sync", "-D", data]
-        serve = ["postgres", "-D", data, "-p", str(self.port), "-k", "", "-c", "fsync=off"]
+        make = [self.bin / "initdb", "--username=app", "--no-sync", "-D", data]
+        serve = [self.bin / "postgres", "-D", data, "-p", str(self.port), "-k", ""]
+        serve += ["-c", "fsync=off"]
         if self.is_secure:
             password = Path(self.folder, "password")
             password.write_text(PASSWORD)
@@ -50,24 +53,28 @@ class Postgres:
             make += ["--auth=scram-sha-256", f"--pwfile={password}"]
             serve += ["-c", "ssl=on", "-c", f"ssl_cert_file={self.certificate}"]
             serve += ["-c", f"ssl_key_file={self.folder}/server.key"]
-            self.run(SIGN, "/usr/bin").wait()
+            wait_or_kill(self.run(SIGN))
         else:
             make.append("--auth=trust")
-        self.run(make).wait()
+        wait_or_kill(self.run(make))
         self.process = self.run([*serve, "-c", "listen_addresses=127.0.0.1"])
         wait_for(lambda: self.ask("SELECT 1") == "1")
 
-    def run(self, command, place=BIN):
-        command = [*self.user, f"{place}/{command[0]}", *command[1:]]
+    def run(self, command, package="postgresql"):
+        command = [*self.user, *command]
+        env = debian_packages.environment(package)
         with open(f"{self.folder}/log", "a") as log:
-            return subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+            return subprocess.Popen(command, cwd=self.folder, env=env, stdout=log, stderr=log)
 
     def ask(self, statement):
         """The one value that a statement answers."""
-        command = [f"{BIN}/psql", "--no-psqlrc", "-AtqX", self.url, "-c", statement]
-        return subprocess.run(command, capture_output=True, text=True).stdout.strip()
+        command = [program("psql"), "--no-psqlrc", "-AtqX", self.url, "-c", statement]
+        env = debian_packages.environment("postgresql")
+        return subprocess.run(
+            command, env=env, capture_output=True, text=True, timeout=PATIENCE_S
+        ).stdout.strip()
 
     def stop(self):
         self.process.kill()
-        self.process.wait()
+        wait_or_kill(self.process)
         shutil.rmtree(self.folder, ignore_errors=True)

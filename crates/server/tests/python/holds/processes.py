@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import httpx
-from waiting import PATIENCE_S, wait_for
+from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 HERE = Path(__file__).parent
 
@@ -44,12 +44,18 @@ class BackEnd:
         command = [sys.executable, "-m", *self.command(), "--bind", f"fd://{file}"]
         environment = os.environ | environment | {"PYTHONPATH": str(self.path)}
         self.process = subprocess.Popen(
-            command, cwd=self.folder, env=environment, pass_fds=[file]
+            command,
+            cwd=self.folder,
+            env=environment,
+            pass_fds=[file],
+            # A background job inherits SIGQUIT as ignored, so a signal sent before the server
+            # installs its handler would be lost.
+            preexec_fn=lambda: signal.signal(self.farewell, signal.SIG_DFL),
         )
 
     def stop(self):
         self.process.send_signal(self.farewell)
-        self.process.wait()
+        wait_or_kill(self.process)
         self.socket.close()
 
 
@@ -130,13 +136,14 @@ class Tidings(Front):
             )
         banner = wait_for(lambda: "Type next" in (text := log.read_text()) and text)
         self.api = re.search(r"open +(http://[\d.:]+)", banner)[1]
-        self.url = re.search(r"in front +(http://[\d.:]+)", banner)[1]
+        self.url = re.search(r"in front +(https?://[\d.:]+)", banner)[1]
+        self.admin = re.search(r"health +(http://[\d.:]+)", banner)[1]
         self.door = re.search(r"publish +(http://[\d.:]+)", banner)[1]
 
     def kill(self):
         """Ends it as a crash does."""
         self.process.kill()
-        self.process.wait()
+        wait_or_kill(self.process)
 
     stop = kill
 

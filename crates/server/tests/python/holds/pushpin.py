@@ -1,20 +1,11 @@
 """Debian's pushpin in front of the same back ends: what it answers is the measure of GRIP."""
 
-import os
-import shutil
 import socket
 import subprocess
-from pathlib import Path
 
+import debian_packages
 from processes import KEY, Front
-from waiting import wait_for
-
-# Unpacked and not installed: nobody's machine is changed for a test.
-ROOT = Path(__file__).parents[5] / "target/pushpin"
-PACKAGES = """
-    condure libnorm1 libpcre2-16-0 libpgm-5.3-0 libqt5core5a libqt5dbus5 libqt5network5 libzmq5
-    pushpin zurl
-""".split()
+from waiting import wait_for, wait_or_kill
 
 CONFIG = """
 [global]
@@ -70,7 +61,7 @@ class Pushpin(Front):
     def start(self):
         port, door = free_port(), free_port()
         self.url, self.door = (f"http://127.0.0.1:{it}" for it in (port, door))
-        specs = (ROOT / "usr/lib/pushpin/internal.conf").read_text()
+        specs = debian_packages.find("pushpin", "usr/lib/pushpin/internal.conf").read_text()
         specs = specs.replace("/var/run/zurl", str(self.folder))
         fields = {"folder": self.folder, "port": port, "door": door, "key": KEY}
         for name, text in {
@@ -84,34 +75,15 @@ class Pushpin(Front):
         wait_for(lambda: is_open(port) and is_open(door))
 
     def run(self, name):
-        environment = os.environ | {
-            "LD_LIBRARY_PATH": str(next(ROOT.glob("usr/lib/*-linux-gnu"))),
-            "PATH": f"{ROOT}/usr/bin:{os.environ['PATH']}",
-        }
-        command = [ROOT / "usr/bin" / name, f"--config={self.folder}/{name}.conf"]
+        environment = debian_packages.environment("pushpin")
+        command = [name, f"--config={self.folder}/{name}.conf"]
         with (self.folder / f"{name}.log").open("w") as log:
             return subprocess.Popen(command, env=environment, stdout=log, stderr=log)
 
     def stop(self):
         for process in reversed(self.processes):
             process.terminate()
-            process.wait()
-
-
-def unpack():
-    """Has Debian's packages below `target`; says why not if they can't be had."""
-    if (ROOT / "usr/bin/pushpin").exists():
-        return None
-    if not shutil.which("apt-get"):
-        return "pushpin comes from Debian, and there is no apt-get"
-    packages = ROOT / "packages"
-    packages.mkdir(parents=True, exist_ok=True)
-    got = subprocess.run(["apt-get", "download", *PACKAGES], cwd=packages, capture_output=True)
-    if got.returncode != 0:
-        return f"pushpin can't be had: {got.stderr.decode()}"
-    for package in packages.glob("*.deb"):
-        subprocess.run(["dpkg", "-x", package, ROOT], check=True)
-    return None
+            wait_or_kill(process)
 
 
 def free_port():

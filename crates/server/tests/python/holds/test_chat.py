@@ -9,6 +9,7 @@ from pathlib import Path
 import httpx
 import pytest
 from processes import BackEnd, Tidings
+from waiting import PATIENCE_S
 
 EXAMPLE = Path(__file__).parents[5] / "examples/chat"
 SETTINGS = {"DJANGO_SETTINGS_MODULE": "room.settings"}
@@ -19,7 +20,7 @@ def chat(tmp_path):
     folder = tmp_path / "chat"
     shutil.copytree(EXAMPLE / "room", folder / "room")
     migrate = [sys.executable, "-m", "django", "migrate", "--run-syncdb", "--verbosity", "0"]
-    subprocess.run(migrate, cwd=folder, env=SETTINGS, check=True)
+    subprocess.run(migrate, cwd=folder, env=SETTINGS, check=True, timeout=PATIENCE_S)
     back_end = BackEnd("django.core.wsgi:get_wsgi_application()", folder, folder)
     front = Tidings(tmp_path, back_end)
     front.start()

@@ -2,22 +2,10 @@
 
 import json
 
-import postgres
 import pytest
 from waiting import wait_for
 
 LISTENERS = "pg_stat_activity WHERE application_name = 'tidings' AND query LIKE 'LISTEN%'"
-
-
-@pytest.fixture
-def database(request):
-    if not postgres.BIN:
-        pytest.skip("there is no Postgres")
-    database = postgres.Postgres(*getattr(request, "param", []))
-    database.start()
-    yield database
-    database.stop()
-
 
 is_secure = pytest.mark.parametrize("database", [[True]], indirect=True, ids=["secure"])
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from processes import events
+from waiting import PATIENCE_S
 
 GUIDE = Path(__file__).parents[5] / "docs/guide/hold-for-your-back-end.md"
 KEY = "of a test, and of at least thirty-two bytes"
@@ -24,7 +25,9 @@ def by_guide(*arguments):
 def by_command(*arguments, **settings):
     settings = {f"TIDINGS_{name}": value for name, value in settings.items()}
     command = [os.environ["TIDINGS_BIN"], "hold", "grant", *arguments]
-    return subprocess.run(command, env=os.environ | settings, capture_output=True, text=True)
+    return subprocess.run(
+        command, env=os.environ | settings, capture_output=True, text=True, timeout=PATIENCE_S
+    )
 
 
 # H79
