@@ -1,4 +1,4 @@
-"""What is said in the room."""
+"""Chat messages."""
 
 from zlib import crc32
 
@@ -8,7 +8,7 @@ from django.db import models
 class Message(models.Model):
     author = models.CharField(max_length=40)
     text = models.CharField(max_length=1000)
-    progress = models.PositiveSmallIntegerField(null=True, help_text="Of a job, in percent.")
+    progress = models.PositiveSmallIntegerField(null=True, help_text="Job progress in percent.")
 
     @property
     def hue(self):

@@ -1,4 +1,4 @@
-"""A small Django: one application, SQLite, nothing for realtime."""
+"""Minimal Django settings: one app and SQLite. Tidings needs no settings here."""
 
 from pathlib import Path
 
@@ -11,6 +11,6 @@ DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["django.contrib.staticfiles", "room"]
 MIDDLEWARE = ["django.middleware.csrf.CsrfViewMiddleware"]
 ROOT_URLCONF = "room.urls"
-SECRET_KEY = "of an example: make another for anything else"
+SECRET_KEY = "insecure-example-key"
 STATIC_URL = "static/"
 TEMPLATES = [{"BACKEND": "django.template.backends.django.DjangoTemplates", "APP_DIRS": True}]

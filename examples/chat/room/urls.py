@@ -1,4 +1,4 @@
-"""What the browser asks for."""
+"""URL routes."""
 
 from django.urls import path
 

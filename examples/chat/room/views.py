@@ -1,6 +1,6 @@
 """The room: a page, a stream of what changes on it, and two ways to change it.
 
-Every view answers at once, the stream's too: Tidings keeps it open.
+Every view returns immediately, including `events`: Tidings keeps that stream open.
 """
 
 import time
@@ -16,7 +16,7 @@ from .models import Message
 
 
 def room(request):
-    # Asked before the messages are read: what is said in between comes twice and never not at all.
+    # Read the position first, so that a message posted in between is repeated rather than lost.
     position = tidings.position("room")
     messages = reversed(Message.objects.order_by("-id")[:50])
     return render(request, "room.html", {"position": position, "messages": messages})
@@ -38,7 +38,7 @@ def work(request):
     author = request.POST["author"][:40]
     job = Message.objects.create(author=author, text="is counting the stars", progress=0)
     show(job)
-    # In earnest this is a worker of your queue, anywhere: it publishes like a view does.
+    # In production this would be a task queue worker, which publishes in the same way.
     Thread(target=count_stars, args=[job], daemon=True).start()
     return redirect("room")
 
@@ -52,5 +52,5 @@ def count_stars(job):
 
 
 def show(message):
-    """Puts the message on every open page, in the place of what it was before."""
+    """Adds or updates the message on every open page."""
     tidings.publish("room", render_to_string("message.html", {"message": message}))

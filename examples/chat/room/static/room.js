@@ -1,4 +1,4 @@
-// Keeps the page as it is on the server.
+// Keeps the page in sync with the server.
 
 const messages = document.querySelector("#messages");
 const state = document.querySelector("#state");
@@ -8,7 +8,7 @@ const events = new EventSource(messages.dataset.events);
 events.onopen = () => (state.value = "live");
 events.onerror = () => (state.value = "reconnecting");
 
-// An element takes the place of the one that has its id, or the last.
+// Replace the element with the same id, or append a new one.
 events.onmessage = ({ data }) => {
   const template = document.createElement("template");
   template.innerHTML = data;
@@ -19,7 +19,7 @@ events.onmessage = ({ data }) => {
   message.scrollIntoView({ behavior: "smooth" });
 };
 
-// Something was missed that can't be had any more, so the page is read anew.
+// The missed events are no longer available, so reload the page.
 events.addEventListener("m0-gap", () => location.reload());
 
 form.author.value = localStorage.getItem("author") ?? "";
