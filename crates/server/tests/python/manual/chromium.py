@@ -1,0 +1,66 @@
+"""Headless Chromium, driven through the DevTools protocol."""
+
+import json
+import os
+import shutil
+
+import pytest
+from terminal import DEADLINE_S
+
+
+def command(profile):
+    """Returns the command line of a browser that can reach only 127.0.0.1."""
+    names = [os.environ.get("TIDINGS_CHROMIUM"), "chromium", "chromium-browser", "google-chrome"]
+    executable = next(filter(None, map(shutil.which, filter(None, names))), None)
+    if not executable:
+        pytest.skip("Chromium is not on PATH: apt-get install chromium")
+    return [
+        executable,
+        "--headless",
+        "--disable-gpu",
+        "--disable-background-networking",
+        "--disable-component-update",
+        "--no-first-run",
+        "--no-proxy-server",
+        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+        "--remote-debugging-port=0",
+        f"--user-data-dir={profile}",
+        *(["--no-sandbox"] if os.geteuid() == 0 else []),
+    ]
+
+
+class Tab:
+    """A page, opened through the browser's DevTools WebSocket."""
+
+    def __init__(self, devtools, url):
+        self.devtools = devtools
+        self.session = {}
+        target = self.call("Target.createTarget", url="about:blank")
+        self.session = self.call("Target.attachToTarget", flatten=True, **target)
+        navigation = self.call("Page.navigate", url=url)
+        assert "errorText" not in navigation, f"{url}: {navigation}"
+
+    def call(self, method, **params):
+        request = {"id": 1, "method": method, "params": params, **self.session}
+        self.devtools.send(json.dumps(request))
+        while "id" not in (response := json.loads(self.devtools.recv(DEADLINE_S))):
+            pass
+        assert "error" not in response, f"{method}: {response}"
+        return response["result"]
+
+    def evaluate(self, expression):
+        result = self.call("Runtime.evaluate", expression=expression)
+        assert "exceptionDetails" not in result, f"{expression}: {result}"
+        return result["result"].get("value")
+
+    def text(self):
+        return self.evaluate("document.body?.innerText ?? ''")
+
+    def running(self):
+        return True
+
+    def submit(self, fields):
+        """Fills in the page's form and clicks its first button."""
+        for name, value in fields.items():
+            self.evaluate(f"document.forms[0].elements.{name}.value = {json.dumps(value)}")
+        self.evaluate("document.querySelector('form button').click()")
