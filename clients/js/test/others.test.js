@@ -13,7 +13,7 @@ import { createEventSource } from "eventsource-client";
 import { EventSource as UndiciEventSource } from "undici";
 
 import { until } from "./support/clock.js";
-import { skip, Tidings } from "./support/tidings.js";
+import { noBinary, Tidings } from "./support/tidings.js";
 
 const KINDS = ["beat", "publish", "gap", "closing"];
 
@@ -50,7 +50,7 @@ function listen(source, tell) {
   return () => source.close();
 }
 
-describe("clients of others", { skip: skip || !process.env.TIDINGS_BIN }, () => {
+describe("clients of others", { skip: noBinary }, () => {
   const server = new Tidings();
   const names = Object.keys(CLIENTS);
   const heard = Object.fromEntries(names.map((name) => [name, []]));

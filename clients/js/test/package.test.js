@@ -14,7 +14,8 @@ import { build } from "esbuild";
 import { skip, Tidings } from "./support/tidings.js";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const run = promisify(execFile);
+const run = (file, args, options) =>
+  promisify(execFile)(file, args, { timeout: 120_000, killSignal: "SIGKILL", ...options });
 
 /** Follows a folder and says what is written there first. */
 const PROGRAM = `

@@ -8,7 +8,7 @@ import { WebSocket } from "ws";
 import { connect } from "../dist/index.js";
 import { until } from "./support/clock.js";
 import { recorder } from "./support/network.js";
-import { skip, Tidings } from "./support/tidings.js";
+import { noBinary, skip, Tidings } from "./support/tidings.js";
 
 for (const transport of ["socket", "sse"]) {
   describe(`a real server over ${transport}`, { skip }, () => {
@@ -88,7 +88,7 @@ for (const transport of ["socket", "sse"]) {
 
     test(
       "P5: after kill -9 the watch resumes without a gap",
-      { skip: !server.isOwn },
+      { skip: noBinary },
       async (t) => {
         const heard = recorder();
         const watch = open(t).watch(`${folder}/`, {}, heard);
@@ -106,7 +106,7 @@ for (const transport of ["socket", "sse"]) {
 
     test(
       "events and presence of a channel reach its members",
-      { skip: !server.isOwn },
+      { skip: noBinary },
       async (t) => {
         const heard = recorder();
         const room = open(t).channel("room", { id: 42 }, {}, heard);

@@ -4,17 +4,22 @@ import { existsSync } from "node:fs";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import * as net from "node:net";
+import { delimiter, join } from "node:path";
 
 import { build } from "esbuild";
 import { chromium } from "playwright-core";
 
-import { skip as noServer, Tidings } from "./tidings.js";
+import { skipUnless } from "./skip.js";
+import { noBinary, Tidings } from "./tidings.js";
 
-const EXECUTABLE = process.env.TIDINGS_CHROMIUM ?? "/usr/bin/chromium";
+const EXECUTABLE =
+  process.env.TIDINGS_CHROMIUM ??
+  ["chromium", "chromium-browser", "google-chrome"]
+    .flatMap((name) => (process.env.PATH ?? "").split(delimiter).map((dir) => join(dir, name)))
+    .find(existsSync);
 
 /** Quiet: nothing of the browser's own goes to the network. */
 const FLAGS = [
-  "--no-sandbox",
   "--disable-gpu",
   "--disable-quic",
   "--no-first-run",
@@ -24,13 +29,12 @@ const FLAGS = [
 ];
 
 /** Why the tests in a browser are skipped; false if they are not. */
-export const skip = noServer
-  ? noServer
-  : !process.env.TIDINGS_BIN
-    ? "set TIDINGS_BIN: pages need a server that lists their origin"
-    : existsSync(EXECUTABLE)
-      ? false
-      : `there is no browser at ${EXECUTABLE}; TIDINGS_CHROMIUM may name one`;
+export const skip =
+  noBinary ||
+  skipUnless(
+    EXECUTABLE && existsSync(EXECUTABLE),
+    "JavaScript browser tests: put chromium on PATH, or set TIDINGS_CHROMIUM",
+  );
 
 export class Browser {
   #browser;
@@ -89,7 +93,15 @@ export class Browser {
 
 export function launch() {
   const ignoreDefaultArgs = ["--disable-back-forward-cache"];
-  return chromium.launch({ executablePath: EXECUTABLE, args: FLAGS, ignoreDefaultArgs });
+  return chromium.launch({
+    executablePath: EXECUTABLE,
+    args: FLAGS,
+    ignoreDefaultArgs,
+    // Playwright's handler would keep this process alive past the test runner's deadline.
+    handleSIGTERM: false,
+    // Playwright passes --no-sandbox unless this is set. Chromium has no sandbox as root.
+    chromiumSandbox: process.getuid?.() !== 0,
+  });
 }
 
 /** Passes bytes on between the pages and the server, unless it is cut. */

@@ -9,6 +9,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 import { until } from "./clock.js";
+import { skipUnless } from "./skip.js";
 
 const CONFIG = `
 [channels.room]
@@ -21,10 +22,20 @@ presence = true
 `;
 
 /** Why the tests against a real server are skipped; false if they are not. */
-export const skip =
-  process.env.TIDINGS_BIN || process.env.TIDINGS_HTTP
-    ? false
-    : "set TIDINGS_BIN to a server's binary, or TIDINGS_HTTP to a running one's address";
+export const skip = skipUnless(
+  process.env.TIDINGS_BIN || process.env.TIDINGS_HTTP,
+  "JavaScript tests against a server: set TIDINGS_BIN to its binary, or TIDINGS_HTTP to its URL",
+);
+
+/** The `skip` option of tests that configure or restart the server. */
+export const noBinary =
+  skip ||
+  skipUnless(process.env.TIDINGS_BIN, "JavaScript tests that start a server: set TIDINGS_BIN");
+
+const EXIT_TIMEOUT_MS = 60_000;
+
+/** Makes the kernel kill the server if the test process is killed at its deadline. */
+const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "KILL"] : [];
 
 export class Tidings {
   url = process.env.TIDINGS_HTTP;
@@ -59,7 +70,8 @@ export class Tidings {
     flags.push("--http", `127.0.0.1:${this.#port}`);
     flags.push("--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0");
     const stdio = ["ignore", "ignore", "inherit"];
-    this.#process = spawn(resolve(process.env.TIDINGS_BIN), flags, { cwd: this.#folder, stdio });
+    const [program, ...args] = [...LAUNCHER, resolve(process.env.TIDINGS_BIN), ...flags];
+    this.#process = spawn(program, args, { cwd: this.#folder, stdio });
     await until(
       () =>
         fetch(`${this.url}/v1/whoami`).then(
@@ -72,10 +84,14 @@ export class Tidings {
 
   /** Ends the process without a word, as a crash does; or in order, with `SIGTERM`. */
   async kill(signal = "SIGKILL") {
-    if (this.#process.exitCode !== null) return;
+    if (this.#process.exitCode !== null || this.#process.signalCode !== null) return;
     const exited = once(this.#process, "exit");
     this.#process.kill(signal);
-    await exited;
+    const deadline = setTimeout(() => this.#process.kill("SIGKILL"), EXIT_TIMEOUT_MS);
+    const [, endedBy] = await exited.finally(() => clearTimeout(deadline));
+    if (endedBy === "SIGKILL" && signal !== "SIGKILL") {
+      throw new Error(`the server did not exit within ${EXIT_TIMEOUT_MS} ms of ${signal}`);
+    }
   }
 
   async stop() {
