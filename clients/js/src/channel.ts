@@ -210,7 +210,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #offer(notices: ChannelNotice<T>[]): boolean {
     if (notices.length === 0 || this.#delivery.offer(notices)) return true;
     if (this.#state === "closed") return false;
-    this.#missed = missedIn(notices) ?? this.#missed;
+    this.#missed = missedIn(this.#follower, notices) ?? this.#missed;
     this.#link = "behind";
     this.#tellState();
     return false;

@@ -42,6 +42,7 @@ export class Delivery<N extends Deliverable> {
   #length = 0;
   /** The room that the refused batch needs; undefined while nothing is refused. */
   #needed: number | undefined;
+  #isResuming = false;
   #isClosed = false;
 
   constructor(
@@ -60,7 +61,10 @@ export class Delivery<N extends Deliverable> {
     const isOnlyState = notices.every(({ kind }) => kind === "state");
     // A batch that is longer than the queue must get through some time: when the queue is empty.
     const hasRoom = this.#length === 0 || this.#length + notices.length <= this.#lengthMax;
-    const isRefused = this.#needed !== undefined || !hasRoom;
+    // Refusing the position or roster that follows an overflow gap would cause the next gap.
+    const isSnapshot =
+      this.#isResuming && notices.every(({ kind }) => kind === "position" || kind === "presence");
+    const isRefused = this.#needed !== undefined || !(hasRoom || isSnapshot);
     if (this.#listener === undefined && !isOnlyState && isRefused) {
       this.#needed = Math.min(notices.length, this.#lengthMax);
       return false;
@@ -146,7 +150,9 @@ export class Delivery<N extends Deliverable> {
     this.#needed = undefined;
     // Not within the consumer's own call: following again may hand over more at once.
     queueMicrotask(() => {
+      this.#isResuming = true;
       if (!this.#isClosed) this.#hooks.onRoom();
+      this.#isResuming = false;
     });
   }
 }

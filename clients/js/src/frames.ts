@@ -111,6 +111,7 @@ export type ServerFrame =
   | { t: "events"; scope: string; cursor?: Cursor; events: ChannelEvent[] }
   | { t: "presence"; scope: string; kind: PresenceKind; members: Member[]; total?: number }
   | GapFrame
+  | { t: "malformed" } // produced locally, for a message that cannot be parsed
   | { t: "beat"; cursors: Map<string, Cursor> }
   | { t: "reconnect"; delayMs?: number; cursors: Map<string, Cursor> }
   | { t: "update-available"; build: string }
@@ -118,18 +119,22 @@ export type ServerFrame =
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** Reads one frame; undefined if it is no JSON, of an unknown kind, or lacks what it needs. */
-export function decode(text: string): ServerFrame | undefined {
+/** Parses one frame. Returns undefined for an unknown type, and `fallback` for invalid input. */
+export function decode(text: string, fallback?: ServerFrame): ServerFrame | undefined {
   let value: unknown;
   try {
     value = JSON.parse(text);
   } catch {
-    return undefined;
+    return fallback;
   }
-  if (!isFields(value)) return undefined;
-  const kind = value["t"];
-  if (typeof kind !== "string" || !Object.hasOwn(READERS, kind)) return undefined;
-  return READERS[kind]?.(value);
+  if (!isFields(value) || typeof value["t"] !== "string") return fallback;
+  if (!Object.hasOwn(READERS, value["t"])) return undefined;
+  return READERS[value["t"]]?.(value) ?? fallback;
+}
+
+/** The gap that replaces an unreadable item of `scope`. */
+export function malformedGap(scope: string): GapFrame {
+  return { t: "gap", scope, reason: "malformed" };
 }
 
 const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
@@ -159,7 +164,7 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
     const changes = list(fields["changes"], readChange);
     if (scope === undefined) return undefined;
     const position = known({ cursor: parseCursor(fields["cursor"]) });
-    if (changes === undefined) return { t: "gap", scope, reason: "malformed", ...position };
+    if (changes === undefined) return { ...malformedGap(scope), ...position };
     return { t: "changes", scope, changes, ...position };
   },
   events(fields) {
@@ -167,7 +172,7 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
     const events = list(fields["events"], readEvent);
     if (scope === undefined) return undefined;
     const position = known({ cursor: parseCursor(fields["cursor"]) });
-    if (events === undefined) return { t: "gap", scope, reason: "malformed", ...position };
+    if (events === undefined) return { ...malformedGap(scope), ...position };
     return { t: "events", scope, events, ...position };
   },
   presence(fields) {

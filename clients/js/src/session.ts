@@ -126,7 +126,8 @@ export class Session {
     const isSpent = token === undefined || (this.#isOnTrial && token === before);
     if (isSpent && typeof this.#source === "function") return this.#hooks.onSignedOut();
     this.#hooks.onRenewed(token);
-    this.#plan();
+    // Until the server accepts this token, fetching it again would be taken for a sign-out.
+    if (!this.#isOnTrial) this.#plan();
   }
 
   #handleFetchError(cause: unknown): void {

@@ -2,8 +2,11 @@
 
 import { compare, epochOf, parse as parseCursor, type Cursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
-import { decode, isFields, readChange, readEvent, type ServerFrame } from "./frames.js";
+import { decode, isFields, malformedGap, readChange, readEvent, type ServerFrame } from "./frames.js";
 import { covers } from "./scope.js";
+
+/** Names of SSE events that are known to carry a change. */
+const CHANGE_EVENTS = ["publish", "append", "archive"];
 
 /** A scope's place on a stream. */
 export interface Place {
@@ -22,6 +25,8 @@ export class Feed {
   readonly #open: () => void;
   readonly #emit: (frame: ServerFrame) => void;
   readonly #places = new Map<string, Place>();
+  /** The subscriptions that the current stream was requested for. */
+  #requested = new Map<string, Place>();
   #stream: AbortController | undefined;
   #isOpening = false;
   /** When this stream was last heard; one that was never begun holds nobody back. */
@@ -73,6 +78,7 @@ export class Feed {
   /** Ends the stream there is; the signal returned ends the next one. */
   restart(): AbortSignal {
     this.stop();
+    this.#requested = new Map(this.#places);
     this.#stream = new AbortController();
     return this.#stream.signal;
   }
@@ -96,7 +102,7 @@ export class Feed {
   /** The stream is open, and its position is known if the answer's head says so. */
   handleOpened(position: string | null): void {
     const cursor = parseCursor(position);
-    for (const [scope, place] of this.#places) {
+    for (const [scope, place] of this.#active()) {
       if (place.cursor !== undefined || cursor !== undefined) this.#answer(scope, place, cursor);
     }
   }
@@ -105,15 +111,22 @@ export class Feed {
     const cursor = parseCursor(event.id);
     // A subscription without a position is answered only where it would not be lost by a cut:
     // at the first sign of where the stream stands.
-    for (const [scope, place] of this.#places) this.#answer(scope, place, cursor);
+    for (const [scope, place] of this.#active()) this.#answer(scope, place, cursor);
     if (event.data === undefined || event.event === "beat") return this.#moveAll(cursor);
     const value = parseJson(event.data);
-    for (const scope of this.#concerned(isFields(value) ? value : {})) {
-      const frame = frameOf(event.event, scope, value, cursor);
-      if (frame === undefined) continue;
+    const concerned = this.#concerned(isFields(value) ? value : {});
+    for (const [scope, place] of this.#active()) {
+      const frame = concerned.has(scope) && frameOf(event.event, scope, value, cursor);
+      if (!frame) continue;
       this.#emit(frame);
-      const place = this.#places.get(scope);
-      if (place !== undefined && "cursor" in frame && frame.cursor) place.cursor = frame.cursor;
+      if ("cursor" in frame && frame.cursor) place.cursor = frame.cursor;
+    }
+  }
+
+  /** Subscriptions served by the current stream. One added since must wait for its own replay. */
+  *#active(): Iterable<[string, Place]> {
+    for (const [scope, place] of this.#requested) {
+      if (this.#places.get(scope) === place) yield [scope, place];
     }
   }
 
@@ -129,7 +142,7 @@ export class Feed {
   #moveAll(cursor: Cursor | undefined): void {
     const cursors = new Map<string, Cursor>();
     if (cursor !== undefined) {
-      for (const [scope, place] of this.#places) {
+      for (const [scope, place] of this.#active()) {
         place.cursor = cursor;
         cursors.set(scope, cursor);
       }
@@ -141,10 +154,10 @@ export class Feed {
    * The scopes an event is for. A change comes once and names one scope, but is for every scope
    * that it lies in. What is not spelled as we asked goes to all: none is worse.
    */
-  #concerned({ scope: named, name }: Readonly<Record<string, unknown>>): string[] {
-    const all = [...this.#places.keys()];
-    if (typeof named !== "string" || !this.#places.has(named)) return all;
-    return all.filter((scope) => scope === named || covers(scope, name));
+  #concerned({ scope: named, name }: Readonly<Record<string, unknown>>): Set<string> {
+    const all = [...this.#requested.keys()];
+    if (typeof named !== "string" || !this.#requested.has(named)) return new Set(all);
+    return new Set(all.filter((scope) => scope === named || covers(scope, name)));
   }
 
   #oldest(): Cursor | undefined {
@@ -165,14 +178,18 @@ function frameOf(
 ): ServerFrame | undefined {
   if (event === "event") {
     const one = readEvent(value);
-    return one && { t: "events", scope, events: [one], ...(one.cursor && { cursor: one.cursor }) };
+    if (one === undefined) return malformedGap(scope);
+    return { t: "events", scope, events: [one], ...(one.cursor && { cursor: one.cursor }) };
   }
   if (event === "gap" || event === "presence") {
     const fields = isFields(value) ? value : {};
-    return decode(JSON.stringify({ ...(id && { cursor: id }), ...fields, t: event, scope }));
+    const frame = { ...(id && { cursor: id }), ...fields, t: event, scope };
+    return decode(JSON.stringify(frame), malformedGap(scope));
   }
   const change = readChange(value);
-  return change && { t: "changes", scope, cursor: change.cursor, changes: [change] };
+  if (change) return { t: "changes", scope, cursor: change.cursor, changes: [change] };
+  const isChange = CHANGE_EVENTS.includes(event) || (isFields(value) && "op" in value);
+  return isChange ? malformedGap(scope) : undefined;
 }
 
 function parseJson(text: string): unknown {

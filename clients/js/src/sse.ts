@@ -264,6 +264,7 @@ async function readRefusal(answer: Response): Promise<ErrorFrame> {
   return readError({
     code,
     message: `the server answered ${answer.status}`,
+    retry: answer.status === 429 || answer.status === 503,
     retry_after_ms: seconds * 1_000,
     ...fields,
   });

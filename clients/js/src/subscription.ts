@@ -24,6 +24,7 @@ import type {
   PresenceKind,
   ServerFrame,
 } from "./frames.js";
+import { malformedGap } from "./frames.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
 import { Roster } from "./roster.js";
 
@@ -190,10 +191,22 @@ export class Subscription {
     this.#deliver(frame.events, last, (event) => ({ kind: "event", scope, ...event }));
   }
 
+  /** While resubscribing, delivers what the previous subscription sent and no replay repeats. */
+  handleSuperseded(frame: Extract<ServerFrame, { t: "events" | "gap" }>): void {
+    if (this.#phase !== "asked" || !this.#isReasking) return;
+    const { scope } = this;
+    const notices =
+      frame.t === "gap"
+        ? [{ ...withoutKind(frame), kind: "gap", scope } as const]
+        : frame.events.map((event) => ({ kind: "event", scope, ...event }) as const);
+    const transient = notices.filter(({ cursor }) => !cursor || !this.#askedSince);
+    if (transient.length > 0) this.#tellAll(() => transient);
+  }
+
   handlePresence(frame: Extract<ServerFrame, { t: "presence" }>): void {
     const roster = this.#roster ?? new Roster();
     const members = roster.apply(frame);
-    if (members === undefined) return;
+    if (members === undefined) return this.handleGap(malformedGap(this.scope));
     this.#roster = roster;
     if (members.length === 0 && frame.kind !== "sync") return;
     this.#tellAll(() => [this.#presence(roster, frame.kind, members)]);
@@ -202,7 +215,9 @@ export class Subscription {
   handleGap(gap: GapFrame): void {
     const cursor = gap.cursor ?? this.cursor;
     const notice = { ...withoutKind(gap), kind: "gap", scope: this.scope } as const;
-    const isForAll = !this.#isReasking;
+    // Only a replay that failed for lack of history leaves up-to-date followers unaffected.
+    const isExpired = gap.cursor !== undefined && ["too-old", "lapped"].includes(gap.reason);
+    const isForAll = !(this.#isReasking && isExpired);
     this.#isReasking = false;
     this.#isGapDue = false;
     this.cursor = cursor;
@@ -217,8 +232,10 @@ export class Subscription {
   handlePosition(cursor: Cursor): void {
     if (this.cursor !== undefined && isCovered(cursor, this.cursor)) return;
     this.#noticeEpoch(cursor);
+    const previous = this.cursor;
     this.cursor = cursor;
     for (const follower of this.#followers) {
+      if (this.#awaitsReplay(follower, previous)) continue;
       if (follower.cursor !== undefined && isCovered(cursor, follower.cursor)) continue;
       const notice = { kind: "position", scope: this.scope, cursor } as const;
       if (this.#tell(follower, [notice])) follower.cursor = cursor;
@@ -258,11 +275,19 @@ export class Subscription {
     this.#isReasking = false;
     for (const follower of this.#followers) {
       const seen = follower.cursor;
-      const fresh = items.filter(({ cursor }) => !seen || !cursor || !isCovered(cursor, seen));
+      const awaitsReplay = this.#awaitsReplay(follower, this.cursor);
+      const isDue = (cursor: Cursor) => !awaitsReplay && !(seen && isCovered(cursor, seen));
+      const fresh = items.filter(({ cursor }) => !cursor || isDue(cursor));
       if (fresh.length > 0 && !this.#tell(follower, fresh.map(notice))) continue;
-      if (last && !(seen && isCovered(last, seen))) follower.cursor = last;
+      if (last && isDue(last)) follower.cursor = last;
     }
     if (last && !(this.cursor && isCovered(last, this.cursor))) this.cursor = last;
+  }
+
+  /** True if the follower joined behind `position`: advancing its cursor would skip its replay. */
+  #awaitsReplay({ cursor }: Follower, position: Cursor | undefined): boolean {
+    if (this.#isGapDue || cursor === undefined || position === undefined) return false;
+    return compare(cursor, position) === "before";
   }
 
   /** A sequence that began anew without a word: who followed the old one has missed something. */

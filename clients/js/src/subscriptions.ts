@@ -10,7 +10,7 @@
 
 import type { Random } from "./backoff.js";
 import type { TidingsError } from "./errors.js";
-import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
+import { malformedGap, type ClientFrame, type ErrorFrame, type ServerFrame } from "./frames.js";
 import { Subscription, type Follower } from "./subscription.js";
 
 /** Subscribes without an answer yet; the server's budget is a burst of 256 frames. */
@@ -98,10 +98,17 @@ export class Subscriptions {
       case "changes":
         return this.#eachLive(frame.scope, (subscription) => subscription.handleChanges(frame));
       case "events":
+        for (const each of this.#answeredAs(frame.scope)) each.handleSuperseded(frame);
         return this.#eachLive(frame.scope, (subscription) => subscription.handleEvents(frame));
       case "presence":
         return this.#eachLive(frame.scope, (subscription) => subscription.handlePresence(frame));
+      case "malformed":
+        for (const each of [...this.#byScope.values()]) {
+          if (each.phase === "live") each.handleGap(malformedGap(each.scope));
+        }
+        return true;
       case "gap":
+        for (const each of this.#answeredAs(frame.scope)) each.handleSuperseded(frame);
         return this.#eachLive(frame.scope, (subscription) => subscription.handleGap(frame));
       case "beat":
       case "reconnect":

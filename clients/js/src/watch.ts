@@ -150,7 +150,7 @@ export class Watch implements AsyncIterable<Notice> {
     for (const notice of notices) if (notice.kind === "state") this.#handleState(notice);
     if (this.#delivery.offer(notices)) return true;
     if (this.#isClosed) return false;
-    follower.missed = missedIn(notices) ?? follower.missed;
+    follower.missed = missedIn(follower, notices) ?? follower.missed;
     this.#behind.add(follower);
     this.#push({ kind: "state", scope: follower.scope, state: "behind" });
     return false;
@@ -209,17 +209,17 @@ class WatchFollower implements Follower {
 }
 
 /**
- * The gap that a consumer is owed which had no room for `notices`: the one among them, or one for
- * events that nobody keeps. Everything else is told again from the consumer's cursor.
+ * Returns the gap to report to a consumer that had no room for `notices`: the one among them, or
+ * an overflow if the consumer or an event has no cursor. Everything else is replayed.
  */
 export function missedIn(
+  { scope, cursor }: Follower,
   notices: readonly (Notice | { kind: "caught-up" })[],
 ): GapNotice | undefined {
   const gap = notices.find((notice) => notice.kind === "gap");
   if (gap !== undefined) return gap;
-  const lost = notices.find((notice) => notice.kind === "event" && notice.cursor === undefined);
-  if (lost === undefined || !("scope" in lost)) return undefined;
-  return { kind: "gap", scope: lost.scope, reason: "overflow" };
+  const isLost = !cursor || notices.some((notice) => notice.kind === "event" && !notice.cursor);
+  return isLost ? { kind: "gap", scope, reason: "overflow" } : undefined;
 }
 
 function sinceOf({ since }: WatchOptions, scope: string): Cursor | undefined {

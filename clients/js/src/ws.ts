@@ -51,7 +51,8 @@ class SocketTransport implements Transport {
     };
     socket.onmessage = ({ data }: { data: unknown }) => {
       events.onHeard(clock.now());
-      const frame = typeof data === "string" ? decode(data) : undefined;
+      const malformed = { t: "malformed" } as const;
+      const frame = typeof data === "string" ? decode(data, malformed) : malformed;
       if (frame !== undefined) events.onFrame(frame);
     };
     socket.onclose = ({ code }: { code?: number }) => {
