@@ -11,16 +11,17 @@ import { createServer } from "node:http";
 import { after, before, describe, test } from "node:test";
 
 import { GripInstruct, Publisher } from "@fanoutio/grip";
+import { EventSource } from "eventsource-4";
 
 import { launch, skip as noBrowser } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { freePort, skip, Tidings } from "./support/tidings.js";
+import { freePort, noBinary, Tidings } from "./support/tidings.js";
 
 const GUIDE = new URL("../../../docs/guide/hold-for-your-back-end.md", import.meta.url);
 
 const KEY = "known-to-both-sides-and-long-enough";
 
-describe("a stream that is held for a back end", { skip }, () => {
+describe("a stream that is held for a back end", { skip: noBinary }, () => {
   let backEnd, front, publisher, tidings;
 
   before(async () => {
@@ -123,6 +124,33 @@ describe("a stream that is held for a back end", { skip }, () => {
     const all = await page.evaluate(() => window.told);
     assert.deepEqual(all, ["open", "before", "open", "during", "after"]);
     await browser.close();
+  });
+
+  test("eventsource 4 resumes a stream that ended before its first event", async (t) => {
+    let requests = 0;
+    const source = new EventSource(`${front}/events`, {
+      async fetch(url, init) {
+        requests += 1;
+        const response = await fetch(url, init);
+        if (requests > 1) {
+          await publish("live");
+          return response;
+        }
+        // The client receives everything that precedes the first event, then a disconnect.
+        await publish("missed");
+        let text = "";
+        for await (const chunk of response.body.pipeThrough(new TextDecoderStream())) {
+          text += chunk;
+          if (text.includes("data: missed")) break;
+        }
+        return new Response(text.slice(0, text.indexOf("data: missed")), response);
+      },
+    });
+    t.after(() => source.close());
+    const received = [];
+    source.onmessage = ({ data }) => received.push(data);
+    await until(() => received.includes("live"));
+    assert.deepEqual(received, ["missed", "live"]);
   });
 
   /** A URL for whoever has this session, good for so many seconds. */

@@ -174,6 +174,7 @@ def events(lines):
         elif name == "data":
             data.append(value)
         elif not line:
-            if data:
+            # `m0-position` only sets the last event ID; applications do not listen for it.
+            if data and event != "m0-position":
                 yield {"event": event, "id": last_id, "data": "\n".join(data)}
             data, event = [], "message"

@@ -58,3 +58,12 @@ def test_a_reader_who_is_thrown_out_is_told_and_cannot_come_back(grip):
         grip, "private", told[-1]["id"]
     ):
         pass
+
+
+@pytest.mark.parametrize("grip", ["tidings"], indirect=True)
+@pytest.mark.parametrize("channel", ["team%20red", "k%C3%B6ln"])
+def test_events_arrive_when_the_path_needs_escaping(grip, channel):
+    with grip.follow(f"/events/{channel}/") as stream:
+        for text in ["a", "b"]:
+            grip.ask(f"/send/{channel}?text={text}")
+        assert [text for _, text in texts(stream, 2)] == ["a", "b"]

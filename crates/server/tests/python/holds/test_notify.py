@@ -22,7 +22,9 @@ def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(plain, da
         notify(channel="news", event="tick", data=1)
         notify(channel="news", event="tick", data="one")
         told = next(event for event in stream if event["event"] != "m0-gap")
-        assert (told["event"], told["data"]) == ("tick", "one")
+        assert (told["event"], told["data"]) == ("tick", "1")
+        second = next(stream)
+        assert (second["event"], second["data"]) == ("tick", "one")
         database.ask(f"SELECT pg_terminate_backend(pid) FROM {LISTENERS}")
         assert next(stream)["event"] == "m0-gap"
         notify(channel="news", event="tick", data="two")

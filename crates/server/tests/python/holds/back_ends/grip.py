@@ -116,6 +116,7 @@ def say(request, channel):
 
 urlpatterns = [
     path("events/", include("django_eventstream.urls")),
+    path("events/<channel>/", include("django_eventstream.urls")),
     path("send/<channel>", send),
     path("forget/<channel>", forget),
     path("close/<channel>", close),

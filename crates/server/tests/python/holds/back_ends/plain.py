@@ -38,6 +38,7 @@ def say(request, channel):
 
 urlpatterns = [
     path("answer", answer),
+    path("cookies", lambda request: JsonResponse(request.COOKIES)),
     path("follow/<channel>", follow),
     path("notes", notes),
     path("say/<channel>", say),
