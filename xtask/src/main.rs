@@ -1,7 +1,8 @@
 //! Developer commands, run as `cargo xtask NAME`.
 
-mod javascript;
-mod python;
+mod clients;
+mod deadline;
+mod skipped;
 mod steps;
 
 use clap::{Parser, Subcommand};
@@ -26,6 +27,9 @@ enum Command {
     Lint,
     /// All tests. Installs and starts what they need.
     Test {
+        /// Only the Rust tests of this crate, such as `holds`.
+        #[arg(short, long, value_name = "CRATE")]
+        package: Vec<String>,
         /// Passed on to `cargo test`, such as a test's name.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
@@ -47,12 +51,14 @@ enum Command {
 }
 
 fn main() -> anyhow::Result<()> {
-    match Arguments::parse().command {
+    let result = match Arguments::parse().command {
         Command::Bench { rest } => steps::bench(&rest),
         Command::Lint => steps::lint(),
-        Command::Test { rest } => steps::test(&rest),
+        Command::Test { package, rest } => steps::test(&package, &rest),
         Command::Clients => steps::clients(),
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),
-    }
+    };
+    skipped::report()?;
+    result
 }

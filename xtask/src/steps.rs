@@ -3,40 +3,65 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 
-use crate::{javascript, python};
+use crate::{clients, deadline};
 
-/// Checks format and lints without changing anything.
+/// Several times what the slowest test takes on two busy cores.
+const TEST_DEADLINE: Duration = Duration::from_secs(300);
+
+/// Checks formatting, lints and API documentation without changing anything.
 pub(crate) fn lint() -> anyhow::Result<()> {
     cargo(&["fmt", "--all", "--check"])?;
-    cargo(&[
-        "clippy",
-        "--workspace",
-        "--all-targets",
-        "--",
-        "--deny",
-        "warnings",
-    ])
+    let mut clippy = cargo_command(&["clippy", "--locked", "--workspace", "--all-targets"]);
+    clippy.args(["--", "--deny", "warnings"]);
+    run(clippy)?;
+    let mut doc = cargo_command(&["doc", "--locked", "--workspace", "--no-deps"]);
+    doc.env("RUSTDOCFLAGS", "--deny warnings");
+    run(doc)?;
+    clients::lint()
 }
 
-/// Runs all tests of the workspace, doc examples included, then those of the clients; with
-/// arguments, what cargo makes of them.
-pub(crate) fn test(rest: &[String]) -> anyhow::Result<()> {
-    let mut arguments = vec!["test", "--workspace"];
-    arguments.extend(rest.iter().map(String::as_str));
-    cargo(&arguments)?;
-    if rest.is_empty() {
-        clients()?;
+/// Runs the selected Rust tests; without a selection, all of them and then the client suites.
+pub(crate) fn test(packages: &[String], rest: &[String]) -> anyhow::Result<()> {
+    // Compiling does not count towards the deadline.
+    build_tests(packages)?;
+    let mut tests = cargo_test(packages);
+    tests.args(rest);
+    deadline::run(tests, TEST_DEADLINE)?;
+    if packages.is_empty() && rest.is_empty() {
+        clients::test()?;
     }
     Ok(())
 }
 
-/// Runs the tests that bring clients of their own.
+/// Runs the JavaScript and Python suites.
 pub(crate) fn clients() -> anyhow::Result<()> {
-    javascript::test()?;
-    python::test()
+    build_tests(&[])?;
+    clients::test()
+}
+
+/// Builds the tests, and with them the server and the examples. `cargo build` would resolve other
+/// features and compile the server a second time.
+fn build_tests(packages: &[String]) -> anyhow::Result<()> {
+    let mut build = cargo_test(packages);
+    build.arg("--no-run");
+    run(build)
+}
+
+fn cargo_test(packages: &[String]) -> Command {
+    let mut command = cargo_command(&["test", "--locked"]);
+    if packages.is_empty() {
+        command.arg("--workspace");
+    }
+    for name in packages {
+        let is_short = root().join("crates").join(name).is_dir();
+        let prefix = if is_short { "tidings-" } else { "" };
+        command.arg(format!("--package={prefix}{name}"));
+    }
+    command
 }
 
 /// Builds server and harness for speed and runs the harness.
@@ -50,7 +75,7 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
         "tidings-bench",
     ])?;
     // Run as it was built: alone it would be built anew, with fewer features of what both use.
-    let mut command = Command::new(root().join("target/release/tidings-bench"));
+    let mut command = Command::new(target().join("release/tidings-bench"));
     command.args(rest).current_dir(root());
     run(command)
 }
@@ -60,7 +85,7 @@ pub(crate) fn soak(minutes: u64) -> anyhow::Result<()> {
     let report = root().join("bench/results/soak.md");
     let mut command = cargo_command(&["test", "--release", "--package", "tidings-server"]);
     command
-        .args(["--test", "silence", "soak", "--", "--nocapture"])
+        .args(["--test", "server", "silence::soak", "--", "--nocapture"])
         .env("TIDINGS_SOAK_MINUTES", minutes.to_string())
         .env("TIDINGS_SOAK_REPORT", report);
     run(command)
@@ -93,7 +118,7 @@ fn fuzz_targets() -> anyhow::Result<Vec<String>> {
 }
 
 /// Runs cargo in the workspace.
-pub(crate) fn cargo(arguments: &[&str]) -> anyhow::Result<()> {
+fn cargo(arguments: &[&str]) -> anyhow::Result<()> {
     run(cargo_command(arguments))
 }
 
@@ -101,6 +126,7 @@ fn cargo_command(arguments: &[&str]) -> Command {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(arguments).current_dir(root());
+    command.env("CARGO_TARGET_DIR", target());
     command
 }
 
@@ -126,4 +152,11 @@ pub(crate) fn is_there(program: &str) -> anyhow::Result<bool> {
 /// The workspace's root directory.
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+/// Cargo's target directory, however it is configured: this program is `TARGET/debug/xtask`.
+pub(crate) fn target() -> PathBuf {
+    let program = std::env::current_exe().unwrap_or_default();
+    let target = program.ancestors().nth(2);
+    target.map_or_else(|| root().join("target"), Path::to_owned)
 }

@@ -1,0 +1,139 @@
+//! The JavaScript and Python suites and linters, and the packages they need.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Context;
+
+use crate::skipped;
+use crate::steps::{is_there, root, run, target};
+
+const JS_DIR: &str = "clients/js";
+const PYTHON_DIR: &str = "crates/server/tests/python";
+const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
+
+/// Runs Biome, tsc and ruff.
+pub(crate) fn lint() -> anyhow::Result<()> {
+    if install_js()? {
+        run(npm(&["run", "lint"]))?;
+    }
+    if install_python()? {
+        run(python(&["ruff", "check", "--no-cache"]))?;
+        run(python(&["ruff", "format", "--check", "--no-cache"]))?;
+    }
+    Ok(())
+}
+
+/// Runs both suites against the debug build, which must be up to date.
+pub(crate) fn test() -> anyhow::Result<()> {
+    install_chromium()?;
+    if install_js()? {
+        run_suite(npm(&["test"]))?;
+    }
+    if install_python()? {
+        let mut pytest = python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
+        pytest.current_dir(root().join(PYTHON_DIR));
+        run_suite(pytest)?;
+    }
+    Ok(())
+}
+
+fn run_suite(mut suite: Command) -> anyhow::Result<()> {
+    suite
+        .env("CARGO_TARGET_DIR", target())
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("TIDINGS_BIN", target().join("debug/tidings"))
+        .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
+        .env("TIDINGS_SKIPPED", skipped::path());
+    run(suite)
+}
+
+/// Installs the npm packages. Returns false if npm is missing.
+fn install_js() -> anyhow::Result<bool> {
+    if !is_there("npm")? {
+        skipped::record("the JavaScript checks: install Node.js 20 or later, with npm")?;
+        return Ok(false);
+    }
+    let dir = root().join(JS_DIR);
+    install_if_changed(
+        &dir.join("package-lock.json"),
+        &dir.join("node_modules"),
+        || run(npm(&["ci", "--no-audit", "--no-fund"])),
+    )?;
+    Ok(true)
+}
+
+/// Installs the Python packages in a virtual environment. Returns false if Python is missing.
+fn install_python() -> anyhow::Result<bool> {
+    if !is_there("python3")? {
+        skipped::record("the Python checks: install Python 3.11 or later, with venv")?;
+        return Ok(false);
+    }
+    let requirements = root().join(PYTHON_DIR).join("requirements.txt");
+    let venv = target().join("python");
+    install_if_changed(&requirements, &venv, || {
+        let mut create = Command::new("python3");
+        create.args(["-m", "venv"]).arg(&venv);
+        run(create)?;
+        let mut pip = python(&["pip", "install", "-q", "--disable-pip-version-check", "-r"]);
+        pip.arg(&requirements);
+        run(pip)
+    })?;
+    Ok(true)
+}
+
+/// Calls `install` unless `dir` was installed from the same `manifest`.
+fn install_if_changed(
+    manifest: &Path,
+    dir: &Path,
+    install: impl FnOnce() -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let wanted = fs::read(manifest).with_context(|| manifest.display().to_string())?;
+    let stamp = dir.join(".installed");
+    if fs::read(&stamp).is_ok_and(|installed| installed == wanted) {
+        return Ok(());
+    }
+    install()?;
+    Ok(fs::write(stamp, wanted)?)
+}
+
+/// Installs Chromium where that needs no password. Elsewhere its tests report that it is missing.
+fn install_chromium() -> anyhow::Result<()> {
+    let has_browser = BROWSERS
+        .iter()
+        .any(|name| matches!(is_there(name), Ok(true)));
+    if has_browser || !is_root()? || !is_there("apt-get")? {
+        return Ok(());
+    }
+    let apt = |arguments: &[&str]| {
+        let mut command = Command::new("apt-get");
+        command
+            .args(["-qq", "-o", "DPkg::Lock::Timeout=300"])
+            .args(arguments)
+            .env("DEBIAN_FRONTEND", "noninteractive");
+        run(command)
+    };
+    apt(&["update"])?;
+    apt(&["install", "--yes", "--no-install-recommends", "chromium"])
+}
+
+fn npm(arguments: &[&str]) -> Command {
+    let mut command = Command::new("npm");
+    command.args(arguments).current_dir(root().join(JS_DIR));
+    command
+}
+
+fn python(module_and_arguments: &[&str]) -> Command {
+    let mut command = Command::new(target().join("python/bin/python"));
+    command
+        .arg("-m")
+        .args(module_and_arguments)
+        .current_dir(root());
+    command
+}
+
+fn is_root() -> anyhow::Result<bool> {
+    let id = Command::new("id").arg("-u").output().context("start id")?;
+    Ok(id.stdout.trim_ascii() == b"0")
+}
