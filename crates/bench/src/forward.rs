@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use crate::peers::{PROGRAMS, servers};
+use crate::peers::{programs, servers};
 use crate::report::{Figure, Section};
 use crate::web::Ours;
 
@@ -37,7 +37,7 @@ pub(crate) async fn forward(
 ) -> anyhow::Result<Section> {
     let scratch = TempDir::new()?;
     let back_end = servers::python(scratch.path(), PAGE_BYTES)?;
-    let nginx = servers::nginx(Path::new(PROGRAMS), scratch.path(), back_end.address())?;
+    let nginx = servers::nginx(&programs(), scratch.path(), back_end.address())?;
     let ours = Ours::in_front_of(binary, false, back_end.address())?;
     let ways = [back_end.address(), nginx.address(), ours.front];
     let mut answers = [0; 3];

@@ -38,7 +38,7 @@ use crate::scenario::Extent;
 #[derive(Debug, Parser)]
 struct Arguments {
     /// The server to measure.
-    #[arg(long, default_value = "target/release/tidings")]
+    #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
     /// Where table and charts go.
     #[arg(long, default_value = "bench/results")]
@@ -51,6 +51,11 @@ struct Arguments {
     bare: Option<PathBuf>,
     /// Run these parts alone.
     parts: Vec<Part>,
+}
+
+/// Cargo's target directory.
+fn target_dir() -> PathBuf {
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from)
 }
 
 /// What can be measured.

@@ -4,7 +4,7 @@ mod install;
 pub(crate) mod servers;
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
@@ -17,7 +17,9 @@ use crate::web::Ours;
 use servers::Running;
 
 /// Where the programs of peers are kept from one run to the next.
-pub(crate) const PROGRAMS: &str = "target/peers";
+pub(crate) fn programs() -> PathBuf {
+    crate::target_dir().join("peers")
+}
 
 /// A server that is compared with ours.
 struct Peer {
@@ -111,7 +113,7 @@ fn race(
     shape: Shape,
 ) -> anyhow::Result<[Pushed; 3]> {
     let scratch = TempDir::new()?;
-    let running = (peer.start)(Path::new(PROGRAMS), scratch.path())?;
+    let running = (peer.start)(&programs(), scratch.path())?;
     let ours = Ours::start(binary, false)?;
     let ours = (ours.subject(own)?, ours);
     let floor = Blaster::start(push::frame_bytes(&ours.0)?)?;
