@@ -1,6 +1,7 @@
 //! Why a read, a write or an opening was refused: an enum each, a variant per thing to do about it.
 
 use std::io;
+use std::path::PathBuf;
 
 use storage::Refusal;
 use thiserror::Error;
@@ -121,6 +122,15 @@ pub enum OpenError {
         path: String,
         /// What lies there.
         other: String,
+    },
+    /// Another process serves a directory above or below this one.
+    #[error(
+        "the data directory overlaps {}, which another server is using; stop that server or \
+         choose a separate directory", other.display()
+    )]
+    Nested {
+        /// The other data directory; relative to this one if it is below.
+        other: PathBuf,
     },
     /// A file or directory can't be read: a world that silently shrank must not be told as truth.
     #[error("can't read {path}: {source}")]

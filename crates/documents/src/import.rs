@@ -22,6 +22,7 @@ use wire::{ContentHash, DocPath};
 use crate::answer::{Outcome, Written};
 use crate::draft::{Draft, DraftError};
 use crate::layout::{self, OWN_DIR, VERSIONS_DIR};
+use crate::open::scan::is_lost_and_found;
 use crate::{FileStore, Progress, WriteError};
 
 /// Directories of other programs in which no document is ever meant.
@@ -126,6 +127,7 @@ impl<'a> Folder<'a> {
                 Kind::Dir if FOREIGN_DIRS.contains(&name) || name == VERSIONS_DIR => {
                     ImportError::ForeignDir
                 }
+                Kind::Dir if is_lost_and_found(self.storage, &dir.join(&relative)) => continue,
                 Kind::Dir => {
                     self.walk(dir, &relative, prefix)?;
                     continue;

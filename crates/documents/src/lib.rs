@@ -54,6 +54,7 @@ pub use inspect::{CheckpointState, Inspection, inspect};
 pub use journal::Inspected as JournalState;
 pub use listing::{Detail, Listing};
 pub use lookup::{Lookup, LookupError, LookupRequest, Match, Matches, Table};
+pub use open::nesting::check_ancestors;
 pub use open::origin::Origin;
 pub use open::{Difference, Report};
 pub use store::{Config, FileStore, Health, Progress, Stats};

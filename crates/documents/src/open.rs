@@ -16,6 +16,7 @@
 //! can be killed: the next opening finds the same differences again.
 
 mod known;
+pub(crate) mod nesting;
 pub(crate) mod origin;
 mod reconcile;
 mod report;

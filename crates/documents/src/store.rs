@@ -132,7 +132,12 @@ impl FileStore {
         config: Config,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, OpenError> {
-        Self::open_in(Arc::new(Disk::open(root)?), config, progress)
+        let disk = Disk::open(root)?;
+        // Checked before anything is written, and again under the lock for a simultaneous start.
+        crate::check_ancestors(root)?;
+        let store = Self::open_in(Arc::new(disk), config, progress)?;
+        crate::check_ancestors(root)?;
+        Ok(store)
     }
 
     /// Opens the data directory that `storage` holds.

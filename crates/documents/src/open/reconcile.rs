@@ -81,6 +81,8 @@ struct Case<'a> {
     storage: &'a dyn Storage,
     path: &'a DocPath,
     found: &'a Found,
+    /// What has the document's name, after [`Self::restore_copied_link`].
+    link: FoundLink,
     /// `None` where nothing was recorded of it.
     known: Option<&'a Known>,
     /// There are no records at all: the tree is met for the first time, or an epoch is lost.
@@ -101,12 +103,14 @@ pub(crate) fn found(
         storage,
         path,
         found,
+        link: found.link.clone(),
         known,
         is_first,
         loaded: BTreeMap::new(),
         outcome: Outcome::default(),
     };
     case.load()?;
+    case.restore_copied_link();
     case.drop_leftovers();
     case.decide()?;
     Ok(case.outcome)
@@ -185,6 +189,22 @@ impl Case<'_> {
         })
     }
 
+    /// Treats an exact copy of a version file as the link to it. `cp -L`, `scp` and `zip` leave
+    /// such copies, and replacing one loses nothing.
+    fn restore_copied_link(&mut self) {
+        if self.link == FoundLink::Flat
+            && let Ok(hash) = version_file::hash(self.storage, &self.found.place.link())
+            && let Some(copied) = self
+                .loaded
+                .values()
+                .find(|version| !version.is_unreadable() && version.entry().file_hash == hash)
+        {
+            let number = copied.entry().number;
+            self.link = FoundLink::Version(number);
+            self.outcome.fixes.push(Fix::MoveLink(number));
+        }
+    }
+
     /// Versions that were taken back or that retention was removing are on their way out.
     fn drop_leftovers(&mut self) {
         let Some(known) = self.known else { return };
@@ -227,7 +247,7 @@ impl Case<'_> {
 
     /// The link of a first version that was taken back leads to nothing.
     fn drop_voided_link(&mut self) {
-        if let (Some(known), FoundLink::Version(number)) = (self.known, &self.found.link)
+        if let (Some(known), FoundLink::Version(number)) = (self.known, &self.link)
             && known.voided.contains_key(number)
         {
             self.outcome.fixes.push(Fix::RemoveLink);
@@ -240,7 +260,7 @@ impl Case<'_> {
         let Some(known) = self.known else { return };
         for write in versions_in_flight(known) {
             let is_there = self.proved_by_record(write.version);
-            let is_linked = self.found.link == FoundLink::Version(write.version);
+            let is_linked = self.link == FoundLink::Version(write.version);
             if !is_there && !is_linked {
                 self.outcome.taken_back.push(write.seq);
             }
@@ -268,7 +288,7 @@ impl Case<'_> {
 
     fn current(&self) -> Option<u64> {
         let whole = |number: &u64| self.loaded.get(number).is_some_and(Loaded::is_whole);
-        let linked = match self.found.link {
+        let linked = match self.link {
             FoundLink::Version(number) => Some(number).filter(whole),
             FoundLink::Flat | FoundLink::Missing | FoundLink::Other => None,
         };
@@ -278,7 +298,7 @@ impl Case<'_> {
             .flat_map(|known| known.versions.keys().rev().copied())
             .find(|number| whole(number) && self.proved_by_record(*number));
         let is_loose = linked.is_none() && recorded.is_none();
-        let is_dangling = matches!(self.found.link, FoundLink::Version(_));
+        let is_dangling = matches!(self.link, FoundLink::Version(_));
         if is_loose && (is_dangling || self.is_first) {
             // Nothing says which one: the highest version that looks whole.
             return self
@@ -346,14 +366,14 @@ impl Case<'_> {
         let was_told = known.is_some_and(|known| {
             !known.versions.is_empty() && versions_in_flight(known).next().is_none()
         });
-        let has_link = matches!(self.found.link, FoundLink::Version(_));
+        let has_link = matches!(self.link, FoundLink::Version(_));
         if known.is_some_and(|known| known.unlinked) && !has_link {
             return Ok(Standing::Unlinked);
         }
         if known.is_some_and(|known| known.unlinked) && has_link {
             self.differs("its link was put back");
         }
-        if self.found.link == FoundLink::Flat && self.is_adopting(current) {
+        if self.link == FoundLink::Flat && self.is_adopting(current) {
             self.outcome.fixes.push(Fix::AdoptFlat(current));
             return self.archived(current);
         }
@@ -361,7 +381,7 @@ impl Case<'_> {
             self.differs("its link was removed");
             return Ok(Standing::Unlinked);
         }
-        if self.found.link != FoundLink::Version(current) {
+        if self.link != FoundLink::Version(current) {
             self.outcome.fixes.push(Fix::MoveLink(current));
         }
         self.archived(current)
@@ -376,7 +396,7 @@ impl Case<'_> {
     }
 
     fn is_taken(&self) -> bool {
-        matches!(self.found.link, FoundLink::Flat | FoundLink::Other)
+        matches!(self.link, FoundLink::Flat | FoundLink::Other)
     }
 
     fn archived(&mut self, current: u64) -> io::Result<Standing> {

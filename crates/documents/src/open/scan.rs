@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use storage::{Kind, Storage};
 
+use super::nesting;
 use crate::OpenError;
 use crate::layout::{self, LinkTarget, OWN_DIR, Place, VERSIONS_DIR};
 use crate::migrate;
@@ -46,7 +47,13 @@ pub(crate) fn scan(
     let mut converted = 0;
     let mut left = vec![PathBuf::new()];
     while let Some(dir) = left.pop() {
+        if is_lost_and_found(storage, &dir) {
+            continue;
+        }
         let names = read_names(storage, &dir)?;
+        if !dir.as_os_str().is_empty() && names.dirs.iter().any(|name| name == OWN_DIR) {
+            nesting::check_descendant(storage, &dir)?;
+        }
         let is_shelf = dir.ends_with(VERSIONS_DIR);
         let is_own = |name: &str| dir.as_os_str().is_empty() && name == OWN_DIR;
         // What lies in a directory of versions is walked by whoever reads the versions.
@@ -56,6 +63,12 @@ pub(crate) fn scan(
         converted += scan_documents(storage, temps, &dir, &names, &mut left, visit)?;
     }
     Ok(converted)
+}
+
+/// True for the inaccessible `lost+found` at the root of an ext4 volume.
+pub(crate) fn is_lost_and_found(storage: &dyn Storage, dir: &Path) -> bool {
+    let is_denied = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
+    dir == Path::new("lost+found") && storage.read_dir(dir, &mut |_| {}).is_err_and(is_denied)
 }
 
 /// The names of one directory that matter.

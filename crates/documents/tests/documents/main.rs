@@ -3,6 +3,7 @@
 mod clocks;
 mod concurrency;
 mod crash;
+mod directories;
 mod faults;
 mod folding;
 mod import;

@@ -61,6 +61,8 @@ impl Walk {
                 // A sandbox that forbids the call says this, but so does a file that may not be
                 // opened: only a second way of opening can tell.
                 Err(Errno::PERM | Errno::AGAIN) => {}
+                // PATH_MAX limits a path in one call, not the depth of a tree.
+                Err(Errno::NAMETOOLONG) => {}
                 Err(Errno::LOOP) => return Err(Refusal::Link.into()),
                 Err(Errno::XDEV) => return Err(Refusal::Outside.into()),
                 Err(Errno::NOTDIR) => return Err(not_a_directory(&self.root, path)),
