@@ -51,6 +51,8 @@ pub struct Watch {
     told: Cursor,
     /// Where the subscription begins, if what lies between was not looked for yet.
     behind: Option<Cursor>,
+    /// Events were discarded during a suspension, and the gap is not yet reported.
+    has_discarded: bool,
     /// A roster is to be told before anything else.
     owes_roster: bool,
     /// Deltas up to here are in the roster that was told.
@@ -74,6 +76,7 @@ impl Watch {
             replay,
             told,
             behind: None,
+            has_discarded: false,
             owes_roster: false,
             roster_as_of: Seq::ZERO,
         }
@@ -114,7 +117,7 @@ impl Watch {
 
     /// Everything of the topic up to here was told.
     pub fn position(&self) -> Cursor {
-        if self.replay.is_empty() && self.behind.is_none() {
+        if self.replay.is_empty() && self.behind.is_none() && !self.has_discarded {
             self.subscription.position()
         } else {
             self.told.clone()
@@ -207,6 +210,7 @@ impl Watch {
 
     /// Passes over everything that is there.
     fn discard(&mut self) -> Next {
+        self.has_discarded = true;
         self.replay.clear();
         self.behind = None;
         loop {
@@ -223,6 +227,7 @@ impl Watch {
         if let Next::Closed = self.discard() {
             return Next::Closed;
         }
+        self.has_discarded = false;
         self.told = self.subscription.position();
         self.owes_roster = self.topic.declaration().has_presence();
         self.hub.counters().gaps.add(1);

@@ -400,3 +400,19 @@ fn publishing_from_a_socket_wants_the_channels_leave() {
     let other = hub.publish(&scope("kept?id=1"), "typing", data, at(0));
     assert_eq!(other.unwrap_err(), Refusal::UndeclaredEvent);
 }
+
+#[test]
+fn the_position_of_a_suspended_subscription_stays_before_the_discarded_events() {
+    let hub = default_hub();
+    let socket = hub.open("s", ada());
+    let mut joined = join(&socket, "asked?id=1").unwrap();
+    let before = joined.watch.position();
+    let question = socket.recheck().questions.remove(0);
+    socket.settle(&question, Verdict::Undecided);
+    publish(&hub, "asked?id=1", 1);
+    assert!(told(&mut joined.watch).is_empty());
+    assert_eq!(joined.watch.position(), before);
+    socket.settle(&question, Verdict::Allowed);
+    assert_eq!(told(&mut joined.watch), ["gap revoked"]);
+    assert_eq!(joined.watch.position(), hub.head());
+}
