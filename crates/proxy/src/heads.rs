@@ -5,8 +5,8 @@ use std::io::Write;
 use std::net::IpAddr;
 
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, EXPECT, Entry, FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue,
-    PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, Entry, FORWARDED, HOST, HeaderMap, HeaderName,
+    HeaderValue, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE, TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Version};
@@ -88,6 +88,17 @@ pub(crate) fn name_host(head: &mut Parts, fallback: &HeaderValue) {
     if let Some(value) = HeaderValue::from_str(name).ok().filter(|_| !is_same) {
         head.headers.insert(HOST, value);
     }
+}
+
+/// Joins the `Cookie` headers that an HTTP/2 client may have split (RFC 9113, section 8.2.3).
+pub(crate) fn join_cookies(headers: &mut HeaderMap) {
+    let cookies = headers.get_all(COOKIE);
+    if cookies.iter().nth(1).is_none() {
+        return;
+    }
+    let parts: Vec<&[u8]> = cookies.iter().map(HeaderValue::as_bytes).collect();
+    let joined = HeaderValue::from_bytes(&parts.join(&b"; "[..]));
+    headers.insert(COOKIE, joined.expect("the parts are valid header values"));
 }
 
 /// Takes away what was meant for us alone. An upgrade that is asked for, or agreed to, stays.

@@ -195,6 +195,7 @@ impl Proxy {
         };
         let mut lease = self.reach(way, company).await?;
         let back_end = lease.turn.back_end();
+        heads::join_cookies(&mut head.headers);
         heads::name_host(&mut head, &back_end.origin.authority);
         if let Some(client) = client {
             heads::tell_client(&mut head.headers, client, self.trust);
