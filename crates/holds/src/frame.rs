@@ -9,7 +9,7 @@ use feed::{Change, Kept};
 use wire::{Cursor, Seq};
 
 use crate::channel::Channel;
-use crate::item::Item;
+use crate::item::{Item, Variant};
 
 /// Bytes of a publication besides its content: its position, names, pointers and counts.
 const OVERHEAD_BYTES: usize = 384;
@@ -97,6 +97,25 @@ impl Frame {
     /// True if somebody who follows `channels` was told the same just before, by another of them.
     pub(crate) fn is_repeat_on(&self, channels: &[Channel]) -> bool {
         self.0.twins.iter().any(|twin| channels.contains(twin))
+    }
+
+    /// The frame as a hold granted at `granted` receives it. An instruction to close applies only
+    /// to the holds that were open when it was published.
+    pub(crate) fn for_hold(self, granted: Seq) -> Self {
+        let is_stale =
+            |item: &&Item| self.seq() <= granted && item.variants.iter().any(Variant::closes);
+        let Some(mut item) = self.item().filter(is_stale).cloned() else {
+            return self;
+        };
+        item.variants.retain(|variant| !variant.closes());
+        let (content, twins) = (Content::Item(Box::new(item)), self.0.twins.clone());
+        Self::new(
+            self.cursor().clone(),
+            self.at(),
+            self.channel().clone(),
+            content,
+            twins,
+        )
     }
 
     pub(crate) fn at(&self) -> Duration {

@@ -168,7 +168,13 @@ impl Hub {
                 let named = (frame.channel().clone(), id.into());
                 state.order.recall(named, now + left, now);
             }
-            hub.keep(&mut state, frame);
+            if is_marker(&frame) {
+                state.history.forget_all(one.seq);
+                // Release 3a063c3 issued the sequence after a marker without journalling it.
+                state.last = state.last.max(one.seq.next());
+            } else {
+                hub.keep(&mut state, frame);
+            }
         }
         drop(state);
         hub
@@ -255,17 +261,8 @@ impl Hub {
     /// Says that something was lost and nobody knows of which channel: everybody who is held is
     /// told a gap, and so is whoever comes back from before.
     pub fn lose_all(&self, now: Duration) -> Result<(), PublishError> {
-        // A place of its own on the disk, so that no position from before can be taken for one from
-        // after, whatever happens to this process.
         let marker = Channel::new(MARKER).expect("it is a legal name");
-        self.lose(&[marker], now)?;
-        let mut state = self.state();
-        let head = state.last.next();
-        state.last = head;
-        state.history.forget_all(head);
-        self.shared.feed.skip(head);
-        drop(state);
-        Ok(())
+        self.lose(&[marker], now)
     }
 
     /// Counts a stream on `channels` until the receiver is dropped.
@@ -495,6 +492,10 @@ impl Hub {
 
     fn tell(&self, state: &mut State, frame: Frame) {
         let (seq, placed) = (frame.cursor().seq, frame.placed());
+        if is_marker(&frame) {
+            state.history.forget_all(seq);
+            return self.shared.feed.skip(seq);
+        }
         state.stats.published += u64::from(frame.item().is_some());
         self.keep(state, frame);
         let told = self.shared.feed.publish_at(seq, placed);
@@ -534,6 +535,11 @@ impl Hub {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// True for the record of a loss on all channels.
+fn is_marker(frame: &Frame) -> bool {
+    frame.item().is_none() && frame.channel().as_str() == MARKER
 }
 
 impl State {

@@ -9,6 +9,7 @@
 
 mod body;
 mod grip;
+mod link;
 mod parameters;
 
 use std::time::Duration;

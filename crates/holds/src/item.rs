@@ -145,6 +145,26 @@ impl Item {
         Self::new(channel, Variant::Event(event))
     }
 
+    /// An event from a JSON publication: string data is unquoted, other JSON is sent as written.
+    pub fn json_event(
+        channel: Channel,
+        name: Option<&str>,
+        data: &RawValue,
+    ) -> serde_json::Result<Self> {
+        if name.is_some_and(|name| name.contains(['\r', '\n', '\0'])) {
+            return Err(serde::de::Error::custom("the name of an event is one line"));
+        }
+        let json = data.get();
+        let text = json
+            .starts_with('"')
+            .then(|| serde_json::from_str::<String>(json));
+        Ok(Self::event(
+            channel,
+            name,
+            text.transpose()?.as_deref().unwrap_or(json),
+        ))
+    }
+
     /// The item under its publisher's own name for it. An empty one is none: all items without a
     /// name would be taken for one.
     pub fn named(self, id: &str) -> Result<Self, LongId> {
@@ -185,6 +205,16 @@ impl Item {
 }
 
 impl Variant {
+    /// True if it closes the holds that receive it.
+    pub(crate) const fn closes(&self) -> bool {
+        matches!(
+            self,
+            Self::End(_)
+                | Self::Stream(StreamAction::Close)
+                | Self::Socket(SocketAction::Close { .. })
+        )
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Self::End(session) => meta_bytes(session),

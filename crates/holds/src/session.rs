@@ -19,14 +19,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use feed::Outlet;
-use wire::{Cursor, GapReason};
+use wire::{Cursor, GapReason, Seq};
 
 use crate::channel::Channel;
 use crate::filter::{self, LastIds};
 use crate::frame::Frame;
 use crate::hub::{Hub, Receiver};
 use crate::instruction::{Dialect, Hold, Joining, Link, Mode};
-use crate::item::{Item, StreamAction, Variant};
+use crate::item::{StreamAction, Variant};
 use crate::keep_alive::Rhythm;
 use crate::limits::{LINK_PAUSE, LINK_TRIES_MAX};
 use crate::tally::Tally;
@@ -47,8 +47,13 @@ pub struct Session {
     /// Everything up to here was told; kept while nothing is read.
     position: Cursor,
     asking: Asking,
-    /// The publication for which the link was asked last.
-    doubted: Option<Cursor>,
+    /// The head of the hub when the hold was granted.
+    granted: Seq,
+    /// The head of the hub when an out-of-order item last caused a link request. The response
+    /// accounts for every item up to here.
+    confirmed: Seq,
+    /// `position` has moved past a gap that the link is expected to fill.
+    has_gap: bool,
     words: VecDeque<Bytes>,
     tally: Tally,
     ending: Option<Ending>,
@@ -173,7 +178,9 @@ impl Session {
             watch: None,
             position: hub.head(),
             asking: Asking::No,
-            doubted: None,
+            granted: hub.head().seq,
+            confirmed: Seq::ZERO,
+            has_gap: false,
             words: VecDeque::new(),
             tally: Tally::default(),
             ending: None,
@@ -259,6 +266,11 @@ impl Session {
         }
     }
 
+    /// Reports a gap because the client's position could not be parsed.
+    pub fn report_malformed_position(&mut self) {
+        self.tell_gap(GapReason::Malformed);
+    }
+
     /// The terms that the stream is spoken to on.
     pub const fn terms(&self) -> &Terms {
         &self.terms
@@ -276,6 +288,8 @@ impl Session {
             let channel = &joining.channel;
             let begin = match joining.prev_id.as_deref() {
                 Some(id) => match self.hub.after_id(channel, id) {
+                    // Rewinding would repeat the items without an id that came after it.
+                    Some(_) if self.is_at(channel, id) => Some(self.standing(channel)),
                     Some(cursor) => Some(cursor),
                     // Whatever the answer didn't have yet was published after it was asked for.
                     None if was_asked => {
@@ -295,6 +309,11 @@ impl Session {
         };
         let begins = hold.channels.iter().map(begin).collect();
         (begins, is_unknown)
+    }
+
+    /// True if `id` is the last one delivered on `channel` and nothing was skipped after it.
+    fn is_at(&self, channel: &Channel, id: &str) -> bool {
+        !self.has_gap && self.places.last_id(channel.as_str()) == Some(id)
     }
 
     /// Takes up an instruction. `was_asked` tells that it is as of after `position`.
@@ -331,6 +350,7 @@ impl Session {
         });
         self.places = Places(places.collect());
         self.say(self.places.render(words, &self.terms));
+        self.has_gap = missed.is_some();
         match (hold.mode, missed) {
             (Mode::Link, _) if self.next.is_none() => self.ending = Some(Ending::Closed),
             (Mode::Link, _) => {
@@ -383,7 +403,10 @@ impl Session {
             Next::Closed => self.ending = Some(Ending::Leaving),
             Next::Frame(frame) => self.take(&frame, now),
             Next::Gap { reason, .. } if self.next.is_none() => self.tell_gap(reason),
-            Next::Gap { .. } => self.ask(Why::Missed, now),
+            Next::Gap { .. } => {
+                self.has_gap = true;
+                self.ask(Why::Missed, now);
+            }
             Next::Idle => return false,
         }
         true
@@ -401,26 +424,39 @@ impl Session {
             return;
         }
         let follows = place.last_id.as_deref().is_none_or(|id| item.follows(id));
-        if place.is_chained && item.prev_id.is_some() && !item.is_unordered && !follows {
-            let is_doubted = self.doubted.as_ref() == Some(frame.cursor());
-            if self.next.is_some() && !is_doubted {
-                // It is read again if the answer doesn't have it.
-                self.position = frame.before();
-                self.doubted = Some(frame.cursor().clone());
-                return self.ask(Why::Missed, now);
+        let is_chained = place.is_chained && item.prev_id.is_some() && !item.is_unordered;
+        if is_chained && !follows {
+            if self.next.is_some() {
+                return self.confirm_position(frame, now);
             }
             self.tell_gap(GapReason::Hole);
+            if self.ending.is_some() {
+                return;
+            }
         }
         if let (true, Some(place)) = (is_ordered, self.places.get_mut(frame.channel())) {
             place.last_id.clone_from(&item.id);
             place.is_chained = true;
         }
         self.heard = now;
-        self.tell(frame, item, now);
+        // A close that follows the back end's `prev-id` is newer than the back end's response.
+        let granted = if is_chained { Seq::ZERO } else { self.granted };
+        self.tell(&frame.clone().for_hold(granted), now);
     }
 
-    fn tell(&mut self, frame: &Frame, item: &Item, now: Duration) {
-        let Some(place) = self.places.get(frame.channel()) else {
+    /// Requests the link because `frame` is out of order, and reads the frame again afterwards. If
+    /// it is still out of order, its publisher lags behind the back end and it is dropped. That
+    /// loses nothing: the next link request starts from the same id.
+    fn confirm_position(&mut self, frame: &Frame, now: Duration) {
+        if frame.cursor().seq > self.confirmed {
+            self.position = frame.before();
+            self.confirmed = self.hub.head().seq;
+            self.ask(Why::Missed, now);
+        }
+    }
+
+    fn tell(&mut self, frame: &Frame, now: Duration) {
+        let (Some(place), Some(item)) = (self.places.get(frame.channel()), frame.item()) else {
             return;
         };
         let session = &self.terms.session;
@@ -454,6 +490,7 @@ impl Session {
     }
 
     fn tell_gap(&mut self, reason: GapReason) {
+        self.has_gap = false;
         for place in &mut self.places.0 {
             place.is_chained = false;
         }

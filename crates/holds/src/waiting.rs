@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use feed::Outlet;
 use json_patch::Patch;
-use wire::{Cursor, GapReason};
+use wire::{Cursor, GapReason, Seq};
 
 use crate::filter::{self, LastIds};
 use crate::frame::Frame;
@@ -30,6 +30,8 @@ pub struct Waiting {
     _receiver: Receiver,
     joinings: Joinings,
     terms: Terms,
+    /// The head of the hub when the hold was granted.
+    granted: Seq,
     until: Duration,
     missed: Option<GapReason>,
 }
@@ -92,6 +94,7 @@ impl Waiting {
             _receiver: hub.receiver(channels),
             joinings: Joinings(hold.channels),
             terms,
+            granted: following.cursor.seq,
             until: now + missed.map_or(hold.timeout, |_| MISSED_PAUSE),
             missed,
         }
@@ -103,8 +106,10 @@ impl Waiting {
         let mut cursor = None;
         while events.len() < ANSWER_BYTES_MAX {
             let frame = match self.watch.next() {
-                Next::Closed => return Some(self.own(None)),
-                Next::Frame(frame) => frame,
+                // The next request resumes after these events and finds the rest.
+                Next::Closed | Next::Gap { .. } if cursor.is_some() => break,
+                Next::Closed => return Some(self.own(self.missed)),
+                Next::Frame(frame) => frame.for_hold(self.granted),
                 Next::Gap { reason, .. } => return Some(self.own(Some(reason))),
                 Next::Idle => break,
             };
@@ -127,6 +132,11 @@ impl Waiting {
             return Some(Answered { reply, cursor });
         }
         (self.until <= now).then(|| self.own(self.missed))
+    }
+
+    /// The gap before the start of the hold. It must be reported with every kind of reply.
+    pub const fn gap(&self) -> Option<GapReason> {
+        self.missed
     }
 
     /// When it is answered in any case.

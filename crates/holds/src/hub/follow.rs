@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use feed::{Merged, Outlet};
-use wire::{Cursor, GapReason};
+use wire::{Cursor, GapReason, Seq};
 
 use super::{Following, Hub, Since, State};
 use crate::channel::Channel;
@@ -18,6 +18,17 @@ impl Hub {
         &self,
         channels: &[Channel],
         since: Since<'_>,
+        outlet: &Arc<Outlet>,
+    ) -> Following {
+        self.follow_granted(channels, since, self.head().seq, outlet)
+    }
+
+    /// Follows `channels` for a hold that was granted at `granted`.
+    fn follow_granted(
+        &self,
+        channels: &[Channel],
+        since: Since<'_>,
+        granted: Seq,
         outlet: &Arc<Outlet>,
     ) -> Following {
         let mut state = self.state();
@@ -35,7 +46,8 @@ impl Hub {
         let (cursor, replay, missed) = match (missed, since) {
             (Ok(replay), Since::After(cursor)) => {
                 state.stats.resumed += 1;
-                (cursor.clone(), replay, None)
+                let replay = replay.into_iter().map(|frame| frame.for_hold(granted));
+                (cursor.clone(), replay.collect(), None)
             }
             (Ok(_), _) => (head, VecDeque::new(), None),
             (Err(reason), _) => {
@@ -102,7 +114,7 @@ impl Hub {
     ) -> Following {
         let scopes = channels.iter().map(Channel::scope);
         let Ok(merged) = Merged::open(&self.shared.feed, scopes, Some(from), outlet) else {
-            let mut following = self.follow(channels, Since::After(from), outlet);
+            let mut following = self.follow_granted(channels, Since::After(from), from.seq, outlet);
             // It was here all the time, and slow.
             following.missed = following.missed.map(|_| GapReason::Lapped);
             return following;

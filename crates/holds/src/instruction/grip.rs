@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName};
 
+use super::link::{decode_header, escape};
 use super::parameters::{self, Element, unquote};
 use super::{Dialect, Fault, Fields, Hold, Instruction, Joining, Link, Mode, Status};
 use crate::channel::Channel;
@@ -73,8 +74,8 @@ pub(super) fn read(fields: &Fields) -> Result<Instruction, Fault> {
     if let Some(text) = fields.texts(TIMEOUT, "Grip-Timeout")?.first() {
         hold.timeout = seconds(text, "Grip-Timeout")?.max(TIMEOUT_MIN);
     }
-    for text in fields.texts(LINK, "Grip-Link")? {
-        for element in parameters::list(text) {
+    for (_, value) in fields.0.iter().filter(|(name, _)| name == LINK) {
+        for element in parameters::list(&decode_header(value.as_bytes())) {
             link(&element, &mut hold)?;
         }
     }
@@ -152,7 +153,7 @@ fn link(element: &Element<'_>, hold: &mut Hold) -> Result<(), Fault> {
         .value
         .strip_prefix('<')
         .and_then(|uri| uri.strip_suffix('>'));
-    let uri: Box<str> = uri.ok_or(Fault::Field("Grip-Link"))?.into();
+    let uri: Box<str> = escape(uri.ok_or(Fault::Field("Grip-Link"))?).into();
     let parameter = |name: &str| element.parameters().find(|(own, _)| own == name);
     match parameter("rel").map(|(_, rel)| rel).as_deref() {
         Some("next") => {

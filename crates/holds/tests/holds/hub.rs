@@ -519,3 +519,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_loss_on_all_channels_survives_a_restart_and_its_sequence_is_not_reused() {
+    let disk = CrashingDisk::new();
+    let hub = open(&disk, 1).unwrap();
+    let before = publish(&hub, "a", "x").seq.get();
+    hub.lose_all(NOW).unwrap();
+    let after = hub.head().seq.get();
+    drop(hub);
+    let hub = open(&disk.kill(), 2).unwrap();
+    let next = publish(&hub, "a", "y").seq.get();
+    assert_eq!(return_to(&hub, &["a"], after), Ok(vec![next]));
+    assert_eq!(return_to(&hub, &["a"], before), Err(GapReason::TooOld));
+}

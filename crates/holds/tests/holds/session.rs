@@ -303,3 +303,67 @@ fn a_quiet_link_is_not_asked_all_the_time() {
     session.answered(Some(hold(&fields)), &Bytes::new(), SECOND);
     assert!(matches!(say(&mut session, SECOND).1, Step::Wait { .. }));
 }
+
+/// The output of a session whose back end responds to every link request with `headers`.
+fn drain(session: &mut Session, headers: &[(&str, &str)], now: Duration) -> String {
+    let mut output = String::new();
+    for _ in 0..5 {
+        let (text, step) = say(session, now);
+        output += &text;
+        match step {
+            Step::Ask(_) => session.answered(Some(hold(headers)), &Bytes::new(), now),
+            Step::Wait { .. } => return output,
+            step => panic!("{step:?} after {output:?}"),
+        }
+    }
+    panic!("the link is requested in a loop; output: {output:?}");
+}
+
+fn publish_without_id(hub: &Hub, stream: &str) {
+    let json = format!(r#"{{"items":[{{"channel":"c","http-stream":{stream}}}]}}"#);
+    let items = parse_items(json.as_bytes()).expect("valid items");
+    hub.publish(items, Duration::ZERO).expect("publishes");
+}
+
+#[test]
+fn items_of_a_lagging_publisher_are_not_delivered_twice() {
+    for batch_len in 1..=5 {
+        let hub = hub();
+        publish(&hub, 1, "");
+        let headers = [STREAM, ("Grip-Channel", "c; prev-id=5"), NEXT];
+        let mut session = begin(&hub, &headers, true);
+        let mut output = drain(&mut session, &headers, SECOND);
+        for batch in [2, 3, 4, 5, 6].chunks(batch_len) {
+            batch.iter().for_each(|id| publish(&hub, *id, ""));
+            output += &drain(&mut session, &headers, SECOND);
+        }
+        assert_eq!(output, "6 ", "batches of {batch_len}");
+    }
+}
+
+#[test]
+fn a_link_request_does_not_replay_items_without_an_id() {
+    let hub = hub();
+    publish(&hub, 1, "");
+    let headers = [STREAM, ("Grip-Channel", "c; prev-id=1"), NEXT];
+    let mut session = begin(&hub, &headers, true);
+    publish_without_id(&hub, r#"{"content":"once"}"#);
+    publish_without_id(&hub, r#"{"action":"hint"}"#);
+    assert_eq!(drain(&mut session, &headers, SECOND), "once");
+}
+
+#[test]
+fn a_close_applies_only_to_sessions_that_were_open() {
+    let hub = hub();
+    publish(&hub, 1, "");
+    let headers = [STREAM, ("Grip-Channel", "c; prev-id=1")];
+    let mut open = begin(&hub, &headers, true);
+    publish_without_id(&hub, r#"{"action":"close"}"#);
+    publish(&hub, 2, "");
+    assert_eq!(
+        say(&mut open, SECOND),
+        (String::new(), Step::End(Ending::Closed))
+    );
+    let mut later = begin(&hub, &headers, true);
+    assert_eq!(drain(&mut later, &headers, SECOND), "2 ");
+}
