@@ -4,7 +4,8 @@
 //! nothing. [`Authority::poll`] reads both files and compares their text with what was taken, so a
 //! file that was edited, replaced by rename, or swapped behind a double link is seen alike, and so
 //! is an edit within one tick of the file system's clock. Whoever owns the runtime calls it every
-//! [`POLL_INTERVAL`], and [`Authority::reload`] on SIGHUP.
+//! [`POLL_INTERVAL`], and [`Authority::reload`] on SIGHUP. Transports call [`Authority::refresh`]
+//! for each request, so that a `tidings token` command has taken effect when it returns.
 //!
 //! A state is taken whole or not at all: a file that is gone, empty, unreadable or faulty keeps
 //! the grants that were in force, and [`Authority::problem`] says so until it is mended (D75). At
@@ -28,7 +29,7 @@ use crate::caller::TokenDigest;
 use crate::closed;
 use crate::file;
 use crate::grants::{Access, Grants, Token};
-use crate::pattern::Pattern;
+use crate::pattern::{self, Pattern};
 use crate::tokens::{self, FileFault};
 
 /// How often the files are looked at: a revocation must work well within a heartbeat of 20 s.
@@ -97,12 +98,14 @@ pub struct Authority(Arc<Inner>);
 
 struct Inner {
     grants: ArcSwap<Grants>,
-    /// `None` in dev mode, which has no files.
+    /// `None` in permanent dev mode.
     files: Option<Files>,
     /// Counts what `grants` held.
     revision: AtomicU64,
     listeners: Mutex<Vec<Listener>>,
     taken: Mutex<Taken>,
+    /// The tokens file as `refresh` last saw it.
+    identity: Mutex<Option<file::Identity>>,
 }
 
 /// What the grants in force were made of.
@@ -113,12 +116,28 @@ struct Taken {
     /// The places in force are not all in the file.
     unsaved: bool,
     problem: Option<String>,
+    /// The outcome of a `refresh`, kept for the next caller that logs outcomes.
+    unreported: Option<Reload>,
 }
 
 impl Authority {
     /// Everyone may do everything. Only for a server that nobody else's machine can reach.
     pub fn dev() -> Self {
         Self::with(Grants::new(Access::Dev, Vec::new()), None, Taken::default())
+    }
+
+    /// Dev mode that ends for good as soon as one of `files` exists.
+    pub fn dev_until_first_token(files: Files) -> Self {
+        Self::with(
+            Grants::new(Access::Dev, Vec::new()),
+            Some(files),
+            Taken::default(),
+        )
+    }
+
+    /// True if dev mode was requested with [`Self::dev`] and is not just the default.
+    pub fn is_explicit_dev(&self) -> bool {
+        self.0.files.is_none()
     }
 
     /// Reads the files; blocks on the disk.
@@ -140,6 +159,7 @@ impl Authority {
             revision: AtomicU64::new(1),
             listeners: Mutex::default(),
             taken: Mutex::new(taken),
+            identity: Mutex::default(),
         }))
     }
 
@@ -168,35 +188,65 @@ impl Authority {
     pub fn warnings(&self) -> Vec<String> {
         let exposed = |path: &&Path| file::is_open_to_others(path);
         let files = self.0.files.as_ref();
+        let grants = self.current();
         files
             .map(|files| files.tokens.as_path())
             .filter(exposed)
             .map(|path| format!("{} is open to others; make its mode 0600", path.display()))
             .into_iter()
+            .chain(pattern::directory_warnings(grants.pattern_lists()))
             .collect()
+    }
+
+    /// Reloads if the tokens file was created or replaced; otherwise costs one `stat`. An edit in
+    /// place is left to [`Self::poll`], which is less likely to find it half written.
+    pub fn refresh(&self) {
+        let Some(files) = &self.0.files else { return };
+        let current = file::identity(&files.tokens);
+        // Held during the reload, so that concurrent requests wait for the new grants.
+        let mut known = lock(&self.0.identity);
+        if current.is_some() && *known != current {
+            *known = current;
+            let outcome = self.poll();
+            lock(&self.0.taken).unreported = Some(outcome);
+        }
     }
 
     /// Looks at the files; a problem that was told is not told again. Blocks on the disk.
     pub fn poll(&self) -> Reload {
         let before = self.problem();
-        match self.reload() {
+        self.or_unreported(match self.read_files() {
             Reload::Kept(problem) if before.as_ref() == Some(&problem) => Reload::Unchanged,
             reload => reload,
-        }
+        })
     }
 
     /// Looks at the files and tells every problem. Blocks on the disk.
     pub fn reload(&self) -> Reload {
+        self.or_unreported(self.read_files())
+    }
+
+    fn or_unreported(&self, outcome: Reload) -> Reload {
+        let earlier = lock(&self.0.taken).unreported.take();
+        earlier
+            .filter(|_| outcome == Reload::Unchanged)
+            .unwrap_or(outcome)
+    }
+
+    fn read_files(&self) -> Reload {
         let Some(files) = &self.0.files else {
             return Reload::Unchanged;
         };
         let mut taken = lock(&self.0.taken);
         let mut outcome = Reload::Unchanged;
+        let mut install = |grants| {
+            self.0.grants.store(Arc::new(grants));
+            self.0.revision.fetch_add(1, Ordering::Release);
+            outcome = Reload::Taken;
+        };
         let result = load(files, &mut taken, &self.current()).and_then(|grants| {
             if let Some(grants) = grants {
-                self.0.grants.store(Arc::new(grants));
-                self.0.revision.fetch_add(1, Ordering::Release);
-                outcome = Reload::Taken;
+                install(grants);
             }
             if taken.unsaved {
                 save(files, &self.current())?;
@@ -204,6 +254,10 @@ impl Authority {
             }
             Ok(())
         });
+        // An invalid first tokens file must not leave the server writable.
+        if result.is_err() && self.current().is_dev() && files.tokens.exists() {
+            install(Grants::new(Access::NoTokens, Vec::new()));
+        }
         let problem = result.err().map(|error| error.to_string());
         let changed = outcome == Reload::Taken;
         if let Some(problem) = &problem {

@@ -6,8 +6,9 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 /// The largest file that is read: [`crate::TOKENS_MAX`] tokens of a few patterns each fit well.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -65,11 +66,25 @@ fn write_new(temporary: &Path, old: &Path, text: &str) -> io::Result<()> {
         .create_new(true)
         .mode(MODE)
         .open(temporary)?;
+    // The server must still be able to read a file that was edited under `sudo`. Other users can
+    // keep at most the group, so a refusal is not an error.
+    let owner = fs::metadata(old).or_else(|_| fs::metadata(directory_of(old)))?;
+    let _ = fchown(&file, Some(owner.uid()), Some(owner.gid()))
+        .or_else(|_| fchown(&file, None, Some(owner.gid())));
     if let Ok(metadata) = fs::metadata(old) {
         file.set_permissions(metadata.permissions())?;
     }
     file.write_all(text.as_bytes())?;
     file.sync_all()
+}
+
+/// The inode and creation time of a file. It changes with [`replace`], not with an edit in place.
+pub(crate) type Identity = (u64, SystemTime);
+
+pub(crate) fn identity(path: &Path) -> Option<Identity> {
+    let metadata = fs::metadata(path).ok()?;
+    let created = metadata.created().or_else(|_| metadata.modified()).ok()?;
+    Some((metadata.ino(), created))
 }
 
 /// Holds the directory of `path` against other commands that edit files in it.

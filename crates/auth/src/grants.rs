@@ -135,6 +135,19 @@ impl Grants {
         &self.closed
     }
 
+    /// The protected paths, and the read and publish patterns of each token.
+    pub(crate) fn pattern_lists(&self) -> Vec<&[Pattern]> {
+        let mut lists = vec![self.closed()];
+        if let Access::Tokens(tokens) = &self.access {
+            lists.extend(
+                tokens
+                    .values()
+                    .flat_map(|token| [&*token.read, &*token.publish]),
+            );
+        }
+        lists
+    }
+
     /// Tokens of the file, those that ran out included.
     pub fn token_count(&self) -> usize {
         match &self.access {

@@ -3,24 +3,28 @@
 //! A token is taken if a known key signed it with that key's own algorithm, it has not run out, it
 //! is valid already, and its audience and issuer are those that are expected. The algorithm comes
 //! from the key and never from the token, so that neither `none` nor a public key used as a secret
-//! passes. Only HS256, ES256 and EdDSA exist here.
+//! passes.
 //!
 //! Keys come from the configuration and, renewed while the server runs, from a JWKS document that
 //! the shell fetches; [`TokenError::UnknownKey`] tells it that fetching again may help. Time is an
 //! argument. Nothing here keeps a token.
 
+mod fetches;
 mod keys;
 mod signer;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use jiff::{SignedDuration, Timestamp};
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::{Header, Validation, crypto};
+use jsonwebtoken::{Algorithm, Header, Validation, crypto};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
 use crate::Claims;
 
+use fetches::Fetches;
 use keys::Key;
 pub use keys::{KEYS_MAX, KeyError, Keys, SECRET_LEN_MIN};
 pub use signer::Signer;
@@ -50,19 +54,21 @@ pub fn is_token_shaped(text: &str) -> bool {
 /// What the claims of every token must say.
 #[derive(Clone, Debug, Default)]
 pub struct Expected {
-    /// One of the token's `aud`, if given.
+    /// An audience or a comma-separated list of them. The token's `aud` must contain one; a token
+    /// without `aud`, such as a Cognito access token, is checked by its `client_id`.
     pub audience: Option<String>,
     /// The token's `iss`, if given.
     pub issuer: Option<String>,
 }
 
-/// Checks tokens. Shared by all faces; checking takes no lock.
+/// Checks tokens. Shared by all faces; a valid token takes no lock.
 #[derive(Debug)]
 pub struct Verifier {
     /// The keys of the configuration.
     own: Keys,
     /// The keys of the JWKS document that was fetched last.
     fetched: ArcSwap<Keys>,
+    fetches: Mutex<Fetches>,
     expected: Expected,
 }
 
@@ -73,6 +79,7 @@ impl Verifier {
         Self {
             own,
             fetched: ArcSwap::default(),
+            fetches: Mutex::default(),
             expected,
         }
     }
@@ -80,6 +87,26 @@ impl Verifier {
     /// Takes the keys of a document that was fetched, in place of those of the last one.
     pub fn rotate(&self, keys: Keys) {
         self.fetched.store(keys.into());
+        self.fetches().succeed();
+    }
+
+    /// Records that a fetch of the JWKS document is starting. [`Self::rotate`] records its success.
+    pub fn start_fetch(&self) {
+        self.fetches().start();
+    }
+
+    /// After [`TokenError::UnknownKey`]: true if the rejection is temporary, because the JWKS
+    /// document has not been fetched since the token's key id was first seen.
+    pub fn is_key_pending(&self, token: &str) -> bool {
+        jsonwebtoken::decode_header(token).is_ok_and(|header| {
+            let is_pending = self.fetches().is_pending(header.kid.clone());
+            // A fetch may have finished since the token was rejected.
+            is_pending || self.fetched.load().has(header.kid.as_deref())
+        })
+    }
+
+    fn fetches(&self) -> MutexGuard<'_, Fetches> {
+        self.fetches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The claims of `token`, if it is good at `now`.
@@ -90,7 +117,17 @@ impl Verifier {
         let header = jsonwebtoken::decode_header(token).map_err(|error| refusal(error.kind()))?;
         let fetched = self.fetched.load();
         let keys = self.own.iter().chain(fetched.iter());
-        let members = check_signature(token, &header, keys)?;
+        let members = check_signature(token, &header, keys).map_err(|error| {
+            // Configured keys have no id, so failing against them says nothing about this key.
+            let is_unknown = keys::is_supported(header.alg)
+                && !fetched.has(header.kid.as_deref())
+                && self.fetches().has_source();
+            if is_unknown {
+                TokenError::UnknownKey
+            } else {
+                error
+            }
+        })?;
         self.check_claims(members, now)
     }
 
@@ -107,14 +144,18 @@ impl Verifier {
         if date(&members, "nbf")?.is_some_and(|begins| later(now) < begins) {
             return Err(TokenError::NotYetValid);
         }
-        let names = |claim: &str, expected: &Option<String>| {
-            let name = expected.as_deref();
-            name.is_none_or(|name| is_or_has(members.get(claim), name))
+        let Expected { audience, issuer } = &self.expected;
+        let claim = members.get("aud").or_else(|| members.get("client_id"));
+        let is_ours = |list: &str| {
+            is_or_has(claim, list) || list.split(',').any(|name| is_or_has(claim, name.trim()))
         };
-        if !names("aud", &self.expected.audience) {
+        if !audience.as_deref().is_none_or(is_ours) {
             return Err(TokenError::Audience);
         }
-        if !names("iss", &self.expected.issuer) {
+        if !issuer
+            .as_deref()
+            .is_none_or(|name| is_or_has(members.get("iss"), name))
+        {
             return Err(TokenError::Issuer);
         }
         Ok(Claims::new(members, Some(expires)))
@@ -128,17 +169,17 @@ fn check_signature<'a>(
     keys: impl Iterator<Item = &'a Key>,
 ) -> Result<Map<String, Value>, TokenError> {
     // Another key of the issuer's would not help against an algorithm that nobody here takes.
-    let is_taken = keys::ALGORITHMS.contains(&header.alg);
+    let is_taken = keys::is_supported(header.alg);
     let mut refused = match is_taken {
         true => TokenError::UnknownKey,
         false => TokenError::Algorithm,
     };
     for key in keys.filter(|key| key.may_be(header.kid.as_deref())) {
-        if key.algorithm() != header.alg {
+        if !key.allows(header.alg) {
             refused = TokenError::Algorithm;
             continue;
         }
-        match jsonwebtoken::decode(token, key.decoding(), &signature_alone(key)) {
+        match jsonwebtoken::decode(token, key.decoding(), &signature_alone(header.alg)) {
             Ok(token) => return Ok(token.claims),
             Err(error) => refused = refusal(error.kind()),
         }
@@ -147,8 +188,8 @@ fn check_signature<'a>(
 }
 
 /// The library checks the signature; the claims are checked against our own clock.
-fn signature_alone(key: &Key) -> Validation {
-    let mut validation = Validation::new(key.algorithm());
+fn signature_alone(algorithm: Algorithm) -> Validation {
+    let mut validation = Validation::new(algorithm);
     validation.required_spec_claims.clear();
     validation.validate_exp = false;
     validation.validate_nbf = false;
@@ -197,7 +238,7 @@ fn is_or_has(claim: Option<&Value>, name: &str) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TokenError {
     /// The token names another algorithm than the key's own, or one that is not taken at all.
-    #[error("it is not signed as its key is for; HS256, ES256 and EdDSA are taken")]
+    #[error("its algorithm is unsupported or does not match the key")]
     Algorithm,
     /// The token is for somebody else.
     #[error("the audience is not ours")]

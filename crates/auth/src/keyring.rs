@@ -17,7 +17,7 @@ use crate::caller::TokenDigest;
 use crate::closed;
 use crate::file;
 use crate::grants::Token;
-use crate::pattern::Pattern;
+use crate::pattern::{Pattern, directory_warnings};
 use crate::tokens;
 
 /// A token's label names it in the log and in commands; longer ones don't fit a line.
@@ -117,6 +117,22 @@ pub struct Listing {
     pub places: Vec<Place>,
     /// Others than the owner may read or write the tokens file.
     pub exposed: bool,
+}
+
+impl Listing {
+    /// Warnings about patterns that match a directory but not the documents in it.
+    pub fn pattern_warnings(&self) -> Vec<String> {
+        let protected: Vec<_> = self
+            .places
+            .iter()
+            .map(|path| path.pattern.clone())
+            .collect();
+        let granted = self
+            .tokens
+            .iter()
+            .flat_map(|token| [&*token.read, &*token.publish]);
+        Vec::from_iter(directory_warnings(granted.chain([&*protected])))
+    }
 }
 
 /// Why an edit was refused. Nothing was changed.

@@ -12,6 +12,7 @@
 //! directory `PATH/`, which is how reading is granted and closed: a bare directory is what its
 //! trailing slash is. Matching allocates nothing.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -36,6 +37,23 @@ impl Pattern {
     /// The pattern as it was written.
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+
+    /// True if it names a directory and matches none of the documents in it, as `/private/` and
+    /// `/private` do. Document names end in `.md`; the channels under `/.holds/` have any name.
+    fn is_directory_only(&self) -> bool {
+        let name = self.text.rsplit('/').next().unwrap_or_default();
+        let is_document = name.ends_with(".md") || name.contains(['*', '?', '[']);
+        self.directory || !(is_document || self.text.starts_with("/.holds/"))
+    }
+
+    /// For a pattern that names only a directory, the pattern that includes its contents.
+    pub fn with_contents(&self) -> Option<Self> {
+        let directory = self
+            .is_directory_only()
+            .then(|| self.text.trim_end_matches('/'))?;
+        // A pattern can have only one `**`.
+        format!("{directory}/**").parse().ok()
     }
 
     /// True if `path`, taken as the name of a document, is meant.
@@ -99,6 +117,27 @@ impl Pattern {
         };
         begins && ends(&mut names) && (!tail.is_empty() || names.next().is_some())
     }
+}
+
+/// A warning for each pattern that names only a directory, unless its list covers the contents.
+pub(crate) fn directory_warnings<'a>(
+    lists: impl IntoIterator<Item = &'a [Pattern]>,
+) -> BTreeSet<String> {
+    let mut warnings = BTreeSet::new();
+    for list in lists {
+        for pattern in list.iter().filter(|pattern| pattern.is_directory_only()) {
+            let fix = match pattern.with_contents() {
+                Some(wider) if list.contains(&wider) => continue,
+                Some(wider) => wider.text,
+                None => format!("{}/*", pattern.text.trim_end_matches('/')),
+            };
+            warnings.insert(format!(
+                "the pattern `{pattern}` matches only the directory, so it neither protects nor \
+                 grants the documents in it; use `{fix}`"
+            ));
+        }
+    }
+    warnings
 }
 
 impl FromStr for Pattern {

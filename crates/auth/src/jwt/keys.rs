@@ -1,7 +1,7 @@
-//! The keys that may sign tokens, each with the one algorithm that it is for.
+//! The keys that may sign tokens, each with the algorithms that it is for.
 
-use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey};
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use serde_json::Value;
 use thiserror::Error;
 
@@ -12,75 +12,85 @@ pub const KEYS_MAX: usize = 32;
 /// Bytes of a shared secret at least: as many as the hash gives (RFC 7518, 3.2).
 pub const SECRET_LEN_MIN: usize = 32;
 
-/// The algorithms of all keys.
-pub(super) const ALGORITHMS: [Algorithm; 3] =
-    [Algorithm::HS256, Algorithm::ES256, Algorithm::EdDSA];
+/// What an RSA key verifies, unless its JWK names one algorithm.
+const RSA: &[Algorithm] = &[
+    Algorithm::RS256,
+    Algorithm::RS384,
+    Algorithm::RS512,
+    Algorithm::PS256,
+    Algorithm::PS384,
+    Algorithm::PS512,
+];
 
-/// Bytes of the uncompressed point of a P-256 key; that of P-384 is longer.
+/// RFC 7518, section 3.3, requires a modulus of at least 2048 bits.
+const RSA_MODULUS_LEN_MIN: usize = 256;
+
+/// Bytes of an uncompressed point.
 const P256_POINT_LEN: usize = 65;
+const P384_POINT_LEN: usize = 97;
 
 /// Bytes of an Ed25519 key.
 const ED25519_KEY_LEN: usize = 32;
 
+pub(super) fn is_supported(algorithm: Algorithm) -> bool {
+    use Algorithm::{ES256, ES384, EdDSA, HS256};
+    matches!(algorithm, HS256 | ES256 | ES384 | EdDSA) || RSA.contains(&algorithm)
+}
+
 #[derive(Debug)]
 pub(super) struct Key {
     id: Option<String>,
-    algorithm: Algorithm,
+    algorithms: Vec<Algorithm>,
     decoding: DecodingKey,
 }
 
 impl Key {
-    fn new(
-        id: Option<String>,
-        algorithm: Algorithm,
-        decoding: DecodingKey,
-    ) -> Result<Self, KeyError> {
-        let bytes = decoding
-            .try_get_as_bytes()
-            .map_err(|_| KeyError::Unreadable)?;
-        let fits = match algorithm {
-            Algorithm::ES256 => bytes.len() == P256_POINT_LEN,
-            Algorithm::EdDSA => bytes.len() == ED25519_KEY_LEN,
-            _ if bytes.len() < SECRET_LEN_MIN => return Err(KeyError::ShortSecret),
-            _ => true,
+    /// Derives the algorithms from the type and size of the key.
+    fn new(id: Option<String>, decoding: DecodingKey) -> Result<Self, KeyError> {
+        let (DecodingKeyKind::SecretOrDer(bytes)
+        | DecodingKeyKind::RsaModulusExponent { n: bytes, .. }) = decoding.kind();
+        let algorithms = match (decoding.family(), bytes.len()) {
+            (AlgorithmFamily::Ec, P256_POINT_LEN) => vec![Algorithm::ES256],
+            (AlgorithmFamily::Ec, P384_POINT_LEN) => vec![Algorithm::ES384],
+            (AlgorithmFamily::Ed, ED25519_KEY_LEN) => vec![Algorithm::EdDSA],
+            (AlgorithmFamily::Hmac, SECRET_LEN_MIN..) => vec![Algorithm::HS256],
+            (AlgorithmFamily::Hmac, _) => return Err(KeyError::ShortSecret),
+            (AlgorithmFamily::Rsa, RSA_MODULUS_LEN_MIN..) => RSA.to_vec(),
+            _ => return Err(KeyError::Unreadable),
         };
-        if !fits {
-            return Err(KeyError::Unreadable);
-        }
         Ok(Self {
             id,
-            algorithm,
+            algorithms,
             decoding,
         })
     }
 
     /// A key of a JWKS document; nothing if it is for something else.
     fn from_jwk(jwk: &Jwk) -> Option<Self> {
-        let algorithm = match &jwk.algorithm {
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => {
-                Algorithm::ES256
+        let is_known_curve = match &jwk.algorithm {
+            AlgorithmParameters::EllipticCurve(key) => {
+                matches!(key.curve, EllipticCurve::P256 | EllipticCurve::P384)
             }
-            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => {
-                Algorithm::EdDSA
-            }
-            AlgorithmParameters::OctetKey(_) => Algorithm::HS256,
-            _ => return None,
+            AlgorithmParameters::OctetKeyPair(key) => key.curve == EllipticCurve::Ed25519,
+            _ => true,
         };
-        let own = match algorithm {
-            Algorithm::ES256 => KeyAlgorithm::ES256,
-            Algorithm::EdDSA => KeyAlgorithm::EdDSA,
-            _ => KeyAlgorithm::HS256,
-        };
-        let is_ours = jwk.common.key_algorithm.is_none_or(|named| named == own);
         let signs = matches!(
             jwk.common.public_key_use,
             None | Some(PublicKeyUse::Signature)
         );
-        if !is_ours || !signs {
-            return None;
+        let mut decoding = DecodingKey::from_jwk(jwk).ok()?;
+        // Some Java libraries prefix the modulus with a sign byte (RFC 7518, section 6.3.1.1).
+        if let DecodingKeyKind::RsaModulusExponent { n, e } = decoding.kind()
+            && let [0, n @ ..] = &n[..]
+        {
+            decoding = DecodingKey::from_rsa_raw_components(n, e);
         }
-        let decoding = DecodingKey::from_jwk(jwk).ok()?;
-        Self::new(jwk.common.key_id.clone(), algorithm, decoding).ok()
+        let mut key = Self::new(jwk.common.key_id.clone(), decoding).ok()?;
+        if let Some(named) = jwk.common.key_algorithm {
+            key.algorithms
+                .retain(|algorithm| named == (*algorithm).into());
+        }
+        (is_known_curve && signs && !key.algorithms.is_empty()).then_some(key)
     }
 
     /// May a token whose header names `id` be signed by this key? A key of the configuration has
@@ -92,8 +102,8 @@ impl Key {
         }
     }
 
-    pub(super) const fn algorithm(&self) -> Algorithm {
-        self.algorithm
+    pub(super) fn allows(&self, algorithm: Algorithm) -> bool {
+        self.algorithms.contains(&algorithm)
     }
 
     pub(super) const fn decoding(&self) -> &DecodingKey {
@@ -109,24 +119,29 @@ impl Keys {
     /// The secret that is shared with the issuer, for HS256.
     pub fn from_secret(secret: &[u8]) -> Result<Self, KeyError> {
         let decoding = DecodingKey::from_secret(secret).map_err(|_| KeyError::ShortSecret)?;
-        Ok(Self(vec![Key::new(None, Algorithm::HS256, decoding)?]))
+        Ok(Self(vec![Key::new(None, decoding)?]))
     }
 
-    /// The public key of the issuer in PEM: P-256 for ES256 or Ed25519 for EdDSA.
+    /// The issuer's public key or certificate in PEM: RSA, P-256, P-384 or Ed25519.
     pub fn from_pem(pem: &[u8]) -> Result<Self, KeyError> {
-        let (algorithm, decoding) = match DecodingKey::from_ec_pem(pem) {
-            Ok(key) => (Algorithm::ES256, key),
-            Err(_) => {
-                let key = DecodingKey::from_ed_pem(pem).map_err(|_| KeyError::Unreadable)?;
-                (Algorithm::EdDSA, key)
-            }
-        };
-        Ok(Self(vec![Key::new(None, algorithm, decoding)?]))
+        // The library accepts a private RSA key here, and then verifies nothing with it.
+        let is_public = !String::from_utf8_lossy(pem).contains("PRIVATE KEY");
+        let decoding = DecodingKey::from_ec_pem(pem)
+            .or_else(|_| DecodingKey::from_ed_pem(pem))
+            .ok()
+            .or_else(|| DecodingKey::from_rsa_pem(pem).ok().filter(|_| is_public));
+        Ok(Self(vec![Key::new(
+            None,
+            decoding.ok_or(KeyError::Unreadable)?,
+        )?]))
     }
 
     /// A JWKS document. Keys for other uses and algorithms are passed over: an issuer may have
     /// them for others; one that we could use has to be among them.
     pub fn from_jwks(document: &[u8]) -> Result<Self, KeyError> {
+        let document = document
+            .strip_prefix("\u{feff}".as_bytes())
+            .unwrap_or(document);
         let document: Value = serde_json::from_slice(document).map_err(|_| KeyError::Unreadable)?;
         let entries = document.get("keys").and_then(Value::as_array);
         let entries = entries.ok_or(KeyError::Unreadable)?;
@@ -150,6 +165,17 @@ impl Keys {
         self
     }
 
+    /// Removes the RSA keys.
+    pub fn remove_rsa(&mut self) {
+        self.0
+            .retain(|key| key.decoding.family() != AlgorithmFamily::Rsa);
+    }
+
+    /// True if one of the keys may be the one that a token names.
+    pub(super) fn has(&self, id: Option<&str>) -> bool {
+        self.iter().any(|key| key.may_be(id))
+    }
+
     /// How many keys there are.
     pub const fn len(&self) -> usize {
         self.0.len()
@@ -168,8 +194,8 @@ impl Keys {
 /// Why keys can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
-    /// A document without a key for ES256, EdDSA or HS256 signatures.
-    #[error("no key is for ES256, EdDSA or HS256 signatures")]
+    /// A document without a supported signing key.
+    #[error("no supported signing key: RSA (2048 bits or more), P-256, P-384, Ed25519 or HS256")]
     NoneUsable,
     /// A secret that can be guessed.
     #[error("a secret has at least {SECRET_LEN_MIN} bytes")]
@@ -177,7 +203,7 @@ pub enum KeyError {
     /// A document with more keys than an issuer needs.
     #[error("more than {KEYS_MAX} keys")]
     TooMany,
-    /// Neither a public P-256 or Ed25519 key in PEM nor a JWKS document.
-    #[error("not a public key for ES256 or EdDSA in PEM, and no JWKS document")]
+    /// Neither a supported public key in PEM nor a JWKS document.
+    #[error("not a JWKS document or a PEM public key (RSA 2048 or more, P-256, P-384, Ed25519)")]
     Unreadable,
 }

@@ -23,6 +23,7 @@ fn pair(algorithm: &'static rcgen::SignatureAlgorithm) -> (KeyPair, EncodingKey)
     let pem = pair.serialize_pem();
     let key = EncodingKey::from_ec_pem(pem.as_bytes())
         .or_else(|_| EncodingKey::from_ed_pem(pem.as_bytes()))
+        .or_else(|_| EncodingKey::from_rsa_pem(pem.as_bytes()))
         .unwrap();
     (pair, key)
 }
@@ -60,6 +61,7 @@ fn jwks(keys: &[(&str, Algorithm, &KeyPair)]) -> Vec<u8> {
             let pem = pair.public_key_pem();
             let key = DecodingKey::from_ec_pem(pem.as_bytes())
                 .or_else(|_| DecodingKey::from_ed_pem(pem.as_bytes()))
+                .or_else(|_| DecodingKey::from_rsa_pem(pem.as_bytes()))
                 .unwrap();
             let mut jwk = Jwk::from_decoding_key(&key, Some(*algorithm)).unwrap();
             jwk.common.key_id = Some((*kid).to_owned());
@@ -239,7 +241,10 @@ fn keys_that_are_none_are_refused() {
         KeyError::ShortSecret
     );
     for pem in [
-        p384.public_key_pem(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512)
+            .unwrap()
+            .public_key_pem(),
+        pair(&rcgen::PKCS_RSA_SHA256).0.serialize_pem(),
         ec.serialize_pem(),
         "-----BEGIN".to_owned(),
     ] {
@@ -249,6 +254,10 @@ fn keys_that_are_none_are_refused() {
         );
     }
     let other = jwks(&[("1", Algorithm::ES384, &p384)]);
+    let other = String::from_utf8(other)
+        .unwrap()
+        .replace("ES384", "ES256")
+        .into_bytes();
     assert_eq!(Keys::from_jwks(&other).unwrap_err(), KeyError::NoneUsable);
     for document in ["", "[]", "{}", "{\"keys\":7}"] {
         let error = Keys::from_jwks(document.as_bytes()).unwrap_err();
@@ -272,4 +281,34 @@ fn a_text_that_is_no_token_is_refused() {
     let list = sign(Algorithm::HS256, None, &json!([1]), &secret());
     assert_eq!(refused(&verifier, &list), TokenError::Malformed);
     assert!(!is_token_shaped("abcdef") && !is_token_shaped("a.b c.d"));
+}
+
+#[test]
+fn rsa_and_p384_keys_verify_from_pem_and_jwks() {
+    install_crypto();
+    let (rsa, p384) = (pair(&rcgen::PKCS_RSA_SHA256), pair(&PKCS_ECDSA_P384_SHA384));
+    for (algorithm, (pair, key)) in [
+        (Algorithm::RS256, &rsa),
+        (Algorithm::PS256, &rsa),
+        (Algorithm::ES384, &p384),
+    ] {
+        let pem = pair.public_key_pem();
+        let token = sign(algorithm, Some("1"), &claims(), key);
+        let as_secret = EncodingKey::from_secret(pem.as_bytes()).unwrap();
+        let confused = sign(Algorithm::HS256, Some("1"), &claims(), &as_secret);
+        for keys in [
+            Keys::from_pem(pem.as_bytes()),
+            Keys::from_jwks(&jwks(&[("1", algorithm, pair)])),
+        ] {
+            let verifier = verifier(keys.unwrap());
+            assert_eq!(
+                verifier.verify(&token, now()).unwrap().subject(),
+                Some("ada")
+            );
+            assert_eq!(refused(&verifier, &confused), TokenError::Algorithm);
+        }
+    }
+    let pinned = verifier(Keys::from_jwks(&jwks(&[("1", Algorithm::PS256, &rsa.0)])).unwrap());
+    let token = sign(Algorithm::RS256, Some("1"), &claims(), &rsa.1);
+    assert_eq!(refused(&pinned, &token), TokenError::Algorithm);
 }

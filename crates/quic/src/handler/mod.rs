@@ -67,6 +67,7 @@ impl Handler {
     }
 
     fn try_answer(&self, request: Request) -> Answer {
+        self.authority.refresh();
         let verb = request.verb;
         let target = target(&request)?;
         if target

@@ -115,6 +115,7 @@ fn admit(request: &Request, face: &Face) -> Result<(WatchRight, Option<Cursor>),
     if target.path.content_address().is_some() {
         return Err(reserved_hash());
     }
+    face.authority.refresh();
     let caller = handler::caller(&request.metadata);
     let scope = DocumentScope::from(target);
     let now = face.handler.now();
