@@ -28,12 +28,27 @@ pub(super) enum Tags {
     Listed {
         hashes: Vec<ContentHash>,
         /// Why some of the tags can match nothing.
-        odd: Option<&'static str>,
+        odd: Option<InvalidTag>,
     },
 }
 
-const WEAK: &str = "a weak tag never matches; send the ETag as it came";
-const UNKNOWN: &str = "a tag is not the content hash of a body in quotes; send the ETag as it came";
+/// Why an entity tag cannot match.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum InvalidTag {
+    Unknown,
+    Weak,
+}
+
+impl InvalidTag {
+    const fn message(self) -> &'static str {
+        match self {
+            Self::Unknown => {
+                "a tag is not the content hash of a body in quotes; send the ETag as it came"
+            }
+            Self::Weak => "a weak tag never matches; send the ETag as it came",
+        }
+    }
+}
 
 impl Tags {
     /// Reads all fields called `name`.
@@ -49,12 +64,12 @@ impl Tags {
                     return Some(Self::Any);
                 }
                 if strong.is_some() && weak_is_odd {
-                    odd = Some(WEAK);
+                    odd = Some(InvalidTag::Weak);
                     continue;
                 }
                 match hash(strong.unwrap_or(tag)) {
                     Some(hash) => hashes.push(hash),
-                    None => odd = odd.or(Some(UNKNOWN)),
+                    None => odd = odd.or(Some(InvalidTag::Unknown)),
                 }
             }
         }
@@ -122,7 +137,7 @@ impl Conditions {
                 odd: Some(odd),
                 hashes,
             }) if !hashes.contains(&current.hash) => {
-                return Err(failed(odd));
+                return Err(failed(odd.message()));
             }
             Some(tags) if !tags.names(&current.hash) => return Err(at_version(current.version)),
             Some(_) | None => {}

@@ -5,6 +5,7 @@
 //! asks for the right again under the store's commit lock.
 
 mod condition;
+mod digest;
 mod intent;
 mod listing;
 mod lookup;

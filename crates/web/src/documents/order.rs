@@ -11,6 +11,7 @@ use tracing::{debug, error, warn};
 use wire::{ContentHash, DocPath};
 
 use super::condition::{Conditions, at_version};
+use super::digest;
 use super::intent::Intent;
 use super::read::{CURSOR, VERSION};
 use crate::call::{self, RETRY_SOON};
@@ -112,7 +113,7 @@ impl Order {
 
     /// A digest of everything that makes this write what it is.
     pub(super) fn digest(&self) -> Digest {
-        let conditions = format!("{:?}", self.conditions);
+        let conditions = digest::encode_conditions(&self.conditions);
         let mut text = Vec::new();
         let mut add = |part: &[u8]| {
             text.extend_from_slice(&(part.len() as u64).to_le_bytes());
