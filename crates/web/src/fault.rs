@@ -107,6 +107,9 @@ codes! {
     ForeignOrigin "foreign-origin" FORBIDDEN
         "a page of another origin may not use this server"
         "add the page's origin to `serve.origins`";
+    ForwardedRequest "forwarded-request" FORBIDDEN
+        "a server without access control does not accept requests from a proxy"
+        "run `tidings token add`, or start with --dev to give the proxy's clients full access";
     GrantExpired "grant-expired" UNAUTHORIZED
         "the time of this URL is over"
         "ask the application for another one";
@@ -128,6 +131,9 @@ codes! {
     Internal "internal" INTERNAL_SERVER_ERROR
         "the server failed"
         "see the server's log";
+    KeysUnavailable "keys-unavailable" SERVICE_UNAVAILABLE
+        "the token's signing key has not been fetched from the identity provider yet"
+        "retry after the time in Retry-After; if it persists, check /readyz/issuer";
     ManyFeeds "many-feeds" BAD_REQUEST
         "the scopes belong to different feeds, and one id can't say where all of them stand"
         "open a stream for each, or use the socket, where each has its own position";

@@ -159,6 +159,13 @@ pub(crate) fn host(head: &Parts) -> Result<Option<Authority>, Fault> {
     }
 }
 
+/// True if a proxy forwarded the request, so that its client may be on another machine.
+pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
+    headers.keys().map(HeaderName::as_str).any(|name| {
+        matches!(name, "forwarded" | "via" | "x-real-ip") || name.starts_with("x-forwarded-")
+    })
+}
+
 /// Refuses what a development server must not answer.
 pub(crate) fn guard_dev(
     host: Option<&Authority>,

@@ -57,6 +57,24 @@ impl Query {
         Ok(Self(pairs))
     }
 
+    /// Parses a query that belongs to a back end. As in browsers, an invalid escape is kept as
+    /// text, so that one bad parameter does not hide the others.
+    pub(crate) fn parse_lossy(raw: &str) -> Self {
+        let decode = |text: &str| {
+            percent_decode_str(&text.replace('+', " "))
+                .decode_utf8_lossy()
+                .into_owned()
+        };
+        let pairs = raw
+            .split('&')
+            .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        Self(
+            pairs
+                .map(|(name, value)| (decode(name), decode(value)))
+                .collect(),
+        )
+    }
+
     /// The names in their order.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|(name, _)| name.as_str())

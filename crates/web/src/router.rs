@@ -23,7 +23,7 @@ use crate::query::{self, Query};
 use crate::route::Route;
 use crate::routes;
 use crate::stream;
-use crate::who::Who;
+use crate::who::{Who, wait_for_keys};
 
 /// The name under which answers without a route are counted.
 const NO_ROUTE: &str = "none";
@@ -102,7 +102,7 @@ async fn answer(
         Some(admit) => admit(&face, &head)?,
         None => None,
     };
-    let who = caller(&face, route, &head, &query)?;
+    let who = wait_for_keys(|| caller(&face, route, &head, &query)).await?;
     let call = Call {
         admitted,
         params: params.clone(),
@@ -136,9 +136,14 @@ fn admit(face: &Face, head: &Parts) -> Result<(), Fault> {
         return Err(Code::HeadTooLarge.into());
     }
     let host = origin::host(head)?;
+    face.authority.refresh();
     if face.authority.current().is_dev() {
         origin::guard_dev(host.as_ref(), &head.headers, &face.origins)
             .inspect_err(|_| _ = face.metrics.foreign.inc())?;
+        if origin::is_forwarded(&head.headers) && !face.authority.is_explicit_dev() {
+            face.metrics.foreign.inc();
+            return Err(Code::ForwardedRequest.into());
+        }
     }
     let encoding = head.headers.get(CONTENT_ENCODING);
     if encoding.is_some_and(|encoding| encoding != "identity") {

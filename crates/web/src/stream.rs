@@ -49,7 +49,7 @@ pub(crate) use channel::{Channel, roster_object};
 pub(crate) use documents::Documents;
 pub(crate) use hold::{Holding, Telling, hold_path};
 pub(crate) use metrics::{FrameKind, StreamMetrics};
-pub(crate) use plan::{Plan, SINCE, Since, Source, closed_channel, follow, refused, since};
+pub(crate) use plan::{Plan, SINCE, Since, Source, closed_channel, follow, refused};
 pub(crate) use reader::{Feeds, Left, Mode, Reader, Rights};
 pub(crate) use refusal::{late, retry};
 pub(crate) use seated::Seated;

@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use auth::jwt::{self, TokenError, Verifier};
 use auth::{Caller, Claims};
@@ -17,6 +18,7 @@ use hyper::header::{AUTHORIZATION, HeaderMap};
 use hyper::http::request::Parts;
 use tokio::sync::Notify;
 
+use crate::call::RETRY_SOON;
 use crate::cookie;
 use crate::face::Face;
 use crate::fault::{Code, Fault};
@@ -102,11 +104,29 @@ impl WebTokens {
     fn claims(&self, token: &str, face: &Face) -> Result<Claims, Fault> {
         self.verifier.verify(token, face.now()).map_err(|error| {
             if error == TokenError::UnknownKey {
+                let is_pending = self.verifier.is_key_pending(token);
                 self.unknown_key.notify_one();
+                if is_pending {
+                    return Fault::new(Code::KeysUnavailable).retry_after(RETRY_SOON);
+                }
             }
             Fault::detailed(Code::Unauthorized, format!("the token: {error}"))
         })
     }
+}
+
+/// Retries `identify` while the signing keys are being fetched, for about as long as a healthy
+/// provider takes to respond. Cancel-safe.
+pub(crate) async fn wait_for_keys(identify: impl Fn() -> Result<Who, Fault>) -> Result<Who, Fault> {
+    const PAUSES_MS: [u64; 5] = [50, 100, 200, 400, 800];
+    for pause_ms in PAUSES_MS {
+        match identify() {
+            Err(fault) if fault.code == Code::KeysUnavailable => {}
+            result => return result,
+        }
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+    }
+    identify()
 }
 
 fn by_capability(face: &Face, token: &str) -> Result<(Caller, Claims), Fault> {

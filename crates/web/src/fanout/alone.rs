@@ -9,7 +9,7 @@
 use std::time::{Duration, Instant};
 
 use gate::{Key, spread};
-use wire::Cursor;
+use wire::{Cursor, GapReason};
 
 use super::cohort::{Member, Way};
 use super::line::Sent;
@@ -143,6 +143,35 @@ impl Worker {
             Sent::Gone => Step::Gone,
             _ => Step::More,
         })
+    }
+
+    /// Queues the gap that a blocked subscription has not received yet. Its position is already
+    /// past the gap, so this must precede anything that reveals or resumes from that position.
+    pub(crate) fn queue_pending_gap(&mut self, key: Key) {
+        if let Way::Alone(alone) = &mut self.watches[key].way
+            && let Some((reason, cursor)) = alone.missed.take()
+        {
+            self.queue_gap(key, reason, &cursor);
+        }
+    }
+
+    /// Queues a gap for one subscription, even if its socket is blocked.
+    pub(crate) fn queue_gap(&mut self, key: Key, reason: GapReason, cursor: &Cursor) {
+        let (line, manner) = (self.watches[key].line, self.manner_of(key));
+        if self.lines[line].is_ending() || !manner.voice.can_tell_gaps() {
+            return;
+        }
+        let miss = Miss {
+            reason,
+            cursor: Some(cursor),
+            delay: Duration::ZERO,
+            catch_up: self.catch_up_of(key),
+        };
+        let mut bytes = Vec::new();
+        manner.voice.gap(&manner.scopes, &miss, &mut bytes);
+        self.face.metrics.streams.told_gap(reason);
+        self.lines[line].say(&bytes, usize::MAX);
+        self.look_again(line);
     }
 
     /// Reads what is due and tells it.

@@ -65,6 +65,10 @@ impl Worker {
         if line.is_ending() {
             return;
         }
+        for watch in line.watches.clone() {
+            self.queue_pending_gap(watch);
+        }
+        let line = &self.lines[key];
         let mut words = Vec::new();
         if line.session.is_some() {
             self.say_reconnect(key, farewell, &mut words);

@@ -87,7 +87,8 @@ impl Origin {
         let Some(uri) = resolve(&self.uri, &question.uri) else {
             warn!(link = ?question.uri, "a link is no URI");
             face.metrics.linked("failed");
-            return watch::channel(Some(Reply::Failed)).1;
+            // Retrying cannot help, so the stream ends and its client reconnects.
+            return watch::channel(Some(Reply::More(None, Bytes::new()))).1;
         };
         let key = Key {
             uri,
@@ -263,7 +264,7 @@ fn token(text: &str) -> String {
 }
 
 /// What `link` is on a page at `base`, as RFC 3986 section 5.2 has it.
-fn resolve(base: &Uri, link: &str) -> Option<Uri> {
+pub(super) fn resolve(base: &Uri, link: &str) -> Option<Uri> {
     let link = link.split('#').next().unwrap_or_default();
     let (path, query) = link.split_once('?').unwrap_or((link, ""));
     let scheme = path.split_once("://").map(|(scheme, _)| scheme);

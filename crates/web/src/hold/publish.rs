@@ -172,20 +172,8 @@ fn channel(call: &Call, name: &str) -> Result<Channel, Fault> {
 fn item(channel: &Channel, json: &[u8]) -> Result<Item, Fault> {
     let bad = |detail: String| Fault::detailed(Code::BadBody, detail);
     let order: Order = serde_json::from_slice(json).map_err(|error| bad(error.to_string()))?;
-    if order
-        .event
-        .as_ref()
-        .is_some_and(|name| name.contains(['\r', '\n', '\0']))
-    {
-        return Err(bad("the name of an event is one line".to_owned()));
-    }
-    let json = order.data.get();
-    let text = json
-        .starts_with('"')
-        .then(|| serde_json::from_str::<String>(json));
-    let text = text.transpose().map_err(|error| bad(error.to_string()))?;
-    let data = text.as_deref().unwrap_or(json);
-    let item = Item::event(channel.clone(), order.event.as_deref(), data);
+    let item = Item::json_event(channel.clone(), order.event.as_deref(), &order.data);
+    let item = item.map_err(|error| bad(error.to_string()))?;
     let id = order.id.unwrap_or_default();
     item.named(&id).map_err(|error| bad(error.to_string()))
 }

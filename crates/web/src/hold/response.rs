@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use feed::Outlet;
-use holds::{Answered, Dialect, Hold, Reply, Terms, Waiting};
+use holds::{Answered, Dialect, Hold, Instruction, Reply, Terms, Waiting};
 use hyper::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED,
 };
@@ -23,7 +23,7 @@ use super::stream::{Words, is_sse, presented};
 use crate::answer::{self, Answer};
 use crate::face::Face;
 use crate::fault::{Code, Fault};
-use crate::stream::{self, Since, Stay, due};
+use crate::stream::{self, Stay, due};
 
 const CURSOR: HeaderName = HeaderName::from_static("tidings-cursor");
 const GAP: HeaderName = HeaderName::from_static("tidings-gap");
@@ -47,18 +47,22 @@ pub(super) async fn hold(
         session: hold.session.clone(),
     };
     let since = presented(asked, Dialect::Grip);
-    let since = match &since {
-        Since::After(cursor) => holds::Since::After(cursor),
-        Since::Head | Since::Malformed => holds::Since::Head,
-    };
     let exposed = hold.exposed.clone();
     let now = face.streams.now().elapsed;
-    let mut waiting = Waiting::begin(&hub, hold, terms, &since, &outlet, now);
+    let mut waiting = Waiting::begin(&hub, hold, terms, &since.for_holds(), &outlet, now);
     admitted.begin();
     let answered = wait(face, &mut waiting, &outlet).await;
-    let mut reply = reply(head, own, answered);
+    let cursor = answered.as_ref().map(|answered| answered.cursor.event_id());
+    let (mut reply, gap) = reply(head, own, answered);
+    let headers = reply.headers_mut();
     if let Some(exposed) = exposed {
-        present::expose(&exposed, reply.headers_mut());
+        present::expose(&exposed, headers);
+    }
+    if let Some(Ok(cursor)) = cursor.map(HeaderValue::try_from) {
+        headers.insert(CURSOR, cursor);
+    }
+    if let Some(gap) = gap.or_else(|| waiting.gap()) {
+        headers.insert(GAP, HeaderValue::from_static(gap.as_str()));
     }
     Ok(reply.into())
 }
@@ -86,11 +90,16 @@ async fn wait(face: &Face, waiting: &mut Waiting, outlet: &Outlet) -> Option<Ans
     }
 }
 
-fn reply(head: response::Parts, own: Bytes, answered: Option<Answered>) -> Response<answer::Body> {
-    let Some(Answered { reply, cursor }) = answered else {
-        return present::whole(head, own);
+/// The response, and the gap to report with it.
+fn reply(
+    head: response::Parts,
+    own: Bytes,
+    answered: Option<Answered>,
+) -> (Response<answer::Body>, Option<GapReason>) {
+    let Some(Answered { reply, .. }) = answered else {
+        return (present::whole(head, own), None);
     };
-    let (mut head, body, missed) = match reply {
+    let (head, body, missed) = match reply {
         Reply::Own { missed } => (head, own, missed),
         Reply::Events(events) => (other(head, StatusCode::OK), events, None),
         Reply::Response(response) => match response.body_over(&own) {
@@ -105,14 +114,7 @@ fn reply(head: response::Parts, own: Bytes, answered: Option<Answered>) -> Respo
             None => (head, own, Some(GapReason::Schema)),
         },
     };
-    if let Ok(cursor) = HeaderValue::try_from(cursor.event_id()) {
-        head.headers.insert(CURSOR, cursor);
-    }
-    if let Some(missed) = missed {
-        head.headers
-            .insert(GAP, HeaderValue::from_static(missed.as_str()));
-    }
-    present::whole(head, body)
+    (present::whole(head, body), missed)
 }
 
 /// The head of the request's own answer for another one: what it says of its body is void.
@@ -130,11 +132,8 @@ fn replace(headers: &mut HeaderMap, fields: &[(Box<str>, Box<str>)]) {
         let name = HeaderName::try_from(&**name).ok()?;
         Some((name, HeaderValue::try_from(&**value).ok()?))
     };
-    let fields: Vec<_> = fields.iter().filter_map(named).collect();
-    for (name, _) in &fields {
-        headers.remove(name);
-    }
-    for (name, value) in fields {
-        headers.append(name, value);
-    }
+    let mut published: HeaderMap = fields.iter().filter_map(named).collect();
+    Instruction::strip(&mut published);
+    proxy::strip_hops(&mut published);
+    headers.extend(published);
 }

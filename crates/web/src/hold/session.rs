@@ -72,24 +72,32 @@ pub(super) async fn hold(
     words: Words,
     mut hold: Hold,
 ) -> Result<Answer, Fault> {
+    if let Some(next) = &hold.next
+        && link::resolve(&asked.uri, &next.uri).is_none()
+    {
+        let detail = "Grip-Link is not a valid URL";
+        tracing::warn!(path = asked.uri.path(), link = ?next.uri, "{detail}");
+        return Err(Fault::detailed(Code::BadInstruction, detail));
+    }
     let mut admitted = stream::admit(face)?;
     let (words, is_sse) = begun(&mut head.headers, words, Dialect::Grip).await?;
     let hub = face.streams.holds.clone().ok_or(Code::Internal)?;
     let outlet = Outlet::new();
+    let since = presented(asked, Dialect::Grip);
     let beginning = Beginning {
         words,
         is_sse,
         heartbeat: jittered(face, face.limits.streams.heartbeat),
-        since: match presented(asked, Dialect::Grip) {
-            Since::After(cursor) => Some(cursor),
-            Since::Head | Since::Malformed => None,
-        },
+        since: since.cursor().cloned(),
     };
     // What comes to an end by itself needs chunks, by which its client knows that it has all.
     let is_endless = hold.mode == Mode::Stream;
     let gone = hold.gone.take();
     let now = face.streams.now().elapsed;
-    let session = Session::begin(&hub, hold, beginning, &outlet, now);
+    let mut session = Session::begin(&hub, hold, beginning, &outlet, now);
+    if since == Since::Malformed {
+        session.report_malformed_position();
+    }
     admitted.begin();
     let (origin, own) = (Origin::new(asked), face.clone());
     let run = move |out, begun| {

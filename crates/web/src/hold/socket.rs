@@ -29,7 +29,7 @@ use crate::fault::{Code, Fault};
 use crate::held::Held;
 use crate::query::Query;
 use crate::socket::{accept, switching, upgrade_required};
-use crate::stream::{SINCE, Since, admit, jittered};
+use crate::stream::{SINCE, admit, jittered};
 
 use back_end::BackEnd;
 use serving::{Client, Serving};
@@ -53,18 +53,14 @@ pub(super) fn hold(
     let outlet = Outlet::new();
     let channels: Vec<Channel> = hold.channels.into_iter().map(|it| it.channel).collect();
     let since = stream::presented(asked, hold.dialect);
-    let query = Query::parse(asked.uri.query().unwrap_or_default()).unwrap_or_default();
+    let query = Query::parse_lossy(asked.uri.query().unwrap_or_default());
     let presented = SINCE.iter().find_map(|name| query.all(name).next());
     let socket = Socket::m0(
         beginning(face, &hub, &outlet),
         channels,
         hold.session,
         Visit {
-            since: match &since {
-                Since::After(cursor) => holds::Since::After(cursor),
-                Since::Head => holds::Since::Head,
-                Since::Malformed => holds::Since::Malformed,
-            },
+            since: since.for_holds(),
             presented,
             wants_positions: query.all(POSITIONS).next().is_some(),
         },

@@ -233,14 +233,32 @@ pub(super) fn plan(face: &Face, asked: &Asked, hold: Hold, is_sse: bool) -> Resu
     })
 }
 
-/// The position of ours that the client came with.
+/// The client's position, from `Last-Event-ID` or else the first query parameter that has one.
+/// Repeated values must agree.
 pub(super) fn presented(asked: &Asked, dialect: Dialect) -> Since {
-    let query = Query::parse(asked.uri.query().unwrap_or_default()).unwrap_or_default();
-    let since = stream::since(&asked.headers, &query).unwrap_or(Since::Head);
-    match dialect {
-        Dialect::Grip => ours(since),
-        Dialect::M0 => since,
-    }
+    let parse = |text: &str| match dialect {
+        Dialect::Grip => ours(Since::parse(text)),
+        Dialect::M0 => Since::parse(text),
+    };
+    let agree = |one, other| if one == other { one } else { Since::Malformed };
+    let ids = asked
+        .headers
+        .get_all(LAST_EVENT_ID)
+        .iter()
+        .filter(|id| !id.is_empty());
+    let in_header = ids
+        .map(|id| parse(&String::from_utf8_lossy(id.as_bytes())))
+        .reduce(agree);
+    in_header.unwrap_or_else(|| {
+        let query = Query::parse_lossy(asked.uri.query().unwrap_or_default());
+        let in_query = stream::SINCE.iter().find_map(|name| {
+            let positions = query.all(name).filter(|text| !text.is_empty()).map(parse);
+            positions
+                .filter(|since| *since != Since::Head)
+                .reduce(agree)
+        });
+        in_query.unwrap_or(Since::Head)
+    })
 }
 
 /// On a GRIP hold ids are the back end's to understand, but for those that we gave.

@@ -77,6 +77,16 @@ impl Worker {
         self.look_again(key);
     }
 
+    /// Reports a token error and closes the socket, with a code that says whether to retry.
+    pub(super) fn reject_token(&mut self, key: Key, fault: &Fault) {
+        self.refuse(key, fault, About::default());
+        let code = match fault.code.status().is_server_error() {
+            true => CloseCode::TRY_LATER,
+            false => CloseCode::POLICY,
+        };
+        self.close(key, code, fault.code.as_str());
+    }
+
     /// Says that something was refused.
     pub(super) fn refuse(&mut self, key: Key, fault: &Fault, about: About<'_>) {
         self.face.metrics.streams.refused(fault.code.as_str());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use auth::{Caller, WatchRight};
 use channels::{Question, Recheck, Settled, Verdict};
-use wire::Scope;
+use wire::{GapReason, Scope};
 
 use super::publishing::Publishing;
 use super::saying::About;
@@ -13,8 +13,8 @@ use super::session::Subscription;
 use super::subscribing::Subscribing;
 use crate::call;
 use crate::fanout::{Key, Manner, Word, Worker};
-use crate::fault::Code;
-use crate::stream::Since;
+use crate::fault::{Code, Fault};
+use crate::stream::{Since, follow};
 use crate::who::Who;
 
 /// An answer that was waited for elsewhere.
@@ -83,8 +83,11 @@ impl Worker {
 
     /// A fresh token: what was followed under the old one goes on under the new one, or ends.
     pub(super) fn on_token(&mut self, key: Key, token: &str) {
+        self.face.authority.refresh();
         match Who::identify(&self.face, Some(token)) {
             Ok(who) => self.identify(key, &who),
+            // The client reconnects with its new token before the old one expires.
+            Err(fault) if fault.code == Code::KeysUnavailable => self.reject_token(key, &fault),
             Err(fault) => self.refuse(key, &fault, About::default()),
         }
     }
@@ -107,7 +110,7 @@ impl Worker {
         }
     }
 
-    /// Has the documents that a socket follows read under other rights.
+    /// Moves a socket's subscriptions to a new caller, and ends those it is not authorised for.
     pub(super) fn change_caller(&mut self, key: Key, caller: &Caller) {
         let Some(session) = self.session(key) else {
             return;
@@ -121,28 +124,55 @@ impl Worker {
             })
             .collect();
         for (text, watch) in running {
-            let Ok(Scope::Document(scope)) = text.parse() else {
-                continue;
-            };
-            let since = Since::After(self.position(watch));
-            let manner = self.manner_of(watch);
-            let grants = self.face.authority.current();
-            match WatchRight::admit(&grants, caller.clone(), scope, self.face.now()) {
-                Ok(right) => {
-                    self.drop_watch(watch);
-                    let manner = Manner {
-                        caller: caller.clone(),
-                        ..(*manner).clone()
-                    };
-                    let begun = self.begin_documents(key, manner, vec![right], &since);
-                    if let Some(session) = self.session(key) {
-                        let running = Subscription::Running(begun.watch);
-                        session.subscriptions.insert(text, running);
-                    }
-                }
-                Err(denied) => self.end_subscription(watch, call::denied(denied).code),
+            if let Err(fault) = self.resubscribe(key, text, watch, caller) {
+                self.end_subscription(watch, fault.code);
             }
         }
+    }
+
+    /// Replaces a subscription with one for `caller` that resumes at the same position.
+    fn resubscribe(
+        &mut self,
+        key: Key,
+        text: Arc<str>,
+        watch: Key,
+        caller: &Caller,
+    ) -> Result<(), Fault> {
+        self.queue_pending_gap(watch);
+        let since = Since::After(self.position(watch));
+        let manner = Manner {
+            caller: caller.clone(),
+            ..(*self.manner_of(watch)).clone()
+        };
+        let begun = match text.parse() {
+            Ok(Scope::Document(scope)) => {
+                let grants = self.face.authority.current();
+                let right = WatchRight::admit(&grants, caller.clone(), scope, self.face.now());
+                self.begin_documents(key, manner, vec![right.map_err(call::denied)?], &since)
+            }
+            Ok(scope @ Scope::Hold(_)) => {
+                let holding = follow(&self.face, caller, &[scope], since)?;
+                let begun = self.begin_hold(key, manner, &holding);
+                self.count_receiver(begun.watch, holding.receiver);
+                begun
+            }
+            // Channels are authorised by claims, in `on_recheck`.
+            _ => return Ok(()),
+        };
+        self.drop_watch(watch);
+        if let Some(session) = self.session(key) {
+            session
+                .subscriptions
+                .insert(text, Subscription::Running(begun.watch));
+        }
+        match begun.missed {
+            Some(GapReason::TooOld) => {
+                self.queue_gap(begun.watch, GapReason::Lapped, &begun.cursor)
+            }
+            Some(reason) => self.queue_gap(begun.watch, reason, &begun.cursor),
+            None => {}
+        }
+        Ok(())
     }
 
     pub(super) fn on_recheck(&mut self, key: Key, recheck: Recheck, asks: bool) {

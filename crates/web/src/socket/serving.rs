@@ -174,12 +174,10 @@ impl Worker {
 
     fn on_hello(&mut self, key: Key, build: Option<&str>, token: Option<&str>) {
         if let Some(token) = token {
+            self.face.authority.refresh();
             match Who::identify(&self.face, Some(token)) {
                 Ok(who) => self.identify(key, &who),
-                Err(fault) => {
-                    self.refuse(key, &fault, About::default());
-                    return self.close(key, CloseCode::POLICY, fault.code.as_str());
-                }
+                Err(fault) => return self.reject_token(key, &fault),
             }
         }
         let heartbeat = self.face.limits.streams.heartbeat;
@@ -265,8 +263,7 @@ impl Worker {
         };
         if !session.who.is_in_force(&face) {
             let fault = Fault::detailed(Code::Unauthorized, "the token is no longer in force");
-            self.refuse(key, &fault, About::default());
-            return self.close(key, CloseCode::POLICY, fault.code.as_str());
+            return self.reject_token(key, &fault);
         }
         let recheck = session.channels().map(channels::Socket::recheck);
         if let Some(recheck) = recheck {

@@ -17,7 +17,7 @@ use crate::call;
 use crate::fanout::{Begun, Key, Manner, Worker};
 use crate::fault::{Code, Fault};
 use crate::limits::Limit;
-use crate::stream::{Miss, Scopes, Since, Voice, follow, refused, tell_roster};
+use crate::stream::{Scopes, Since, Voice, follow, refused, tell_roster};
 
 /// A subscribe whose policy is being heard.
 #[derive(Debug)]
@@ -119,6 +119,7 @@ impl Worker {
         match session.subscriptions.get(text).copied() {
             Some(Subscription::Pending) => Err(Code::SubscriptionTaken.into()),
             Some(Subscription::Running(watch)) => {
+                self.queue_pending_gap(watch);
                 let cursor = self.position(watch);
                 let ack = Ack {
                     id,
@@ -231,18 +232,11 @@ impl Worker {
             ended: None,
         };
         self.say_frame(key, |out| ack.encode_into(out));
+        if let Some(reason) = begun.missed {
+            self.queue_gap(begun.watch, reason, &begun.cursor);
+        }
         let scopes: Scopes = Arc::from([text.clone()]);
         let mut words = Vec::new();
-        if let Some(reason) = begun.missed {
-            self.face.metrics.streams.told_gap(reason);
-            let miss = Miss {
-                reason,
-                cursor: Some(&begun.cursor),
-                delay: Duration::ZERO,
-                catch_up: self.catch_up_of(begun.watch),
-            };
-            Voice::Socket.gap(&scopes, &miss, &mut words);
-        }
         if let Some(roster) = &begun.roster {
             tell_roster(&Voice::Socket, &scopes, roster, &mut words);
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use auth::Operation;
 use bytes::Bytes;
 use gate::Phase;
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION};
+use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION};
 use hyper::{Response, StatusCode};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
@@ -40,14 +40,6 @@ pub(crate) const VIEWERS_MAX: usize = 32;
 
 /// Samples that wait for their reader; whoever takes none for so long sees the next ones late.
 const WAITING_MAX: usize = 2;
-
-/// Fields that a proxy adds: who asks then is not on this machine.
-const FORWARDING: [HeaderName; 4] = [
-    HeaderName::from_static("forwarded"),
-    HeaderName::from_static("via"),
-    HeaderName::from_static("x-forwarded-for"),
-    HeaderName::from_static("x-real-ip"),
-];
 
 const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 
@@ -135,7 +127,7 @@ fn is_here(call: &Call) -> bool {
     call.peer.addr.ip().to_canonical().is_loopback()
         && host.as_ref().is_none_or(origin::is_of_this_machine)
         && !origin::is_foreign(host.as_ref(), headers, &call.face.origins)
-        && !FORWARDING.iter().any(|name| headers.contains_key(name))
+        && !origin::is_forwarded(headers)
 }
 
 fn may_look(call: &Call) -> Result<(), Fault> {

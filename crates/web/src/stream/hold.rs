@@ -75,11 +75,7 @@ impl Holding {
 
     /// Begins where the client left off, as far as that can be had.
     pub(crate) fn begin(&self, outlet: &Arc<Outlet>) -> Begun {
-        let since = match &self.since {
-            Since::After(cursor) => holds::Since::After(cursor),
-            Since::Head => holds::Since::Head,
-            Since::Malformed => holds::Since::Malformed,
-        };
+        let since = self.since.for_holds();
         let following = self.hub.follow(&self.channels, since, outlet);
         Begun {
             hold: Hold {
@@ -112,6 +108,7 @@ impl Holding {
             // A GRIP stream begins with its back end's words alone.
             let position = match terms.dialect {
                 Dialect::Grip => None,
+                Dialect::M0 if self.since == Since::Head => Some(first_position(cursor)),
                 Dialect::M0 => terms.position(cursor),
             };
             return Some(position.unwrap_or_default());
@@ -195,6 +192,16 @@ impl HoldRight {
         let check = |path| grants.check_own(&self.caller, path, time);
         self.paths.iter().try_for_each(check)
     }
+}
+
+/// The first id of a client that has none. It is an empty named event because some clients, such as
+/// npm's `eventsource`, ignore an id without a data line.
+fn first_position(cursor: &Cursor) -> Vec<u8> {
+    format!(
+        ": \nevent: tidings-position\ndata:\nid: {}\n\n",
+        cursor.event_id()
+    )
+    .into()
 }
 
 /// A publication as events of channels are told, its data as a text.

@@ -81,6 +81,15 @@ impl Since {
         }
     }
 
+    /// The same position for the hub of held streams.
+    pub(crate) const fn for_holds(&self) -> holds::Since<'_> {
+        match self {
+            Self::After(cursor) => holds::Since::After(cursor),
+            Self::Head => holds::Since::Head,
+            Self::Malformed => holds::Since::Malformed,
+        }
+    }
+
     /// What whoever joined a channel so has missed, if that can't be told.
     pub(crate) fn missed(&self, joined: &channels::Joined) -> Option<GapReason> {
         let tells_gaps = || joined.topic.declaration().tells_gaps();
@@ -174,7 +183,7 @@ fn scopes(call: &Call) -> Result<Vec<Scope>, Fault> {
 }
 
 /// The header goes before the query: a browser sends it with what the URL said at first.
-pub(crate) fn since(headers: &HeaderMap, query: &Query) -> Result<Since, Fault> {
+fn since(headers: &HeaderMap, query: &Query) -> Result<Since, Fault> {
     if let Some(id) = headers.get(LAST_EVENT_ID)
         && !id.is_empty()
     {

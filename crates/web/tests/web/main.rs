@@ -15,4 +15,5 @@ mod silence;
 mod socket;
 mod stream;
 mod tls;
+mod token_change;
 mod world;

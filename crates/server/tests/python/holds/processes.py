@@ -174,7 +174,7 @@ def events(lines):
         elif name == "data":
             data.append(value)
         elif not line:
-            # `m0-position` only sets the last event ID; applications do not listen for it.
-            if data and event != "m0-position":
+            # `tidings-position` only sets the last event ID; applications do not listen for it.
+            if data and event != "tidings-position":
                 yield {"event": event, "id": last_id, "data": "\n".join(data)}
             data, event = [], "message"

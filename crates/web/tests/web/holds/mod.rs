@@ -3,6 +3,7 @@
 mod back_end;
 mod front;
 mod responses;
+mod resume;
 mod sessions;
 mod signed;
 mod sockets;

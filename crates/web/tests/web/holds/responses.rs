@@ -237,3 +237,20 @@ async fn a_hold_whose_beginning_breaks_off_or_is_too_long_is_none() {
     }
     site.held("a", 0).await;
 }
+
+#[tokio::test]
+async fn instruction_and_hop_headers_in_a_published_response_are_removed() {
+    let site = Site::open(wait).await;
+    let poll = site.open_stream("/", &[]).await;
+    site.held("a", 1).await;
+    let headers = r#"{"Grip-Channel":"secret","M0-Channel":"secret","Upgrade":"secret","X":"1"}"#;
+    site.publish(&format!(
+        r#"{{"channel":"a","http-response":{{"headers":{headers}}}}}"#
+    ))
+    .await;
+    let response = poll.rest().await;
+    assert!(
+        response.contains("x: 1") && !response.contains("secret"),
+        "{response}"
+    );
+}

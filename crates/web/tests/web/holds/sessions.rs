@@ -214,20 +214,18 @@ async fn a_stream_of_text_carries_published_bytes_alone_and_ends_where_some_are_
 // H54
 #[tokio::test]
 async fn a_link_that_is_no_uri_puts_no_other_page_into_the_stream() {
-    fn view(_: &Request) -> String {
-        answer("200 OK", &[("Grip-Link", "</a b>; rel=next")], "first")
+    fn view(request: &Request) -> String {
+        match request.line.contains("/next") {
+            true => answer("200 OK", &[("Grip-Link", "<http://[/>; rel=next")], "last"),
+            false => answer("200 OK", &[("Grip-Link", "</next>; rel=next")], "first"),
+        }
     }
     let site = Site::open(view).await;
-    let mut stream = site.open_stream("/", &[]).await;
-    stream.until("first").await;
+    let body = site.open_stream("/", &[]).await.rest().await;
+    assert!(body.ends_with("last\r\n0\r\n\r\n"), "{body}");
     let failed = r#"tidings_web_links_total{outcome="failed"} 1"#;
-    world::within(async {
-        while !site.world.metrics().contains(failed) {
-            tokio::task::yield_now().await;
-        }
-    })
-    .await;
-    assert_eq!(site.requests().len(), 1);
+    assert!(site.world.metrics().contains(failed));
+    assert_eq!(site.requests().len(), 2);
 }
 
 // H54
