@@ -14,8 +14,10 @@ mod secret;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use clap::Args;
 
 pub(crate) use channels::ChannelTables;
@@ -187,6 +189,20 @@ impl Settings {
     /// The directory of everything that isn't a document.
     pub(crate) fn private_dir(&self) -> PathBuf {
         self.data.join(PRIVATE_DIR)
+    }
+
+    /// Creates that directory. It belongs to the owner of the data directory, also under `sudo`.
+    pub(crate) fn create_private_dir(&self) -> anyhow::Result<()> {
+        let private = self.private_dir();
+        if private.is_dir() {
+            return Ok(());
+        }
+        std::fs::create_dir_all(&private)
+            .with_context(|| format!("make the directory {}", private.display()))?;
+        let data = std::fs::metadata(&self.data)?;
+        // Only root can change an owner, and only root needs to.
+        let _ = lchown(&private, Some(data.uid()), Some(data.gid()));
+        Ok(())
     }
 
     /// The tokens file, whether or not it is there.

@@ -15,7 +15,7 @@ use client::{ServerAddress, Trust};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
-use hyper::header::{HOST, HeaderValue};
+use hyper::header::{HOST, HeaderValue, USER_AGENT};
 use hyper::http::uri::{Scheme, Uri};
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
@@ -37,7 +37,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct HttpUrl {
     server: ServerAddress,
     is_tls: bool,
-    /// The path and the query; without a slash at its end, so that a path can be added.
+    /// The path and the query, as written.
     target: String,
 }
 
@@ -104,7 +104,7 @@ impl FromStr for HttpUrl {
         Ok(Self {
             server: ServerAddress::new(bare, port),
             is_tls,
-            target: target.trim_end_matches('/').to_owned(),
+            target: target.to_owned(),
         })
     }
 }
@@ -118,9 +118,29 @@ impl HttpUrl {
     /// The same server and what lies at `path` below this.
     pub(crate) fn join(&self, path: &str) -> Self {
         Self {
-            target: format!("{}{path}", self.target),
+            target: format!("{}{path}", self.target.trim_end_matches('/')),
             ..self.clone()
         }
+    }
+
+    /// The target of a redirect, unless it is invalid or leads from HTTPS to HTTP.
+    pub(crate) fn redirect(&self, location: &str) -> Option<Self> {
+        let (scheme, server) = (if self.is_tls { "https" } else { "http" }, &self.server);
+        let (directory, _) = self
+            .target
+            .split('?')
+            .next()?
+            .rsplit_once('/')
+            .unwrap_or_default();
+        let url = match location.as_bytes() {
+            [b'/', b'/', ..] => format!("{scheme}:{location}"),
+            [b'/', ..] => format!("{scheme}://{server}{location}"),
+            _ if location.contains("://") => location.to_owned(),
+            _ => format!("{scheme}://{server}{directory}/{location}"),
+        };
+        url.parse()
+            .ok()
+            .filter(|url: &Self| url.is_tls || !self.is_tls)
     }
 
     /// Sends `request`, of which only the target is missing, and gives the head of the answer.
@@ -139,7 +159,15 @@ impl HttpUrl {
         };
         // The target was part of a URL that could be read; what was added is of our own making.
         *request.uri_mut() = target.parse().unwrap_or_default();
-        if let Ok(host) = HeaderValue::try_from(self.server.to_string()) {
+        let agent = HeaderValue::from_static(concat!("tidings/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().insert(USER_AGENT, agent);
+        let default_port = if self.is_tls { ":443" } else { ":80" };
+        if let Ok(host) = self
+            .server
+            .to_string()
+            .trim_end_matches(default_port)
+            .parse()
+        {
             request.headers_mut().insert(HOST, host);
         }
         let dialled = timeout(DIAL_TIMEOUT, self.dial()).await;
@@ -246,9 +274,9 @@ mod tests {
     #[test]
     fn a_url_names_a_server_and_maybe_a_path() {
         for (text, shown) in [
-            ("http://127.0.0.1:8080", "http://127.0.0.1:8080"),
-            ("http://Example.com/", "http://example.com:80"),
-            ("https://[::1]/base/", "https://[::1]:443/base"),
+            ("http://127.0.0.1:8080", "http://127.0.0.1:8080/"),
+            ("http://Example.com/", "http://example.com:80/"),
+            ("https://[::1]/base/", "https://[::1]:443/base/"),
             ("https://a.b/keys?x=1", "https://a.b:443/keys?x=1"),
         ] {
             let url: HttpUrl = text.parse().unwrap();
@@ -256,6 +284,18 @@ mod tests {
         }
         let url: HttpUrl = "http://h/base/".parse().unwrap();
         assert_eq!(url.join("/v1/watch").target, "/base/v1/watch");
+    }
+
+    #[test]
+    fn a_redirect_is_resolved_and_never_drops_tls() {
+        let url: HttpUrl = "https://h/a/b?c=/".parse().unwrap();
+        for location in ["keys/", "/a/keys/", "//h/a/keys/", "https://h/a/keys/"] {
+            assert_eq!(
+                url.redirect(location).unwrap().to_string(),
+                "https://h:443/a/keys/"
+            );
+        }
+        assert!(url.redirect("http://h/a/keys/").is_none());
     }
 
     #[test]

@@ -147,7 +147,7 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
 fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
     let mut settings = args.settings(front)?;
     let access = Access::decide(&settings);
-    if matches!(access, Ok(Access::Dev)) {
+    if matches!(access, Ok(Access::Dev | Access::Unconfigured(_))) {
         settings.relax_for_dev();
     }
     if args.print_config {
@@ -210,9 +210,8 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
     let hangup = signal(SignalKind::hangup()).context("take signals")?;
     let registry = Arc::new(Mutex::new(Registry::default()));
     let status = Arc::new(Status::default());
-    let private = settings.private_dir();
-    std::fs::create_dir_all(&private)
-        .with_context(|| format!("make the directory {}", private.display()))?;
+    documents::check_ancestors(&settings.data)?;
+    settings.create_private_dir()?;
     if take_over {
         tokio::select! {
             free = make_free(settings) => free?,
@@ -223,7 +222,7 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
         Ok(address) => address,
         Err(error) => return Err(refuse(error, settings, &status).await),
     };
-    let authority = open_authority(access)?;
+    let authority = open_authority(settings, access)?;
     let certificate = open_certificate(settings)?;
     validity::warn(&certificate, Timestamp::now());
     let issuer = Issuer::open(&settings.jwt)?;
@@ -244,6 +243,15 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
     let (authority_reloads, certificate_reloads) = sources.register(&mut admin::lock(&registry));
     let web_tokens = issuer.as_ref().map(|issuer| issuer.tokens.clone());
     let faces = Faces::bind(settings, &sources, web_tokens, &mut admin::lock(&registry))?;
+    let mut beside = JoinSet::new();
+    if let Some(notices) = notify::Notices::of(settings, &sources.holds, &registry)? {
+        status.notify(Some("connecting".to_owned()));
+        beside.spawn(notices.follow(status.clone()));
+    }
+    if let Some(issuer) = issuer {
+        status.issuer(issuer.initial_problem());
+        beside.spawn(issuer.follow(status.clone()));
+    }
     status.serve(Parts {
         store: store.clone(),
         authority: authority.clone(),
@@ -260,15 +268,8 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
         certificate_reloads,
         status: status.clone(),
     };
-    let mut beside = JoinSet::new();
     beside.spawn(reload::run(reloaded, hangup));
     beside.spawn(memory::sample(sources.memory));
-    if let Some(notices) = notify::Notices::of(settings, &sources.holds, &registry)? {
-        beside.spawn(notices.follow());
-    }
-    if let Some(issuer) = issuer {
-        beside.spawn(issuer.follow(status.clone()));
-    }
     drain::serve_until(&signals, faces, store, &status).await
 }
 
@@ -295,9 +296,15 @@ async fn refuse(error: io::Error, settings: &Settings, status: &Arc<Status>) -> 
     }
 }
 
-fn open_authority(access: &Access) -> anyhow::Result<Authority> {
+fn open_authority(settings: &Settings, access: &Access) -> anyhow::Result<Authority> {
     match access {
-        Access::Dev => Ok(Authority::dev()),
+        Access::Dev => {
+            if settings.tokens_path().exists() {
+                tracing::warn!("--dev ignores the tokens file: no path is protected");
+            }
+            Ok(Authority::dev())
+        }
+        Access::Unconfigured(files) => Ok(Authority::dev_until_first_token(files.clone())),
         Access::Tokens(files) => Ok(Authority::open(files.clone())?),
     }
 }

@@ -50,7 +50,8 @@ enum Action {
 /// Arguments of `tidings token add`.
 #[derive(Args, Debug)]
 struct AddArgs {
-    /// Paths that it may read, and that nobody else may read from then on.
+    /// Paths that it may read, and that nobody else may read from then on. A directory, such
+    /// as /private/, includes everything below it.
     #[arg(long, value_name = "GLOB")]
     read: Vec<Pattern>,
     /// Paths that it may publish, append to and archive.
@@ -85,12 +86,22 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
             } else {
                 as_lines(&listing, now)
             };
-            warn_if_exposed(&listing, &settings.tokens_path());
+            warn(&listing, &settings.tokens_path());
             io::stdout().write_all(text.as_bytes())?;
             Ok(())
         }
         Action::Revoke { label } => revoke(&keyring, label),
         Action::Open { pattern } => {
+            let is_listed = keyring
+                .list()?
+                .places
+                .iter()
+                .any(|path| path.pattern == *pattern);
+            let pattern = if is_listed {
+                pattern
+            } else {
+                &with_contents(pattern)
+            };
             keyring.open(pattern)?;
             say!("{pattern} is open: everyone may read there.");
             Ok(())
@@ -99,9 +110,7 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
 }
 
 fn keyring(settings: &Settings) -> anyhow::Result<Keyring> {
-    let private = settings.private_dir();
-    std::fs::create_dir_all(&private)
-        .with_context(|| format!("make the directory {}", private.display()))?;
+    settings.create_private_dir()?;
     Ok(Keyring {
         tokens: settings.tokens_path(),
         closed: settings.closed_path(),
@@ -112,8 +121,8 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
     let expires = args.expires.map(|expiry| expiry.instant(now)).transpose()?;
     let added = keyring.add(&NewToken {
         label: args.label.clone(),
-        read: args.read.clone(),
-        publish: args.publish.clone(),
+        read: args.read.iter().map(with_contents).collect(),
+        publish: args.publish.iter().map(with_contents).collect(),
         expires,
     })?;
     say!(
@@ -129,6 +138,7 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
     }
     say!("This is the token. It is shown this once:");
     writeln!(io::stdout(), "{}", added.token.expose())?;
+    warn(&keyring.list()?, &keyring.tokens);
     Ok(())
 }
 
@@ -144,7 +154,15 @@ fn revoke(keyring: &Keyring, label: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn warn_if_exposed(listing: &Listing, path: &Path) {
+/// Widens `/private/` to `/private/**`, which is what a person who names a directory means.
+fn with_contents(pattern: &Pattern) -> Pattern {
+    pattern.with_contents().unwrap_or_else(|| pattern.clone())
+}
+
+fn warn(listing: &Listing, path: &Path) {
+    for warning in listing.pattern_warnings() {
+        say!("warning: {warning}");
+    }
     if listing.exposed {
         say!(
             "warning: {} is open to others; make its mode 0600",

@@ -22,6 +22,8 @@ struct State {
     certificate: Option<String>,
     /// Why the keys of the issuer in force aren't those that it publishes.
     issuer: Option<String>,
+    /// Why Postgres notifications are not being received.
+    notify: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -88,6 +90,11 @@ impl Status {
         self.state().issuer = problem;
     }
 
+    /// Records why Postgres notifications are not being received, or that they are.
+    pub(crate) fn notify(&self, problem: Option<String>) {
+        self.state().notify = problem;
+    }
+
     /// Says which build of the application is current. False where nobody is to be told.
     pub(super) fn set_build(&self, build: Option<&str>) -> bool {
         let state = self.state();
@@ -118,6 +125,7 @@ impl Status {
                     "tokens": state.tokens().details,
                     "certificate": state.problem(state.certificate.as_deref()).details,
                     "issuer": state.problem(state.issuer.as_deref()).details,
+                    "notify": state.problem(state.notify.as_deref()).details,
                 },
                 "http": state.http(),
             }),
@@ -132,6 +140,7 @@ impl Status {
             "tokens" => Some(state.tokens()),
             "certificate" => Some(state.problem(state.certificate.as_deref())),
             "issuer" => Some(state.problem(state.issuer.as_deref())),
+            "notify" => Some(state.problem(state.notify.as_deref())),
             _ => None,
         }
     }

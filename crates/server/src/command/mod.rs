@@ -8,6 +8,7 @@ mod archive;
 mod connect;
 mod edit;
 mod emit;
+mod export;
 mod failure;
 mod fetch;
 mod hold;
@@ -39,6 +40,8 @@ pub(crate) enum ClientCommand {
     Edit(edit::EditArgs),
     /// Publish an event on a channel.
     Emit(emit::EmitArgs),
+    /// Write the current documents to a folder as plain files.
+    Export(export::ExportArgs),
     /// Print a document.
     Fetch(fetch::FetchArgs),
     /// Publish to held streams, or end them.
@@ -84,6 +87,7 @@ async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
         ClientCommand::Archive(args) => archive::run(&args).await,
         ClientCommand::Edit(args) => edit::run(&args).await,
         ClientCommand::Emit(args) => emit::run(&args).await,
+        ClientCommand::Export(args) => export::run(&args).await,
         ClientCommand::Fetch(args) => fetch::run(&args).await,
         ClientCommand::Hold(command) => hold::run(&command).await,
         ClientCommand::Import(args) => import::run(&args).await,

@@ -32,6 +32,8 @@ pub(super) enum Kind {
     Listener(Field<Option<SocketAddr>>),
     Millis(u64, u64, Field<Duration>),
     OptionalCount(u64, u64, Field<Option<u64>>),
+    /// One string or a list, kept comma-separated.
+    OptionalList(Field<Option<String>>),
     OptionalPath(Field<Option<PathBuf>>),
     OptionalText(Field<Option<String>>),
     Path(Field<PathBuf>),
@@ -126,7 +128,7 @@ impl Key {
                 *field(settings) = Some(whole(value, *min, *max)?);
             }
             Kind::OptionalPath(field) => *field(settings) = Some(path(value)?),
-            Kind::OptionalText(field) => {
+            Kind::OptionalList(field) | Kind::OptionalText(field) => {
                 *field(settings) = Some((!value.is_empty()).then(|| value.to_owned())?);
             }
             Kind::Path(field) => *field(settings) = path(value)?,
@@ -180,7 +182,9 @@ impl Key {
             Kind::Millis(_, _, field) => field(settings).as_millis().to_string(),
             Kind::OptionalCount(_, _, field) => field(settings).as_ref()?.to_string(),
             Kind::OptionalPath(field) => quoted(field(settings).as_ref()?.display().to_string()),
-            Kind::OptionalText(field) => quoted(field(settings).clone()?),
+            Kind::OptionalList(field) | Kind::OptionalText(field) => {
+                quoted(field(settings).clone()?)
+            }
             Kind::Path(field) => quoted(field(settings).display().to_string()),
             Kind::Root(field) => quoted(match field(settings).as_ref()? {
                 NotifyRoot::File(path) => path.display().to_string(),
@@ -194,7 +198,7 @@ impl Key {
 
     /// The texts of a list as they stand in one text; `None` if no list is taken.
     pub(super) fn joined(&self, texts: &[toml::Value]) -> Option<String> {
-        let Kind::List(_) = self.kind else {
+        let (Kind::List(_) | Kind::OptionalList(_)) = self.kind else {
             return None;
         };
         let texts: Option<Vec<&str>> = texts.iter().map(toml::Value::as_str).collect();
@@ -217,6 +221,7 @@ impl Key {
             Kind::Millis(min, max, _) => {
                 format!("a whole number of milliseconds from {min} to {max}")
             }
+            Kind::OptionalList(_) => "a string or a list of strings".to_owned(),
             Kind::OptionalPath(_) | Kind::Path(_) => "a path".to_owned(),
             Kind::PowerOfTwo(min, max, _) => format!("a power of two from {min} to {max}"),
             Kind::Root(_) => format!("a path, or \"{SYSTEM}\""),

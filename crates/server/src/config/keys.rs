@@ -77,7 +77,7 @@ const SERVER: &[Key] = &[
         "dev",
         Kind::Switch(|s| &mut s.dev),
         "Everyone on this machine may do everything; loopback only. Unset, it is on when there is \
-         neither a configuration nor a tokens file.",
+         no configuration file, `auth` setting or tokens file.",
     ),
     key(
         "serve",
@@ -143,7 +143,7 @@ const SERVER: &[Key] = &[
         "auth",
         "jwt_public_key",
         Kind::OptionalPath(|s| &mut s.jwt.public_key),
-        "The public key of the issuer in PEM form, for ES256 or EdDSA.",
+        "The issuer's public key or certificate in PEM: RSA, P-256, P-384 or Ed25519.",
     ),
     key(
         "auth",
@@ -156,8 +156,9 @@ const SERVER: &[Key] = &[
     key(
         "auth",
         "audience",
-        Kind::OptionalText(|s| &mut s.jwt.audience),
-        "What the `aud` claim of a JSON web token must be or have.",
+        Kind::OptionalList(|s| &mut s.jwt.audience),
+        "Accepted audiences. A JSON web token must name one in `aud` or, if it has no `aud`, in \
+         `client_id`.",
     ),
     key(
         "auth",

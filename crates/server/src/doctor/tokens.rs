@@ -56,6 +56,10 @@ fn judge(listing: &Listing, path: &Path, data: &str, now: Timestamp, found: &mut
         let mend = format!("chmod 600 '{}'", path.display());
         found.push(Finding::warn(SUBJECT, what, mend));
     }
+    for warning in listing.pattern_warnings() {
+        let fix = format!("${{EDITOR:-vi}} '{}'", path.display());
+        found.push(Finding::warn(SUBJECT, warning, fix));
+    }
     for token in listing.tokens.iter().filter(|token| token.has_expired(now)) {
         found.push(expired(token, data));
     }

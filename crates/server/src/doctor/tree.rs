@@ -50,6 +50,11 @@ struct Walk {
     twins: Alike,
     wide: Alike,
     unreadable: Alike,
+    /// Documents whose symbolic link is missing.
+    unlinked: Alike,
+    /// Documents that have a regular file instead of their symbolic link.
+    replaced: Alike,
+    has_links: bool,
     names: usize,
 }
 
@@ -66,6 +71,19 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
         ),
         found,
     );
+    walk.replaced.tell(
+        "documents have a regular file instead of their symbolic link",
+        &format!("tidings serve --data '{shown}'   # relinks unchanged copies; hides edited ones"),
+        found,
+    );
+    // Removing one link is a way to hide a document. Losing all of them is a bad copy.
+    if !walk.has_links {
+        walk.unlinked.tell(
+            "documents are hidden because their symbolic links are missing",
+            &format!("rm '{shown}/.tidings/index'   # while stopped; the next start relinks them"),
+            found,
+        );
+    }
     let renaming = "tidings publish NEW < FILE && tidings archive OLD";
     walk.twins.tell(
         "pairs of names are one where case or composition doesn't count",
@@ -122,6 +140,14 @@ impl Walk {
             return;
         };
         for dir in dirs {
+            let link = root.join(at).with_file_name(&dir);
+            match fs::symlink_metadata(&link) {
+                Ok(metadata) if metadata.is_file() => {
+                    self.replaced.meet(|| link.display().to_string())
+                }
+                Ok(_) => self.has_links = true,
+                Err(_) => self.unlinked.meet(|| link.display().to_string()),
+            }
             let below = at.join(dir);
             self.check_mode(root, &below);
             let Ok(entries) = fs::read_dir(root.join(&below)) else {
@@ -140,7 +166,7 @@ impl Walk {
     fn read(&mut self, root: &Path, at: &Path) -> Option<(Vec<String>, Vec<String>)> {
         self.check_mode(root, at);
         let read = list(&root.join(at));
-        if read.is_err() {
+        if read.is_err() && at != Path::new("lost+found") {
             self.unreadable.meet(|| root.join(at).display().to_string());
         }
         read.ok()

@@ -18,6 +18,8 @@ pub(super) enum Access {
     Dev,
     /// The tokens file says.
     Tokens(Files),
+    /// Dev mode by default, until the first token is created.
+    Unconfigured(Files),
 }
 
 /// Why the start is refused.
@@ -47,19 +49,24 @@ impl Access {
             .flatten()
             .find(|address| !address.ip().is_loopback());
         let untouched = settings.file.is_none()
+            && !settings
+                .configured
+                .iter()
+                .any(|key| key.starts_with("auth."))
             && !tokens_required
             && !tokens.exists()
             && !settings.closed_path().exists();
+        let files = Files {
+            tokens: tokens.clone(),
+            tokens_required,
+            closed: settings.closed_path(),
+        };
         match settings.dev {
             Some(true) if let Some(address) = exposed => Err(AccessError::DevExposed(address)),
             Some(true) if tokens_required => Err(AccessError::DevWithTokens(tokens)),
             Some(true) => Ok(Self::Dev),
-            None if untouched && exposed.is_none() => Ok(Self::Dev),
-            Some(false) | None => Ok(Self::Tokens(Files {
-                tokens,
-                tokens_required,
-                closed: settings.closed_path(),
-            })),
+            None if untouched && exposed.is_none() => Ok(Self::Unconfigured(files)),
+            Some(false) | None => Ok(Self::Tokens(files)),
         }
     }
 }
@@ -86,7 +93,10 @@ mod tests {
     }
 
     fn is_dev(settings: &Settings) -> bool {
-        matches!(Access::decide(settings), Ok(Access::Dev))
+        matches!(
+            Access::decide(settings),
+            Ok(Access::Dev | Access::Unconfigured(_))
+        )
     }
 
     const ELSEWHERE: ([u8; 4], u16) = ([192, 0, 2, 1], 6309);
@@ -106,6 +116,11 @@ mod tests {
             ..fresh.settings.clone()
         };
         assert!(!is_dev(&configured));
+        let from_environment = Settings {
+            configured: ["auth.jwks".to_owned()].into(),
+            ..fresh.settings.clone()
+        };
+        assert!(!is_dev(&from_environment));
         let exposed = Settings {
             mark: ELSEWHERE.into(),
             ..fresh.settings.clone()

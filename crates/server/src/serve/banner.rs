@@ -44,6 +44,9 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     let data = settings.data.display();
     let rights = match access {
         Access::Dev => "dev: everyone on this machine may read and publish everything",
+        Access::Unconfigured(_) => {
+            "dev: everyone on this machine has full access, until the first token is added"
+        }
         Access::Tokens(files) if files.tokens.exists() => "by tokens; public places are readable",
         Access::Tokens(_) => "no tokens file: public places are readable, nothing is writable",
     };
@@ -78,7 +81,7 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
         _ if mark == Settings::default().mark => String::new(),
         _ => format!(" --url mark://{}", reachable(mark)),
     };
-    let writes = matches!(access, Access::Dev);
+    let writes = !matches!(access, Access::Tokens(_));
     if !writes {
         let place = if settings.data == Settings::default().data {
             String::new()

@@ -1,11 +1,9 @@
 //! The issuer of JSON web tokens: its keys, read at the start and again while the server runs.
 //!
-//! Keys of the configuration and a JWKS file must be readable at the start. A JWKS document at a
-//! URL is fetched beside it: a server must not depend on another one to start, and until then
-//! tokens of unknown keys are refused. The document is read again every [`RENEWAL`], and when a
-//! token was signed with an unknown key, but not sooner than [`PAUSE`] after the last time. One
-//! that can't be taken leaves in force what was, is logged once, shows in readiness and is tried
-//! again after [`RETRY`].
+//! Configured keys and a JWKS file must be readable at start-up. A JWKS URL is fetched in the
+//! background, so that start-up does not depend on the provider; until then its tokens get a
+//! temporary error. The document is fetched again every [`RENEWAL`] and when a token names an
+//! unknown key. A failure keeps the previous keys, is logged once and shows in readiness.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,9 +12,9 @@ use std::time::Duration;
 
 use anyhow::Context;
 use auth::jwt::{Expected, Keys, Verifier};
-use bytes::Bytes;
 use client::Trust;
 use http_body_util::Full;
+use hyper::header::{ACCEPT, LOCATION};
 use hyper::{Request, StatusCode};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -25,15 +23,20 @@ use web::WebTokens;
 use crate::admin::Status;
 use crate::config::Jwt;
 use crate::http::HttpUrl;
+use crate::stderr::say;
 
 /// Issuers announce a key some minutes before they sign with it.
 const RENEWAL: Duration = Duration::from_secs(5 * 60);
 
-/// Whoever sends tokens of unknown keys must not have us flood the issuer.
-const PAUSE: Duration = Duration::from_secs(30);
+/// The pause after a failed fetch or one that a token caused, so that forged tokens cannot flood
+/// the provider.
+const PAUSE: Duration = Duration::from_secs(5);
 
-/// After a failure: an issuer that starts together with us is there soon.
-const RETRY: Duration = Duration::from_secs(5);
+/// Enough for a change of scheme, of host and of a trailing slash.
+const REDIRECTS_MAX: usize = 5;
+
+const UNRESTRICTED: &str = "set `auth.issuer` or `auth.audience`, because a provider may sign \
+                            other applications' tokens with the same keys";
 
 /// An issuer that is slower than this is asked again later.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,6 +48,8 @@ const DOCUMENT_LEN_MAX: usize = 1 << 20;
 pub(super) struct Issuer {
     pub(super) tokens: WebTokens,
     source: Option<Source>,
+    /// The keys come from a URL, and neither the issuer nor the audience is checked.
+    is_unrestricted: bool,
 }
 
 /// Where keys that may change come from.
@@ -75,6 +80,9 @@ impl Issuer {
             issuer: jwt.issuer.clone(),
         };
         let verifier = Verifier::new(own, expected);
+        if source.is_some() {
+            verifier.start_fetch();
+        }
         if let Some(Source::File(path)) = &source {
             let keys = read(path).with_context(|| format!("auth.jwks {}", path.display()))?;
             verifier.rotate(keys);
@@ -83,45 +91,63 @@ impl Issuer {
             verifier: Arc::new(verifier),
             unknown_key: Arc::new(Notify::new()),
         };
-        Ok(Some(Self { tokens, source }))
+        let is_unrestricted = matches!(source, Some(Source::Url(_)))
+            && jwt.audience.is_none()
+            && jwt.issuer.is_none();
+        if is_unrestricted {
+            say!("warning: RSA keys from the `auth.jwks` URL will be ignored; {UNRESTRICTED}");
+        }
+        Ok(Some(Self {
+            tokens,
+            source,
+            is_unrestricted,
+        }))
+    }
+
+    /// What readiness reports before the first fetch.
+    pub(super) fn initial_problem(&self) -> Option<String> {
+        matches!(self.source, Some(Source::Url(_))).then(|| "fetching the keys".to_owned())
     }
 
     /// Takes the keys anew for as long as the server runs. Cancel-safe.
     pub(super) async fn follow(self, status: Arc<Status>) {
-        let Some(source) = self.source else {
+        let Some(source) = &self.source else {
             return;
         };
-        let mut is_due = matches!(source, Source::Url(_));
-        let mut last: Option<String> = None;
+        let mut last = None;
+        let mut is_on_demand = false;
         loop {
-            if is_due {
-                let problem = match source.keys().await {
-                    Ok(keys) => {
-                        tracing::debug!(keys = keys.len(), "took the keys of the issuer");
-                        self.tokens.verifier.rotate(keys);
-                        None
-                    }
-                    Err(error) => Some(format!("{error:#}")),
-                };
-                if problem != last {
-                    match &problem {
-                        None => tracing::info!("the keys of the issuer can be read again"),
-                        Some(problem) => tracing::warn!("the keys of the issuer stay: {problem}"),
-                    }
-                }
-                status.issuer(problem.clone());
-                last = problem;
+            let refreshed = self.refresh(source).await;
+            let has_failed = refreshed.is_err();
+            let problem = refreshed.unwrap_or_else(|error| Some(format!("{error:#}")));
+            match &problem {
+                _ if problem == last => {}
+                None => tracing::info!("loaded the JWKS document"),
+                Some(problem) => tracing::warn!("cannot use the JWKS document: {problem}"),
             }
-            is_due = true;
-            if last.is_some() {
-                sleep(RETRY).await;
-                continue;
+            status.issuer(problem.clone());
+            last = problem;
+            if has_failed || is_on_demand {
+                sleep(PAUSE).await;
             }
-            sleep(PAUSE).await;
-            let rest = RENEWAL.saturating_sub(PAUSE);
-            // Either is a reason to look.
-            let _ = timeout(rest, self.tokens.unknown_key.notified()).await;
+            if !has_failed {
+                is_on_demand = timeout(RENEWAL, self.tokens.unknown_key.notified())
+                    .await
+                    .is_ok();
+            }
         }
+    }
+
+    /// Fetches and installs the keys. Returns the reason if none of them may be used.
+    async fn refresh(&self, source: &Source) -> anyhow::Result<Option<String>> {
+        self.tokens.verifier.start_fetch();
+        let mut keys = source.keys().await?;
+        if self.is_unrestricted {
+            keys.remove_rsa();
+        }
+        let is_unusable = keys.is_empty();
+        self.tokens.verifier.rotate(keys);
+        Ok(is_unusable.then(|| format!("it has only RSA keys; {UNRESTRICTED}")))
     }
 }
 
@@ -151,12 +177,28 @@ fn read(path: &PathBuf) -> anyhow::Result<Keys> {
 }
 
 async fn fetch(url: &HttpUrl) -> anyhow::Result<Keys> {
-    let request = Request::new(Full::<Bytes>::default());
-    let answer = url.send(request, Trust::Roots, |_, _| {}).await?;
-    let status = answer.status();
-    anyhow::ensure!(status == StatusCode::OK, "answered {status}");
-    let document = url.body(answer, DOCUMENT_LEN_MAX).await?;
-    Ok(Keys::from_jwks(&document)?)
+    let mut url = url.clone();
+    for _ in 0..=REDIRECTS_MAX {
+        let request =
+            Request::builder().header(ACCEPT, "application/jwk-set+json, application/json");
+        let response = url
+            .send(request.body(Full::default())?, Trust::Roots, |_, _| {})
+            .await?;
+        let status = response.status();
+        if status.is_redirection()
+            && let Some(location) = response.headers().get(LOCATION)
+        {
+            let target = url.redirect(location.to_str()?);
+            url =
+                target.with_context(|| format!("invalid or insecure redirect to {location:?}"))?;
+            continue;
+        }
+        anyhow::ensure!(status == StatusCode::OK, "answered {status}");
+        return Ok(Keys::from_jwks(
+            &url.body(response, DOCUMENT_LEN_MAX).await?,
+        )?);
+    }
+    anyhow::bail!("more than {REDIRECTS_MAX} redirects")
 }
 
 #[cfg(test)]

@@ -3,23 +3,28 @@
 //! A notification that nobody listens for is gone, so each time that listening begins, at the start
 //! and after a cut, everybody who is held is told a gap: nobody can know what was sent meanwhile.
 //! The database is asked again for ever, at growing intervals.
+//!
+//! A successful `LISTEN` proves nothing: behind a transaction pooler it never delivers. A second
+//! connection therefore sends a test notification at the start and every [`PROBE_INTERVAL`]. The
+//! listening connection must not send it, because a pooler does deliver a client's own.
 
+mod payload;
 mod tls;
 
 use std::future::poll_fn;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holds::{Channel, Hub, Item};
+use anyhow::{Context, anyhow};
+use holds::{Hub, PublishError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
-use serde::Deserialize;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep};
-use tokio_postgres::{AsyncMessage, Config, Connection, Socket};
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_postgres::{AsyncMessage, Client, Config, Connection, Socket};
 use tracing::{info, warn};
 
-use crate::admin;
+use crate::admin::{self, Status};
 use crate::config::Settings;
 use tls::{Secured, Tls};
 
@@ -36,6 +41,18 @@ const AT_ONCE_MAX: usize = 256;
 /// A client that vanished without a word is noticed within a minute.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// The Postgres channel of test notifications. Those of other nodes prove delivery just as well.
+const PROBE_CHANNEL: &str = "tidings_probe";
+
+/// Bounds how long a connection that delivers nothing goes unnoticed.
+const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Postgres delivers a notification within milliseconds of its commit.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Covers the whole handshake, and leaves time for a serverless database to wake up.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The notifications of one database.
 pub(super) struct Notices {
     database: Config,
@@ -44,14 +61,6 @@ pub(super) struct Notices {
     hub: Hub,
     began: Instant,
     malformed: Counter,
-}
-
-/// What a notification says.
-#[derive(Deserialize)]
-struct Notice {
-    channel: String,
-    event: String,
-    data: String,
 }
 
 type Reading = Connection<Socket, Secured>;
@@ -87,15 +96,18 @@ impl Notices {
         }))
     }
 
-    /// Listens for ever.
-    pub(super) async fn follow(self) {
+    /// Listens for ever, and reports failures in the readiness part `notify`.
+    pub(super) async fn follow(self, status: Arc<Status>) {
         let mut pause = PAUSE_MIN;
         loop {
             let begun = Instant::now();
-            if let Err(error) = self.listen().await {
-                let cause = std::error::Error::source(&error).map(ToString::to_string);
-                warn!(%error, cause, "the database of the notifications is out");
-            }
+            let error = self.listen(&status).await.err();
+            let problem = error.map_or_else(
+                || "connection closed".to_owned(),
+                |error| format!("{error:#}"),
+            );
+            warn!("Postgres LISTEN failed: {problem}");
+            status.notify(Some(problem));
             if begun.elapsed() > PAUSE_MAX {
                 pause = PAUSE_MIN;
             }
@@ -104,79 +116,118 @@ impl Notices {
         }
     }
 
-    /// Listens until the connection breaks.
-    async fn listen(&self) -> Result<(), tokio_postgres::Error> {
-        let (client, connection) = self.database.connect(self.tls.clone()).await?;
-        let (notices, arriving) = mpsc::channel(AT_ONCE_MAX);
-        let reading = read(connection, notices);
+    async fn connect(&self, config: &Config) -> anyhow::Result<(Client, Reading)> {
+        let connected = timeout(CONNECT_TIMEOUT, config.connect(self.tls.clone())).await;
+        Ok(connected.context("connect")??)
+    }
+
+    /// Listens until the connection breaks or stops delivering.
+    async fn listen(&self, status: &Status) -> anyhow::Result<()> {
+        let (client, connection) = self.connect(&self.database).await?;
+        let (payloads, arriving) = mpsc::channel(AT_ONCE_MAX);
+        let received = Notify::new();
+        let reading = async { anyhow::Ok(self.read(connection, payloads, &received).await) };
         let publishing = async {
             let name = self.name.replace('"', "\"\"");
-            client.batch_execute(&format!("LISTEN \"{name}\"")).await?;
-            self.lose_all().await;
+            client
+                .batch_execute(&format!("LISTEN {PROBE_CHANNEL}; LISTEN \"{name}\""))
+                .await?;
+            self.with_hub(|hub, now| hub.lose_all(now)).await?;
             info!(
                 name = self.name,
                 "listening for notifications of the database"
             );
-            self.publish(arriving).await;
-            Ok(())
+            tokio::select! {
+                published = self.publish(arriving) => published,
+                error = self.probe(&received, status) => Err(error),
+            }
         };
-        let (read, published) = tokio::join!(reading, publishing);
-        read.and(published)
+        // A read error waits until the notifications before it are published.
+        let (read, ()) = tokio::try_join!(reading, publishing)?;
+        Ok(read?)
     }
 
-    async fn publish(&self, mut arriving: mpsc::Receiver<String>) {
-        let mut payloads = Vec::new();
-        while arriving.recv_many(&mut payloads, AT_ONCE_MAX).await > 0 {
-            let items: Vec<Item> = payloads.drain(..).filter_map(|it| self.item(&it)).collect();
-            let (hub, now) = (self.hub.clone(), self.began.elapsed());
-            let published = tokio::task::spawn_blocking(move || hub.publish(items, now)).await;
-            if let Ok(Err(error)) = published {
-                warn!(%error, "notifications of the database were lost");
-                self.lose_all().await;
+    /// Drives the connection and forwards the application's payloads, until it closes.
+    async fn read(
+        &self,
+        mut connection: Reading,
+        payloads: mpsc::Sender<String>,
+        received: &Notify,
+    ) -> Result<(), tokio_postgres::Error> {
+        while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
+            let AsyncMessage::Notification(notification) = message? else {
+                continue;
+            };
+            received.notify_waiters();
+            let payload = notification.payload();
+            let is_probe = notification.channel() == PROBE_CHANNEL && payload.is_empty();
+            if !is_probe && payloads.send(payload.to_owned()).await.is_err() {
+                break;
             }
         }
+        Ok(())
     }
 
-    fn item(&self, payload: &str) -> Option<Item> {
-        let is_line = |name: &str| !name.contains(['\r', '\n', '\0']);
-        let notice = serde_json::from_str::<Notice>(payload).ok();
-        let notice = notice.filter(|notice| is_line(&notice.event));
-        let item = notice.and_then(|notice| {
-            let name = Some(notice.event.as_str()).filter(|name| !name.is_empty());
-            Some(Item::event(
-                Channel::new(&notice.channel).ok()?,
-                name,
-                &notice.data,
-            ))
-        });
-        if item.is_none() && self.malformed.inc() == 0 {
-            warn!(
-                "a notification is no JSON of the texts channel, event and data; others are counted"
-            );
+    /// Sends test notifications, and returns when nothing arrives after one.
+    async fn probe(&self, received: &Notify, status: &Status) -> anyhow::Error {
+        let mut has_warned = false;
+        loop {
+            let arrival = received.notified();
+            match timeout(CONNECT_TIMEOUT, self.send_probe())
+                .await
+                .context("send")
+                .flatten()
+            {
+                Ok(()) if timeout(PROBE_TIMEOUT, arrival).await.is_err() => {
+                    return anyhow!(
+                        "a test notification did not arrive within {PROBE_TIMEOUT:?}; LISTEN does \
+                         not work through transaction pooling, so point `holds.notify_url` at \
+                         Postgres itself or at a session pool"
+                    );
+                }
+                // A role that is limited to one connection can still listen.
+                Err(error) if !has_warned => {
+                    warn!("cannot verify Postgres LISTEN from a second connection: {error:#}");
+                    has_warned = true;
+                }
+                Ok(()) | Err(_) => {}
+            }
+            status.notify(None);
+            sleep(PROBE_INTERVAL).await;
         }
-        item
     }
 
-    async fn lose_all(&self) {
+    async fn send_probe(&self) -> anyhow::Result<()> {
+        let mut config = self.database.clone();
+        let (client, connection) = self
+            .connect(config.application_name("tidings probe"))
+            .await?;
+        let sending = async move {
+            client
+                .batch_execute(&format!("NOTIFY {PROBE_CHANNEL}"))
+                .await
+        };
+        tokio::try_join!(sending, connection)?;
+        Ok(())
+    }
+
+    /// Publishes until the connection closes. After an error, the next `LISTEN` reports the gap.
+    async fn publish(&self, mut arriving: mpsc::Receiver<String>) -> anyhow::Result<()> {
+        let mut payloads = Vec::new();
+        while arriving.recv_many(&mut payloads, AT_ONCE_MAX).await > 0 {
+            let (batch, malformed) = (std::mem::take(&mut payloads), self.malformed.clone());
+            self.with_hub(move |hub, now| payload::publish(hub, &batch, &malformed, now))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Calls the hub on a thread that may block.
+    async fn with_hub(
+        &self,
+        call: impl FnOnce(&Hub, Duration) -> Result<(), PublishError> + Send + 'static,
+    ) -> anyhow::Result<()> {
         let (hub, now) = (self.hub.clone(), self.began.elapsed());
-        let lost = tokio::task::spawn_blocking(move || hub.lose_all(now)).await;
-        if let Ok(Err(error)) = lost {
-            warn!(%error, "held streams could not be told of lost notifications");
-        }
+        Ok(tokio::task::spawn_blocking(move || call(&hub, now)).await??)
     }
-}
-
-/// Drives the connection and hands on what is notified, until it ends.
-async fn read(
-    mut connection: Reading,
-    notices: mpsc::Sender<String>,
-) -> Result<(), tokio_postgres::Error> {
-    while let Some(message) = poll_fn(|cx| connection.poll_message(cx)).await {
-        if let AsyncMessage::Notification(notice) = message?
-            && notices.send(notice.payload().to_owned()).await.is_err()
-        {
-            break;
-        }
-    }
-    Ok(())
 }

@@ -2,13 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
 mod appends;
 mod cli;
 mod doctor;
+mod export;
 mod held_memory;
 mod herd;
+mod jwks;
 mod lost_answers;
 mod operations;
+mod release;
 mod serve;
 mod silence;
 mod token;

@@ -27,7 +27,7 @@ events = ["message"]
 
 const MESSAGE: &str = r#"{"event":"message"}"#;
 
-fn start(dir: &TempDir, auth: &str) -> ServerProcess {
+pub(crate) fn start(dir: &TempDir, auth: &str) -> ServerProcess {
     let config = dir.path().join("tidings.toml");
     fs::write(&config, format!("{auth}{CHANNELS}")).unwrap();
     let flags = ["--config", config.to_str().unwrap(), "--dev=false"];
@@ -41,7 +41,7 @@ fn web_token(secret: &str, claims: &Value) -> String {
     jsonwebtoken::encode(&Header::default(), claims, &key).unwrap()
 }
 
-fn in_an_hour() -> u64 {
+pub(crate) fn in_an_hour() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     now.as_secs() + 3600
 }
@@ -52,7 +52,9 @@ fn emit(server: &ServerProcess, room: u32, token: &str) -> (u16, String) {
 }
 
 /// A back end that says each request it gets and answers what `answer` makes of it.
-fn back_end(answer: impl Fn(&str) -> String + Send + 'static) -> (SocketAddr, Receiver<String>) {
+pub(crate) fn back_end(
+    answer: impl Fn(&str) -> String + Send + 'static,
+) -> (SocketAddr, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     let (sender, asked) = channel();
@@ -87,7 +89,7 @@ fn read_request(stream: &TcpStream) -> String {
     head + &String::from_utf8(body).unwrap()
 }
 
-fn answer(status: &str, body: &str) -> String {
+pub(crate) fn answer(status: &str, body: &str) -> String {
     let len = body.len();
     format!("HTTP/1.1 {status}\r\ncontent-length: {len}\r\nconnection: close\r\n\r\n{body}")
 }
@@ -125,7 +127,7 @@ fn the_claims_of_a_web_token_decide() {
 }
 
 /// What a socket says to a subscribe of `scope` after a hello with `token`.
-fn subscribe(server: &ServerProcess, token: &str, scope: &str) -> String {
+pub(crate) fn subscribe(server: &ServerProcess, token: &str, scope: &str) -> String {
     let mut stream = TcpStream::connect(server.http()).unwrap();
     write!(
         stream,
@@ -251,8 +253,8 @@ fn an_issuer_that_is_away_shows_in_readiness_and_stops_nobody() {
     });
     assert_eq!(server.admin_get("/readyz").unwrap().0, 200);
     let token = web_token(SECRET, &json!({ "rooms": [42], "exp": in_an_hour() }));
-    assert_eq!(emit(&server, 42, &token).0, 401);
-    server.assert_quiet(&["the keys of the issuer stay"]);
+    assert_eq!(emit(&server, 42, &token).0, 503);
+    server.assert_quiet(&["JWKS"]);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! where they are, so the store is opened here, which the server's lock allows only while it is
 //! stopped.
 
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
 use documents::{FileStore, OpenError};
@@ -12,6 +13,8 @@ use wire::{DocPath, Target};
 use super::Tally;
 use super::place::Outcome;
 use crate::command::failure::Failure;
+use crate::command::output::printable;
+use crate::stderr::{self, say};
 
 /// What marks the root of a data directory: the server's own files lie in it.
 const OWN_DIR: &str = ".tidings";
@@ -27,7 +30,7 @@ impl Place {
     /// Finds the data directory that `dir` is or lies in, if there is one.
     pub(super) fn of(dir: &Path) -> Result<Option<Self>, Failure> {
         let dir = dir.canonicalize()?;
-        let Some(root) = dir.ancestors().find(|above| above.join(OWN_DIR).is_dir()) else {
+        let Some(root) = data_directory_of(&dir) else {
             return Ok(None);
         };
         let below = dir.strip_prefix(root).unwrap_or_else(|_| Path::new(""));
@@ -38,6 +41,27 @@ impl Place {
             root: root.to_owned(),
             dir: target.path,
         }))
+    }
+
+    /// Warns that the files will be rewritten and, on a terminal, asks for confirmation.
+    pub(super) fn confirm(&self, is_confirmed: bool) -> Result<(), Failure> {
+        say!(
+            "warning: {} is a data directory. Importing in place moves each Markdown file into \
+             versions/, adds a header to it and leaves a symbolic link in its place.\n  \
+             `tidings export DIR` writes plain files again.",
+            printable(&self.root.to_string_lossy())
+        );
+        if is_confirmed || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+            return Ok(());
+        }
+        stderr::write(format_args!("Rewrite these files? [y/N] "));
+        let mut reply = String::new();
+        io::stdin().read_line(&mut reply)?;
+        match reply.trim().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(Failure::no("import cancelled; no file was changed")
+                .fix("to keep the files as they are, import a copy from outside this directory")),
+        }
     }
 
     /// Makes documents of the files.
@@ -63,6 +87,11 @@ impl Place {
         imported?;
         told
     }
+}
+
+/// The data directory that contains `dir`, which is canonical.
+pub(crate) fn data_directory_of(dir: &Path) -> Option<&Path> {
+    dir.ancestors().find(|above| above.join(OWN_DIR).is_dir())
 }
 
 fn unopened(error: OpenError) -> Failure {

@@ -29,6 +29,7 @@ use super::output::{Output, printable};
 use super::source::parse_path;
 use crate::stderr::say;
 use in_place::Place;
+pub(super) use in_place::data_directory_of;
 use place::{Outcome, place};
 use progress::Meter;
 use walk::walk;
@@ -49,6 +50,9 @@ pub(crate) struct ImportArgs {
     /// Publish over documents that have other content.
     #[arg(long)]
     update: bool,
+    /// Do not ask before rewriting files that are inside a data directory.
+    #[arg(long, short)]
+    yes: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -83,7 +87,10 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
                 "files in a server's own tree stay where they are; leave the prefix out",
             ));
         }
-        Some(place) => place.import(&mut tally),
+        Some(place) => {
+            place.confirm(args.yes)?;
+            place.import(&mut tally)
+        }
         None => import_over_the_wire(args, &mut tally).await,
     };
     tally.end();
