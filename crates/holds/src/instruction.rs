@@ -8,14 +8,14 @@
 //! of pushpin 1.36 where that is silent.
 
 mod body;
+mod encoding;
 mod grip;
-mod link;
 mod parameters;
 
 use std::time::Duration;
 
+use http::StatusCode;
 use http::header::{HeaderMap, HeaderName};
-use http::{HeaderValue, StatusCode};
 use thiserror::Error;
 use wire::Scope;
 
@@ -25,6 +25,7 @@ use crate::keep_alive::KeepAlive;
 use crate::limits::{CHANNEL_FILTERS_MAX, HOLD_CHANNELS_MAX};
 
 pub use body::Answer;
+use encoding::decode_header;
 pub(crate) use grip::FILTERS;
 
 /// Whose words an instruction is in, and whose the ids of a stream are.
@@ -267,7 +268,7 @@ impl Joining {
 }
 
 /// The fields of both dialects, taken out of a head.
-struct Fields(Vec<(HeaderName, HeaderValue)>);
+struct Fields(Vec<(HeaderName, String)>);
 
 impl Fields {
     fn take_from(headers: &mut HeaderMap) -> Self {
@@ -283,7 +284,7 @@ impl Fields {
         for name in names {
             if let http::header::Entry::Occupied(entry) = headers.entry(name.clone()) {
                 let (_, values) = entry.remove_entry_mult();
-                fields.extend(values.map(|value| (name.clone(), value)));
+                fields.extend(values.map(|value| (name.clone(), decode_header(value.as_bytes()))));
             }
         }
         Self(fields)
@@ -293,13 +294,10 @@ impl Fields {
         self.0.iter().any(|(own, _)| own.as_str() == name)
     }
 
-    /// The texts of all fields of that name; a value that is no UTF-8 is a fault.
-    fn texts(&self, name: &str, what: &'static str) -> Result<Vec<&str>, Fault> {
+    /// The values of all headers of that name.
+    fn texts(&self, name: &str) -> Vec<&str> {
         let values = self.0.iter().filter(|(own, _)| own.as_str() == name);
-        let texts = values.map(|(_, value)| str::from_utf8(value.as_bytes()));
-        texts
-            .collect::<Result<_, _>>()
-            .map_err(|_| Fault::Field(what))
+        values.map(|(_, value)| value.as_str()).collect()
     }
 }
 
@@ -316,14 +314,14 @@ fn own(fields: &Fields) -> Instruction {
 }
 
 fn m0(fields: &Fields) -> Result<Hold, Fault> {
-    let modes = fields.texts(M0_HOLD, "M0-Hold")?;
+    let modes = fields.texts(M0_HOLD);
     let mode = match modes[..] {
         [mode] if mode.trim().eq_ignore_ascii_case("stream") => Mode::Stream,
         [mode] if mode.trim().eq_ignore_ascii_case("websocket") => Mode::Socket,
         _ => return Err(Fault::UnknownMode),
     };
     let mut hold = Hold::new(Dialect::M0, mode);
-    let texts = fields.texts(M0_CHANNEL, "M0-Channel")?;
+    let texts = fields.texts(M0_CHANNEL);
     for name in texts.into_iter().flat_map(parameters::names) {
         hold.join(Joining::new(Channel::new(&name)?));
     }
@@ -336,7 +334,7 @@ fn m0(fields: &Fields) -> Result<Hold, Fault> {
 
 fn scopes(fields: &Fields) -> Result<Hold, Fault> {
     let mut hold = Hold::new(Dialect::M0, Mode::Stream);
-    for scope in fields.texts(TIDINGS_HOLD, "Tidings-Hold")? {
+    for scope in fields.texts(TIDINGS_HOLD) {
         let scope = scope.trim();
         match scope.strip_prefix("hold:") {
             Some(channel) => hold.join(Joining::new(Channel::new(channel)?)),
@@ -357,7 +355,7 @@ fn scopes(fields: &Fields) -> Result<Hold, Fault> {
 /// What the back end says of the session, in the words of `Grip-Set-Meta`.
 fn session(fields: &Fields) -> Result<Meta, Fault> {
     const FAULT: &str = "Tidings-Session";
-    let texts = fields.texts(TIDINGS_SESSION, FAULT)?;
+    let texts = fields.texts(TIDINGS_SESSION);
     grip::meta(&texts).map_err(|_| Fault::Field(FAULT))
 }
 

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName};
 
-use super::link::{decode_header, escape};
+use super::encoding::escape;
 use super::parameters::{self, Element, unquote};
 use super::{Dialect, Fault, Fields, Hold, Instruction, Joining, Link, Mode, Status};
 use crate::channel::Channel;
@@ -56,30 +56,30 @@ pub(super) fn is_in_body(headers: &HeaderMap) -> bool {
 
 /// Reads the instruction of a head that has one.
 pub(super) fn read(fields: &Fields) -> Result<Instruction, Fault> {
-    let mode = match fields.texts(HOLD, "Grip-Hold")?[..] {
+    let mode = match fields.texts(HOLD)[..] {
         // Without a hold the next link is asked at once.
         [] => Mode::Link,
         [mode] => self::mode(mode.trim())?,
         _ => return Err(Fault::UnknownMode),
     };
     let mut hold = Hold::new(Dialect::Grip, mode);
-    for text in fields.texts(CHANNEL, "Grip-Channel")? {
+    for text in fields.texts(CHANNEL) {
         for element in parameters::list(text) {
             hold.join(joining(&element)?);
         }
     }
-    if let Some(text) = fields.texts(KEEP_ALIVE, "Grip-Keep-Alive")?.first() {
+    if let Some(text) = fields.texts(KEEP_ALIVE).first() {
         hold.keep_alive = Some(keep_alive(text)?);
     }
-    if let Some(text) = fields.texts(TIMEOUT, "Grip-Timeout")?.first() {
+    if let Some(text) = fields.texts(TIMEOUT).first() {
         hold.timeout = seconds(text, "Grip-Timeout")?.max(TIMEOUT_MIN);
     }
-    for (_, value) in fields.0.iter().filter(|(name, _)| name == LINK) {
-        for element in parameters::list(&decode_header(value.as_bytes())) {
+    for text in fields.texts(LINK) {
+        for element in parameters::list(text) {
             link(&element, &mut hold)?;
         }
     }
-    hold.session = meta(&fields.texts(SET_META, "Grip-Set-Meta")?)?;
+    hold.session = meta(&fields.texts(SET_META))?;
     hold.status = status(fields)?;
     hold.exposed = exposed(fields)?;
     hold.checked().map(|hold| Instruction::Hold(Box::new(hold)))
@@ -96,7 +96,7 @@ pub(super) fn mode(text: &str) -> Result<Mode, Fault> {
 
 /// `304 Not Modified` of `Grip-Status`.
 pub(super) fn status(fields: &Fields) -> Result<Option<Status>, Fault> {
-    let texts = fields.texts(STATUS, "Grip-Status")?;
+    let texts = fields.texts(STATUS);
     let Some(text) = texts.first() else {
         return Ok(None);
     };
@@ -205,7 +205,7 @@ fn keep_alive(text: &str) -> Result<KeepAlive, Fault> {
 
 /// The fields that a client may see, if not all.
 pub(super) fn exposed(fields: &Fields) -> Result<Option<Vec<HeaderName>>, Fault> {
-    let texts = fields.texts(EXPOSE_HEADERS, "Grip-Expose-Headers")?;
+    let texts = fields.texts(EXPOSE_HEADERS);
     if texts.is_empty() {
         return Ok(None);
     }

@@ -7,7 +7,7 @@ fn take(status: u16, fields: &[(&str, &str)]) -> (Result<Instruction, Fault>, He
     let mut headers = HeaderMap::new();
     for (name, value) in fields {
         let name: HeaderName = name.parse().unwrap();
-        headers.append(name, HeaderValue::from_str(value).unwrap());
+        headers.append(name, value.parse().unwrap());
     }
     let status = StatusCode::from_u16(status).unwrap();
     (Instruction::take(status, &mut headers), headers)

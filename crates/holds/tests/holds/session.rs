@@ -367,3 +367,12 @@ fn a_close_applies_only_to_sessions_that_were_open() {
     let mut later = begin(&hub, &headers, true);
     assert_eq!(drain(&mut later, &headers, SECOND), "2 ");
 }
+
+#[test]
+fn a_channel_name_is_decoded_as_django_encodes_it() {
+    let hold = hold(&[
+        ("M0-Hold", "stream"),
+        ("M0-Channel", "=?utf-8?b?5paw6Ze7?="),
+    ]);
+    assert_eq!(hold.channels[0].channel.as_str(), "新闻");
+}

@@ -1,7 +1,7 @@
-//! The URL in `Grip-Link`, as back ends really send it.
+//! Instruction headers, as back ends really send them.
 //!
-//! django-eventstream builds it from the decoded request path, so it may contain any character.
-//! Django then sends the header as Latin-1 or, where that is impossible, as an RFC 2047 word.
+//! Django sends a header as Latin-1 or, where that is impossible, as an RFC 2047 word.
+//! django-eventstream builds `Grip-Link` from the decoded path, so it may contain any character.
 
 use std::fmt::Write;
 
