@@ -20,10 +20,17 @@ use crate::{Kind, Lock, LockError, Mode, Refusal};
 #[derive(Debug)]
 struct Flock {
     /// Open for as long as the lock is held.
-    _file: fs::File,
+    file: fs::File,
 }
 
 impl Lock for Flock {}
+
+impl Drop for Flock {
+    fn drop(&mut self) {
+        // Closing is not enough while a child process holds the descriptor between fork and exec.
+        let _ = rustix::fs::flock(&self.file, FlockOperation::Unlock);
+    }
+}
 
 pub(super) fn take(walk: &Walk, path: &Path) -> Result<Box<dyn Lock>, LockError> {
     loop {
@@ -39,7 +46,7 @@ pub(super) fn take(walk: &Walk, path: &Path) -> Result<Box<dyn Lock>, LockError>
         }
         file.set_len(0)?;
         file.write_all_at(format!("{}\n", process::id()).as_bytes(), 0)?;
-        return Ok(Box::new(Flock { _file: file }));
+        return Ok(Box::new(Flock { file }));
     }
 }
 
