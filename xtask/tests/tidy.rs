@@ -118,7 +118,7 @@ fn no_unfinished_marks_and_no_empty_names() {
     let mut faults = Vec::new();
     for source in sources()
         .into_iter()
-        .filter(|source| !source.path.ends_with("xtask/tidy.rs"))
+        .filter(|source| !source.path.ends_with("tests/tidy.rs"))
     {
         for word in BANNED_TEXT {
             if source.text.contains(word) {
