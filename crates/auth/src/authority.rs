@@ -29,7 +29,7 @@ use crate::caller::TokenDigest;
 use crate::closed;
 use crate::file;
 use crate::grants::{Access, Grants, Token};
-use crate::pattern::{self, Pattern};
+use crate::pattern::{Pattern, pattern_warnings};
 use crate::tokens::{self, FileFault};
 
 /// How often the files are looked at: a revocation must work well within a heartbeat of 20 s.
@@ -194,7 +194,7 @@ impl Authority {
             .filter(exposed)
             .map(|path| format!("{} is open to others; make its mode 0600", path.display()))
             .into_iter()
-            .chain(pattern::directory_warnings(grants.pattern_lists()))
+            .chain(pattern_warnings(grants.pattern_lists()))
             .collect()
     }
 

@@ -17,7 +17,7 @@ use crate::caller::TokenDigest;
 use crate::closed;
 use crate::file;
 use crate::grants::Token;
-use crate::pattern::{Pattern, directory_warnings};
+use crate::pattern::{Pattern, pattern_warnings};
 use crate::tokens;
 
 /// A token's label names it in the log and in commands; longer ones don't fit a line.
@@ -120,7 +120,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// Warnings about patterns that match a directory but not the documents in it.
+    /// Warnings about patterns that match less than they appear to.
     pub fn pattern_warnings(&self) -> Vec<String> {
         let protected: Vec<_> = self
             .places
@@ -131,7 +131,7 @@ impl Listing {
             .tokens
             .iter()
             .flat_map(|token| [&*token.read, &*token.publish]);
-        Vec::from_iter(directory_warnings(granted.chain([&*protected])))
+        Vec::from_iter(pattern_warnings(granted.chain([&*protected])))
     }
 }
 

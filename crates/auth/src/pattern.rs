@@ -119,12 +119,18 @@ impl Pattern {
     }
 }
 
-/// A warning for each pattern that names only a directory, unless its list covers the contents.
-pub(crate) fn directory_warnings<'a>(
+/// A warning for each pattern that matches less than it appears to: one with braces, or one that
+/// names only a directory whose contents its list does not cover.
+pub(crate) fn pattern_warnings<'a>(
     lists: impl IntoIterator<Item = &'a [Pattern]>,
 ) -> BTreeSet<String> {
     let mut warnings = BTreeSet::new();
     for list in lists {
+        for pattern in list.iter().filter(|pattern| pattern.text.contains('{')) {
+            warnings.insert(format!(
+                "the braces in `{pattern}` match literally; use one pattern for each alternative"
+            ));
+        }
         for pattern in list.iter().filter(|pattern| pattern.is_directory_only()) {
             let fix = match pattern.with_contents() {
                 Some(wider) if list.contains(&wider) => continue,

@@ -139,6 +139,7 @@ fn begin_epoch(settings: &Settings) -> anyhow::Result<()> {
         ..documents::Config::default()
     };
     let store = documents::FileStore::open(&settings.data, config, &mut |_| {})?;
+    crate::owner::warn_if_different(&settings.data);
     let documents = store.health().documents;
     let head = store.feed().head();
     store.close()?;

@@ -15,6 +15,7 @@ mod http;
 mod log;
 mod metrics;
 mod outcome;
+mod owner;
 mod serve;
 mod stderr;
 mod token;

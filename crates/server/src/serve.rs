@@ -165,7 +165,16 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("start the runtime")?;
-    Abandoned(Some(runtime)).run(serve(&settings, &access, args.take_over))
+    let was_data_dir = settings.private_dir().exists();
+    let result = Abandoned(Some(runtime)).run(serve(&settings, &access, args.take_over));
+    if let Err(error) = &result
+        && let Some(OpenError::Nested { .. }) = error.downcast_ref()
+        && !was_data_dir
+    {
+        // Otherwise `import` would take the folder for a data directory and rewrite its files.
+        let _ = std::fs::remove_dir_all(settings.private_dir());
+    }
+    result
 }
 
 /// Reads what else a start reads, and makes nothing.

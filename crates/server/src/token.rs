@@ -91,25 +91,18 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
             Ok(())
         }
         Action::Revoke { label } => revoke(&keyring, label),
-        Action::Open { pattern } => {
-            let is_listed = keyring
-                .list()?
-                .places
-                .iter()
-                .any(|path| path.pattern == *pattern);
-            let pattern = if is_listed {
-                pattern
-            } else {
-                &with_contents(pattern)
-            };
-            keyring.open(pattern)?;
-            say!("{pattern} is open: everyone may read there.");
-            Ok(())
-        }
+        Action::Open { pattern } => open(&keyring, pattern),
     }
 }
 
 fn keyring(settings: &Settings) -> anyhow::Result<Keyring> {
+    if !settings.private_dir().exists() {
+        say!(
+            "warning: no server uses {} yet, so it becomes a new data directory; to change an \
+             existing server's tokens, pass its --data",
+            std::path::absolute(&settings.data)?.display()
+        );
+    }
     settings.create_private_dir()?;
     Ok(Keyring {
         tokens: settings.tokens_path(),
@@ -130,7 +123,12 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
         added.label,
         keyring.tokens.display()
     );
-    for place in &added.closes {
+    let listing = keyring.list()?;
+    for place in added
+        .closes
+        .iter()
+        .filter(|path| covering(&listing, path).is_none())
+    {
         say!(
             "{place} was public and is closed: without a token nobody reads there, and running \
              watches lose it."
@@ -138,20 +136,48 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
     }
     say!("This is the token. It is shown this once:");
     writeln!(io::stdout(), "{}", added.token.expose())?;
-    warn(&keyring.list()?, &keyring.tokens);
+    warn(&listing, &keyring.tokens);
     Ok(())
 }
 
 fn revoke(keyring: &Keyring, label: &str) -> anyhow::Result<()> {
     let revoked = keyring.revoke(label)?;
     say!("Token `{label}` is revoked.");
-    for place in &revoked.stay_closed {
+    let listing = keyring.list()?;
+    for place in revoked
+        .stay_closed
+        .iter()
+        .filter(|path| covering(&listing, path).is_none())
+    {
         say!(
             "{place} stays closed, though no token reads there; `tidings token open '{place}'` \
              opens it."
         );
     }
     Ok(())
+}
+
+fn open(keyring: &Keyring, pattern: &Pattern) -> anyhow::Result<()> {
+    let listing = keyring.list()?;
+    let is_listed = listing.places.iter().any(|path| path.pattern == *pattern);
+    let pattern = if is_listed {
+        pattern
+    } else {
+        &with_contents(pattern)
+    };
+    keyring.open(pattern)?;
+    match covering(&listing, pattern) {
+        Some(wider) => say!("{pattern} is removed, but {wider} still protects those documents."),
+        None => say!("{pattern} is open: everyone may read there."),
+    }
+    Ok(())
+}
+
+/// Another protected pattern that covers the whole directory of `pattern`.
+fn covering<'a>(listing: &'a Listing, pattern: &Pattern) -> Option<&'a Pattern> {
+    let directory = wire::DocPath::parse(pattern.as_str()).ok()?.parent()?;
+    let mut protected = listing.places.iter().map(|path| &path.pattern);
+    protected.find(|other| *other != pattern && other.covers_below(&directory))
 }
 
 /// Widens `/private/` to `/private/**`, which is what a person who names a directory means.

@@ -1,6 +1,6 @@
 //! The web faces: the HTTP API, SSE, NDJSON and WebSocket on one TCP listener.
 //!
-//! [`WebServer`] binds a socket and serves HTTP/1 and HTTP/2 over a [`documents::FileStore`],
+//! [`WebServer`] binds a socket and serves HTTP/1 and HTTP/2 over a [`::documents::FileStore`],
 //! under the rights of an [`auth::Authority`]. From the outside in: `server` accepts and leaves,
 //! `connection` speaks HTTP, `origin` refuses foreign pages, `router` finds the route in the one
 //! table of `routes`, and its handler answers. A stream that is held is taken out of HTTP

@@ -13,7 +13,7 @@ use super::{Case, Report};
 use crate::OpenError;
 use crate::checkpoint::Checkpoint;
 use crate::dirs::{DirError, Dirs};
-use crate::index::Index;
+use crate::index::{Index, Standing};
 use crate::landing;
 use crate::layout::{self, Place};
 use crate::record::Record;
@@ -112,6 +112,18 @@ pub(super) fn take_back(journal: &Journal, seqs: &HashSet<Seq>) -> Result<(), Op
 
 /// The documents as they are served. Where two claim one place the first by name has it.
 pub(super) fn index(cases: Vec<Case>, report: &mut Report) -> Index {
+    let documents = cases
+        .iter()
+        .filter_map(|case| case.outcome.document.as_ref());
+    let count = documents
+        .filter(|document| document.standing() == Standing::Unlinked)
+        .count();
+    if count > 0 {
+        tracing::warn!(
+            count,
+            "documents without their symbolic link are hidden; run `tidings doctor`"
+        );
+    }
     let mut index = Index::new();
     for case in cases {
         if let Some(document) = case.outcome.document

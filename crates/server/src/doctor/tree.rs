@@ -54,7 +54,6 @@ struct Walk {
     unlinked: Alike,
     /// Documents that have a regular file instead of their symbolic link.
     replaced: Alike,
-    has_links: bool,
     names: usize,
 }
 
@@ -72,18 +71,16 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
         found,
     );
     walk.replaced.tell(
-        "documents have a regular file instead of their symbolic link",
-        &format!("tidings serve --data '{shown}'   # relinks unchanged copies; hides edited ones"),
+        "documents are regular files instead of symbolic links; the next start relinks exact \
+         copies, but an edited one stays hidden until it is imported",
+        &format!("tidings import '{shown}'   # first delete the `version:` header of edited files"),
         found,
     );
-    // Removing one link is a way to hide a document. Losing all of them is a bad copy.
-    if !walk.has_links {
-        walk.unlinked.tell(
-            "documents are hidden because their symbolic links are missing",
-            &format!("rm '{shown}/.tidings/index'   # while stopped; the next start relinks them"),
-            found,
-        );
-    }
+    walk.unlinked.tell(
+        "documents are hidden because their symbolic links are missing",
+        &format!("rm '{shown}/.tidings/index'   # while stopped; the next start relinks them all"),
+        found,
+    );
     let renaming = "tidings publish NEW < FILE && tidings archive OLD";
     walk.twins.tell(
         "pairs of names are one where case or composition doesn't count",
@@ -140,22 +137,25 @@ impl Walk {
             return;
         };
         for dir in dirs {
-            let link = root.join(at).with_file_name(&dir);
-            match fs::symlink_metadata(&link) {
-                Ok(metadata) if metadata.is_file() => {
-                    self.replaced.meet(|| link.display().to_string())
-                }
-                Ok(_) => self.has_links = true,
-                Err(_) => self.unlinked.meet(|| link.display().to_string()),
-            }
-            let below = at.join(dir);
+            let below = at.join(&dir);
             self.check_mode(root, &below);
-            let Ok(entries) = fs::read_dir(root.join(&below)) else {
-                self.unreadable.meet(|| below.display().to_string());
-                continue;
+            let names: Vec<_> = match fs::read_dir(root.join(&below)) {
+                Ok(entries) => entries.flatten().map(|entry| entry.file_name()).collect(),
+                Err(error) => {
+                    self.note_unreadable(&below, &error);
+                    continue;
+                }
             };
-            let hidden = entries.flatten().map(|entry| entry.file_name());
-            for name in hidden.filter(|name| is_aside(&name.to_string_lossy())) {
+            if names
+                .iter()
+                .any(|name| name.as_encoded_bytes().starts_with(b"v"))
+            {
+                self.check_link(&root.join(at).with_file_name(dir));
+            }
+            for name in names
+                .iter()
+                .filter(|name| is_aside(&name.to_string_lossy()))
+            {
                 self.aside
                     .meet(|| root.join(&below).join(name).display().to_string());
             }
@@ -166,10 +166,28 @@ impl Walk {
     fn read(&mut self, root: &Path, at: &Path) -> Option<(Vec<String>, Vec<String>)> {
         self.check_mode(root, at);
         let read = list(&root.join(at));
-        if read.is_err() && at != Path::new("lost+found") {
-            self.unreadable.meet(|| root.join(at).display().to_string());
+        if let Err(error) = &read
+            && at != Path::new("lost+found")
+        {
+            self.note_unreadable(&root.join(at), error);
         }
         read.ok()
+    }
+
+    fn note_unreadable(&mut self, dir: &Path, error: &io::Error) {
+        // The server reads paths longer than PATH_MAX one segment at a time.
+        if error.kind() != io::ErrorKind::InvalidFilename {
+            self.unreadable.meet(|| dir.display().to_string());
+        }
+    }
+
+    fn check_link(&mut self, link: &Path) {
+        let shown = || link.display().to_string();
+        match fs::symlink_metadata(link) {
+            Ok(metadata) if metadata.is_file() => self.replaced.meet(shown),
+            Ok(_) => {}
+            Err(_) => self.unlinked.meet(shown),
+        }
     }
 
     fn check_mode(&mut self, root: &Path, at: &Path) {

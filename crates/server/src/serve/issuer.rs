@@ -69,6 +69,12 @@ impl Issuer {
         if let Some(path) = &jwt.public_key {
             let place = || format!("auth.jwt_public_key {}", path.display());
             let pem = fs::read(path).with_context(place)?;
+            if String::from_utf8_lossy(&pem).matches("-----BEGIN").count() > 1 {
+                say!(
+                    "warning: only the first key in {} is used; `auth.jwks` accepts several",
+                    place()
+                );
+            }
             own = own.and(Keys::from_pem(&pem).with_context(place)?);
         }
         let source = jwt.jwks.as_deref().map(Source::parse);

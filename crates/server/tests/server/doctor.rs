@@ -475,3 +475,31 @@ fn a_clock_behind_the_files_is_told() {
         .examine()
         .expect("warn", "clock", "were written at", "timedatectl");
 }
+
+#[test]
+fn missing_links_are_reported_and_the_advice_restores_them() {
+    let patient = Patient::used();
+    fs::remove_file(patient.data().join("tea.md")).unwrap();
+    let mut server = ServerProcess::start(TIDINGS, &patient.data(), &[]);
+    assert_eq!(
+        server
+            .web("PUT", "/v1/documents/new.md", "", "x")
+            .unwrap()
+            .0,
+        201
+    );
+    server.stop();
+    assert!(server.log().contains("run `tidings doctor`"));
+    let report = String::from_utf8(patient.doctor(&[]).stdout).unwrap();
+    let index = patient.private().join("index");
+    assert!(
+        report.contains(&format!("rm '{}'", index.display())),
+        "{report}"
+    );
+    fs::remove_file(index).unwrap();
+    server.restart();
+    assert_eq!(
+        server.web("GET", "/v1/documents/tea.md", "", "").unwrap().1,
+        "# Tea\n"
+    );
+}

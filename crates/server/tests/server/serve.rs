@@ -409,3 +409,19 @@ fn spawn_unheard(mut command: Command) -> Child {
     drop(reader);
     command.stderr(writer).spawn().unwrap()
 }
+
+#[test]
+fn a_nested_server_is_refused_and_leaves_nothing_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let _server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &[]);
+    for nested in [dir.path(), &dir.path().join("data/child")] {
+        let mut serve = Command::new(TIDINGS);
+        serve.args("serve --mark 127.0.0.1:0 --http off --admin 127.0.0.1:0 --data".split(' '));
+        let output = serve.arg(nested).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains("overlaps"),
+            "{output:?}"
+        );
+        assert!(!nested.join(".tidings").exists());
+    }
+}

@@ -104,3 +104,14 @@ fn what_is_not_there_or_good_for_nothing_is_refused() {
         assert!(said(&refused).contains(expected), "{}", said(&refused));
     }
 }
+
+#[test]
+fn messages_report_new_directories_braces_and_overlapping_patterns() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |line: &str| said(&token(dir.path(), &line.split(' ').collect::<Vec<_>>()));
+    assert!(run("add --read /p/").contains("new data directory"));
+    assert!(!run("add --read /p/d/ --label d").contains("was public"));
+    assert!(!run("revoke d").contains("no token reads"));
+    assert!(run("open /p/d/").contains("/p/** still protects"));
+    assert!(run("add --read /{a,b}/**").contains("match literally"));
+}

@@ -68,6 +68,7 @@ impl Place {
     pub(super) fn import(&self, tally: &mut Tally) -> Result<(), Failure> {
         let config = documents::Config::default();
         let store = FileStore::open(&self.root, config, &mut |_| {}).map_err(unopened)?;
+        crate::owner::warn_if_different(&self.root);
         let mut told = Ok(());
         let imported = store.import_in_place(&self.dir, &mut |file, result, progress| {
             let outcome = match result {
