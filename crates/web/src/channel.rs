@@ -9,9 +9,10 @@ use auth::Pattern;
 use channels::limits::PAYLOAD_LEN_MAX;
 use channels::{Decision, Hub, Payload, PayloadError, Right};
 use hyper::{Method, StatusCode};
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value, json};
 use wire::{ChannelScope, DocPath, with_scope};
 
 use crate::answer::{self, Answer, JSON};
@@ -19,7 +20,7 @@ use crate::call::Call;
 use crate::fault::{Code, Fault};
 use crate::route::{BLANK, Content, Parameter, Reply, Route};
 use crate::stream::{closed_channel, refused, roster_object};
-use crate::upload;
+use crate::{schema, upload};
 
 /// The largest data, and the names around it.
 const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
@@ -37,11 +38,11 @@ pub(crate) const ROUTES: &[Route] = &[
         about: ABOUT,
         parameters: &[NAME],
         open_query: true,
-        body: Some(Content::json("Event")),
+        body: Some(Content::of::<Event>()),
         answers: &[Reply {
             status: 200,
             about: "It was published; with its position, if the channel keeps a history.",
-            content: &[Content::json("Published")],
+            content: &[Content::of::<Published>()],
             headers: &[],
         }],
         errors: &[
@@ -64,7 +65,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[Reply {
             status: 200,
             about: "At most 256 members, and how many there are in all.",
-            content: &[Content::json("Roster")],
+            content: &[Content::of::<Roster>()],
             headers: &[],
         }],
         errors: &[Code::NotFound, Code::NotPermitted, Code::PolicyUndecided],
@@ -73,32 +74,56 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-/// What is published.
-#[derive(Debug, Deserialize)]
-struct Order {
+#[derive(Deserialize, JsonSchema)]
+struct Event {
+    /// An event name that the channel declares.
     event: String,
-    /// Any JSON; what is left out is `null`.
+    /// Any JSON value of up to 64 KiB. Defaults to `null`.
     data: Option<Box<RawValue>>,
 }
+
+#[derive(Serialize, JsonSchema)]
+struct Published {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "schema::Cursor")]
+    cursor: Option<String>,
+}
+
+// The response reuses the cached presence frame that `wire` encodes for WebSocket subscribers.
+schema::component!(Roster, |_| {
+    "type": "object",
+    "required": ["members", "total"],
+    "properties": {
+        "kind": { "const": "sync" },
+        "members": { "type": "array", "items": {
+            "type": "object",
+            "required": ["id", "at"],
+            "properties": {
+                "id": { "type": "string", "description": "Identifies the connection." },
+                "actor": { "type": "string", "description": "Identifies the user." },
+                "meta": {},
+                "at": { "type": "integer", "minimum": 0 },
+            },
+        } },
+        "total": { "type": "integer", "minimum": 0 },
+        "scope": { "type": "string" },
+    },
+});
 
 async fn publish(mut call: Call) -> Result<Answer, Fault> {
     let (hub, scope) = place(&call)?;
     may(&call, &hub, Right::Publish, &scope).await?;
     let upload = upload::receive(&mut call, BODY_LEN_MAX).await?;
-    let order: Order = serde_json::from_slice(&upload.bytes)
+    let request: Event = serde_json::from_slice(&upload.bytes)
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
-    let data = order.data.as_deref().map_or("null", RawValue::get);
+    let data = request.data.as_deref().map_or("null", RawValue::get);
     let data = Payload::parse(data.as_bytes()).map_err(unfit)?;
     let now = call.face.streams.now();
     let published = hub
-        .publish(&scope, &order.event, data, now)
+        .publish(&scope, &request.event, data, now)
         .map_err(refused)?;
-    let cursor = published.cursor.map(|cursor| cursor.to_string().into());
-    let answer: Map<String, Value> = cursor
-        .map(|cursor| ("cursor".to_owned(), cursor))
-        .into_iter()
-        .collect();
-    Ok(answer::json(StatusCode::OK, &answer).into())
+    let cursor = published.cursor.map(|cursor| cursor.to_string());
+    Ok(answer::json(StatusCode::OK, &Published { cursor }).into())
 }
 
 async fn roster(call: Call) -> Result<Answer, Fault> {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use schemars::JsonSchema;
+use serde::Serialize;
 use serde_json::json;
 
 macro_rules! codes {
@@ -215,6 +217,28 @@ pub(crate) struct Fault {
     pub(crate) headers: Vec<(HeaderName, HeaderValue)>,
 }
 
+/// The body of an error response.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Error")]
+pub(crate) struct ErrorBody<'a> {
+    error: ErrorObject<'a>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(inline)]
+struct ErrorObject<'a> {
+    /// A stable error code, listed in docs/errors.md.
+    code: &'a str,
+    message: &'a str,
+    fix: &'a str,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    detail: Option<&'a str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u64")]
+    retry_after_ms: Option<u64>,
+}
+
 /// The longest detail. Whatever a client sent may stand in one, so it is cut.
 const DETAIL_LEN_MAX: usize = 512;
 
@@ -261,18 +285,15 @@ impl Fault {
 
     /// The body of the answer.
     pub(crate) fn body(&self) -> serde_json::Value {
-        let mut error = json!({
-            "code": self.code.as_str(),
-            "message": self.code.message(),
-            "fix": self.code.fix(),
-        });
-        if let Some(detail) = &self.detail {
-            error["detail"] = detail.as_str().into();
-        }
-        if let Some(after) = self.retry_after {
-            error["retry_after_ms"] = u64::try_from(after.as_millis()).unwrap_or(u64::MAX).into();
-        }
-        json!({ "error": error })
+        let millis = |after: Duration| u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+        let error = ErrorObject {
+            code: self.code.as_str(),
+            message: self.code.message(),
+            fix: self.code.fix(),
+            detail: self.detail.as_deref(),
+            retry_after_ms: self.retry_after.map(millis),
+        };
+        json!(ErrorBody { error })
     }
 
     /// The header fields of the answer, `Retry-After` among them.

@@ -31,6 +31,7 @@ mod query;
 mod route;
 mod router;
 mod routes;
+mod schema;
 mod server;
 mod socket;
 mod status;

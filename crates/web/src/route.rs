@@ -8,6 +8,7 @@ use std::pin::Pin;
 
 use hyper::Method;
 use hyper::http::request::Parts;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use crate::answer::Answer;
 use crate::call::Call;
@@ -90,8 +91,8 @@ pub(crate) enum Shape {
 pub(crate) struct Content {
     /// The media type.
     pub(crate) kind: &'static str,
-    /// The name of a schema in the document, or nothing for text.
-    pub(crate) schema: Option<&'static str>,
+    /// Registers the schema and returns a reference to it. `None` for text.
+    pub(crate) schema: Option<fn(&mut SchemaGenerator) -> Schema>,
 }
 
 /// An answer that is no refusal.
@@ -151,11 +152,11 @@ impl Parameter {
 }
 
 impl Content {
-    /// JSON of a named schema.
-    pub(crate) const fn json(schema: &'static str) -> Self {
+    /// A JSON body with the schema of `T`.
+    pub(crate) const fn of<T: JsonSchema>() -> Self {
         Self {
             kind: "application/json",
-            schema: Some(schema),
+            schema: Some(SchemaGenerator::subschema_for::<T>),
         }
     }
 

@@ -2,7 +2,9 @@
 
 use auth::Pattern;
 use hyper::StatusCode;
-use serde_json::{Value, json};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
 
 use crate::answer::{self, Answer};
 use crate::call::Call;
@@ -17,31 +19,43 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     answers: &[Reply {
         status: 200,
         about: "Who the caller is.",
-        content: &[Content::json("WhoAmI")],
+        content: &[Content::of::<WhoAmI<'_>>()],
         headers: &[],
     }],
     handler: |call| Box::pin(async move { Ok(whoami(&call)) }),
     ..BLANK
 }];
 
+#[derive(Serialize, JsonSchema)]
+struct WhoAmI<'a> {
+    anonymous: bool,
+    claims: &'a Map<String, Value>,
+    /// True if access control is disabled.
+    dev: bool,
+    #[schemars(extend("format" = "date-time"))]
+    expires: Option<String>,
+    label: Option<&'a str>,
+    publish: Vec<&'a str>,
+    read: Vec<&'a str>,
+}
+
 fn whoami(call: &Call) -> Answer {
     let grants = call.face.authority.current();
     let allowed = grants.allowed(&call.who.caller, call.face.now());
     let token_expires = allowed.and_then(|allowed| allowed.expires);
     let expires = token_expires.or_else(|| call.who.claims.expires());
-    let who = json!({
-        "anonymous": call.who.caller.is_anonymous() && call.who.claims.is_anonymous(),
-        "dev": grants.is_dev(),
-        "label": allowed.map(|allowed| allowed.label),
-        "claims": call.who.claims.members(),
-        "expires": expires.map(|it| it.to_string()),
-        "read": allowed.map_or_else(Vec::new, |allowed| texts(allowed.read)),
-        "publish": allowed.map_or_else(Vec::new, |allowed| texts(allowed.publish)),
-    });
+    let who = WhoAmI {
+        anonymous: call.who.caller.is_anonymous() && call.who.claims.is_anonymous(),
+        dev: grants.is_dev(),
+        label: allowed.map(|allowed| allowed.label),
+        claims: call.who.claims.members(),
+        expires: expires.map(|it| it.to_string()),
+        read: allowed.map_or_else(Vec::new, |allowed| texts(allowed.read)),
+        publish: allowed.map_or_else(Vec::new, |allowed| texts(allowed.publish)),
+    };
     answer::json(StatusCode::OK, &who).into()
 }
 
-fn texts(patterns: &[Pattern]) -> Vec<Value> {
-    let text = |pattern: &Pattern| pattern.as_str().into();
-    patterns.iter().map(text).collect()
+fn texts(patterns: &[Pattern]) -> Vec<&str> {
+    patterns.iter().map(Pattern::as_str).collect()
 }

@@ -16,6 +16,7 @@ use hyper::{Method, Request, Response, StatusCode};
 use serde_json::json;
 use tokio::time::timeout;
 
+use super::publish::HoldPublished;
 use super::publish_by;
 use crate::answer::{self, Body};
 use crate::call::Peer;
@@ -42,7 +43,7 @@ pub(crate) async fn serve(
     face.metrics.answered("publish", status.as_u16());
     match answered {
         Ok(outcomes) if wants_json => {
-            let items: Vec<_> = outcomes.iter().map(shown).collect();
+            let items: Vec<_> = outcomes.iter().map(HoldPublished::from).collect();
             answer::json(status, &json!({ "message": "Published", "items": items }))
         }
         Err(fault) if wants_json || fault.code == Code::MethodNotAllowed => answer::refusal(&fault),
@@ -94,17 +95,6 @@ pub(super) async fn read(face: &Face, body: Incoming) -> Result<Bytes, Fault> {
         }
         Ok(Err(_)) => Err(Fault::detailed(Code::BadBody, "it ended early")),
         Err(_) => Err(Code::SlowBody.into()),
-    }
-}
-
-/// What became of an item.
-pub(super) fn shown(outcome: &Outcome) -> serde_json::Value {
-    match outcome {
-        Outcome::Published { cursor, receivers } => {
-            json!({ "id": cursor.event_id(), "receivers": receivers })
-        }
-        Outcome::Repeated => json!({ "repeated": true }),
-        Outcome::Waiting => json!({ "waiting": true }),
     }
 }
 

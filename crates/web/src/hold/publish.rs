@@ -5,11 +5,10 @@
 
 use holds::{Channel, Hub, Item, Meta, Outcome};
 use hyper::{Method, StatusCode};
-use serde::Deserialize;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::door::shown;
 use super::publish_by;
 use crate::answer::{self, Answer};
 use crate::call::{self, Call};
@@ -32,7 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[Reply {
             status: 200,
             about: "The id of what was published last, and how many streams are held there.",
-            content: &[Content::json("HoldPublished")],
+            content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],
         errors: &[Code::NotFound, Code::NotPermitted],
@@ -58,11 +57,11 @@ pub(crate) const ROUTES: &[Route] = &[
                 "Publishes only if somebody is held there.",
             ),
         ],
-        body: Some(Content::json("HoldEvent")),
+        body: Some(Content::of::<HoldEvent>()),
         answers: &[Reply {
             status: 200,
             about: "It was published: its id, and how many streams it concerned.",
-            content: &[Content::json("HoldPublished")],
+            content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],
         errors: &[
@@ -90,7 +89,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[Reply {
             status: 200,
             about: "They end after what was published before.",
-            content: &[Content::json("HoldPublished")],
+            content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],
         errors: &[
@@ -104,14 +103,49 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-/// What is published.
-#[derive(Debug, Deserialize)]
-struct Order {
+#[derive(Deserialize, JsonSchema)]
+struct HoldEvent {
+    /// The event name.
     event: Option<String>,
-    /// A text, or any other JSON, which is sent as it is written.
+    /// A string, or any other JSON value, which is sent verbatim.
     data: Box<RawValue>,
-    /// The publisher's own name for it: what comes twice is published once.
+    /// A deduplication key: an event that repeats a recent id is not published again.
     id: Option<String>,
+}
+
+/// The result for one channel, or one result per channel in `items`.
+#[derive(Default, Serialize, JsonSchema)]
+pub(super) struct HoldPublished {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    id: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "usize")]
+    receivers: Option<usize>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    repeated: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "bool")]
+    waiting: Option<bool>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Vec<serde_json::Map<String, serde_json::Value>>")]
+    items: Option<Vec<Self>>,
+}
+
+impl From<&Outcome> for HoldPublished {
+    fn from(outcome: &Outcome) -> Self {
+        let mut result = Self::default();
+        match outcome {
+            Outcome::Published { cursor, receivers } => {
+                result.id = Some(cursor.event_id());
+                result.receivers = Some(*receivers);
+            }
+            Outcome::Repeated => result.repeated = Some(true),
+            Outcome::Waiting => result.waiting = Some(true),
+        }
+        result
+    }
 }
 
 fn position(call: &Call) -> Result<Answer, Fault> {
@@ -171,19 +205,22 @@ fn channel(call: &Call, name: &str) -> Result<Channel, Fault> {
 
 fn item(channel: &Channel, json: &[u8]) -> Result<Item, Fault> {
     let bad = |detail: String| Fault::detailed(Code::BadBody, detail);
-    let order: Order = serde_json::from_slice(json).map_err(|error| bad(error.to_string()))?;
-    let item = Item::json_event(channel.clone(), order.event.as_deref(), &order.data);
+    let request: HoldEvent =
+        serde_json::from_slice(json).map_err(|error| bad(error.to_string()))?;
+    let item = Item::json_event(channel.clone(), request.event.as_deref(), &request.data);
     let item = item.map_err(|error| bad(error.to_string()))?;
-    let id = order.id.unwrap_or_default();
+    let id = request.id.unwrap_or_default();
     item.named(&id).map_err(|error| bad(error.to_string()))
 }
 
 /// One answer for all channels: the id by which each stream is told, and the streams of all.
 fn answered(outcomes: &[Outcome]) -> Answer {
-    let items: Vec<_> = outcomes.iter().map(shown).collect();
-    let body = match &items[..] {
-        [item] => item.clone(),
-        _ => json!({ "items": items }),
+    let body = match outcomes {
+        [outcome] => outcome.into(),
+        _ => HoldPublished {
+            items: Some(outcomes.iter().map(Into::into).collect()),
+            ..HoldPublished::default()
+        },
     };
     answer::json(StatusCode::OK, &body).into()
 }

@@ -10,12 +10,15 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use hyper::StatusCode;
+use schemars::SchemaGenerator;
+use schemars::generate::SchemaSettings;
+use schemars::transform::{ReplaceBoolSchemas, RestrictFormats};
 use serde_json::{Map, Value, json};
 
 use crate::answer::{self, Answer, JSON};
-use crate::fault::Code;
+use crate::fault::{Code, ErrorBody};
 use crate::route::{BLANK, Content, Parameter, Place, Reply, Route, Shape};
-use crate::routes;
+use crate::{routes, schema};
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -26,7 +29,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[Reply {
             status: 200,
             about: "The description.",
-            content: &[Content::json("Anything")],
+            content: &[Content::of::<schema::Anything>()],
             headers: &[],
         }],
         handler: |_| Box::pin(async { Ok(described()) }),
@@ -83,12 +86,22 @@ fn page() -> Answer {
 
 /// The whole description.
 fn document() -> Value {
+    // Client generators tend to reject `true` as a schema, and formats such as `uint64`.
+    let mut formats = RestrictFormats::default();
+    formats.allowed_formats.insert("date-time".into());
+    let mut generator = SchemaSettings::draft2020_12()
+        .with(|settings| settings.definitions_path = "/components/schemas".into())
+        .with_transform(ReplaceBoolSchemas::default())
+        .with_transform(formats)
+        .into_generator();
+    // OpenAPI 3.1 cannot describe the items of a stream, so no route refers to this schema.
+    generator.subschema_for::<schema::Change>();
     let mut paths: Map<String, Value> = Map::new();
     for route in routes::all() {
         let path = paths
             .entry(described_path(route.template))
             .or_insert_with(|| json!({}));
-        path[route.method.as_str().to_ascii_lowercase()] = operation(route);
+        path[route.method.as_str().to_ascii_lowercase()] = operation(route, &mut generator);
     }
     json!({
         "openapi": "3.1.0",
@@ -102,7 +115,7 @@ fn document() -> Value {
         "security": [{}, { "token": [] }],
         "paths": paths,
         "components": {
-            "schemas": schemas::all(),
+            "schemas": generator.take_definitions(true),
             "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
         },
     })
@@ -113,7 +126,7 @@ pub(super) fn described_path(template: &str) -> String {
     template.replace("*}", "}")
 }
 
-fn operation(route: &Route) -> Value {
+fn operation(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let mut parameters: Vec<Value> = route.parameters.iter().map(parameter).collect();
     if route.open_query {
         parameters.push(open_query());
@@ -123,13 +136,13 @@ fn operation(route: &Route) -> Value {
         "summary": route.summary,
         "description": route.about,
         "parameters": parameters,
-        "responses": responses(route),
+        "responses": responses(route, generator),
     });
     if route.open_query {
         operation["x-open-query"] = true.into();
     }
     if let Some(body) = &route.body {
-        operation["requestBody"] = json!({ "content": content(std::slice::from_ref(body)) });
+        operation["requestBody"] = json!({ "content": content(&[*body], generator) });
     }
     operation
 }
@@ -172,14 +185,14 @@ fn parameter(parameter: &Parameter) -> Value {
     described
 }
 
-fn responses(route: &Route) -> Value {
+fn responses(route: &Route, generator: &mut SchemaGenerator) -> Value {
     let mut responses = Map::new();
     for reply in route.answers {
         let described = responses
             .entry(reply.status.to_string())
             .or_insert_with(|| json!({ "description": reply.about }));
         if !reply.content.is_empty() {
-            described["content"] = content(reply.content);
+            described["content"] = content(reply.content, generator);
         }
         for name in reply.headers {
             described["headers"][name] = json!({ "schema": { "type": "string" } });
@@ -190,7 +203,7 @@ fn responses(route: &Route) -> Value {
         responses.entry(status.to_string()).or_insert_with(|| {
             json!({
                 "description": names.join(", "),
-                "content": content(&[Content::json("Error")]),
+                "content": content(&[Content::of::<ErrorBody<'_>>()], generator),
             })
         });
     }
@@ -209,13 +222,11 @@ pub(super) fn errors(route: &Route) -> std::collections::BTreeMap<u16, Vec<Code>
     errors
 }
 
-fn content(contents: &[Content]) -> Value {
+fn content(contents: &[Content], generator: &mut SchemaGenerator) -> Value {
     let mut described = Map::new();
     for content in contents {
         let schema = match content.schema {
-            Some(name) => {
-                json!({ "schema": { "$ref": format!("#/components/schemas/{name}") } })
-            }
+            Some(schema) => json!({ "schema": schema(generator) }),
             // Its media type says all there is to say: any text is one.
             None => json!({}),
         };
@@ -254,6 +265,17 @@ mod tests {
             let pointer = reference.trim_start_matches('#');
             assert!(document.pointer(pointer).is_some(), "{reference}");
         }
+    }
+
+    #[test]
+    fn component_names_are_stable() {
+        let document = document();
+        let schemas = document["components"]["schemas"].as_object().unwrap();
+        assert_eq!(
+            schemas.keys().cloned().collect::<Vec<_>>().join(" "),
+            "Anything Change Cursor Error Event Hash History HoldEvent HoldPublished Listing \
+             Matches Published Reading Roster WhoAmI Written"
+        );
     }
 
     #[test]

@@ -1,44 +1,34 @@
-//! The shapes of what goes over the API, by name.
+//! Hand-written schemas of the document routes. Only [`Content::json`] depends on this module.
 
+use schemars::{Schema, SchemaGenerator};
 use serde_json::{Value, json};
 
-/// Every schema that a route may name.
-pub(super) fn all() -> Value {
-    json!({
-        "Anything": {},
-        "Cursor": {
-            "type": "string",
-            "description": "A position in a feed, `EPOCH:SEQ`. A watch that begins there is told \
-                            everything that came after.",
-        },
-        "Change": change(),
-        "Error": error(),
-        "Event": event(),
-        "Hash": { "type": "string", "pattern": "^sha256-[0-9a-f]{64}$" },
-        "History": history(),
-        "Listing": listing(),
-        "Matches": matches(),
-        "HoldEvent": object(&["data"], &json!({
-            "event": { "type": "string", "description": "The name of the event." },
-            "data": { "description": "A text, or any other JSON, which is sent as it is written." },
-            "id": { "type": "string", "description": "What comes twice is published once." },
-        })),
-        "HoldPublished": object(&[], &json!({
-            "id": { "type": "string" },
-            "receivers": { "type": "integer", "minimum": 0 },
-            "repeated": { "type": "boolean" },
-            "waiting": { "type": "boolean" },
-            "items": { "type": "array", "items": { "type": "object" } },
-        })),
-        "Published": object(&[], &json!({ "cursor": reference("Cursor") })),
-        "Reading": { "anyOf": [
-            { "$ref": "#/components/schemas/Listing" },
-            { "$ref": "#/components/schemas/History" },
-        ] },
-        "Roster": roster(),
-        "WhoAmI": who_am_i(),
-        "Written": written(),
-    })
+use crate::route::Content;
+
+impl Content {
+    /// A JSON body with a schema from this module.
+    pub(crate) const fn json(name: &'static str) -> Self {
+        Self {
+            kind: "application/json",
+            schema: Some(match name.as_bytes() {
+                b"Matches" => |generator| define(generator, "Matches", matches()),
+                b"Reading" => reading,
+                b"Written" => |generator| define(generator, "Written", written()),
+                _ => panic!("unknown schema"),
+            }),
+        }
+    }
+}
+
+fn define(generator: &mut SchemaGenerator, name: &str, schema: Value) -> Schema {
+    generator.definitions_mut().insert(name.into(), schema);
+    Schema::new_ref(format!("#/components/schemas/{name}"))
+}
+
+fn reading(generator: &mut SchemaGenerator) -> Schema {
+    let listing = define(generator, "Listing", listing());
+    let history = define(generator, "History", history());
+    define(generator, "Reading", json!({ "anyOf": [listing, history] }))
 }
 
 fn object(required: &[&str], properties: &Value) -> Value {
@@ -55,47 +45,6 @@ fn time() -> Value {
 
 fn version() -> Value {
     json!({ "type": "integer", "minimum": 1 })
-}
-
-fn change() -> Value {
-    object(
-        &["cursor", "scope", "op", "name", "version"],
-        &json!({
-            "cursor": reference("Cursor"),
-            "scope": { "type": "string" },
-            "op": { "enum": ["append", "archive", "publish"] },
-            "name": { "type": "string" },
-            "version": version(),
-            "hash": reference("Hash"),
-            "agent": { "type": "string" },
-            "at": time(),
-            "data": {},
-        }),
-    )
-}
-
-fn error() -> Value {
-    let inner = object(
-        &["code", "message", "fix"],
-        &json!({
-            "code": { "type": "string", "description": "Stable; docs/errors.md lists them all." },
-            "message": { "type": "string" },
-            "fix": { "type": "string" },
-            "detail": { "type": "string" },
-            "retry_after_ms": { "type": "integer", "minimum": 0 },
-        }),
-    );
-    object(&["error"], &json!({ "error": inner }))
-}
-
-fn event() -> Value {
-    object(
-        &["event"],
-        &json!({
-            "event": { "type": "string", "description": "One that the channel declares." },
-            "data": { "description": "Any JSON of at most 64 KiB." },
-        }),
-    )
 }
 
 fn history() -> Value {
@@ -167,43 +116,6 @@ fn matches() -> Value {
             "path": { "type": "string" },
             "matches": { "type": "array", "items": row },
             "cursor": reference("Cursor"),
-        }),
-    )
-}
-
-fn roster() -> Value {
-    let member = object(
-        &["id", "at"],
-        &json!({
-            "id": { "type": "string", "description": "One socket." },
-            "actor": { "type": "string", "description": "The same for all sockets of a person." },
-            "meta": {},
-            "at": { "type": "integer", "minimum": 0 },
-        }),
-    );
-    object(
-        &["members", "total"],
-        &json!({
-            "kind": { "const": "sync" },
-            "members": { "type": "array", "items": member },
-            "total": { "type": "integer", "minimum": 0 },
-            "scope": { "type": "string" },
-        }),
-    )
-}
-
-fn who_am_i() -> Value {
-    let patterns = json!({ "type": "array", "items": { "type": "string" } });
-    object(
-        &["anonymous", "dev"],
-        &json!({
-            "anonymous": { "type": "boolean" },
-            "dev": { "type": "boolean", "description": "Everyone may do everything." },
-            "label": { "type": ["string", "null"] },
-            "claims": { "type": "object" },
-            "expires": { "type": ["string", "null"], "format": "date-time" },
-            "read": patterns,
-            "publish": patterns,
         }),
     )
 }
