@@ -27,9 +27,9 @@ impl Jitter {
     }
 }
 
-/// Pauses that double from a first one up to a cap, each jittered.
+/// Exponential backoff: each delay is twice the last, up to a cap, with ±50 % jitter.
 #[derive(Clone, Debug)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     first: Duration,
     next: Duration,
     max: Duration,
@@ -37,7 +37,12 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    pub(crate) const fn new(first: Duration, max: Duration, jitter: Jitter) -> Self {
+    /// Starts at `first` and grows to `max`, both before jitter.
+    pub fn new(first: Duration, max: Duration) -> Self {
+        Self::with_jitter(first, max, Jitter::from_system())
+    }
+
+    pub(crate) const fn with_jitter(first: Duration, max: Duration, jitter: Jitter) -> Self {
         Self {
             first,
             next: first,
@@ -46,8 +51,8 @@ impl Backoff {
         }
     }
 
-    /// The pause before the next try.
-    pub(crate) fn pause(&mut self) -> Duration {
+    /// Returns the delay before the next attempt.
+    pub fn pause(&mut self) -> Duration {
         let middle = self.next;
         self.next = (middle * 2).min(self.max);
         self.jitter.around(middle)
@@ -58,8 +63,8 @@ impl Backoff {
         self.jitter.around(middle)
     }
 
-    /// Begins again with the first pause: something worked.
-    pub(crate) const fn reset(&mut self) {
+    /// Returns to the first delay, after a success.
+    pub const fn reset(&mut self) {
         self.next = self.first;
     }
 }
@@ -72,7 +77,7 @@ mod tests {
     #[test]
     fn pauses_grow_to_the_cap_with_jitter_and_begin_again_after_success() {
         let (first, max) = (Duration::from_millis(100), Duration::from_secs(5));
-        let mut backoff = Backoff::new(first, max, Jitter::from_seed(7));
+        let mut backoff = Backoff::with_jitter(first, max, Jitter::from_seed(7));
         let mut middle = first;
         for _ in 0..100 {
             let pause = backoff.pause();

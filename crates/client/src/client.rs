@@ -8,7 +8,7 @@ use bytes::Bytes;
 use wire::{DocPath, Metadata, Request, Response, Status, Verb};
 
 use crate::address::ServerAddress;
-use crate::backoff::{Backoff, Jitter};
+use crate::backoff::Backoff;
 use crate::cache::Cache;
 use crate::error::{Error, Refusal, RequestError};
 use crate::exchange::{DEADLINE, ExchangeError, exchange};
@@ -220,11 +220,10 @@ pub(crate) struct Tries {
 
 impl Tries {
     pub(crate) fn new() -> Self {
-        let jitter = Jitter::from_system();
         Self {
             left: TRIES_MAX - 1,
-            failures: Backoff::new(RETRY_PAUSE, RETRY_PAUSE, jitter.clone()),
-            refusals: Backoff::new(RATE_PAUSE, RATE_PAUSE * 16, jitter),
+            failures: Backoff::new(RETRY_PAUSE, RETRY_PAUSE),
+            refusals: Backoff::new(RATE_PAUSE, RATE_PAUSE * 16),
         }
     }
 

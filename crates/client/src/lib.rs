@@ -42,6 +42,7 @@ mod watch;
 mod write;
 
 pub use address::{DEFAULT_PORT, MarkUrl, ServerAddress, UrlError};
+pub use backoff::Backoff;
 pub use cache::Cache;
 pub use client::{Builder, Client};
 pub use dial::DialError;

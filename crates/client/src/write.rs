@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use wire::{ContentHash, DocPath, Metadata, Request, Response, Status, Verb, limits};
 
-use crate::backoff::{Backoff, Jitter};
+use crate::backoff::Backoff;
 use crate::client::{Client, Tries};
 use crate::document::{Document, Which};
 use crate::error::{Error, Refusal, RequestError};
@@ -74,7 +74,7 @@ impl Client {
                 .write(Verb::Append, path, draft, Content::Appended)
                 .await;
         }
-        let mut pauses = Backoff::new(APPEND_PAUSE, APPEND_PAUSE_MAX, Jitter::from_system());
+        let mut pauses = Backoff::new(APPEND_PAUSE, APPEND_PAUSE_MAX);
         let mut tries = 1;
         // A document has a first version, or the server says that there is none.
         let mut told = 1;
@@ -305,7 +305,7 @@ impl Attempt<'_> {
 
     /// Looks, and looks again while nobody answers: what took the answer away may last for seconds.
     async fn look(&self) -> Look {
-        let mut pauses = Backoff::new(LOOK_PAUSE, LOOK_PAUSE * 16, Jitter::from_system());
+        let mut pauses = Backoff::new(LOOK_PAUSE, LOOK_PAUSE * 16);
         for _ in 0..LOOKS_MAX {
             let looked = match self.expected {
                 Some(expected) => self.look_after(expected).await,

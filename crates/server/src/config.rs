@@ -9,7 +9,6 @@ mod error;
 mod front;
 mod key;
 mod keys;
-mod nearest;
 mod secret;
 
 use std::collections::BTreeSet;

@@ -12,7 +12,6 @@ mod holds;
 mod issuer;
 mod memory;
 mod notify;
-mod progress;
 mod reload;
 #[cfg(target_os = "linux")]
 mod take_over;
@@ -44,7 +43,6 @@ use access::Access;
 pub(crate) use access::AccessError;
 use faces::Faces;
 use issuer::Issuer;
-use progress::Meter;
 use reload::Reloaded;
 
 /// Arguments of `tidings serve`. A flag that is given twice counts as it was given last.
@@ -343,10 +341,17 @@ async fn open_store(settings: &Settings, status: &Arc<Status>) -> anyhow::Result
         ..documents::Config::default()
     };
     let opening = tokio::task::spawn_blocking(move || {
-        let mut meter = Meter::new(Instant::now());
+        let bar = crate::stderr::progress("Opening documents");
         FileStore::open(&root, config, &mut |progress| {
             status.opening(progress);
-            meter.update(progress, Instant::now());
+            let documents::Progress { done, total } = progress;
+            bar.set_length(total as u64);
+            bar.set_position(done as u64);
+            // Without a terminal, a slow start prints two lines a second.
+            if bar.is_hidden() && bar.elapsed().as_millis() >= 500 {
+                say!("Opening documents: {done} of {total}");
+                bar.reset_elapsed();
+            }
         })
     });
     let data = settings.data.display();

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::io::{self, Write};
 
+use indicatif::{ProgressBar, ProgressStyle};
+
 /// Says a line. Unlike `eprintln!` it doesn't panic where the reader of stderr has left.
 macro_rules! say {
     ($($text:tt)*) => {
@@ -16,4 +18,10 @@ pub(crate) use say;
 /// what can't be written.
 pub(crate) fn write(text: fmt::Arguments<'_>) {
     let _ = io::stderr().write_all(text.to_string().as_bytes());
+}
+
+/// A progress counter that is drawn only on a terminal, and erased when dropped.
+pub(crate) fn progress(label: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(&format!("{label}: {{pos}} of {{len}}"));
+    ProgressBar::no_length().with_style(style.expect("the label has no braces"))
 }

@@ -121,7 +121,7 @@ impl State {
             scope,
             cursor: since,
             phase: Phase::Waiting(now),
-            pauses: Backoff::new(PAUSE, PAUSE_MAX, jitter),
+            pauses: Backoff::with_jitter(PAUSE, PAUSE_MAX, jitter),
             resyncs: 0,
             gaps: 0,
             tries_left: Some(TRIES_MAX),

@@ -76,7 +76,7 @@ impl Connection {
         let url: HttpUrl = text.parse().map_err(|error| refused(&error))?;
         Ok(WebServer {
             token: self.token().map(str::to_owned),
-            trust: self.trust(url.host()),
+            trust: self.trust(url.server().host()),
             url,
         })
     }

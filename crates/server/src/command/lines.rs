@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
+use client::Backoff;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::ACCEPT;
@@ -86,17 +87,16 @@ pub(super) async fn run(server: &WebServer, wanted: &Wanted<'_>) -> Result<(), F
         changes_left: wanted.exit_after,
         is_greeted: false,
     };
-    let mut pause = PAUSE_FIRST;
+    let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
     loop {
         let position = follower.position.clone();
         match follower.follow(server).await? {
             End::Done => return Ok(()),
             End::Again(delay) => {
                 if follower.position != position {
-                    pause = PAUSE_FIRST;
+                    backoff.reset();
                 }
-                sleep(delay.unwrap_or_else(|| jittered(pause))).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                sleep(delay.unwrap_or_else(|| backoff.pause())).await;
             }
         }
     }
@@ -296,12 +296,6 @@ fn escaped(text: &str) -> String {
     escaped
 }
 
-/// `middle`, half of it more or less, so that those who lost one server don't come back as one.
-fn jittered(middle: Duration) -> Duration {
-    let share = getrandom::u32().unwrap_or(u32::MAX / 2);
-    middle / 2 + middle.mul_f64(f64::from(share) / f64::from(u32::MAX))
-}
-
 /// The lines of a body.
 struct Lines {
     body: Incoming,
@@ -341,13 +335,5 @@ mod tests {
             escaped("channel:room?id=4&2 é"),
             "channel:room%3Fid%3D4%262%20%C3%A9"
         );
-    }
-
-    #[test]
-    fn a_pause_stays_around_its_middle() {
-        for _ in 0..100 {
-            let pause = jittered(PAUSE_MAX);
-            assert!(pause >= PAUSE_MAX / 2 && pause <= PAUSE_MAX * 3 / 2);
-        }
     }
 }

@@ -1,7 +1,5 @@
 //! What a command asks of a server's HTTP API, and what a refusal there means to a terminal.
 
-use std::io;
-
 use bytes::Bytes;
 use client::{ServerAddress, Trust};
 use http_body_util::Full;
@@ -72,7 +70,7 @@ impl WebServer {
             field.set_sensitive(true);
             request.headers_mut().insert(AUTHORIZATION, field);
         }
-        let url = self.url.join(path);
+        let url = self.url.join(path).map_err(Failure::usage)?;
         let answer = url.send(request, self.trust.clone(), told_first_use).await;
         Ok(answer?)
     }
@@ -106,10 +104,7 @@ fn told_first_use(server: &ServerAddress, shown: ContentHash) {
 
 impl From<HttpError> for Failure {
     fn from(error: HttpError) -> Self {
-        let is_refused = matches!(
-            &error,
-            HttpError::Connect { cause, .. } if cause.kind() == io::ErrorKind::ConnectionRefused
-        );
+        let is_refused = error.is_refused;
         let failure = Self::unreachable(error);
         match is_refused {
             true => failure.fix("start a server with `tidings serve` or give another --url"),

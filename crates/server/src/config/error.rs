@@ -8,7 +8,6 @@ use thiserror::Error;
 
 use super::key::Key;
 use super::keys;
-use super::nearest::nearest;
 
 /// Why the settings can't be used.
 #[derive(Debug, Error)]
@@ -138,4 +137,11 @@ impl ConfigError {
             nearest: nearest(name, keys::all().map(Key::variable)),
         }
     }
+}
+
+/// The first candidate with the smallest edit distance from `name`.
+fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> String {
+    candidates
+        .min_by_key(|candidate| strsim::levenshtein(name, candidate))
+        .unwrap_or_default()
 }

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use client::Backoff;
 use holds::{Hub, PublishError};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -98,7 +99,7 @@ impl Notices {
 
     /// Listens for ever, and reports failures in the readiness part `notify`.
     pub(super) async fn follow(self, status: Arc<Status>) {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
             let begun = Instant::now();
             let error = self.listen(&status).await.err();
@@ -109,10 +110,9 @@ impl Notices {
             warn!("Postgres LISTEN failed: {problem}");
             status.notify(Some(problem));
             if begun.elapsed() > PAUSE_MAX {
-                pause = PAUSE_MIN;
+                backoff.reset();
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            sleep(backoff.pause()).await;
         }
     }
 

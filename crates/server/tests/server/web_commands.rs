@@ -200,7 +200,7 @@ fn what_can_not_be_done_is_said_with_its_exit_code() {
                 "http://127.0.0.1:1",
             ],
             3,
-            "connect to",
+            "request to 127.0.0.1:1 failed: Connection refused",
         ),
         (&["watch", "channel:nowhere"], 4, "does not allow this"),
         (&["watch", "/notes/", "channel:loose"], 1, "different feeds"),

@@ -10,7 +10,6 @@
 
 mod in_place;
 mod place;
-mod progress;
 mod walk;
 
 use std::collections::BTreeMap;
@@ -19,6 +18,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use client::{Client, Entry, ListQuery};
+use indicatif::ProgressBar;
 use serde::Serialize;
 use tokio::task::JoinSet;
 use wire::{DocPath, Status};
@@ -27,11 +27,10 @@ use super::connect::Connection;
 use super::failure::Failure;
 use super::output::{Output, printable};
 use super::source::parse_path;
-use crate::stderr::say;
+use crate::stderr::{self, say};
 use in_place::Place;
 pub(super) use in_place::data_directory_of;
 use place::{Outcome, place};
-use progress::Meter;
 use walk::walk;
 
 /// Files that are under way at once: enough for the server to sync them together, and fewer than
@@ -197,7 +196,7 @@ struct Tally {
     refused: usize,
     unchanged: usize,
     output: Output,
-    meter: Meter,
+    bar: ProgressBar,
 }
 
 impl Tally {
@@ -208,13 +207,13 @@ impl Tally {
             refused: 0,
             unchanged: 0,
             output: Output::new(json),
-            meter: Meter::new(),
+            bar: stderr::progress("Importing files"),
         }
     }
 
     /// Says how many files there are.
-    const fn expect(&mut self, total: usize) {
-        self.meter.expect(total);
+    fn expect(&self, total: usize) {
+        self.bar.set_length(total as u64);
     }
 
     fn count_placed(&mut self, (path, outcome): Placed) -> Result<(), Failure> {
@@ -222,7 +221,7 @@ impl Tally {
     }
 
     fn count(&mut self, name: &str, outcome: &Outcome) -> Result<(), Failure> {
-        self.meter.advance();
+        self.bar.inc(1);
         let (word, reason) = match outcome {
             Outcome::Created => ("created", None),
             Outcome::Unchanged => ("unchanged", None),
@@ -234,8 +233,8 @@ impl Tally {
             Outcome::Unchanged => self.unchanged += 1,
             Outcome::Refused(reason) => {
                 self.refused += 1;
-                self.meter.clear();
-                say!("tidings: {}: {}", printable(name), printable(reason));
+                let (name, reason) = (printable(name), printable(reason));
+                self.bar.suspend(|| say!("tidings: {name}: {reason}"));
             }
         }
         // Only scripts are told of each file; a person sees the count and what went wrong.
@@ -247,11 +246,11 @@ impl Tally {
             outcome: word,
             reason,
         };
-        self.output.line(&record, &[])
+        self.bar.suspend(|| self.output.line(&record, &[]))
     }
 
-    fn end(&mut self) {
-        self.meter.clear();
+    fn end(&self) {
+        self.bar.finish_and_clear();
         let (created, unchanged, refused) = (self.created, self.unchanged, self.refused);
         say!("tidings: {created} imported, {unchanged} unchanged, {refused} refused");
         if self.hidden > 0 {
