@@ -145,7 +145,7 @@ pub enum UrlError {
     #[error("a % in the URL must be followed by two hex digits")]
     Escape,
     /// No host, or one with characters that no host has.
-    #[error("the URL has no legal host; write mark://host[:port]/path")]
+    #[error("invalid host in URL; expected mark://host[:port]/path")]
     Host,
     /// The path is none.
     #[error(transparent)]
@@ -157,7 +157,7 @@ pub enum UrlError {
     #[error("the URL must begin with mark://")]
     Scheme,
     /// A user or password before the host.
-    #[error("a mark:// URL has no user part; give the token with --token or TIDINGS_TOKEN")]
+    #[error("a mark:// URL cannot contain credentials; use --token or TIDINGS_TOKEN")]
     UserInformation,
 }
 

@@ -88,7 +88,7 @@ impl Cache {
 
     async fn keep(&self, file: &Path, answer: &Response) {
         if let Err(error) = self.write(file, answer).await {
-            tracing::debug!(file = %file.display(), %error, "answer not kept");
+            tracing::debug!(file = %file.display(), %error, "cannot cache the response");
         }
     }
 

@@ -46,22 +46,22 @@ const SOCKET_BUFFER_BYTES: usize = 1 << 20;
 #[non_exhaustive]
 pub enum DialError {
     /// The handshake failed or the server closed at once.
-    #[error("the connection failed ({0})")]
+    #[error("connection failed ({0})")]
     Handshake(ConnectionError),
     /// The server speaks something else on this port.
-    #[error("the server does not speak Mark on this port")]
+    #[error("the server does not support the Mark protocol on this port")]
     NotMark,
     /// The host's name leads nowhere.
-    #[error("the host is not found ({0})")]
+    #[error("cannot resolve the host ({0})")]
     Resolve(Arc<io::Error>),
     /// Nothing listens on the port.
-    #[error("nothing listens there; start a server with `tidings serve` or give another --url")]
+    #[error("connection refused; start a server with `tidings serve` or check --url")]
     Silent,
     /// No socket can be had on this machine.
-    #[error("no socket can be had ({0})")]
+    #[error("cannot open a UDP socket ({0})")]
     Socket(Arc<io::Error>),
     /// Nobody answered in time.
-    #[error("nobody answered within {} s", DIAL_TIMEOUT.as_secs())]
+    #[error("connect timed out after {} s", DIAL_TIMEOUT.as_secs())]
     Timeout,
     /// The server isn't believed.
     #[error(transparent)]

@@ -14,7 +14,7 @@ use crate::exchange::{AnswerError, ExchangeError};
 #[non_exhaustive]
 pub enum Error {
     /// The server breaks the protocol; asking again won't help.
-    #[error("{server} breaks the protocol: {error}")]
+    #[error("protocol error from {server}: {error}")]
     Answer {
         /// The server.
         server: ServerAddress,
@@ -22,7 +22,7 @@ pub enum Error {
         error: AnswerError,
     },
     /// The document has another version than the write expected. Nothing was written.
-    #[error("{path} is at version {current}, not at {expected}")]
+    #[error("version conflict: {path} is at version {current}, expected {expected}")]
     Conflict {
         /// The document.
         path: DocPath,
@@ -39,8 +39,8 @@ pub enum Error {
     Request(#[from] RequestError),
     /// The write may have landed or not, and looking afterwards doesn't tell.
     #[error(
-        "the answer to the write of {path} was lost ({cause}) and it can't be told whether it \
-         landed; look at the document before writing again"
+        "no response to the write of {path} ({cause}); it may have been applied, so check the \
+         document before retrying"
     )]
     UnknownOutcome {
         /// The document.
@@ -49,7 +49,7 @@ pub enum Error {
         cause: ExchangeError,
     },
     /// No answer, after all tries.
-    #[error("{server} can't be reached: {error}")]
+    #[error("cannot reach {server}: {error}")]
     Unreachable {
         /// The server.
         server: ServerAddress,
@@ -120,7 +120,7 @@ impl fmt::Display for Refusal {
 #[non_exhaustive]
 pub enum RequestError {
     /// The body is longer than a document may be.
-    #[error("the body is {len} bytes long; a document has at most {max}")]
+    #[error("document too large: {len} bytes (limit {max})")]
     BodyTooLong {
         /// Its length.
         len: usize,
@@ -128,7 +128,7 @@ pub enum RequestError {
         max: usize,
     },
     /// The body is empty, which on the wire means something else.
-    #[error("an empty body is no document; archive the document instead")]
+    #[error("a document cannot be empty; archive it instead")]
     EmptyBody,
     /// The path or the metadata is none that a server could read.
     #[error(transparent)]

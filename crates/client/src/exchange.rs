@@ -33,19 +33,19 @@ const CANCELLED: VarInt = VarInt::from_u32(0);
 #[non_exhaustive]
 pub enum AnswerError {
     /// The stream ended without a byte.
-    #[error("the answer is empty")]
+    #[error("empty response")]
     Empty,
     /// The answer says a hash that its body doesn't have.
-    #[error("the body of the answer does not have the hash that the answer names")]
+    #[error("the response body does not match its content hash")]
     Hash,
     /// The answer isn't one.
-    #[error("the answer can't be read ({0})")]
+    #[error("malformed response ({0})")]
     Malformed(#[from] ResponseError),
     /// A key that every such answer carries is missing or isn't legal.
-    #[error("the answer's `{0}` is missing or not legal")]
+    #[error("missing or invalid `{0}` in the response")]
     Key(&'static str),
     /// More bytes than any answer has.
-    #[error("the answer is longer than {RESPONSE_LEN_MAX} bytes")]
+    #[error("the response exceeds {RESPONSE_LEN_MAX} bytes")]
     TooLong,
 }
 
@@ -60,16 +60,16 @@ pub enum ExchangeError {
     #[error(transparent)]
     Dial(#[from] DialError),
     /// The connection ended with the request under way.
-    #[error("the connection was lost ({0})")]
+    #[error("connection lost ({0})")]
     Lost(ConnectionError),
     /// The connection gave no stream; nothing was sent.
-    #[error("the connection gives no stream")]
+    #[error("cannot open a QUIC stream")]
     NoStream,
     /// The server broke the stream off.
-    #[error("the server broke the request off (code {0})")]
+    #[error("the server reset the stream (code {0})")]
     Reset(u64),
     /// The answer didn't come in time.
-    #[error("no answer in time")]
+    #[error("request timed out")]
     Timeout,
 }
 

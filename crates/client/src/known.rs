@@ -74,8 +74,9 @@ impl KnownServers {
             return Ok(None);
         };
         let unreadable = || {
-            let what =
-                format!("line {number} names {server} and no certificate: mend or remove it");
+            let what = format!(
+                "line {number} has no valid certificate hash for {server}; fix or remove it"
+            );
             io::Error::new(io::ErrorKind::InvalidData, what)
         };
         parse_proof(how).map(Some).ok_or_else(unreadable)

@@ -104,7 +104,7 @@ impl Pool {
             probes.spawn(async move {
                 let probe = tokio::time::timeout(PROBE_TIMEOUT, probe(&connection));
                 if !matches!(probe.await, Ok(true)) {
-                    tracing::debug!(server = %connection.remote_address(), "no sign of life");
+                    tracing::debug!(server = %connection.remote_address(), "server unresponsive");
                     connection.close(quinn::VarInt::from_u32(0), b"");
                 }
             });
@@ -156,7 +156,7 @@ impl Pool {
             .is_some_and(|kept| kept.stable_id() == connection.stable_id())
         {
             *place = None;
-            tracing::debug!(server = %key.server, "connection given up");
+            tracing::debug!(server = %key.server, "connection abandoned");
         }
     }
 
@@ -222,7 +222,7 @@ async fn monitor(shared: Weak<Shared>) {
             Finding::Slept => pool.check().await,
         };
         if let Err(error) = done {
-            tracing::debug!(%error, "no new socket after a change of the network");
+            tracing::debug!(%error, "cannot rebind the socket after a network change");
         }
     }
 }

@@ -54,8 +54,8 @@ impl Trust {
 pub enum TrustError {
     /// The server shows another certificate than at the first meeting.
     #[error(
-        "the certificate of {server} changed: {pinned} is known, {shown} was shown; if the server \
-         was given a new one, remove its line from {}, else somebody may stand between",
+        "the certificate of {server} changed from {pinned} to {shown}, so the connection may be \
+         intercepted; if the change is expected, remove its line from {}",
         file.display()
     )]
     Changed {
@@ -70,8 +70,8 @@ pub enum TrustError {
     },
     /// The file of known servers can't be read or written.
     #[error(
-        "the file of known servers {} can't be used ({error}); set TIDINGS_HOME to a directory \
-         that can be written, or accept any certificate with --insecure",
+        "cannot use the known servers file {} ({error}); set TIDINGS_HOME to a writable directory, \
+         or skip certificate verification with --insecure",
         file.display()
     )]
     KnownServers {
@@ -82,8 +82,8 @@ pub enum TrustError {
     },
     /// The system's roots vouched for the server before and don't any more.
     #[error(
-        "the system's roots vouched for {server} before and don't vouch for the certificate it \
-         shows ({reason}); if that is meant, remove its line from {}",
+        "the certificate of {server} is no longer trusted by the system's root CAs ({reason}); if \
+         this is expected, remove its line from {}",
         file.display()
     )]
     Demoted {
@@ -95,7 +95,7 @@ pub enum TrustError {
         file: PathBuf,
     },
     /// The system's roots don't vouch for the certificate.
-    #[error("the certificate of {server} is not trusted ({reason}); SSL_CERT_FILE may name it")]
+    #[error("the certificate of {server} is not trusted ({reason}); set SSL_CERT_FILE to its CA")]
     Unknown {
         /// The server.
         server: ServerAddress,
@@ -208,7 +208,7 @@ impl Verifier {
         if std::env::var_os("SSL_CERT_FILE").is_none()
             && let Err(error) = known.remember(&self.server, Proof::Roots)
         {
-            tracing::debug!(server = %self.server, %error, "known servers can't be written");
+            tracing::debug!(server = %self.server, %error, "cannot write the known servers file");
         }
     }
 }

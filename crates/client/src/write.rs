@@ -219,7 +219,7 @@ impl Attempt<'_> {
                 }
                 (Ok(response), _) => return self.answered(&response).await,
                 (Err(error), Some(pause)) if error.is_unbegun() => {
-                    tracing::debug!(path = %self.path, %error, "write not begun");
+                    tracing::debug!(path = %self.path, %error, "write not sent");
                     tokio::time::sleep(pause).await;
                 }
                 (Err(error), None) if error.is_unbegun() && self.lost.is_none() => {
@@ -315,7 +315,7 @@ impl Attempt<'_> {
                 Ok(look) => return look,
                 Err(error) => error,
             };
-            tracing::debug!(path = %self.path, %error, "no look at a write whose answer was lost");
+            tracing::debug!(path = %self.path, %error, "cannot verify an unacknowledged write");
             if !matches!(error, Error::Unreachable { .. }) || error.is_untrusted() {
                 break;
             }

@@ -67,7 +67,7 @@ pub(crate) fn start(
             runtime.block_on(async {
                 match TcpListener::from_std(listener) {
                     Ok(listener) => accept(listener, Answers { status, registry }).await,
-                    Err(error) => tracing::error!("the admin listener ended: {error}"),
+                    Err(error) => tracing::error!("admin listener failed: {error}"),
                 }
             });
         })?;

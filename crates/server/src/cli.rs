@@ -10,7 +10,7 @@ use crate::doctor::DoctorArgs;
 use crate::serve::{ProxyArgs, ServeArgs};
 use crate::token::TokenCommand;
 
-/// Versioned documents that can be published and watched.
+/// A realtime server for versioned documents, channels and held HTTP streams.
 #[derive(Debug, Parser)]
 #[command(name = "tidings", version)]
 pub(crate) struct Cli {
@@ -33,11 +33,11 @@ impl Cli {
 pub(crate) enum Command {
     /// Run the server (the default without arguments).
     Serve(Box<ServeArgs>),
-    /// Run the server in front of a back end, and hold streams for it.
+    /// Run the server as a reverse proxy that holds streams open for a backend.
     Proxy(Box<ProxyArgs>),
-    /// Make, list and revoke tokens, and open closed places.
+    /// Manage access tokens and protected paths.
     Token(TokenCommand),
-    /// Say what is wrong around a server, and the command that mends it.
+    /// Diagnose problems with a server's setup and suggest fixes.
     Doctor(DoctorArgs),
     /// What speaks to a server.
     #[command(flatten)]

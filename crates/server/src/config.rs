@@ -35,13 +35,13 @@ const PRIVATE_DIR: &str = ".tidings";
 /// Flags that say which files are meant; every command that opens them has these.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct FileFlags {
-    /// The configuration file [default: tidings.toml, if there is one].
+    /// Configuration file [default: tidings.toml, if it exists].
     #[arg(long, value_name = "FILE", env = "TIDINGS_CONFIG", global = true)]
     pub(crate) config: Option<PathBuf>,
-    /// The data directory: a tree of documents [default: tidings-data].
+    /// Data directory [default: tidings-data].
     #[arg(long, value_name = "DIR", global = true)]
     pub(crate) data: Option<String>,
-    /// The tokens file [default: .tidings/tokens.toml in the data directory].
+    /// Tokens file [default: .tidings/tokens.toml in the data directory].
     #[arg(long, value_name = "FILE", global = true)]
     pub(crate) tokens: Option<String>,
 }
@@ -197,7 +197,7 @@ impl Settings {
             return Ok(());
         }
         std::fs::create_dir_all(&private)
-            .with_context(|| format!("make the directory {}", private.display()))?;
+            .with_context(|| format!("create directory {}", private.display()))?;
         let data = std::fs::metadata(&self.data)?;
         // Only root can change an owner, and only root needs to.
         let _ = lchown(&private, Some(data.uid()), Some(data.gid()));
@@ -309,7 +309,7 @@ impl Settings {
             let Some(table) = table.as_table() else {
                 return Err(ConfigError::Channel {
                     name: name.clone(),
-                    message: format!("in {place}, it is no table"),
+                    message: format!("expected a table in {place}"),
                 });
             };
             self.channels.insert(name, table.clone());
@@ -341,7 +341,7 @@ impl Settings {
             };
             let value = value
                 .to_str()
-                .ok_or_else(|| key.refuse("no UTF-8", &name))?;
+                .ok_or_else(|| key.refuse("invalid UTF-8", &name))?;
             self.set(key, value, &name)?;
         }
         Ok(())

@@ -33,11 +33,11 @@ use finding::{Finding, Level};
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     files: FileFlags,
-    /// Begin a new epoch: every watcher is told to rebuild. Needed after a file system was rolled
-    /// back below the server.
+    /// Start a new epoch, which makes every watcher resynchronise. Required after a file system
+    /// rollback.
     #[arg(long)]
     new_epoch: bool,
-    /// One JSON object instead of lines.
+    /// Print one JSON object.
     #[arg(long)]
     json: bool,
 }
@@ -99,8 +99,8 @@ fn holder(settings: &Settings, found: &mut Vec<Finding>) -> Option<u32> {
 
     let data = settings.data.display();
     if !settings.data.is_dir() {
-        let what = format!("there is no data directory {data}");
-        let mend = format!("tidings serve --data '{data}'   # makes it");
+        let what = format!("data directory {data} does not exist");
+        let mend = format!("tidings serve --data '{data}'   # creates it");
         found.push(Finding::bad(SUBJECT, what, mend));
         return None;
     }
@@ -115,13 +115,13 @@ fn holder(settings: &Settings, found: &mut Vec<Finding>) -> Option<u32> {
             Some(pid)
         }
         Ok(Holder::Unnamed) => {
-            let what = format!("{data} is in use by a process that has not said which");
-            let mend = "tidings doctor   # again, in a moment";
+            let what = format!("{data} is in use by an unidentified process");
+            let mend = "tidings doctor   # retry in a moment";
             found.push(Finding::warn(SUBJECT, what, mend));
             None
         }
         Err(error) => {
-            let what = format!("the lock of {data} can't be read: {error}");
+            let what = format!("cannot read the lock file of {data}: {error}");
             let mend = format!("chown -R \"$USER\" '{data}'");
             found.push(Finding::bad(SUBJECT, what, mend));
             None
@@ -132,7 +132,10 @@ fn holder(settings: &Settings, found: &mut Vec<Finding>) -> Option<u32> {
 /// Opens the data directory as a server does, begins an epoch and says so.
 fn begin_epoch(settings: &Settings) -> anyhow::Result<()> {
     let data = settings.data.display();
-    anyhow::ensure!(settings.data.is_dir(), "there is no data directory {data}");
+    anyhow::ensure!(
+        settings.data.is_dir(),
+        "data directory {data} does not exist"
+    );
     let config = documents::Config {
         ring_len: settings.ring_len,
         new_epoch: true,
@@ -143,7 +146,7 @@ fn begin_epoch(settings: &Settings) -> anyhow::Result<()> {
     let documents = store.health().documents;
     let head = store.feed().head();
     store.close()?;
-    say!("{data} holds {documents} documents; the next change follows {head}.");
-    say!("The epoch is new: watchers that come back are told to rebuild.");
+    say!("{data} contains {documents} documents; the current cursor is {head}.");
+    say!("Started a new epoch: reconnecting watchers will receive a gap.");
     Ok(())
 }

@@ -68,7 +68,7 @@ impl Sources {
         memory.register_collector(Box::new(MemoryMetrics(self.memory.clone())));
         let auth = registry.sub_registry_with_prefix("tidings_auth");
         auth.register_collector(Box::new(AuthMetrics(self.authority.clone())));
-        let authority_reloads = Reloads::register(auth, "Reloads of tokens and closed places");
+        let authority_reloads = Reloads::register(auth, "Reloads of tokens and protected paths");
         let certificate = registry.sub_registry_with_prefix("tidings_certificate");
         certificate.register_collector(Box::new(CertificateMetrics(self.certificate.clone())));
         let certificate_reloads = Reloads::register(certificate, "Reloads of the certificate");

@@ -51,36 +51,35 @@ use reload::Reloaded;
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     files: FileFlags,
-    /// Where the Mark face listens, UDP [default: 127.0.0.1:6309].
+    /// Listen address for the Mark protocol (UDP) [default: 127.0.0.1:6309].
     #[arg(long, value_name = "ADDR")]
     mark: Option<String>,
-    /// Where HTTP, SSE and WebSocket are served, TCP, or `off` [default: 127.0.0.1:8080].
+    /// Listen address for HTTP, SSE and WebSocket, or `off` [default: 127.0.0.1:8080].
     #[arg(long, value_name = "ADDR")]
     http: Option<String>,
-    /// Where health and metrics answer, TCP, loopback only [default: 127.0.0.1:9309].
+    /// Listen address for health checks and metrics; loopback only [default: 127.0.0.1:9309].
     #[arg(long, value_name = "ADDR")]
     admin: Option<String>,
-    /// Everyone on this machine may do everything [default without configuration and tokens].
+    /// Give every client full access; loopback only [default without configuration or tokens].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
           default_missing_value = "true")]
     dev: Option<String>,
-    /// Publications to held streams that are kept of each channel for clients that come back; 0
-    /// keeps none [default: 64].
+    /// Messages kept per hold channel for reconnecting clients; 0 disables replay [default: 64].
     #[arg(long, value_name = "COUNT")]
     replay_frames: Option<String>,
-    /// What is logged, such as `info` or `warn,quic=debug` [default: info].
+    /// Log filter, such as `info` or `warn,quic=debug` [default: info].
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
-    /// How log lines are written: text or json [default: text].
+    /// Log format: text or json [default: text].
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
-    /// Print the configuration in force and end.
+    /// Print the effective configuration and exit.
     #[arg(long)]
     print_config: bool,
-    /// Check the configuration and end, without listening.
+    /// Validate the configuration and exit.
     #[arg(long)]
     check: bool,
-    /// Ask the server that has the data directory to leave, and begin where it stopped.
+    /// Gracefully stop the server that is using the data directory, and replace it.
     #[arg(long)]
     take_over: bool,
 }
@@ -123,11 +122,11 @@ pub(crate) struct ProxyArgs {
 /// What stands in front of what.
 #[derive(Args, Debug, Default)]
 struct FrontFlags {
-    /// The back end, such as http://127.0.0.1:8000; once more for another, as `/path=URL` or
-    /// `host/path=URL` for a part of the requests.
+    /// Backend URL, such as http://127.0.0.1:8000; may be repeated. Use `/path=URL` or
+    /// `host/path=URL` to route by path and host.
     #[arg(long, value_name = "URL", required = true)]
     to: Vec<String>,
-    /// Where clients connect, TCP [default: 127.0.0.1:8081].
+    /// Listen address of the proxy [default: 127.0.0.1:8081].
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
 }
@@ -155,7 +154,7 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
     let access = access?;
     if args.check {
         check(&settings, &access)?;
-        say!("The configuration can be used.");
+        say!("The configuration is valid.");
         return Ok(());
     }
     log::start(&settings.log, settings.log_format)?;
@@ -213,8 +212,8 @@ impl Drop for Abandoned {
 
 /// Not cancel-safe: it owns the process and runs to its end.
 async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow::Result<()> {
-    let signals = drain::Signals::listen().context("take signals")?;
-    let hangup = signal(SignalKind::hangup()).context("take signals")?;
+    let signals = drain::Signals::listen().context("install signal handlers")?;
+    let hangup = signal(SignalKind::hangup()).context("install signal handlers")?;
     let registry = Arc::new(Mutex::new(Registry::default()));
     let status = Arc::new(Status::default());
     documents::check_ancestors(&settings.data)?;
@@ -287,14 +286,14 @@ async fn make_free(settings: &Settings) -> anyhow::Result<()> {
 
 #[cfg(not(target_os = "linux"))]
 async fn make_free(_settings: &Settings) -> anyhow::Result<()> {
-    anyhow::bail!("--take-over needs Linux; stop the server in place by SIGTERM instead")
+    anyhow::bail!("--take-over requires Linux; stop the running server with SIGTERM instead")
 }
 
 /// The better of two reasons why the admin listener can't have its address: most likely a server
 /// runs on the same directory, and its process says more than a port.
 async fn refuse(error: io::Error, settings: &Settings, status: &Arc<Status>) -> anyhow::Error {
     let listening = format!(
-        "listen on {} (TCP, admin; `--admin` names another)",
+        "listen on {} (TCP, admin; change it with `--admin`)",
         settings.admin
     );
     match open_store(settings, status).await {
@@ -355,12 +354,12 @@ async fn open_store(settings: &Settings, status: &Arc<Status>) -> anyhow::Result
         })
     });
     let data = settings.data.display();
-    let opened = opening.await.context("open the documents")?;
+    let opened = opening.await.context("open the document store")?;
     opened.map_err(|error| {
         let doing = match &error {
             OpenError::InUse { .. } => format!(
-                "open {data} (`--take-over` asks the server there to leave, `--data` names \
-                 another directory)"
+                "open {data} (replace the running server with `--take-over`, or choose another \
+                 directory with `--data`)"
             ),
             _ => format!("open {data}"),
         };

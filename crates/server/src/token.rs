@@ -25,23 +25,23 @@ pub(crate) struct TokenCommand {
 /// What to do with the tokens.
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Make a token and print it: the only time that it is shown.
+    /// Create a token and print it. It cannot be shown again.
     Add(AddArgs),
-    /// List the tokens and the places that are closed for reading.
+    /// List tokens and protected paths.
     List {
-        /// One JSON object instead of lines.
+        /// Print one JSON object.
         #[arg(long)]
         json: bool,
     },
-    /// Take a token out. What it could read stays closed.
+    /// Revoke a token. The paths that it could read stay protected.
     Revoke {
-        /// Its label.
+        /// Token label.
         #[arg(value_name = "ID")]
         label: String,
     },
-    /// Open a closed place for everyone.
+    /// Make a protected path public.
     Open {
-        /// The pattern as `token list` shows it.
+        /// Path pattern, as shown by `token list`.
         #[arg(value_name = "GLOB")]
         pattern: Pattern,
     },
@@ -50,17 +50,17 @@ enum Action {
 /// Arguments of `tidings token add`.
 #[derive(Args, Debug)]
 struct AddArgs {
-    /// Paths that it may read, and that nobody else may read from then on. A directory, such
-    /// as /private/, includes everything below it.
+    /// Paths that the token can read. They become protected: reading them requires a token. A
+    /// directory, such as /private/, includes everything below it.
     #[arg(long, value_name = "GLOB")]
     read: Vec<Pattern>,
-    /// Paths that it may publish, append to and archive.
+    /// Paths that the token can publish, append to and archive.
     #[arg(long, value_name = "GLOB")]
     publish: Vec<Pattern>,
-    /// When it ends: 90m, 12h, 30d, 4w, or an instant such as 2027-01-01T00:00:00Z.
+    /// Expiry: 90m, 12h, 30d, 4w, or a timestamp such as 2027-01-01T00:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
     expires: Option<Expiry>,
-    /// Its name in the log and in these commands; made up if absent.
+    /// Name of the token in logs and commands [default: generated].
     #[arg(long, value_name = "L")]
     label: Option<String>,
 }
@@ -119,7 +119,7 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
         expires,
     })?;
     say!(
-        "Token `{}` is in {}.",
+        "Added token `{}` to {}.",
         added.label,
         keyring.tokens.display()
     );
@@ -129,12 +129,9 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
         .iter()
         .filter(|path| covering(&listing, path).is_none())
     {
-        say!(
-            "{place} was public and is closed: without a token nobody reads there, and running \
-             watches lose it."
-        );
+        say!("{place} is now protected: reading it requires a token, including for open watches.");
     }
-    say!("This is the token. It is shown this once:");
+    say!("Copy the token now; it cannot be shown again:");
     writeln!(io::stdout(), "{}", added.token.expose())?;
     warn(&listing, &keyring.tokens);
     Ok(())
@@ -142,7 +139,7 @@ fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> 
 
 fn revoke(keyring: &Keyring, label: &str) -> anyhow::Result<()> {
     let revoked = keyring.revoke(label)?;
-    say!("Token `{label}` is revoked.");
+    say!("Revoked token `{label}`.");
     let listing = keyring.list()?;
     for place in revoked
         .stay_closed
@@ -150,8 +147,8 @@ fn revoke(keyring: &Keyring, label: &str) -> anyhow::Result<()> {
         .filter(|path| covering(&listing, path).is_none())
     {
         say!(
-            "{place} stays closed, though no token reads there; `tidings token open '{place}'` \
-             opens it."
+            "{place} stays protected, but no token can read it; `tidings token open '{place}'` \
+             makes it public."
         );
     }
     Ok(())
@@ -168,7 +165,7 @@ fn open(keyring: &Keyring, pattern: &Pattern) -> anyhow::Result<()> {
     keyring.open(pattern)?;
     match covering(&listing, pattern) {
         Some(wider) => say!("{pattern} is removed, but {wider} still protects those documents."),
-        None => say!("{pattern} is open: everyone may read there."),
+        None => say!("{pattern} is now public."),
     }
     Ok(())
 }
@@ -191,7 +188,7 @@ fn warn(listing: &Listing, path: &Path) {
     }
     if listing.exposed {
         say!(
-            "warning: {} is open to others; make its mode 0600",
+            "warning: {} is accessible to other users; set its mode to 0600",
             path.display()
         );
     }
@@ -268,9 +265,9 @@ impl Expiry {
     pub(crate) fn instant(self, now: Timestamp) -> anyhow::Result<Timestamp> {
         let instant = match self {
             Self::At(instant) => instant,
-            Self::After(span) => now.checked_add(span).context("--expires is too far away")?,
+            Self::After(span) => now.checked_add(span).context("--expires is out of range")?,
         };
-        anyhow::ensure!(instant > now, "--expires lies in the past: {instant}");
+        anyhow::ensure!(instant > now, "--expires is in the past: {instant}");
         Ok(instant)
     }
 }
@@ -294,7 +291,7 @@ pub(crate) fn parse_expiry(text: &str) -> Result<Expiry, String> {
 }
 
 fn expiry_forms() -> String {
-    "write 90m, 12h, 30d, 4w, or an instant such as 2027-01-01T00:00:00Z".to_owned()
+    "expected 90m, 12h, 30d, 4w, or a timestamp like 2027-01-01T00:00:00Z".to_owned()
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ pub(crate) fn end(certificate: &Certificate) -> Option<Timestamp> {
 pub(crate) fn warn(certificate: &Certificate, now: Timestamp) {
     if let Some(end) = end(certificate).filter(|end| *end <= now) {
         tracing::warn!(
-            "the certificate ended at {end}: no client that checks it connects; renew it and send \
-             SIGHUP (`tidings doctor` says how)"
+            "the certificate expired at {end}, so clients that verify it cannot connect; renew it \
+             and send SIGHUP (see `tidings doctor`)"
         );
     }
 }

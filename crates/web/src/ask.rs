@@ -63,15 +63,15 @@ pub(crate) struct Asker {
 /// Why a question was not decided.
 #[derive(Debug, Error)]
 enum Undecided {
-    #[error("no answer within {} s", ANSWER_TIMEOUT.as_secs())]
+    #[error("timed out after {} s", ANSWER_TIMEOUT.as_secs())]
     Late,
-    #[error("the token can't be sent on")]
+    #[error("the token is not a valid header value")]
     Token,
-    #[error("it answered {0}, which is neither a yes (2xx) nor a no (401, 403, 404)")]
+    #[error("unexpected status {0}; expected 2xx to allow, or 401, 403 or 404 to deny")]
     Status(StatusCode),
     #[error("{}", chain(.0))]
     Unreachable(#[from] hyper_util::client::legacy::Error),
-    #[error("nobody can be asked there: {0}")]
+    #[error("invalid URL: {0}")]
     Url(hyper::http::Error),
 }
 
@@ -138,8 +138,8 @@ impl Asker {
             None => troubled.remove(url),
         };
         match trouble {
-            Some(cause) if is_news => warn!(url, %cause, "a policy could not be asked"),
-            None if is_news => info!(url, "a policy can be asked again"),
+            Some(cause) if is_news => warn!(url, %cause, "authorisation endpoint failed"),
+            None if is_news => info!(url, "authorisation endpoint recovered"),
             _ => {}
         }
         is_news

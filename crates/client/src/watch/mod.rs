@@ -110,7 +110,7 @@ pub enum WatchError {
     Refused(Refusal),
     /// The server answers each of its own cursors with a resync.
     #[error(
-        "{server} lets no cursor resume, not even its own ({} times in a row)",
+        "{server} refused to resume from its own cursor {} times in a row",
         state::RESYNCS_MAX
     )]
     Resyncs {
@@ -118,16 +118,16 @@ pub enum WatchError {
         server: ServerAddress,
     },
     /// The runtime shuts down.
-    #[error("the watch was stopped with its runtime")]
+    #[error("the watch stopped because its runtime shut down")]
     Stopped,
     /// The server doesn't know the request.
-    #[error("{server} has no WATCH; it is older than September 2026 or another program")]
+    #[error("{server} does not support WATCH; upgrade the server")]
     Unsupported {
         /// The server.
         server: ServerAddress,
     },
     /// Nobody answers, or whoever answers isn't believed.
-    #[error("{server} can't be reached: {error}")]
+    #[error("cannot reach {server}: {error}")]
     Unreachable {
         /// The server.
         server: ServerAddress,

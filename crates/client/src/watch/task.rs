@@ -186,7 +186,7 @@ impl Task {
             Read::Block(Err(verdict)) => Err(verdict),
             Read::End => self.exchange_failed(ExchangeError::Reset(0)),
             Read::Bad(error) => {
-                tracing::warn!(server = %self.client.server(), %error, "bad block on a watch");
+                tracing::warn!(server = %self.client.server(), %error, "malformed watch block");
                 Err(Verdict::Failed(Failure::BadBlock))
             }
         }
@@ -205,7 +205,7 @@ impl Task {
             Err(mpsc::error::TrySendError::Full(notice)) => notice,
             Err(mpsc::error::TrySendError::Closed(_)) => return,
         };
-        tracing::debug!(server = %self.client.server(), "watch behind, stream dropped");
+        tracing::debug!(server = %self.client.server(), "watch queue full, stream dropped");
         // Fails on a stream that has ended already.
         let _ = stream.receiving.stop(quinn::VarInt::from_u32(0));
         if let Ok(mut places) = self.queue.reserve_many(QUEUE_LEN / 2).await

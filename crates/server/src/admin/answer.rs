@@ -33,7 +33,11 @@ pub(super) struct Answers {
 impl Answers {
     pub(super) fn answer<B>(&self, request: &Request<B>) -> Answer {
         if !is_of_this_machine(request.headers()) {
-            return answer(StatusCode::MISDIRECTED_REQUEST, TEXT, "not this host\n");
+            return answer(
+                StatusCode::MISDIRECTED_REQUEST,
+                TEXT,
+                "Host must be a loopback host\n",
+            );
         }
         let direct = !FORWARDING
             .iter()
@@ -43,7 +47,7 @@ impl Answers {
             return self.build(request.method(), build);
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD\n");
+            return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use GET or HEAD\n");
         }
         match path {
             "/livez" => answer(StatusCode::OK, TEXT, "alive\n"),
@@ -62,18 +66,18 @@ impl Answers {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._+-".contains(&byte);
         let is_build = (1..=BUILD_LEN_MAX).contains(&build.len()) && build.bytes().all(is_plain);
         if *method != Method::PUT {
-            return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only PUT\n");
+            return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use PUT\n");
         }
         if !is_build {
-            let rule = "a build is 1 to 255 characters of A-Z a-z 0-9 . _ + -\n";
+            let rule = "a build ID must be 1 to 255 characters from A-Z a-z 0-9 . _ + -\n";
             return answer(StatusCode::BAD_REQUEST, TEXT, rule);
         }
         match self.status.set_build(Some(build)) {
-            true => answer(StatusCode::OK, TEXT, "sockets of another build are told\n"),
+            true => answer(StatusCode::OK, TEXT, "build ID updated\n"),
             false => answer(
                 StatusCode::SERVICE_UNAVAILABLE,
                 TEXT,
-                "HTTP is not served\n",
+                "the HTTP listener is not running\n",
             ),
         }
     }
@@ -107,7 +111,7 @@ fn not_found() -> Answer {
     answer(
         StatusCode::NOT_FOUND,
         TEXT,
-        "there are /livez, /readyz, /readyz/{source}, /metrics\n",
+        "try /livez, /readyz, /readyz/{source} or /metrics\n",
     )
 }
 

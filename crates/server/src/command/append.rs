@@ -14,7 +14,7 @@ use super::source::{Description, Source};
 pub(crate) struct AppendArgs {
     #[command(flatten)]
     source: Source,
-    /// The version that must be current. Without this the text is added to whatever is there.
+    /// Fail unless this is the current version.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     expect: Option<u64>,
     #[command(flatten)]
@@ -43,9 +43,7 @@ fn failure(error: Error, path: &wire::DocPath) -> Failure {
     let is_missing = error.status() == Some(Status::NotFound);
     let failure = Failure::from(error);
     if is_missing {
-        failure.fix(format!(
-            "write its first version with `tidings publish {path}`"
-        ))
+        failure.fix(format!("create it with `tidings publish {path}`"))
     } else {
         failure
     }

@@ -12,10 +12,10 @@ use super::source::parse_path;
 /// Arguments of `tidings archive`.
 #[derive(Args, Debug)]
 pub(crate) struct ArchiveArgs {
-    /// The document.
+    /// Document path.
     #[arg(value_parser = parse_path)]
     path: DocPath,
-    /// Bring it back.
+    /// Restore an archived document.
     #[arg(long)]
     undo: bool,
     #[command(flatten)]

@@ -19,10 +19,10 @@ const HTTP_URL: &str = "http://127.0.0.1:8080";
 /// The flags of every client command.
 #[derive(Args, Debug)]
 pub(crate) struct Connection {
-    /// The server [default: mark://127.0.0.1:6309, for channels http://127.0.0.1:8080].
+    /// Server URL [default: mark://127.0.0.1:6309; channels and holds: http://127.0.0.1:8080].
     #[arg(long, env = "TIDINGS_URL", value_name = "URL")]
     url: Option<String>,
-    /// The token that says what may be done.
+    /// Access token.
     #[arg(
         long,
         env = "TIDINGS_TOKEN",
@@ -30,11 +30,11 @@ pub(crate) struct Connection {
         hide_env_values = true
     )]
     token: Option<String>,
-    /// Print JSON, one object a line.
+    /// Print one JSON object per line.
     #[arg(long)]
     pub(crate) json: bool,
-    /// Accept any certificate. Without this an unknown one is pinned at first use, but for a server
-    /// on this machine that is shown no token.
+    /// Skip certificate verification. By default, an untrusted certificate is pinned on first use,
+    /// and verification is skipped only for loopback connections without a token.
     #[arg(long)]
     insecure: bool,
 }
@@ -44,14 +44,14 @@ impl Connection {
     pub(crate) fn client(&self) -> Result<Client, Failure> {
         let text = self.url.as_deref().unwrap_or(MARK_URL);
         if is_web(text) {
-            let told = format!("--url {text}: this command speaks Mark and not HTTP");
-            return Err(Failure::usage(told).fix(format!("give a URL such as {MARK_URL}")));
+            let told = format!("--url {text}: this command requires a mark:// URL");
+            return Err(Failure::usage(told).fix(format!("use a URL such as {MARK_URL}")));
         }
         let url: MarkUrl = text
             .parse()
             .map_err(|error| Failure::usage(format!("--url {text}: {error}")))?;
         let pool = Pool::telling(|server, shown| {
-            say!("tidings: {server} is not known yet; its certificate {shown} is trusted now");
+            say!("tidings: first connection to {server}; pinned its certificate {shown}");
         });
         let trust = self.trust(url.server.host());
         let builder = Client::builder(url.server).trust(trust).pool(&pool);
@@ -70,8 +70,8 @@ impl Connection {
     pub(super) fn web(&self, command: &str) -> Result<WebServer, Failure> {
         let text = self.url.as_deref().unwrap_or(HTTP_URL);
         let refused = |why: &dyn Display| {
-            let told = format!("--url {text}: {command} speaks HTTP: {why}");
-            Failure::usage(told).fix(format!("give a URL such as {HTTP_URL}"))
+            let told = format!("--url {text}: {command} requires HTTP: {why}");
+            Failure::usage(told).fix(format!("use a URL such as {HTTP_URL}"))
         };
         let url: HttpUrl = text.parse().map_err(|error| refused(&error))?;
         Ok(WebServer {

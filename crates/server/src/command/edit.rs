@@ -25,7 +25,7 @@ const EDITOR_DEFAULT: &str = "vi";
 /// Arguments of `tidings edit`.
 #[derive(Args, Debug)]
 pub(crate) struct EditArgs {
-    /// The document; it is made if there is none.
+    /// Document path; created if it does not exist.
     #[arg(value_parser = parse_path)]
     path: DocPath,
     #[command(flatten)]
@@ -53,7 +53,7 @@ async fn edit(args: &EditArgs, client: &Client) -> Result<(), Failure> {
         None => {
             // The server would say so too, when everything is typed.
             let told = format!(
-                "there is no {}, and a document's name ends in .md",
+                "cannot create {}: document names must end in .md",
                 args.path
             );
             return Err(Failure::usage(told).fix(format!("tidings edit {}.md", args.path)));
@@ -67,7 +67,8 @@ async fn edit(args: &EditArgs, client: &Client) -> Result<(), Failure> {
         say!("tidings: unchanged, nothing published");
         return remove(&file);
     }
-    let kept = |failure: Failure| failure.also(format!("your text is kept in {}", file.display()));
+    let kept =
+        |failure: Failure| failure.also(format!("your edits are saved in {}", file.display()));
     source::check(&body, &args.path).map_err(kept)?;
     let draft = Draft {
         body: body.into(),
@@ -85,8 +86,7 @@ async fn edit(args: &EditArgs, client: &Client) -> Result<(), Failure> {
 
 /// Makes a file that nobody else can read, named as the document so that editors know its kind.
 fn make_file(path: &DocPath, before: Option<&Document>) -> Result<PathBuf, Failure> {
-    let unique =
-        getrandom::u64().map_err(|error| Failure::no(format!("no randomness: {error}")))?;
+    let unique = getrandom::u64().map_err(|error| Failure::no(format!("getrandom: {error}")))?;
     let dir = std::env::temp_dir().join(format!("tidings-edit-{unique:016x}"));
     DirBuilder::new().mode(0o700).create(&dir)?;
     let file = dir.join(path.name());
@@ -113,8 +113,8 @@ fn run_editor(file: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     Err(
-        Failure::no(format!("the editor ended with {status}")).fix(format!(
-            "nothing was published; your text is kept in {}",
+        Failure::no(format!("the editor failed with {status}")).fix(format!(
+            "nothing was published; your edits are saved in {}",
             file.display()
         )),
     )

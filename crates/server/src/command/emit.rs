@@ -22,13 +22,13 @@ const ANSWER_LEN_MAX: usize = 4_096;
 /// Arguments of `tidings emit`.
 #[derive(Args, Debug)]
 pub(crate) struct EmitArgs {
-    /// The channel, such as channel:room?id=42.
+    /// Channel, such as channel:room?id=42.
     #[arg(value_name = "CHANNEL", value_parser = parse_channel)]
     channel: ChannelScope,
-    /// The event, one that the channel declares.
+    /// Event name, as declared by the channel.
     #[arg(value_name = "EVENT")]
     event: String,
-    /// Its data as JSON; - reads it from stdin. Missing, it is null.
+    /// Event data as JSON, or - for stdin [default: null].
     #[arg(value_name = "JSON", allow_hyphen_values = true)]
     data: Option<String>,
     #[command(flatten)]
@@ -86,7 +86,7 @@ impl EmitArgs {
         };
         serde_json::from_str(text.trim()).map_err(|error| {
             Failure::usage(format!("the data is not JSON: {error}"))
-                .fix(r#"a text stands in quotes of its own: '"hello"'"#)
+                .fix(r#"a JSON string needs double quotes: '"hello"'"#)
         })
     }
 }
@@ -94,8 +94,10 @@ impl EmitArgs {
 fn parse_channel(text: &str) -> Result<ChannelScope, String> {
     match text.parse() {
         Ok(Scope::Channel(channel)) => Ok(channel),
-        Ok(_) => Err("write it as channel:room?id=42".to_owned()),
-        Err(error) => Err(format!("{error}; write it as channel:room?id=42")),
+        Ok(_) => Err("expected a channel such as channel:room?id=42".to_owned()),
+        Err(error) => Err(format!(
+            "{error}; expected a channel such as channel:room?id=42"
+        )),
     }
 }
 

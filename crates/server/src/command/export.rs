@@ -23,12 +23,12 @@ use crate::stderr::say;
 /// Arguments of `tidings export`.
 #[derive(Args, Debug)]
 pub(crate) struct ExportArgs {
-    /// The folder to write to; created if it is missing.
+    /// Local directory to write to; created if it does not exist.
     dir: PathBuf,
-    /// The directory on the server to export.
+    /// Server directory to export.
     #[arg(default_value = "/", value_parser = parse_path)]
     prefix: DocPath,
-    /// Replace files that have other content.
+    /// Overwrite files whose content differs.
     #[arg(long)]
     update: bool,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), Failure> {
     let existing = dir.ancestors().find_map(|dir| dir.canonicalize().ok());
     if let Some(root) = existing.as_deref().and_then(data_directory_of) {
         let message = format!("cannot export into the data directory {}", root.display());
-        return Err(Failure::usage(message).fix("choose a folder outside it"));
+        return Err(Failure::usage(message).fix("choose a directory outside it"));
     }
     let client = args.connection.client()?;
     let result = export_all(&client, args).await;
@@ -126,7 +126,7 @@ async fn export(client: &Client, item: &Item, update: bool) -> Result<Outcome, F
         return Ok(Outcome::Unchanged);
     }
     if !update && item.file.symlink_metadata().is_ok() {
-        let reason = "the file exists with other content; --update replaces it";
+        let reason = "the file exists with different content; --update replaces it";
         return Ok(Outcome::Refused(reason.to_owned()));
     }
     let written = match client.fetch(&item.path, Which::Current).await {

@@ -126,13 +126,13 @@ impl From<Refusal> for Failure {
         let (code, fix) = match refusal.status {
             Status::Unauthorized => (
                 Code::Unauthorised,
-                "give a token with --token or TIDINGS_TOKEN; `tidings token add` makes one",
+                "pass a token with --token or TIDINGS_TOKEN; create one with `tidings token add`",
             ),
             Status::NotPermitted => (
                 Code::Unauthorised,
-                "the token does not cover this; `tidings token list` shows what each one covers",
+                "the token lacks this permission; check it with `tidings token list`",
             ),
-            Status::Archived => (Code::No, "bring it back with `tidings archive --undo PATH`"),
+            Status::Archived => (Code::No, "restore it with `tidings archive --undo PATH`"),
             Status::RateLimited => (Code::No, "wait a moment and try again"),
             _ => return Self::no(refusal),
         };
@@ -148,12 +148,11 @@ impl From<Error> for Failure {
                 ref path, current, ..
             } => {
                 let fix = if current == 0 {
-                    "there is no such document; publish without --expect or with --expect 0"
-                        .to_owned()
+                    "the document does not exist; omit --expect or use --expect 0".to_owned()
                 } else {
                     format!(
-                        "read it with `tidings fetch {path}`, put the two together and publish \
-                         with --expect {current}"
+                        "run `tidings fetch {path}`, merge your changes and publish with --expect \
+                         {current}"
                     )
                 };
                 Self::no(error).fix(fix)

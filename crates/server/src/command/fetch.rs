@@ -15,8 +15,7 @@ use super::source::parse_path;
 /// Arguments of `tidings fetch`.
 #[derive(Args, Debug)]
 pub(crate) struct FetchArgs {
-    /// The document and, if not the current one, its version: /notes/tea.md@3. A content is named
-    /// by its hash: /sha256-….
+    /// Document path with an optional version (/notes/tea.md@3), or a content hash (/sha256-…).
     #[arg(value_name = "PATH[@VERSION]", value_parser = parse_versioned)]
     what: (DocPath, Which),
     #[command(flatten)]
@@ -68,9 +67,7 @@ fn parse_versioned(text: &str) -> Result<(DocPath, Which), String> {
         |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     match text.rsplit_once('@') {
         Some((path, digits)) if is_number(digits) => {
-            let version = digits
-                .parse()
-                .map_err(|_| "no document has that many versions")?;
+            let version = digits.parse().map_err(|_| "version number out of range")?;
             Ok((parse_path(path)?, Which::Version(version)))
         }
         _ => Ok((parse_path(text)?, Which::Current)),

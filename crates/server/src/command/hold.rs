@@ -26,27 +26,27 @@ const ANSWER_LEN_MAX: usize = 4_096;
 /// What to do with held streams.
 #[derive(Debug, Subcommand)]
 pub(crate) enum HoldCommand {
-    /// End the streams of a channel.
+    /// Close the held streams of a channel.
     End(EndArgs),
-    /// Print a URL that opens a stream on a channel, signed with the key of the configuration.
+    /// Print a URL that opens a stream on a channel, signed with `proxy.grant_key`.
     Grant(GrantArgs),
-    /// Tell the streams of a channel something.
+    /// Publish a message to the held streams of a channel.
     Publish(PublishArgs),
 }
 
 /// Arguments of `tidings hold publish`.
 #[derive(Args, Debug)]
 pub(crate) struct PublishArgs {
-    /// The channel that a back end holds streams on.
+    /// Hold channel name.
     #[arg(value_name = "CHANNEL")]
     channel: String,
-    /// What to say; - reads it from stdin. Missing, it is empty.
+    /// Message data, or - for stdin [default: empty].
     #[arg(value_name = "DATA", allow_hyphen_values = true)]
     data: Option<String>,
-    /// The name of the event.
+    /// Event name.
     #[arg(long, value_name = "NAME")]
     event: Option<String>,
-    /// Your own name for it: what comes twice within a minute is published once.
+    /// Deduplication ID: a repeat within one minute is not published.
     #[arg(long, value_name = "ID")]
     id: Option<String>,
     #[command(flatten)]
@@ -56,10 +56,10 @@ pub(crate) struct PublishArgs {
 /// Arguments of `tidings hold end`.
 #[derive(Args, Debug)]
 pub(crate) struct EndArgs {
-    /// The channel that a back end holds streams on.
+    /// Hold channel name.
     #[arg(value_name = "CHANNEL")]
     channel: String,
-    /// Only those whose session has this, such as user=42.
+    /// Close only streams with this session metadata, such as user=42.
     #[arg(value_name = "NAME=VALUE")]
     session: Vec<String>,
     #[command(flatten)]
@@ -69,14 +69,14 @@ pub(crate) struct EndArgs {
 /// Arguments of `tidings hold grant`.
 #[derive(Args, Debug)]
 pub(crate) struct GrantArgs {
-    /// The channel that may be followed.
+    /// Hold channel that the URL subscribes to.
     #[arg(value_name = "CHANNEL")]
     channel: String,
-    /// When the URL and its streams end: 90m, 12h, 30d, 4w, or an instant such as
+    /// When the URL and its streams expire: 90m, 12h, 30d, 4w, or a timestamp such as
     /// 2027-01-01T00:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry, default_value = "1h")]
     expires: Expiry,
-    /// The value of the session's cookie; without it the URL is good for whoever has it.
+    /// Bind the URL to this session cookie value. By default, anyone with the URL can use it.
     #[arg(long, value_name = "COOKIE")]
     session: Option<String>,
     #[command(flatten)]
@@ -145,7 +145,7 @@ impl EndArgs {
         let mut path = path(&self.channel);
         for (place, pair) in self.session.iter().enumerate() {
             let Some((name, value)) = pair.split_once('=') else {
-                return Err(Failure::usage(format!("{pair}: write it as NAME=VALUE")));
+                return Err(Failure::usage(format!("{pair}: expected NAME=VALUE")));
             };
             path.push(if place == 0 { '?' } else { '&' });
             path += &format!("{}={}", encoded(name), encoded(value));
@@ -166,8 +166,8 @@ impl GrantArgs {
         let settings = Settings::of_files(&self.files).map_err(Failure::usage)?;
         let urls = settings.front.signed_urls().map_err(Failure::usage)?;
         let urls = urls.ok_or_else(|| {
-            Failure::usage("nothing is there to sign with")
-                .fix("set proxy.grant_path and proxy.grant_key, as the server has them")
+            Failure::usage("no signing key is configured")
+                .fix("set proxy.grant_path and proxy.grant_key to the server's values")
         })?;
         let channel = Channel::new(&self.channel).map_err(Failure::usage)?;
         let expires = self.expires.instant(Timestamp::now());

@@ -121,7 +121,7 @@ impl Follower<'_> {
         let mut stream = match opened {
             Ok(Opened::Stream(stream)) => stream,
             Ok(Opened::Busy(failure)) | Err(failure) if self.is_greeted => {
-                say!("tidings: {failure}; trying again");
+                say!("tidings: {failure}; retrying");
                 return Ok(End::Again(None));
             }
             Ok(Opened::Busy(failure) | Opened::Refused(failure)) | Err(failure) => {
@@ -134,7 +134,7 @@ impl Follower<'_> {
                 return Ok(End::Again(None));
             };
             let Ok(line) = serde_json::from_slice::<Line<'_>>(&text) else {
-                say!("tidings: a line of the server can't be read; coming back");
+                say!("tidings: malformed line from the server; reconnecting");
                 return Ok(End::Again(None));
             };
             lines += 1;
@@ -166,7 +166,7 @@ impl Follower<'_> {
                 let delay = line.retry_after_ms.map(Duration::from_millis);
                 return match (delay, line.reason.as_deref()) {
                     (None, Some("revoked")) => {
-                        Err(Failure::unauthorised("the right to watch this has ended"))
+                        Err(Failure::unauthorised("permission to watch was revoked"))
                     }
                     _ => Ok(Some(End::Again(delay))),
                 };
@@ -246,7 +246,7 @@ async fn head(server: &WebServer, scopes: &[Scope]) -> Result<Cursor, Failure> {
             return Ok(cursor);
         }
     }
-    Err(Failure::no("the stream ended before it said where it is"))
+    Err(Failure::no("the stream ended before sending a cursor"))
 }
 
 enum Opened {

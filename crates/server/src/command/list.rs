@@ -13,13 +13,13 @@ use super::source::parse_path;
 /// Arguments of `tidings list`.
 #[derive(Args, Debug)]
 pub(crate) struct ListArgs {
-    /// The directory.
+    /// Server directory to list.
     #[arg(value_name = "PREFIX", default_value = "/", value_parser = parse_path)]
     dir: DocPath,
-    /// Archived documents as well.
+    /// Include archived documents.
     #[arg(long)]
     archived: bool,
-    /// Version and content hash of each document behind its name.
+    /// Show each document's version and content hash.
     #[arg(long)]
     long: bool,
     #[command(flatten)]

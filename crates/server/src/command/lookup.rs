@@ -13,7 +13,7 @@ use super::source::parse_path;
 /// Arguments of `tidings lookup`.
 #[derive(Args, Debug)]
 pub(crate) struct LookupArgs {
-    /// Words of titles, or whole tags; every document if this is missing.
+    /// Title words or exact tags to search for [default: all documents].
     #[arg(default_value = "*")]
     text: String,
     /// Only documents with this tag; may be repeated.
@@ -22,13 +22,13 @@ pub(crate) struct LookupArgs {
     /// Only documents of this type.
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<String>,
-    /// Only documents whose metadata says so; may be repeated.
+    /// Only documents with this metadata; may be repeated.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = parse_filter)]
     filters: Vec<(String, String)>,
     /// Only documents below this directory.
     #[arg(long = "in", value_name = "PREFIX", default_value = "/", value_parser = parse_path)]
     scope: DocPath,
-    /// Rows at most.
+    /// Maximum number of results.
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
     #[command(flatten)]
@@ -77,9 +77,9 @@ pub(super) async fn run(args: &LookupArgs) -> Result<(), Failure> {
 fn parse_filter(text: &str) -> Result<(String, String), String> {
     let (key, value) = text
         .split_once('=')
-        .ok_or("write it as key=value, such as modified-after=2026-11-01")?;
+        .ok_or("expected key=value, such as modified-after=2026-11-01")?;
     if value.contains(',') {
-        return Err("a comma would begin another filter".to_owned());
+        return Err("a filter cannot contain a comma".to_owned());
     }
     Ok((key.to_owned(), value.to_owned()))
 }

@@ -32,30 +32,30 @@ use failure::Failure;
 /// A command that speaks to a server.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
-    /// Add to the end of a document.
+    /// Append text to a document.
     Append(append::AppendArgs),
-    /// Put a document away, or bring it back.
+    /// Archive or restore a document.
     Archive(archive::ArchiveArgs),
-    /// Change a document with an editor.
+    /// Open a document in an editor and publish the result.
     Edit(edit::EditArgs),
     /// Publish an event on a channel.
     Emit(emit::EmitArgs),
-    /// Write the current documents to a folder as plain files.
+    /// Export the current documents to a local directory as plain files.
     Export(export::ExportArgs),
     /// Print a document.
     Fetch(fetch::FetchArgs),
-    /// Publish to held streams, or end them.
+    /// Publish to held streams, close them, or sign URLs for them.
     #[command(subcommand)]
     Hold(hold::HoldCommand),
-    /// Publish the files of a folder.
+    /// Publish the files in a local directory.
     Import(import::ImportArgs),
-    /// Print what a directory holds.
+    /// List the contents of a directory.
     List(list::ListArgs),
     /// Search titles and tags.
     Lookup(lookup::LookupArgs),
-    /// Write a version of a document.
+    /// Create a document or publish a new version.
     Publish(publish::PublishArgs),
-    /// Print the history of a document.
+    /// List the versions of a document.
     Versions(versions::VersionsArgs),
     /// Print each change as it happens.
     Watch(watch::WatchArgs),

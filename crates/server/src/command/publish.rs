@@ -16,10 +16,10 @@ use crate::stderr::say;
 pub(crate) struct PublishArgs {
     #[command(flatten)]
     source: Source,
-    /// The version that must be current; 0 for a document that must not exist yet.
+    /// Fail unless this is the current version; 0 means that the document must not exist.
     #[arg(long, value_name = "N")]
     expect: Option<u64>,
-    /// Remove versions more than this many back, once the new one is safe.
+    /// Keep this many versions; older ones are deleted once the new one is durable.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     retention: Option<u64>,
     #[command(flatten)]
@@ -60,7 +60,7 @@ pub(super) fn tell(path: &DocPath, written: &Written, json: bool) -> Result<(), 
         created: written.created,
     };
     if !written.created {
-        say!("tidings: unchanged, the current version says the same");
+        say!("tidings: unchanged, identical to the current version");
     }
     Output::new(json).line(&record, &[&format!("{path}@{}", written.version)])
 }

@@ -13,26 +13,26 @@ use crate::stderr::say;
 /// The document that a write is about, and where its text comes from.
 #[derive(Args, Debug)]
 pub(crate) struct Source {
-    /// The document, such as /notes/tea.md.
+    /// Document path, such as /notes/tea.md.
     #[arg(value_name = "PATH", value_parser = parse_path)]
     pub(crate) path: DocPath,
-    /// The file with the text; stdin if it is missing or -.
+    /// File to read, or - for stdin [default: stdin].
     file: Option<PathBuf>,
 }
 
 /// What is said of a version.
 #[derive(Args, Debug)]
 pub(crate) struct Description {
-    /// A tag; may be repeated.
+    /// Add a tag; may be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
-    /// The title; the first heading counts if this is missing.
+    /// Document title [default: the first heading].
     #[arg(long)]
     title: Option<String>,
-    /// Who writes, as watchers will see it.
+    /// Author name shown to watchers.
     #[arg(long)]
     agent: Option<String>,
-    /// Anything else; may be repeated.
+    /// Additional metadata; may be repeated.
     #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = parse_pair)]
     others: Vec<(String, String)>,
 }
@@ -55,16 +55,14 @@ impl Source {
 /// Refuses a text that is no document, before it is sent.
 pub(crate) fn check(body: &[u8], path: &DocPath) -> Result<(), Failure> {
     if body.is_empty() {
-        return Err(
-            Failure::usage("the text is empty, and a document is not").fix(format!(
-                "put the document away with `tidings archive {path}`"
-            )),
-        );
+        return Err(Failure::usage("the input is empty").fix(format!(
+            "to remove the document, run `tidings archive {path}`"
+        )));
     }
     if body.len() > limits::BODY_LEN_MAX {
         let max = limits::BODY_LEN_MAX;
         return Err(Failure::usage(format!(
-            "the text is longer than {max} bytes, which is the most a document has"
+            "the input exceeds the document size limit of {max} bytes"
         )));
     }
     Ok(())
@@ -73,7 +71,7 @@ pub(crate) fn check(body: &[u8], path: &DocPath) -> Result<(), Failure> {
 fn read_stdin() -> io::Result<Vec<u8>> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
-        say!("tidings: reading from the terminal; Ctrl-D ends the text");
+        say!("tidings: reading from the terminal; press Ctrl-D to finish");
     }
     read_bounded(stdin.lock())
 }
@@ -111,7 +109,7 @@ impl Description {
 
 /// Reads a path argument. One without its slash is usually meant to begin with it.
 pub(crate) fn parse_path(text: &str) -> Result<DocPath, String> {
-    DocPath::parse(text).map_err(|error| format!("{error}; write it as /notes/tea.md"))
+    DocPath::parse(text).map_err(|error| format!("{error}; expected a path such as /notes/tea.md"))
 }
 
 /// Reads `key=value`. Keys that mean something to the protocol are given by their own flags.
@@ -125,9 +123,9 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
     ];
     let (key, value) = text
         .split_once('=')
-        .ok_or("write it as key=value, such as importance=0.8")?;
+        .ok_or("expected key=value, such as importance=0.8")?;
     if CONTROL_KEYS.contains(&key) {
-        return Err(format!("{key} is the protocol's own"));
+        return Err(format!("{key} is a reserved metadata key"));
     }
     Ok((key.to_owned(), value.to_owned()))
 }

@@ -12,7 +12,7 @@ use super::source::parse_path;
 /// Arguments of `tidings versions`.
 #[derive(Args, Debug)]
 pub(crate) struct VersionsArgs {
-    /// The document.
+    /// Document path.
     #[arg(value_parser = parse_path)]
     path: DocPath,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub(super) async fn run(args: &VersionsArgs) -> Result<(), Failure> {
         Ok(())
     } else {
         Err(Failure::no(format!(
-            "the chain of {} is broken: a version does not name the one before it",
+            "the hash chain of {} is broken: a version does not match its predecessor",
             args.path
         )))
     }

@@ -26,20 +26,20 @@ use crate::stderr::say;
 /// Arguments of `tidings watch`.
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// What is watched: /notes/ is everything below it, /notes/tea.md one document,
-    /// channel:room?id=42 a channel.
+    /// Scopes to watch: a directory tree (/notes/), a document (/notes/tea.md) or a channel
+    /// (channel:room?id=42).
     #[arg(required = true, value_name = "SCOPE")]
     scopes: Vec<Scope>,
-    /// Begin after this cursor instead of now.
+    /// Resume after this cursor [default: the current position].
     #[arg(long, value_name = "CURSOR")]
     since: Option<Cursor>,
-    /// End after this many changes.
+    /// Exit after this many changes.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     exit_after: Option<u64>,
-    /// End when everything up to the newest change was printed.
+    /// Exit after printing all changes up to the current position.
     #[arg(long)]
     until_caught_up: bool,
-    /// End with exit code 5 when changes were missed.
+    /// Exit with code 5 if changes were missed.
     #[arg(long)]
     fail_on_gap: bool,
     #[command(flatten)]
@@ -82,7 +82,7 @@ fn warn_of_silence(scope: &Scope) {
         && !scope.path.name().ends_with(".md")
     {
         let path = &scope.path;
-        say!("tidings: {path} is no name of a document; everything below it is {path}/");
+        say!("tidings: {path} is not a document name; to watch a directory, use {path}/");
     }
 }
 
@@ -105,8 +105,8 @@ async fn follow(args: &WatchArgs, client: &Client) -> Result<(), Failure> {
     let mut positions = Vec::new();
     for (place, scope) in args.scopes.iter().enumerate() {
         let Scope::Document(scope) = scope else {
-            let told = "over Mark only documents can be watched";
-            return Err(Failure::usage(told).fix("give the server as --url http://HOST:8080"));
+            let told = "a mark:// URL can only watch documents";
+            return Err(Failure::usage(told).fix("use --url http://HOST:8080"));
         };
         let head = match args.until_caught_up {
             true => Some(head(client, scope).await?),

@@ -66,7 +66,7 @@ impl WebServer {
             .map_err(Failure::usage)?;
         if let Some(token) = &self.token {
             let field = HeaderValue::try_from(format!("Bearer {token}"));
-            let mut field = field.map_err(|_| Failure::usage("the token is no token"))?;
+            let mut field = field.map_err(|_| Failure::usage("invalid character in token"))?;
             field.set_sensitive(true);
             request.headers_mut().insert(AUTHORIZATION, field);
         }
@@ -83,7 +83,10 @@ impl WebServer {
             .ok()
             .and_then(|body| serde_json::from_slice(&body).ok());
         let Some(Refused { error: reason }) = said else {
-            let text = format!("{} answered {status}, and not as Tidings does", self.url);
+            let text = format!(
+                "unexpected {status} response from {}; check --url",
+                self.url
+            );
             return Failure::no(text);
         };
         let text = match &reason.detail {
@@ -99,7 +102,7 @@ impl WebServer {
 }
 
 fn told_first_use(server: &ServerAddress, shown: ContentHash) {
-    say!("tidings: {server} is not known yet; its certificate {shown} is trusted now");
+    say!("tidings: first connection to {server}; pinned its certificate {shown}");
 }
 
 impl From<HttpError> for Failure {
@@ -107,7 +110,7 @@ impl From<HttpError> for Failure {
         let is_refused = error.is_refused;
         let failure = Self::unreachable(error);
         match is_refused {
-            true => failure.fix("start a server with `tidings serve` or give another --url"),
+            true => failure.fix("start a server with `tidings serve` or check --url"),
             false => failure,
         }
     }

@@ -19,7 +19,7 @@ pub(crate) enum ConfigError {
     #[error("[channels.{name}]: {message}")]
     Channel { name: String, message: String },
     /// A variable of a channel that nobody declared.
-    #[error("{name} is for no channel that the file declares; it declares: {declared}")]
+    #[error("{name} does not match a declared channel; declared: {declared}")]
     ChannelVariable { name: String, declared: String },
     /// A channel that can't be served as it is declared.
     #[error("[channels]")]
@@ -28,31 +28,29 @@ pub(crate) enum ConfigError {
     #[error("proxy.to: {text:?}: {message}")]
     BackEnd { text: String, message: String },
     /// The proxy is served by the listeners of the web.
-    #[error("[proxy] needs serve.http, which is off")]
+    #[error("[proxy] requires serve.http, which is off")]
     FrontWithoutHttp,
     /// One of certificate and key.
-    #[error("serve.certificate and serve.certificate_key go together; set both or neither")]
+    #[error("serve.certificate and serve.certificate_key must be set together")]
     HalfCertificate,
     /// URLs that nobody could sign, or open.
     #[error(
-        "proxy.grant_path, which begins with a slash, and proxy.grant_key go together; set both or \
-         neither"
+        "proxy.grant_path and proxy.grant_key must be set together; the path must start with /"
     )]
     HalfGrant,
     /// Limits that can't work, alone or together.
     #[error("[limits]")]
     Limits(#[from] quic::LimitsError),
     /// The filter of the log can't be read.
-    #[error("the log filter `{text}` can't be used: {message}")]
+    #[error("invalid log filter `{text}`: {message}")]
     LogFilter { text: String, message: String },
     /// Claims are expected of tokens that nobody can sign.
     #[error(
-        "auth.audience and auth.issuer are of use only with auth.jwt_secret, auth.jwt_public_key \
-         or auth.jwks"
+        "auth.audience and auth.issuer require auth.jwt_secret, auth.jwt_public_key or auth.jwks"
     )]
     NoKeys,
     /// Somebody vouches for a certificate that is not asked for.
-    #[error("holds.notify_root needs TLS, which `sslmode=disable` in holds.notify_url turns off")]
+    #[error("holds.notify_root requires TLS; remove `sslmode=disable` from holds.notify_url")]
     NotifyPlain,
     /// The database of the notifications is named as none can be.
     #[error("holds.notify_url")]
@@ -82,14 +80,14 @@ pub(crate) enum ConfigError {
         message: String,
     },
     /// Nobody knows the key.
-    #[error("{place}: unknown key {key}; the nearest known one is {nearest}")]
+    #[error("{place}: unknown key {key}; did you mean {nearest}?")]
     Unknown {
         place: String,
         key: String,
         nearest: String,
     },
     /// Nobody knows the section.
-    #[error("{place}: unknown section [{section}]; the nearest known one is [{nearest}]")]
+    #[error("{place}: unknown section [{section}]; did you mean [{nearest}]?")]
     UnknownSection {
         place: String,
         section: String,
@@ -99,7 +97,7 @@ pub(crate) enum ConfigError {
     #[error("[limits.web]")]
     WebLimits(#[from] web::LimitsError),
     /// Nobody knows the variable.
-    #[error("unknown variable {name}; the nearest known one is {nearest}")]
+    #[error("unknown variable {name}; did you mean {nearest}?")]
     UnknownVariable { name: String, nearest: String },
 }
 

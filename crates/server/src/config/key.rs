@@ -62,7 +62,7 @@ const OFF: &str = "off";
 /// Stands for the system's roots.
 const SYSTEM: &str = "system";
 
-const ADDRESS: &str = "an address and a port such as 127.0.0.1:6309";
+const ADDRESS: &str = "an IP address and port such as 127.0.0.1:6309";
 
 pub(super) const fn key(
     section: &'static str,
@@ -212,22 +212,22 @@ impl Key {
             Kind::Count(min, max, _)
             | Kind::Count64(min, max, _)
             | Kind::OptionalCount(min, max, _) => {
-                format!("a whole number from {min} to {max}")
+                format!("an integer from {min} to {max}")
             }
-            Kind::Count32(min, max, _) => format!("a whole number from {min} to {max}"),
+            Kind::Count32(min, max, _) => format!("an integer from {min} to {max}"),
             Kind::Format(_) => "\"text\" or \"json\"".to_owned(),
-            Kind::List(_) => "a list of texts, in a variable with commas".to_owned(),
+            Kind::List(_) => "a list of strings (comma-separated in a variable)".to_owned(),
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
             Kind::Millis(min, max, _) => {
-                format!("a whole number of milliseconds from {min} to {max}")
+                format!("an integer from {min} to {max} (milliseconds)")
             }
             Kind::OptionalList(_) => "a string or a list of strings".to_owned(),
             Kind::OptionalPath(_) | Kind::Path(_) => "a path".to_owned(),
             Kind::PowerOfTwo(min, max, _) => format!("a power of two from {min} to {max}"),
             Kind::Root(_) => format!("a path, or \"{SYSTEM}\""),
-            Kind::Secret(_) => format!("a text of at least {SECRET_LEN_MIN} bytes"),
+            Kind::Secret(_) => format!("a string of at least {SECRET_LEN_MIN} bytes"),
             Kind::Flag(_) | Kind::Switch(_) => "true or false".to_owned(),
-            Kind::OptionalText(_) | Kind::SharedKey(_) | Kind::Text(_) => "a text".to_owned(),
+            Kind::OptionalText(_) | Kind::SharedKey(_) | Kind::Text(_) => "a string".to_owned(),
         }
     }
 
@@ -239,7 +239,7 @@ impl Key {
             wanted: self.wanted(),
             found: match self.kind {
                 _ if found.is_empty() => "empty".to_owned(),
-                Kind::Secret(_) | Kind::SharedKey(_) => "what was set".to_owned(),
+                Kind::Secret(_) | Kind::SharedKey(_) => "the given value (redacted)".to_owned(),
                 _ => found.to_owned(),
             },
         }

@@ -24,147 +24,142 @@ const SERVER: &[Key] = &[
         "serve",
         "data",
         Kind::Path(|s| &mut s.data),
-        "The data directory: a tree of documents.",
+        "Directory that stores the documents and the server's state.",
     ),
     key(
         "serve",
         "mark",
         Kind::Address(|s| &mut s.mark),
-        "Where the Mark face listens (UDP).",
+        "Listen address for the Mark protocol (QUIC over UDP).",
     ),
     key(
         "serve",
         "http",
         Kind::Listener(|s| &mut s.http),
-        "Where the HTTP API, SSE and WebSocket are served (TCP).",
+        "Listen address for the HTTP API, SSE and WebSocket (TCP).",
     ),
     key(
         "serve",
         "tls",
         Kind::Flag(|s| &mut s.tls),
-        "HTTP is served over TLS, with the certificate of the Mark face.",
+        "Serve HTTP over TLS, using `serve.certificate`.",
     ),
     key(
         "serve",
         "origins",
         Kind::List(|s| &mut s.origins),
-        "Origins of pages that may use the server from elsewhere, such as \
-         `https://app.example`; `*` alone lets any page read what needs no credentials.",
+        "Origins allowed to make cross-origin requests, such as `https://app.example`. `*` alone \
+         allows any origin to read without credentials.",
     ),
     key(
         "serve",
         "build",
         Kind::OptionalText(|s| &mut s.build),
-        "The build of the application that is current: pages of another build are told that \
-         there is an update. A running server takes another by `PUT /build/BUILD` on the admin \
-         listener.",
+        "Current build ID of the application. Clients on another build are notified of an update. \
+         Change it at run time with `PUT /build/BUILD` on the admin listener.",
     ),
     key(
         "serve",
         "query_tokens",
         Kind::Flag(|s| &mut s.query_tokens),
-        "Streams and sockets take a token from `?token=` too. It may then stand in the logs of \
-         proxies.",
+        "Also accept `?token=` on streams and WebSockets. Such tokens may appear in proxy logs.",
     ),
     key(
         "serve",
         "admin",
         Kind::Address(|s| &mut s.admin),
-        "Where `/livez`, `/readyz` and `/metrics` answer (TCP); loopback only.",
+        "Listen address for `/livez`, `/readyz` and `/metrics` (TCP); loopback only.",
     ),
     key(
         "serve",
         "dev",
         Kind::Switch(|s| &mut s.dev),
-        "Everyone on this machine may do everything; loopback only. Unset, it is on when there is \
-         no configuration file, `auth` setting or tokens file.",
+        "Give every client full access; loopback only. If unset, enabled when there is no \
+         configuration file, `auth` setting or tokens file.",
     ),
     key(
         "serve",
         "certificate",
         Kind::OptionalPath(|s| &mut s.certificate),
-        "The certificate chain in PEM form. Unset, one for `localhost` is made and kept in the \
-         data directory.",
+        "TLS certificate chain (PEM). If unset, a self-signed certificate for `localhost` is \
+         generated in the data directory.",
     ),
     key(
         "serve",
         "certificate_key",
         Kind::OptionalPath(|s| &mut s.certificate_key),
-        "The certificate's key in PEM form.",
+        "Private key of the certificate (PEM).",
     ),
     key(
         "serve",
         "log",
         Kind::Text(|s| &mut s.log),
-        "What is logged, such as `info` or `warn,quic=debug`. `TIDINGS_LOG` sets it for every \
-         command.",
+        "Log filter, such as `info` or `warn,quic=debug`. `TIDINGS_LOG` sets it for every command.",
     ),
     key(
         "serve",
         "log_format",
         Kind::Format(|s| &mut s.log_format),
-        "How log lines are written.",
+        "Log output format.",
     ),
     key(
         "documents",
         "ring_len",
         Kind::PowerOfTwo(16, 1 << 20, |s| &mut s.ring_len),
-        "Changes that a watch can resume over.",
+        "Number of recent changes kept for resuming watches.",
     ),
     key(
         "documents",
         "required",
         Kind::Flag(|s| &mut s.documents_required),
-        "The server is ready only while documents can be written. Turned off, a store that takes \
-         no more writes shows in readiness and doesn't count.",
+        "Report the server as ready only while documents are writable. If false, a store that \
+         rejects writes is shown in `/readyz` but does not fail it.",
     ),
     key(
         "auth",
         "tokens",
         Kind::OptionalPath(|s| &mut s.tokens),
-        "The tokens file; it must be there. Unset, it is `.tidings/tokens.toml` in the data \
-         directory, and may be missing.",
+        "Tokens file, which must exist. If unset, `.tidings/tokens.toml` in the data directory is \
+         used when present.",
     ),
     key(
         "auth",
         "cookie",
         Kind::OptionalText(|s| &mut s.token_cookie),
-        "The cookie in which pages have their token. It is good for reading, streams and sockets, \
-         for pages of this server's own origin and of `serve.origins`. Requests that write \
-         need it in `Authorization`.",
+        "Name of the cookie that carries a browser's token. Accepted for reads, streams and \
+         WebSockets from the server's own origin and `serve.origins`. HTTP writes require the \
+         `Authorization` header.",
     ),
     key(
         "auth",
         "jwt_secret",
         Kind::Secret(|s| &mut s.jwt.secret),
-        "The secret that the issuer of JSON web tokens signs with (HS256).",
+        "Shared secret for verifying JWTs (HS256).",
     ),
     key(
         "auth",
         "jwt_public_key",
         Kind::OptionalPath(|s| &mut s.jwt.public_key),
-        "The issuer's public key or certificate in PEM: RSA, P-256, P-384 or Ed25519.",
+        "Public key or certificate for verifying JWTs (PEM): RSA, P-256, P-384 or Ed25519.",
     ),
     key(
         "auth",
         "jwks",
         Kind::OptionalText(|s| &mut s.jwt.jwks),
-        "Where the keys of the issuer are: the path or the `http://` or `https://` URL of a \
-         JWKS document. It is read again every five minutes, and soon after a token names a key \
-         that is not known.",
+        "Path or HTTP(S) URL of a JWKS document. Reloaded every five minutes, and soon after a \
+         token names an unknown key.",
     ),
     key(
         "auth",
         "audience",
         Kind::OptionalList(|s| &mut s.jwt.audience),
-        "Accepted audiences. A JSON web token must name one in `aud` or, if it has no `aud`, in \
-         `client_id`.",
+        "Accepted audiences. A JWT must name one in `aud` or, if it has no `aud`, in `client_id`.",
     ),
     key(
         "auth",
         "issuer",
         Kind::OptionalText(|s| &mut s.jwt.issuer),
-        "What the `iss` claim of a JSON web token must be.",
+        "Required `iss` claim of a JWT.",
     ),
 ];
 

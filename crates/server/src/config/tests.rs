@@ -44,15 +44,15 @@ fn an_unknown_key_is_refused_and_the_nearest_named() {
     for (text, expected) in [
         (
             "[serve]\nmrak = \"127.0.0.1:1\"\n",
-            "FILE: unknown key serve.mrak; the nearest known one is serve.mark",
+            "FILE: unknown key serve.mrak; did you mean serve.mark?",
         ),
         (
             "[limit]\nwatches = 1\n",
-            "FILE: unknown section [limit]; the nearest known one is [limits]",
+            "FILE: unknown section [limit]; did you mean [limits]?",
         ),
         (
             "mark = 1\n",
-            "FILE: unknown key mark; the nearest known one is serve.mark",
+            "FILE: unknown key mark; did you mean serve.mark?",
         ),
     ] {
         assert_eq!(load(text, &[], &[]).unwrap_err(), expected);
@@ -64,7 +64,7 @@ fn an_unknown_variable_of_a_section_is_refused_and_others_are_left_alone() {
     let refused = load("", &[("TIDINGS_LIMITS_WATCHS", "1")], &[]).unwrap_err();
     assert_eq!(
         refused,
-        "unknown variable TIDINGS_LIMITS_WATCHS; the nearest known one is TIDINGS_LIMITS_WATCHES"
+        "unknown variable TIDINGS_LIMITS_WATCHS; did you mean TIDINGS_LIMITS_WATCHES?"
     );
     load(
         "",
@@ -89,7 +89,7 @@ fn a_number_out_of_its_range_is_refused_with_option_and_range() {
         "[]",
     ] {
         let error = load(&format!("[limits]\nwatches = {value}\n"), &[], &[]).unwrap_err();
-        let expected = "FILE: limits.watches must be a whole number from 1 to 1073741824, not";
+        let expected = "FILE: limits.watches must be an integer from 1 to 1073741824, not";
         let syntax = error.starts_with("FILE, line 2: ");
         assert!(error.starts_with(expected) || syntax, "{value}: {error}");
     }
@@ -103,7 +103,7 @@ fn a_number_out_of_its_range_is_refused_with_option_and_range() {
 // T56
 #[test]
 fn every_number_refuses_what_no_number_can_be() {
-    for key in keys::all().filter(|key| key.wanted().contains("number")) {
+    for key in keys::all().filter(|key| key.wanted().contains("integer")) {
         for value in [
             "NaN",
             "inf",
@@ -130,7 +130,7 @@ fn combinations_that_cannot_work_are_refused() {
     for (text, expected) in [
         (
             "[limits]\nheartbeat_ms = 31000\n",
-            "heartbeat must be shorter than idle_timeout",
+            "heartbeat_ms must be shorter than idle_timeout",
         ),
         (
             "[limits]\nstreams_initial = 300\n",
@@ -140,18 +140,21 @@ fn combinations_that_cannot_work_are_refused() {
             "[serve]\nadmin = \"0.0.0.0:1\"\n",
             "must be a loopback address",
         ),
-        ("[serve]\ncertificate = \"c.pem\"\n", "set both or neither"),
+        (
+            "[serve]\ncertificate = \"c.pem\"\n",
+            "certificate_key must be set together",
+        ),
         (
             "[proxy]\ngrant_path = \"/live\"\n",
-            "proxy.grant_key go together",
+            "proxy.grant_key must be set together",
         ),
         (
             "[holds]\nnotify_url = \"postgres://db?sslmode=disable\"\nnotify_root = \"system\"\n",
-            "holds.notify_root needs TLS",
+            "holds.notify_root requires TLS",
         ),
         (
             "[limits.web]\nidle_timeout_ms = 20000\n",
-            "[limits.web]: heartbeat must be at most half of idle_timeout",
+            "[limits.web]: heartbeat_ms must be at most half of idle_timeout",
         ),
     ] {
         let error = load(text, &[], &[]).unwrap_err();
@@ -193,7 +196,7 @@ fn a_list_stands_in_the_file_as_one_and_in_a_variable_with_commas() {
     assert_eq!(file.origins, variable.origins);
     let error = load("[serve]\norigins = [\"a.example\"]\n", &[], &[]).unwrap_err();
     assert!(
-        error.starts_with("serve.origins: `a.example` is no origin"),
+        error.starts_with("serve.origins: invalid origin `a.example`"),
         "{error}"
     );
     let error = load("[serve]\nlog = [\"info\"]\n", &[], &[]).unwrap_err();
@@ -203,10 +206,7 @@ fn a_list_stands_in_the_file_as_one_and_in_a_variable_with_commas() {
 #[test]
 fn claims_are_expected_only_of_tokens_that_somebody_can_sign() {
     let error = load("[auth]\naudience = \"tidings\"\n", &[], &[]).unwrap_err();
-    assert!(
-        error.contains("are of use only with auth.jwt_secret"),
-        "{error}"
-    );
+    assert!(error.contains("require auth.jwt_secret"), "{error}");
     load("[auth]\naudience = \"a\"\njwks = \"keys.json\"\n", &[], &[]).unwrap();
 }
 

@@ -47,9 +47,9 @@ impl Pair {
     fn renewal(&self) -> String {
         let (chain, key) = (self.chain.display(), self.key.display());
         if self.is_own {
-            format!("rm -f '{chain}' '{key}'   # the next start makes another pair")
+            format!("rm -f '{chain}' '{key}'   # regenerated at the next start")
         } else {
-            format!("put the renewed chain, leaf first, into {chain} and its key into {key}")
+            format!("write the renewed chain, leaf first, to {chain} and its key to {key}")
         }
     }
 }
@@ -57,7 +57,7 @@ impl Pair {
 pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let pair = Pair::of(around.settings);
     if pair.is_own && !pair.chain.exists() && !pair.key.exists() {
-        found.push(Finding::ok(SUBJECT, "none yet; the first start makes one"));
+        found.push(Finding::ok(SUBJECT, "none yet; created at the first start"));
         return;
     }
     let leaf = match Certificate::load(&pair.chain, &pair.key) {
@@ -71,7 +71,7 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     match parse_x509_certificate(&leaf) {
         Ok((_, read)) => found.push(judge(&read, &pair, around)),
         Err(error) => {
-            let what = format!("{} can't be taken apart: {error}", pair.chain.display());
+            let what = format!("cannot parse {}: {error}", pair.chain.display());
             found.push(Finding::warn(SUBJECT, what, pair.renewal()));
         }
     }
@@ -84,11 +84,11 @@ fn judge(read: &X509Certificate<'_>, pair: &Pair, around: &Surroundings<'_>) -> 
     let begins = second(read.validity().not_before);
     let ends = second(read.validity().not_after);
     if around.now >= ends {
-        let what = format!("it ended at {ends}: no client that checks it connects");
+        let what = format!("expired at {ends}; clients that verify it cannot connect");
         return Finding::bad(SUBJECT, what, pair.renewal());
     }
     if around.now < begins {
-        let what = format!("it begins at {begins}: until then no client that checks it connects");
+        let what = format!("not valid before {begins}; clients that verify it cannot connect");
         return Finding::bad(
             SUBJECT,
             what,
@@ -101,21 +101,21 @@ fn judge(read: &X509Certificate<'_>, pair: &Pair, around: &Surroundings<'_>) -> 
         .iter()
         .all(|name| LOCAL_NAMES.contains(&name.as_str()));
     if names.is_empty() {
-        let what = "it names no host: no client that checks it connects";
+        let what = "no subject alternative name; clients that verify it cannot connect";
         return Finding::bad(SUBJECT, what, pair.renewal());
     }
     if is_local && !around.settings.mark.ip().is_loopback() {
         let mark = around.settings.mark;
-        let what = format!("it is for {shown} only, and others connect to {mark}");
+        let what = format!("valid only for {shown}, but the server listens on {mark}");
         let mend = "set serve.certificate and serve.certificate_key to a pair for the public name";
         return Finding::warn(SUBJECT, what, mend);
     }
     let left = ends.duration_since(around.now);
     if left < SignedDuration::from_hours(DAYS_LEFT_MIN * 24) {
-        let what = format!("it ends soon, at {ends}");
+        let what = format!("expires soon, at {ends}");
         return Finding::warn(SUBJECT, what, pair.renewal());
     }
-    Finding::ok(SUBJECT, format!("for {shown}; ends at {ends}"))
+    Finding::ok(SUBJECT, format!("valid for {shown}; expires at {ends}"))
 }
 
 fn names(read: &X509Certificate<'_>) -> Vec<String> {

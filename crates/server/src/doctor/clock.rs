@@ -27,16 +27,15 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
 
 fn judge(now: Timestamp, newest: Option<Timestamp>) -> Finding {
     if now < EARLIEST {
-        let what =
-            format!("it says {now}: tokens don't run out and certificates are not valid yet");
+        let what = format!("{now} is in the past; token and certificate expiry checks are wrong");
         return Finding::bad(SUBJECT, what, MEND);
     }
     match newest {
         Some(written) if written.duration_since(now) > AHEAD_MAX => {
-            let what = format!("it says {now}, and files of the server were written at {written}");
+            let what = format!("system time is {now}, but data files were written at {written}");
             Finding::warn(SUBJECT, what, MEND)
         }
-        _ => Finding::ok(SUBJECT, format!("it says {now}")),
+        _ => Finding::ok(SUBJECT, format!("system time is {now}")),
     }
 }
 

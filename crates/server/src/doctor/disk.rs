@@ -34,7 +34,7 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     match room(data) {
         Ok(finding) => found.push(finding),
         Err(error) => {
-            let what = format!("{} can't be asked for its room: {error}", data.display());
+            let what = format!("cannot read the free space of {}: {error}", data.display());
             found.push(Finding::bad(
                 SUBJECT,
                 what,
@@ -52,11 +52,11 @@ fn room(data: &Path) -> io::Result<Finding> {
     let stat = rustix::fs::statvfs(data)?;
     let free = stat.f_bavail * stat.f_frsize;
     let (shown, mib) = (data.display(), free >> 20);
-    let what = format!("{mib} MiB are free at {shown}");
-    let mend = format!("du -xh '{shown}' | sort -h | tail   # what takes the room");
+    let what = format!("{mib} MiB free at {shown}");
+    let mend = format!("du -xh '{shown}' | sort -h | tail   # largest directories");
     // A file system that counts no files says 0 of 0.
     if stat.f_files > 0 && stat.f_favail < FREE_FILES_MIN {
-        let what = format!("{} more files fit at {shown}", stat.f_favail);
+        let what = format!("only {} inodes free at {shown}", stat.f_favail);
         return Ok(Finding::bad(SUBJECT, what, format!("df -i '{shown}'")));
     }
     Ok(match free {
@@ -71,20 +71,20 @@ fn syncs(place: &Path) -> Finding {
     match sync_time(place) {
         Ok(median) => {
             let micros = median.as_micros();
-            let what = format!("a sync takes {micros} µs at {shown}");
+            let what = format!("fsync takes {micros} µs at {shown}");
             if median > SYNC_SLOW {
-                let mend = "put serve.data on a disk of its own or a faster one";
+                let mend = "move serve.data to a dedicated or faster disk";
                 return Finding::warn(SUBJECT, what, mend);
             }
             Finding::ok(SUBJECT, what)
         }
         Err(error) => {
-            let what = format!("{shown} can't be written: {error}");
+            let what = format!("cannot write to {shown}: {error}");
             let mend = match error.kind() {
                 io::ErrorKind::ReadOnlyFilesystem => {
                     format!("sudo mount -o remount,rw \"$(stat -c %m '{shown}')\"")
                 }
-                io::ErrorKind::StorageFull => format!("df -h '{shown}'   # make room first"),
+                io::ErrorKind::StorageFull => format!("df -h '{shown}'   # then free some space"),
                 _ => format!("chown -R \"$USER\" '{shown}' && chmod u+rwx '{shown}'"),
             };
             Finding::bad(SUBJECT, what, mend)
@@ -114,9 +114,9 @@ fn modes(data: &Path, private: &Path, found: &mut Vec<Finding>) {
             && mode & unwanted != 0
         {
             let shown = path.display();
-            let what = format!("{shown} has mode {mode:04o}: others can change what it holds");
+            let what = format!("{shown} has mode {mode:04o}: writable by other users");
             let what = match unwanted {
-                ACCESSIBLE_TO_OTHERS => format!("{shown} has mode {mode:04o}: others can read it"),
+                ACCESSIBLE_TO_OTHERS => format!("{shown} has mode {mode:04o}: not private"),
                 _ => what,
             };
             let mend = format!("chmod {mend} '{shown}'");
@@ -130,6 +130,6 @@ fn modes(data: &Path, private: &Path, found: &mut Vec<Finding>) {
         expect(&private.join(name), WRITABLE_BY_OTHERS, "go-w");
     }
     if found.len() == before {
-        found.push(Finding::ok(SUBJECT, "nobody else may write there"));
+        found.push(Finding::ok(SUBJECT, "not writable by other users"));
     }
 }

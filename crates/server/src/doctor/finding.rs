@@ -77,7 +77,7 @@ pub(super) fn as_lines(findings: &[Finding]) -> String {
         // Writing to a string can't fail.
         let _ = writeln!(text, "{level:<4}  {subject:<11}  {}", finding.text);
         if let Some(mend) = &finding.mend {
-            let _ = writeln!(text, "{:19}mend: {mend}", "");
+            let _ = writeln!(text, "{:19}fix: {mend}", "");
         }
     }
     text
@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(
             as_lines(&findings),
             "OK    clock        plausible\n\
-             BAD   ports        taken\n                   mend: kill 7\n"
+             BAD   ports        taken\n                   fix: kill 7\n"
         );
         let json = as_json(&findings);
         assert!(json.contains("\"healthy\":false"), "{json}");

@@ -27,28 +27,28 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
 fn unreadable(error: &OpenError, around: &Surroundings<'_>) -> Finding {
     let private = around.settings.private_dir();
     let mend = format!("chown -R \"$USER\" '{}'", private.display());
-    Finding::bad(SUBJECT, format!("can't be read: {error}"), mend)
+    Finding::bad(SUBJECT, format!("unreadable: {error}"), mend)
 }
 
 fn judge(inspection: &Inspection, around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let data = around.settings.data.display();
     let serve = format!("tidings serve --data '{data}'");
-    let restart = &format!("{serve}   # begins a new epoch, and watchers are told to rebuild");
+    let restart = &format!("{serve}   # starts a new epoch; watchers must resynchronise");
     match &inspection.journal {
         JournalState::Absent if inspection.checkpoint == CheckpointState::Absent => {
-            found.push(Finding::ok(SUBJECT, "none yet; the first start makes one"));
+            found.push(Finding::ok(SUBJECT, "none yet; created at the first start"));
         }
         JournalState::Absent => {
             found.push(Finding::bad(
                 SUBJECT,
-                "it is gone, and the checkpoint is there",
+                "missing, although a checkpoint exists",
                 restart,
             ));
         }
         JournalState::Unusable(reason) => {
             found.push(Finding::bad(
                 SUBJECT,
-                format!("it can't go on: {reason}"),
+                format!("unusable: {reason}"),
                 restart,
             ));
         }
@@ -60,7 +60,7 @@ fn judge(inspection: &Inspection, around: &Surroundings<'_>, found: &mut Vec<Fin
             torn_bytes,
         } => {
             let changes = match oldest > last {
-                true => "no change yet".to_owned(),
+                true => "no changes yet".to_owned(),
                 false => format!("changes {oldest} to {last}"),
             };
             let what = format!("epoch {epoch}, {changes}, {bytes} bytes");
@@ -71,8 +71,7 @@ fn judge(inspection: &Inspection, around: &Surroundings<'_>, found: &mut Vec<Fin
             }
             if *torn_bytes > 0 && around.holder.is_none() {
                 let what = format!(
-                    "a write was cut short: the next start drops {torn_bytes} bytes that nobody \
-                     was told of"
+                    "incomplete write: the next start drops {torn_bytes} unacknowledged bytes"
                 );
                 found.push(Finding::warn(SUBJECT, what, serve));
             }
@@ -84,12 +83,8 @@ fn judge(inspection: &Inspection, around: &Surroundings<'_>, found: &mut Vec<Fin
 /// Beside a server the checkpoint may be newer than the journal that was read before it.
 fn checkpoint(state: &CheckpointState, current: &Epoch, last: Seq, restart: &str) -> Finding {
     match state {
-        CheckpointState::Absent => {
-            Finding::bad(SUBJECT, "there is no checkpoint of the tree", restart)
-        }
-        CheckpointState::Damaged => {
-            Finding::bad(SUBJECT, "the checkpoint of the tree is damaged", restart)
-        }
+        CheckpointState::Absent => Finding::bad(SUBJECT, "the checkpoint is missing", restart),
+        CheckpointState::Damaged => Finding::bad(SUBJECT, "the checkpoint is corrupt", restart),
         CheckpointState::Sound { epoch, .. } if epoch != current => {
             let what = format!("the checkpoint belongs to another epoch, {epoch}");
             Finding::bad(SUBJECT, what, restart)

@@ -38,13 +38,13 @@ pub(super) fn obstacle(name: &str) -> Option<&'static str> {
         matches!(digit.as_bytes(), [b'1'..=b'9'])
     };
     if DEVICES.contains(&stem.as_str()) || NUMBERED_DEVICES.iter().any(numbered) {
-        Some("is a device on Windows")
+        Some("is a reserved device name on Windows")
     } else if name.ends_with(['.', ' ']) {
         Some("ends in a dot or a space, which Windows drops")
     } else if name.contains(RESERVED) {
-        Some("has a character that Windows refuses")
+        Some("contains a character that is invalid on Windows")
     } else if !unicode_normalization::is_nfc(name) {
-        Some("is not composed (NFC), and macOS may spell it another way")
+        Some("is not in Unicode NFC, so macOS may normalise it differently")
     } else {
         None
     }

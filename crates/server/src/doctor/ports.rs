@@ -41,12 +41,12 @@ fn port(key: &str, transport: Transport, address: SocketAddr, holder: Option<u32
     match error.kind() {
         ErrorKind::AddrInUse => taken(key, &port, owner(transport, address.port()), holder),
         ErrorKind::AddrNotAvailable => {
-            let what = format!("{port} is no address of this machine");
+            let what = format!("{port} is not a local address");
             let mend = format!("ip -brief address   # and set {key} to one of these");
             Finding::bad(PORTS, what, mend)
         }
         ErrorKind::PermissionDenied => {
-            let what = format!("{port} is not for this user");
+            let what = format!("{port}: permission denied");
             let mend = format!("set {key} to a port above 1023");
             Finding::bad(PORTS, what, mend)
         }
@@ -58,16 +58,17 @@ fn taken(key: &str, port: &str, owner: Option<u32>, holder: Option<u32>) -> Find
     match owner {
         Some(pid) if holder == Some(pid) => Finding::ok(
             PORTS,
-            format!("{port} is held by the server, process {pid}"),
+            format!("{port} is in use by the server, process {pid}"),
         ),
         Some(pid) => {
-            let what = format!("{port} is held by process {pid}{}", name_of(pid));
+            let what = format!("{port} is in use by process {pid}{}", name_of(pid));
             let mend = format!("kill {pid}   # or set {key} to another port");
             Finding::bad(PORTS, what, mend)
         }
         None => {
-            let what = format!("{port} is held by a process that can't be seen from here");
-            let mend = format!("sudo ss -lnptu   # names it; or set {key} to another port");
+            let what = format!("{port} is in use by an unidentified process");
+            let mend =
+                format!("sudo ss -lnptu   # shows the process; or set {key} to another port");
             Finding::bad(PORTS, what, mend)
         }
     }
@@ -83,17 +84,20 @@ fn buffers(address: SocketAddr, asked: usize) -> Finding {
     match granted(address, asked) {
         Ok((receive, send)) if receive.min(send) < asked => {
             let what = format!(
-                "asked for {asked} bytes each way, granted {receive} to receive and {send} to \
-                 send: bursts are dropped by the kernel"
+                "UDP buffers are {receive} bytes (receive) and {send} (send), below the requested \
+                 {asked}; the kernel may drop bursts of packets"
             );
             let mend =
                 format!("sudo sysctl -w net.core.rmem_max={asked} net.core.wmem_max={asked}");
             Finding::warn(BUFFERS, what, mend)
         }
-        Ok(_) => Finding::ok(BUFFERS, format!("{asked} bytes each way are granted")),
+        Ok(_) => Finding::ok(
+            BUFFERS,
+            format!("UDP buffers have the requested {asked} bytes"),
+        ),
         Err(error) => Finding::bad(
             BUFFERS,
-            format!("no UDP socket: {error}"),
+            format!("cannot open a UDP socket: {error}"),
             "ulimit -n 65536",
         ),
     }

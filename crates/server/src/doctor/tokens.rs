@@ -41,18 +41,18 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
 fn absent(path: &Path, is_named: bool) -> Finding {
     let shown = path.display();
     if is_named {
-        let what = format!("{shown} is configured and missing: no server starts");
+        let what = format!("tokens file {shown} is missing; the server cannot start");
         let mend = format!("tidings token --tokens '{shown}' add --publish '/**'");
         return Finding::bad(SUBJECT, what, mend);
     }
-    let what = format!("there is no {shown}: only dev mode writes, everyone reads what is open");
+    let what = format!("{shown} does not exist; unprotected paths are readable by anyone");
     Finding::ok(SUBJECT, what)
 }
 
 fn judge(listing: &Listing, path: &Path, data: &str, now: Timestamp, found: &mut Vec<Finding>) {
     let before = found.len();
     if listing.exposed {
-        let what = format!("{} is open to others than its owner", path.display());
+        let what = format!("{} is accessible to other users", path.display());
         let mend = format!("chmod 600 '{}'", path.display());
         found.push(Finding::warn(SUBJECT, what, mend));
     }
@@ -70,14 +70,15 @@ fn judge(listing: &Listing, path: &Path, data: &str, now: Timestamp, found: &mut
     for place in &listing.places {
         if !place.readers.iter().any(is_live) {
             let pattern = &place.pattern;
-            let what = format!("{pattern} is closed and no token reads there any more");
-            let mend = format!("tidings token --data '{data}' open '{pattern}'   # for everyone");
+            let what = format!("{pattern} is protected, but no valid token can read it");
+            let mend =
+                format!("tidings token --data '{data}' open '{pattern}'   # makes it public");
             found.push(Finding::warn(SUBJECT, what, mend));
         }
     }
     if found.len() == before {
         let (tokens, places) = (listing.tokens.len(), listing.places.len());
-        let what = format!("{tokens} in force, {places} places closed for reading");
+        let what = format!("{tokens} valid, {places} protected paths");
         found.push(Finding::ok(SUBJECT, what));
     }
 }
@@ -85,7 +86,7 @@ fn judge(listing: &Listing, path: &Path, data: &str, now: Timestamp, found: &mut
 fn expired(token: &Listed, data: &str) -> Finding {
     let label = &token.label;
     let ended = token.expires.map(|at| format!(" at {at}"));
-    let what = format!("`{label}` ran out{}", ended.unwrap_or_default());
+    let what = format!("`{label}` expired{}", ended.unwrap_or_default());
     let mend = format!("tidings token --data '{data}' revoke '{label}'");
     Finding::warn(SUBJECT, what, mend)
 }

@@ -37,7 +37,7 @@ impl Alike {
     /// The finding, with the number and the first in place of `N`.
     fn tell(&self, about: &str, mend: &str, found: &mut Vec<Finding>) {
         if self.count > 0 {
-            let what = format!("{} {about}, the first: {}", self.count, self.first);
+            let what = format!("{} {about}; first: {}", self.count, self.first);
             found.push(Finding::warn(SUBJECT, what, mend));
         }
     }
@@ -64,10 +64,8 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let before = found.len();
     let shown = root.display();
     walk.aside.tell(
-        "files set aside, proved by no record",
-        &format!(
-            "find '{shown}' -name '.v*.aside*'   # look, keep what is of use, remove the rest"
-        ),
+        "files were quarantined because they have no journal record",
+        &format!("find '{shown}' -name '.v*.aside*'   # review, then delete what you do not need"),
         found,
     );
     walk.replaced.tell(
@@ -83,23 +81,24 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     );
     let renaming = "tidings publish NEW < FILE && tidings archive OLD";
     walk.twins.tell(
-        "pairs of names are one where case or composition doesn't count",
+        "pairs of names differ only in case or Unicode normalisation",
         renaming,
         found,
     );
-    walk.obstacles.tell("names don't travel", renaming, found);
+    walk.obstacles
+        .tell("names are not portable", renaming, found);
     walk.wide.tell(
-        "directories can be written by everyone",
+        "directories are world-writable",
         &format!("find '{shown}' -type d -perm -0002 -exec chmod o-w '{{}}' +"),
         found,
     );
     walk.unreadable.tell(
-        "directories can't be read",
+        "directories are unreadable",
         &format!("chown -R \"$USER\" '{shown}'"),
         found,
     );
     if found.len() == before {
-        let what = format!("{} names, and nothing strange among them", walk.names);
+        let what = format!("{} names checked, no problems", walk.names);
         found.push(Finding::ok(SUBJECT, what));
     }
 }

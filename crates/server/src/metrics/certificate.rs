@@ -21,7 +21,7 @@ impl Collector for CertificateMetrics {
         let ends = ConstGauge::new(end.as_second());
         let encoder = encoder.encode_descriptor(
             "not_after_seconds",
-            "When the certificate in force ends, in seconds since 1970.",
+            "Expiry of the current certificate, in Unix seconds.",
             None,
             ends.metric_type(),
         )?;

@@ -16,50 +16,50 @@ impl Collector for ChannelMetrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut to = Encoder(encoder);
         let stats = self.0.stats();
-        let help = "Topics that sockets follow or are about to.";
+        let help = "Subscribed topics, including pending subscriptions.";
         to.gauge("topics", help, stats.topics as u64)?;
-        let help = "Sockets that are present somewhere.";
+        let help = "Connections with a presence entry.";
         to.gauge("present", help, stats.present as u64)?;
-        let help = "Bytes of the kept events.";
+        let help = "Size of the event histories in bytes.";
         to.gauge("history_bytes", help, stats.history_bytes as u64)?;
         for (name, help, value) in [
-            ("joined", "Seats that were taken.", stats.joined),
+            ("joined", "Successful channel joins.", stats.joined),
             ("published", "Events published.", stats.published),
-            ("gaps", "Gaps told.", stats.gaps),
+            ("gaps", "Gaps reported to subscribers.", stats.gaps),
             (
                 "losses",
-                "Times that a watch without history lost events.",
+                "Event losses on subscriptions without a history.",
                 stats.losses,
             ),
             (
                 "recovered",
-                "Watches that the history brought up to date.",
+                "Subscribers that caught up from the history.",
                 stats.recovered,
             ),
             (
                 "history_evicted",
-                "Kept events forgotten for want of room.",
+                "History events evicted by a size limit.",
                 stats.history_evicted,
             ),
-            ("deltas", "Changes of rosters announced.", stats.deltas),
+            ("deltas", "Presence changes broadcast.", stats.deltas),
             (
                 "leases_expired",
-                "Leases that ran out.",
+                "Presence leases expired.",
                 stats.leases_expired,
             ),
             (
                 "seats_ended",
-                "Seats that a later check ended.",
+                "Memberships ended by reauthorisation.",
                 stats.seats_ended,
             ),
             (
                 "seats_suspended",
-                "Seats that a later check suspended.",
+                "Memberships suspended by reauthorisation.",
                 stats.seats_suspended,
             ),
             (
                 "updates_stale",
-                "Words of members that came too late.",
+                "Stale presence updates discarded.",
                 stats.updates_stale,
             ),
         ] {

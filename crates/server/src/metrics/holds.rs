@@ -18,38 +18,38 @@ impl Collector for HoldMetrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut to = Encoder(encoder);
         let stats = self.0.stats();
-        let help = "Held streams, each counted on every channel of its.";
+        let help = "Held streams, counted once per subscribed channel.";
         to.gauge("held", help, stats.held as u64)?;
-        let help = "Bytes of what is kept for those who come back.";
+        let help = "Size of the replay buffers in bytes.";
         to.gauge("kept_bytes", help, stats.kept_bytes as u64)?;
-        let help = "Items that wait for the one before them.";
+        let help = "Out-of-order items waiting for their predecessor.";
         to.gauge("waiting", help, stats.waiting as u64)?;
         for (name, help, value) in [
             ("published", "Items published.", stats.published),
-            ("repeated", "Items that had been published.", stats.repeated),
-            ("orphaned", "Items that waited in vain.", stats.orphaned),
+            ("repeated", "Duplicate items dropped.", stats.repeated),
+            (
+                "orphaned",
+                "Items whose predecessor did not arrive in time.",
+                stats.orphaned,
+            ),
             (
                 "refused_waiting",
-                "Items refused since too many waited.",
+                "Items refused because the reorder queue was full.",
                 stats.refused_waiting,
             ),
-            ("failed", "Items that the disk did not take.", stats.failed),
+            ("failed", "Items whose journal write failed.", stats.failed),
             (
                 "evicted",
-                "Kept publications forgotten for want of room.",
+                "Replay items evicted by a size limit.",
                 stats.evicted,
             ),
-            (
-                "resumed",
-                "Streams that came back and missed nothing.",
-                stats.resumed,
-            ),
+            ("resumed", "Streams resumed without a gap.", stats.resumed),
             (
                 "recovered",
-                "Slow streams brought up to date.",
+                "Slow streams that caught up by replay.",
                 stats.recovered,
             ),
-            ("gaps", "Gaps told.", stats.gaps),
+            ("gaps", "Gaps reported to subscribers.", stats.gaps),
         ] {
             to.counter(name, help, value)?;
         }
@@ -66,22 +66,18 @@ impl Collector for ProxyMetrics {
         let mut to = Encoder(encoder);
         let stats = self.0.stats();
         for (name, help, value) in [
-            ("answered", "Answers whose head came.", stats.answered),
-            (
-                "connected",
-                "Connections to back ends opened.",
-                stats.connected,
-            ),
-            ("cut", "Answers that a back end did not finish.", stats.cut),
+            ("answered", "Backend responses received.", stats.answered),
+            ("connected", "Backend connections opened.", stats.connected),
+            ("cut", "Truncated backend responses.", stats.cut),
             (
                 "repeated",
-                "Requests sent once more on a fresh connection.",
+                "Requests retried on a new connection.",
                 stats.repeated,
             ),
-            ("tunnels", "Connections that left HTTP.", stats.tunnels),
+            ("tunnels", "Connections upgraded to tunnels.", stats.tunnels),
             (
                 "uploads_cut",
-                "Requests whose client broke off.",
+                "Uploads aborted by the client.",
                 stats.uploads_cut,
             ),
         ] {
@@ -89,7 +85,7 @@ impl Collector for ProxyMetrics {
         }
         to.counters(
             ("failures", "cause"),
-            "Requests without an answer.",
+            "Requests without a backend response.",
             [
                 ("broken", stats.broken),
                 ("refused", stats.refused),

@@ -65,7 +65,7 @@ impl Collector for DocumentsMetrics {
         let report = self.store.report();
         to.gauge(
             "stored",
-            "Documents, archived ones included.",
+            "Documents, including archived ones.",
             stats.documents as u64,
         )?;
         to.gauge(
@@ -75,32 +75,32 @@ impl Collector for DocumentsMetrics {
         )?;
         to.counter(
             "broken_chains",
-            "Answers of VERSIONS that said that the chain is broken.",
+            "VERSIONS responses that reported a broken hash chain.",
             stats.chains_broken,
         )?;
         to.counter(
             "edits_by_hand",
-            "Current versions that were found edited by hand.",
+            "Current versions found modified outside the server.",
             stats.edits_by_hand,
         )?;
         to.one(
             "opening_seconds",
-            "How long the store took to open.",
+            "Time taken to open the store.",
             &ConstGauge::new(self.opening.as_secs_f64()),
         )?;
         to.gauge(
             "opening_set_aside",
-            "Files that the opening gave hidden names because nothing proved them.",
+            "Unverifiable files quarantined at startup.",
             report.set_aside.len() as u64,
         )?;
         to.gauge(
             "opening_taken_back",
-            "Writes that the opening took back because their version never landed.",
+            "Incomplete writes rolled back at startup.",
             report.taken_back as u64,
         )?;
         to.gauge(
             "opening_new_epoch",
-            "1 if the opening began a new epoch.",
+            "1 if startup began a new epoch.",
             report.new_epoch.is_some().into(),
         )
     }
@@ -115,20 +115,16 @@ impl Collector for FeedMetrics {
         let mut to = Encoder(encoder);
         let stats = self.0.stats();
         to.counter("published", "Changes published.", stats.published)?;
-        to.counter(
-            "touched",
-            "Watches that changes concerned, one per change and watch.",
-            stats.touched,
-        )?;
+        to.counter("touched", "Matches of a change to a watch.", stats.touched)?;
         to.gauge(
             "subscriptions",
-            "Subscriptions that are alive.",
+            "Active subscriptions.",
             stats.subscriptions as u64,
         )?;
-        to.gauge("head", "The last sequence number.", self.0.head().seq.get())?;
+        to.gauge("head", "Latest sequence number.", self.0.head().seq.get())?;
         to.counters(
             ("gaps", "reason"),
-            "Gaps that running subscriptions met.",
+            "Gaps on active subscriptions.",
             [
                 (GapReason::Epoch.as_str(), stats.gaps_epoch),
                 (GapReason::Hole.as_str(), stats.gaps_hole),
@@ -137,7 +133,7 @@ impl Collector for FeedMetrics {
         )?;
         to.counters(
             ("cursors_refused", "reason"),
-            "Cursors that could not be resumed from.",
+            "Failed attempts to resume from a cursor.",
             [
                 (GapReason::Ahead.as_str(), stats.refused_ahead),
                 (GapReason::Epoch.as_str(), stats.refused_epoch),
@@ -157,19 +153,15 @@ impl Collector for JournalMetrics {
         let stats = self.0.stats().journal;
         to.counter(
             "syncs",
-            "Batches made durable, each by one sync.",
+            "Batches committed, with one fsync each.",
             stats.batches,
         )?;
-        to.counter(
-            "failures",
-            "Batches that could not be made durable.",
-            stats.failures,
-        )?;
-        to.counter("records", "Records made durable.", stats.records)?;
-        to.counter("written_bytes", "Bytes made durable.", stats.bytes)?;
+        to.counter("failures", "Batches that failed to commit.", stats.failures)?;
+        to.counter("records", "Records committed.", stats.records)?;
+        to.counter("written_bytes", "Bytes committed.", stats.bytes)?;
         to.counters(
             ("refusals", "limit"),
-            "Records refused, by the limit that was met.",
+            "Records refused, by limit reached.",
             [("queue_bytes", stats.refusals)],
         )
     }
@@ -184,15 +176,15 @@ impl Collector for AuthMetrics {
         let mut to = Encoder(encoder);
         let grants = self.0.current();
         let stale = self.0.problem().is_some();
-        to.gauge("tokens", "Tokens in force.", grants.token_count() as u64)?;
+        to.gauge("tokens", "Tokens loaded.", grants.token_count() as u64)?;
         to.gauge(
             "closed_places",
-            "Places closed for reading.",
+            "Read-protected paths.",
             grants.closed_count() as u64,
         )?;
         to.gauge(
             "stale",
-            "1 while the files can't be taken and older grants are in force.",
+            "1 while a failed reload leaves the previous permissions in effect.",
             stale.into(),
         )
     }
@@ -213,12 +205,12 @@ impl Collector for MemoryMetrics {
         )?;
         to.gauge(
             "budget_bytes",
-            "Resident memory above which newcomers are refused; 0 is no bound.",
+            "Resident memory above which new connections are refused; 0 is unlimited.",
             memory.budget_bytes(),
         )?;
         to.gauge(
             "over",
-            "1 while newcomers are refused for want of memory.",
+            "1 while the memory limit is exceeded.",
             memory.is_over().into(),
         )
     }

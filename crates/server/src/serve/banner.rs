@@ -43,38 +43,39 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     } = addresses;
     let data = settings.data.display();
     let rights = match access {
-        Access::Dev => "dev: everyone on this machine may read and publish everything",
+        Access::Dev => "dev: everyone on this machine has full access",
         Access::Unconfigured(_) => {
             "dev: everyone on this machine has full access, until the first token is added"
         }
-        Access::Tokens(files) if files.tokens.exists() => "by tokens; public places are readable",
-        Access::Tokens(_) => "no tokens file: public places are readable, nothing is writable",
+        Access::Tokens(files) if files.tokens.exists() => "by token; unprotected paths are public",
+        Access::Tokens(_) => "no tokens file; unprotected paths are public, read-only",
     };
     let url = format!("mark://{mark}");
     let scheme = if settings.tls { "https" } else { "http" };
-    let page = web.map(|web| format!("  open       {scheme}://{}/\n", reachable(web)));
+    let web = web.map(reachable);
+    let page = web.map(|web| format!("  HTTP API   {scheme}://{web}/ (and status page)\n"));
     let mut page = page.unwrap_or_default();
     if let Some(front) = front {
         let scheme = if settings.front.tls { "https" } else { "http" };
         let of = match &settings.front.to[..] {
             [] => String::new(),
-            to => format!(" of {}", to.join(", ")),
+            to => format!(" -> {}", to.join(", ")),
         };
         let front = reachable(front);
-        let _ = writeln!(page, "  in front   {scheme}://{front}/{of}");
+        let _ = writeln!(page, "  proxy      {scheme}://{front}/{of}");
     }
     if let Some(publish) = publish {
         let _ = writeln!(page, "  publish    http://{publish}/publish/");
     }
     let mut lines = format!(
-        "\nTidings serves {data}\n\
+        "\nTidings is serving {data}\n\
          \n\
          {page}\
          \x20 documents  {url}\n\
          \x20 health     http://{admin}/readyz\n\
-         \x20 rights     {rights}\n\
+         \x20 access     {rights}\n\
          \n\
-         Type next, in other terminals:\n\
+         Try these in other terminals:\n\
          \n"
     );
     let own = match mark {
@@ -127,7 +128,7 @@ mod tests {
         let settings = Settings::default();
         let text = text(&settings, &Access::Dev, addresses(&settings));
         assert!(
-            text.contains("  open       http://127.0.0.1:8080/\n"),
+            text.contains("  HTTP API   http://127.0.0.1:8080/ (and status page)\n"),
             "{text}"
         );
         assert!(text.contains("  tidings watch /\n"), "{text}");
@@ -149,7 +150,7 @@ mod tests {
             ..addresses(&settings)
         };
         let text = text(&settings, &access, everywhere);
-        assert!(!text.contains("open"), "{text}");
+        assert!(!text.contains("HTTP API"), "{text}");
         assert!(
             text.contains("tidings token add --publish '/**'\n"),
             "{text}"

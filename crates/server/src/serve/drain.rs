@@ -33,10 +33,10 @@ impl Signals {
         let told = leave.clone();
         tokio::spawn(async move {
             either(&mut term, &mut int).await;
-            tracing::info!("leaving; a second signal leaves at once");
+            tracing::info!("shutting down; a second signal exits immediately");
             told.cancel();
             either(&mut term, &mut int).await;
-            tracing::warn!("leaving at once");
+            tracing::warn!("exiting immediately");
             std::process::exit(LEFT_AT_ONCE);
         });
         Ok(Self { leave })
@@ -67,15 +67,15 @@ pub(super) async fn serve_until(
     tokio::pin!(serving);
     tokio::select! {
         () = signals.leave() => {}
-        face = &mut serving => anyhow::bail!("the {face} face ended by itself"),
+        face = &mut serving => anyhow::bail!("the {face} listener stopped unexpectedly"),
     }
     status.drain();
     stop.cancel();
     serving.await;
     tokio::task::spawn_blocking(move || store.close())
         .await
-        .context("close the documents")?
-        .context("close the documents")?;
+        .context("close the document store")?
+        .context("close the document store")?;
     tracing::info!("left");
     Ok(())
 }

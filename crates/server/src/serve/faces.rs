@@ -38,7 +38,7 @@ impl Faces {
         };
         let (store, authority) = (sources.store.clone(), sources.authority.clone());
         let mark = MarkServer::bind(mark, store, authority, registry).with_context(|| {
-            format!("listen on {} (UDP; `--mark` names another)", settings.mark)
+            format!("listen on {} (UDP; change it with `--mark`)", settings.mark)
         })?;
         let web = settings
             .http

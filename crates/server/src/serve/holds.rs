@@ -30,7 +30,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The held streams of this node, with what was published before. Blocks on the disk.
 pub(super) fn open(settings: &Settings) -> anyhow::Result<Hub> {
     let mut random = [0; 6];
-    getrandom::fill(&mut random).context("take random bytes")?;
+    getrandom::fill(&mut random).context("generate random bytes")?;
     let epoch = Epoch::from_random(random);
     let limits = settings.holds.limits;
     if !settings.holds.journal {
@@ -48,7 +48,7 @@ pub(super) fn open(settings: &Settings) -> anyhow::Result<Hub> {
     if let Some(reason) = reason {
         warn!(
             reason,
-            "held streams begin anew: whoever comes back to one is told a gap"
+            "holds journal started a new epoch; reconnecting clients will receive a gap"
         );
     }
     Ok(Hub::with_store(
@@ -100,13 +100,13 @@ pub(super) async fn look_after(hub: &Hub, began: Instant, over: &CancellationTok
         let hub = hub.clone();
         let sweeping = tokio::task::spawn_blocking(move || hub.sweep(began.elapsed()));
         if let Ok(Err(error)) = sweeping.await {
-            warn!(%error, "an item that waited could not be published");
+            warn!(%error, "cannot publish a queued out-of-order item");
         }
     }
     let leaving = hub.clone();
     let sending = tokio::task::spawn_blocking(move || leaving.send_waiting(began.elapsed()));
     if let Ok(Err(error)) = sending.await {
         let lost = hub.stats().waiting;
-        warn!(%error, lost, "items that waited could not be published before the end");
+        warn!(%error, lost, "cannot publish queued out-of-order items before shutdown");
     }
 }

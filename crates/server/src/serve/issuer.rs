@@ -172,7 +172,7 @@ impl Source {
             }
             Self::Url(url) => timeout(FETCH_TIMEOUT, fetch(url))
                 .await
-                .with_context(|| format!("{url}: no answer in time"))?
+                .with_context(|| format!("{url}: timed out after {FETCH_TIMEOUT:?}"))?
                 .with_context(|| url.to_string()),
         }
     }
@@ -199,7 +199,7 @@ async fn fetch(url: &HttpUrl) -> anyhow::Result<Keys> {
                 target.with_context(|| format!("invalid or insecure redirect to {location:?}"))?;
             continue;
         }
-        anyhow::ensure!(status == StatusCode::OK, "answered {status}");
+        anyhow::ensure!(status == StatusCode::OK, "unexpected status {status}");
         return Ok(Keys::from_jwks(
             &url.body(response, DOCUMENT_LEN_MAX).await?,
         )?);

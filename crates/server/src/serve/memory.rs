@@ -35,12 +35,14 @@ pub(super) async fn sample(memory: Memory) {
         };
         let budget = memory.budget_bytes();
         match memory.sample(resident) {
-            Crossing::Below => tracing::info!(resident, budget, "there is memory again"),
+            Crossing::Below => {
+                tracing::info!(resident, budget, "memory use is back under the limit")
+            }
             Crossing::None => {}
             Crossing::Over => tracing::warn!(
                 resident,
                 budget,
-                "over the memory budget: new connections, watches and large uploads are refused"
+                "limits.memory_bytes exceeded; refusing new connections, watches and large uploads"
             ),
         }
     }

@@ -84,7 +84,7 @@ impl Notices {
         let malformed = Counter::default();
         let mut registry = admin::lock(registry);
         let holds = registry.sub_registry_with_prefix("tidings_holds");
-        let help = "Notifications of the database that could not be read";
+        let help = "Malformed Postgres notifications";
         holds.register("notices_malformed", help, malformed.clone());
         drop(registry);
         Ok(Some(Self {
@@ -133,10 +133,7 @@ impl Notices {
                 .batch_execute(&format!("LISTEN {PROBE_CHANNEL}; LISTEN \"{name}\""))
                 .await?;
             self.with_hub(|hub, now| hub.lose_all(now)).await?;
-            info!(
-                name = self.name,
-                "listening for notifications of the database"
-            );
+            info!(name = self.name, "listening for Postgres notifications");
             tokio::select! {
                 published = self.publish(arriving) => published,
                 error = self.probe(&received, status) => Err(error),

@@ -44,7 +44,7 @@ pub(super) async fn run(reloaded: Reloaded, mut hangup: Signal) {
             }
         });
         if looked.await.is_err() {
-            tracing::error!("a reload ended early; what was in force stays");
+            tracing::error!("reload aborted; keeping the previous settings");
         }
     }
 }
@@ -64,11 +64,11 @@ impl Reloaded {
         match looked {
             Reload::Kept(problem) => {
                 authority_reloads.count(Outcome::Kept);
-                tracing::error!("the tokens in force stay as they were: {problem}");
+                tracing::error!("reload failed, keeping the previous tokens: {problem}");
             }
             Reload::Taken => {
                 authority_reloads.count(Outcome::Taken);
-                tracing::info!(revision = authority.revision(), "took the tokens file");
+                tracing::info!(revision = authority.revision(), "reloaded the tokens file");
                 super::banner::warn(authority);
             }
             Reload::Unchanged => {}
@@ -80,12 +80,12 @@ impl Reloaded {
         let problem = problem.map(|error| format!("{:#}", anyhow::Error::new(error)));
         let outcome = match &problem {
             None => {
-                tracing::info!("took the certificate");
+                tracing::info!("reloaded the certificate");
                 validity::warn(&self.certificate, Timestamp::now());
                 Outcome::Taken
             }
             Some(problem) => {
-                tracing::error!("the certificate in force stays as it was: {problem}");
+                tracing::error!("reload failed, keeping the previous certificate: {problem}");
                 Outcome::Kept
             }
         };

@@ -36,18 +36,18 @@ const CLOSING_TIME: Duration = Duration::from_secs(60);
 pub(super) enum TakeOverError {
     /// The holder didn't leave.
     #[error(
-        "process {pid} was asked to leave and is still there after {seconds} s; `kill -9 {pid}` \
-         ends it, and what it acknowledged is safe"
+        "process {pid} is still running {seconds} s after SIGTERM; `kill -9 {pid}` stops it \
+         without losing acknowledged writes"
     )]
     Stays { pid: u32, seconds: u64 },
     /// The holder isn't what may be asked.
-    #[error("process {pid} has the data directory and is not asked to leave: {why}")]
+    #[error("cannot take over the data directory from process {pid}: {why}")]
     Stranger { pid: u32, why: &'static str },
     /// The holder hasn't said who it is.
-    #[error("another process has the data directory and has not said which; try again")]
+    #[error("the data directory is locked by an unidentified process; try again")]
     Unnamed,
     /// The system doesn't tell.
-    #[error("look at the process that has the data directory")]
+    #[error("inspect the process that locks the data directory")]
     Io(#[from] io::Error),
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn take_over(settings: &Settings) -> Result<(), TakeOverError> 
     if let Some(why) = strangeness(pid, &lock)? {
         return Err(TakeOverError::Stranger { pid, why });
     }
-    tracing::info!(pid, "asking the server in place to leave");
+    tracing::info!(pid, "stopping the previous server");
     pidfd_send_signal(&process, Signal::TERM).map_err(io::Error::from)?;
     let patience = patience(settings);
     let waiting = spawn_blocking(move || is_over_within(&process, patience));
@@ -73,7 +73,7 @@ pub(super) async fn take_over(settings: &Settings) -> Result<(), TakeOverError> 
         let seconds = patience.as_secs();
         return Err(TakeOverError::Stays { pid, seconds });
     }
-    tracing::info!(pid, "the server in place has left");
+    tracing::info!(pid, "the previous server has stopped");
     Ok(())
 }
 
@@ -106,14 +106,14 @@ fn is_over_within(process: &OwnedFd, patience: Duration) -> io::Result<bool> {
 fn strangeness(pid: u32, lock: &Path) -> io::Result<Option<&'static str>> {
     let described = Path::new("/proc").join(pid.to_string());
     let Ok(metadata) = fs::metadata(&described) else {
-        return Ok(Some("it can't be seen from here"));
+        return Ok(Some("it is not visible in /proc"));
     };
     if metadata.uid() != geteuid().as_raw() {
         return Ok(Some("it runs as another user"));
     }
     let name = fs::read_to_string(described.join("comm"))?;
     if !name.starts_with(NAME) {
-        return Ok(Some("it is no tidings"));
+        return Ok(Some("it is not a tidings process"));
     }
     let lock = fs::metadata(lock)?;
     let is_lock = |entry: io::Result<fs::DirEntry>| {
@@ -152,7 +152,7 @@ mod tests {
             .spawn()
             .unwrap();
         let why = strangeness(other.id(), &lock).unwrap();
-        assert_eq!(why, Some("it is no tidings"));
+        assert_eq!(why, Some("it is not a tidings process"));
         other.kill().unwrap();
         other.wait().unwrap();
         assert!(open(other.id()).unwrap().is_none());

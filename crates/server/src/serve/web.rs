@@ -38,12 +38,12 @@ pub(super) struct WebFaces {
 fn way_out(error: &BindError, settings: &Settings) -> &'static str {
     match error {
         BindError::Socket { addr, .. } if Some(*addr) == settings.http => {
-            "serve HTTP (`--http` names another address, or `off`)"
+            "serve HTTP (set `--http` to another address or `off`)"
         }
         BindError::Socket { addr, .. } if Some(*addr) == settings.publish_listen() => {
-            "take publications (`holds.publish_listen` names another address, or `off`)"
+            "serve GRIP publishing (set `holds.publish_listen` to another address or `off`)"
         }
-        BindError::Socket { .. } => "stand in front (`--listen` names another address)",
+        BindError::Socket { .. } => "serve the proxy (set `--listen` to another address)",
         _ => "serve HTTP",
     }
 }
@@ -51,7 +51,7 @@ fn way_out(error: &BindError, settings: &Settings) -> &'static str {
 /// The channels that are declared, without a past: nothing of them is kept over a restart.
 pub(super) fn hub(settings: &Settings) -> anyhow::Result<Hub> {
     let mut random = [0; 6];
-    getrandom::fill(&mut random).context("take random bytes")?;
+    getrandom::fill(&mut random).context("generate random bytes")?;
     let epoch = Epoch::from_random(random);
     let declarations = settings.channels.declarations()?;
     Ok(Hub::new(declarations, epoch, settings.channel_limits))

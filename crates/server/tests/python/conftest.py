@@ -37,7 +37,7 @@ class Server:
         with self.log.open("w") as log:
             command = [os.environ["TIDINGS_BIN"], "serve", *flags]
             self.process = subprocess.Popen(command, cwd=self.folder, stderr=log)
-        self.url = wait_for(lambda: re.search(r"open +(http://[\d.:]+)", self.log.read_text()))[1]
+        self.url = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", self.log.read_text()))[1]
 
     def kill(self):
         """Ends it as a crash does."""

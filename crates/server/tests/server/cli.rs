@@ -326,7 +326,7 @@ fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
         assert!(told.contains(name), "{told}");
     }
     assert!(
-        told.contains("/wiki/taken.md: there is a document"),
+        told.contains("/wiki/taken.md: the document exists"),
         "{told}"
     );
     assert!(
@@ -423,7 +423,7 @@ fn an_edit_without_a_change_publishes_nothing_and_a_conflict_keeps_the_text() {
     assert_eq!(code(&conflict), 1, "{conflict:?}");
     let told = stderr(&conflict);
     assert!(told.contains("publish with --expect 3"), "{told}");
-    let kept = told.rsplit("kept in ").next().unwrap().trim();
+    let kept = told.rsplit("saved in ").next().unwrap().trim();
     assert_eq!(fs::read_to_string(kept).unwrap(), "mine");
     assert_eq!(stdout(&server.run(&["fetch", "/tea.md"])), "other\n");
 }
@@ -440,7 +440,7 @@ fn a_name_that_no_document_has_is_told_before_it_costs_anything() {
 
     let watched = server.run(&["watch", "/notes", "--until-caught-up"]);
     assert_eq!(code(&watched), 0, "{watched:?}");
-    assert!(stderr(&watched).contains("everything below it is /notes/"));
+    assert!(stderr(&watched).contains("to watch a directory, use /notes/"));
 }
 
 #[test]

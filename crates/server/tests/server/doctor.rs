@@ -171,7 +171,7 @@ fn beside_a_server_and_after_it_all_is_well_and_nothing_is_changed() {
     diagnosis.expect_all_ok();
     diagnosis.expect("ok", "directory", &format!("in use by process {pid}"), "");
     for port in ["UDP", "TCP"] {
-        let held = format!("held by the server, process {pid}");
+        let held = format!("in use by the server, process {pid}");
         diagnosis.expect("ok", "ports", port, "");
         diagnosis.expect("ok", "ports", &held, "");
     }
@@ -199,12 +199,7 @@ fn a_missing_directory_is_bad_and_an_empty_one_is_not() {
     diagnosis.expect("ok", "certificate", "none yet", "");
     fs::remove_dir(patient.data()).unwrap();
     let diagnosis = patient.examine();
-    diagnosis.expect(
-        "bad",
-        "directory",
-        "there is no data directory",
-        "tidings serve",
-    );
+    diagnosis.expect("bad", "directory", "does not exist", "tidings serve");
 }
 
 #[test]
@@ -214,7 +209,7 @@ fn a_new_epoch_is_begun_when_it_is_asked_for() {
     let said = String::from_utf8_lossy(&done.stderr).into_owned();
     assert!(done.status.success(), "{said}");
     assert!(
-        said.contains("holds 1 documents") && said.contains("epoch is new"),
+        said.contains("contains 1 documents") && said.contains("a new epoch"),
         "{said}"
     );
     let diagnosis = patient.examine();
@@ -254,19 +249,19 @@ fn a_certificate_that_does_not_fit_the_day_or_the_name_is_told() {
     patient.certificate(|params| params.not_after = (now - DAY).into());
     patient
         .examine()
-        .expect("bad", "certificate", "it ended at", "rm -f");
+        .expect("bad", "certificate", "expired at", "rm -f");
     patient.certificate(|params| params.not_before = (now + DAY).into());
     patient
         .examine()
-        .expect("bad", "certificate", "it begins at", "timedatectl");
+        .expect("bad", "certificate", "not valid before", "timedatectl");
     patient.certificate(|params| params.not_after = (now + 2 * DAY).into());
     patient
         .examine()
-        .expect("warn", "certificate", "it ends soon", "rm -f");
+        .expect("warn", "certificate", "expires soon", "rm -f");
     patient.certificate(|params| params.subject_alt_names.clear());
     patient
         .examine()
-        .expect("bad", "certificate", "names no host", "rm -f");
+        .expect("bad", "certificate", "no subject alternative", "rm -f");
     patient.certificate(|params| {
         let local = rcgen::SanType::DnsName("localhost".try_into().unwrap());
         params.subject_alt_names = vec![local];
@@ -292,7 +287,7 @@ fn a_port_that_another_process_has_is_told_with_that_process() {
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     patient.set("TIDINGS_SERVE_MARK", udp.local_addr().unwrap().to_string());
     patient.set("TIDINGS_SERVE_ADMIN", tcp.local_addr().unwrap().to_string());
-    let own = format!("held by process {}", std::process::id());
+    let own = format!("in use by process {}", std::process::id());
     let diagnosis = patient.examine();
     for (key, port) in [("serve.mark", "UDP"), ("serve.admin", "TCP")] {
         diagnosis.expect("bad", "ports", port, key);
@@ -304,12 +299,7 @@ fn a_port_that_another_process_has_is_told_with_that_process() {
         .expect("bad", "ports", "serve.http", "kill");
     patient.set("TIDINGS_SERVE_MARK", "192.0.2.1:6309");
     let diagnosis = patient.examine();
-    diagnosis.expect(
-        "bad",
-        "ports",
-        "no address of this machine",
-        "ip -brief address",
-    );
+    diagnosis.expect("bad", "ports", "not a local address", "ip -brief address");
 }
 
 #[test]
@@ -328,7 +318,7 @@ fn a_directory_that_can_not_be_written_is_bad() {
     std::os::unix::fs::symlink("/proc/self/fdinfo", patient.data()).unwrap();
     patient
         .examine()
-        .expect("bad", "disk", "can't be written", "chown");
+        .expect("bad", "disk", "cannot write to", "chown");
 }
 
 #[test]
@@ -336,7 +326,7 @@ fn files_that_others_can_change_are_told() {
     let patient = Patient::used();
     patient
         .examine()
-        .expect("ok", "disk", "nobody else may write", "");
+        .expect("ok", "disk", "not writable by other users", "");
     set_mode(&patient.data(), 0o777);
     set_mode(&patient.private().join("key.pem"), 0o644);
     set_mode(&patient.private().join("index"), 0o666);
@@ -360,20 +350,20 @@ fn tokens_that_ran_out_and_places_that_nobody_reads_are_told() {
     write_private(&tokens, &token("live", ""));
     patient
         .examine()
-        .expect("ok", "tokens", "1 in force, 1 places closed", "");
+        .expect("ok", "tokens", "1 valid, 1 protected paths", "");
     write_private(&tokens, &token("old", "expires = \"2020-01-01T00:00:00Z\""));
     let diagnosis = patient.examine();
-    diagnosis.expect("warn", "tokens", "`old` ran out", "revoke 'old'");
+    diagnosis.expect("warn", "tokens", "`old` expired", "revoke 'old'");
     diagnosis.expect(
         "warn",
         "tokens",
-        "/old/** is closed and no token",
+        "/old/** is protected, but no valid token",
         "open '/old/**'",
     );
     set_mode(&tokens, 0o644);
     patient
         .examine()
-        .expect("warn", "tokens", "open to others", "chmod 600");
+        .expect("warn", "tokens", "accessible to other users", "chmod 600");
     write_private(&tokens, "[tokens.a]\nhash = 1\n");
     patient
         .examine()
@@ -399,15 +389,15 @@ fn what_is_strange_in_the_tree_is_told() {
     fs::create_dir(data.join("open")).unwrap();
     set_mode(&data.join("open"), 0o777);
     let diagnosis = patient.examine();
-    diagnosis.expect("warn", "tree", "1 files set aside", "find");
+    diagnosis.expect("warn", "tree", "1 files were quarantined", "find");
     diagnosis.expect("warn", "tree", "/Tea.md and tea.md", "tidings archive");
     diagnosis.expect(
         "warn",
         "tree",
-        "con.md is a device on Windows",
+        "con.md is a reserved device name on Windows",
         "tidings publish",
     );
-    diagnosis.expect("warn", "tree", "written by everyone", "chmod o-w");
+    diagnosis.expect("warn", "tree", "world-writable", "chmod o-w");
 }
 
 #[test]
@@ -438,7 +428,7 @@ fn a_journal_that_was_cut_is_told_and_one_that_was_damaged_is_bad() {
     fs::remove_dir_all(patient.private().join("journal")).unwrap();
     patient
         .examine()
-        .expect("bad", "journal", "it is gone", "new epoch");
+        .expect("bad", "journal", "missing, although", "new epoch");
 }
 
 #[test]
@@ -451,16 +441,13 @@ fn a_checkpoint_that_is_damaged_or_gone_is_bad() {
     let mut bytes = fs::read(&index).unwrap();
     bytes[20] ^= 1;
     fs::write(&index, bytes).unwrap();
-    patient.examine().expect(
-        "bad",
-        "journal",
-        "checkpoint of the tree is damaged",
-        "new epoch",
-    );
+    patient
+        .examine()
+        .expect("bad", "journal", "checkpoint is corrupt", "new epoch");
     fs::remove_file(&index).unwrap();
     patient
         .examine()
-        .expect("bad", "journal", "no checkpoint", "new epoch");
+        .expect("bad", "journal", "checkpoint is missing", "new epoch");
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn a_certificate_that_has_ended_is_served_and_told() {
     fs::write(private.join("cert.pem"), certificate.pem()).unwrap();
     fs::write(private.join("key.pem"), key.serialize_pem()).unwrap();
     let server = ServerProcess::start(TIDINGS, dir.path(), &["--dev"]);
-    let told = "the certificate ended at 2001-01-01T00:00:00Z";
+    let told = "the certificate expired at 2001-01-01T00:00:00Z";
     assert!(server.log().contains(told), "{}", server.log());
     server.signal("HUP");
     wait_for("the warning again", || {
@@ -159,7 +159,7 @@ async fn above_the_memory_budget_newcomers_are_refused_and_those_who_are_here_ar
     assert_eq!(status, 200, "{body}");
     assert!(body.contains("\"over\":true"), "{body}");
     assert!(!metrics(&server).contains("tidings_mark_refusals_total{limit=\"memory\"} 0\n"));
-    server.assert_quiet(&["over the memory budget"]);
+    server.assert_quiet(&["limits.memory_bytes exceeded"]);
 }
 
 #[tokio::test]

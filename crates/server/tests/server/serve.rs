@@ -110,7 +110,7 @@ fn a_draining_server_is_not_ready_and_a_second_signal_ends_it_at_once() {
     assert_eq!(server.admin_get("/livez").unwrap().0, 200);
     server.signal("INT");
     assert_eq!(server.wait().code(), Some(1), "{}", server.log());
-    server.assert_quiet(&["leaving at once"]);
+    server.assert_quiet(&["exiting immediately"]);
 }
 
 // D57
@@ -149,7 +149,7 @@ fn what_cannot_be_served_is_refused_before_anything_is_made() {
         (
             &["--dev", "--mark", "0.0.0.0:0"],
             2,
-            "needs a loopback address",
+            "requires a loopback address",
         ),
         (
             &["--tokens", "nowhere.toml"],
@@ -157,7 +157,7 @@ fn what_cannot_be_served_is_refused_before_anything_is_made() {
             "the tokens file nowhere.toml is missing",
         ),
         (&["--tokens", "nowhere.toml", "--dev"], 2, "is missing"),
-        (&["--tokens", broken, "--dev"], 2, "contradict each other"),
+        (&["--tokens", broken, "--dev"], 2, "--dev conflicts with"),
         (
             &["--admin", "0.0.0.0:0"],
             2,
@@ -166,13 +166,9 @@ fn what_cannot_be_served_is_refused_before_anything_is_made() {
         (
             &["--mark", "here"],
             2,
-            "--mark: serve.mark must be an address and a port",
+            "--mark: serve.mark must be an IP address and port",
         ),
-        (
-            &["--config", unknown],
-            2,
-            "the nearest known one is serve.mark",
-        ),
+        (&["--config", unknown], 2, "did you mean serve.mark?"),
         (&["--config", "nowhere.toml"], 2, "nowhere.toml"),
     ];
     for (arguments, code, expected) in cases {
@@ -211,7 +207,12 @@ fn a_check_reads_what_the_configuration_names() {
     for (flag, value, code, expected) in [
         ("--config", "named.toml", 1, "read nowhere.pem"),
         ("--tokens", "broken.toml", 1, "broken.toml: line 1: "),
-        ("--log", "tidings=loud", 2, "the log filter `tidings=loud`"),
+        (
+            "--log",
+            "tidings=loud",
+            2,
+            "invalid log filter `tidings=loud`",
+        ),
     ] {
         let refused = tidings(dir.path(), &["serve", "--check", flag, value]);
         assert!(stderr(&refused).contains(expected), "{refused:?}");
@@ -310,7 +311,7 @@ fn what_cannot_be_reloaded_shows_in_readiness_and_disturbs_nobody() {
     });
     assert_eq!(server.stop().code(), Some(0));
     // Files that a test writes have the mode of any file.
-    server.assert_quiet(&["in force stay", "is open to others"]);
+    server.assert_quiet(&["keeping the previous", "is open to others"]);
 }
 
 // D78
@@ -326,7 +327,7 @@ fn a_raw_token_is_found_nowhere_but_in_the_line_that_made_it() {
     let made = token(&["add", "--read", "/private/**", "--label", "reader"]);
     let good = String::from_utf8(made.stdout.clone()).unwrap();
     assert!(
-        stderr(&made).contains("was public and is closed"),
+        stderr(&made).contains("is now protected"),
         "{}",
         stderr(&made)
     );

@@ -32,7 +32,7 @@ fn a_place_is_closed_by_its_first_reader_listed_and_opened_by_a_command() {
     );
     assert_eq!(printed(&made).trim_end().len(), 64);
     assert!(
-        said(&made).contains("/private/** was public and is closed"),
+        said(&made).contains("/private/** is now protected"),
         "{}",
         said(&made)
     );
@@ -50,7 +50,7 @@ fn a_place_is_closed_by_its_first_reader_listed_and_opened_by_a_command() {
         said(&held)
     );
     let revoked = said(&token(&data, &["revoke", "reader"]));
-    assert!(revoked.contains("/private/** stays closed"), "{revoked}");
+    assert!(revoked.contains("/private/** stays protected"), "{revoked}");
     assert_eq!(
         printed(&token(&data, &["list"])),
         "closed\t/private/**\treaders nobody\n"
@@ -95,7 +95,7 @@ fn what_is_not_there_or_good_for_nothing_is_refused() {
                 "--expires",
                 "2020-01-01T00:00:00Z",
             ],
-            "lies in the past",
+            "is in the past",
         ),
     ];
     for (arguments, expected) in refusals {
@@ -110,8 +110,8 @@ fn messages_report_new_directories_braces_and_overlapping_patterns() {
     let dir = tempfile::tempdir().unwrap();
     let run = |line: &str| said(&token(dir.path(), &line.split(' ').collect::<Vec<_>>()));
     assert!(run("add --read /p/").contains("new data directory"));
-    assert!(!run("add --read /p/d/ --label d").contains("was public"));
-    assert!(!run("revoke d").contains("no token reads"));
+    assert!(!run("add --read /p/d/ --label d").contains("now protected"));
+    assert!(!run("revoke d").contains("no token can read"));
     assert!(run("open /p/d/").contains("/p/** still protects"));
     assert!(run("add --read /{a,b}/**").contains("match literally"));
 }

@@ -312,7 +312,7 @@ fn a_secret_is_neither_printed_nor_told() {
     let short = print("[auth]\njwt_secret = \"guessable\"\n");
     let said = String::from_utf8(short.stderr).unwrap();
     assert!(
-        said.contains("auth.jwt_secret must be a text of at least 32 bytes"),
+        said.contains("auth.jwt_secret must be a string of at least 32 bytes"),
         "{said}"
     );
     assert!(!said.contains("guessable"), "{said}");

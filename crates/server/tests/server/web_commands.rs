@@ -169,13 +169,9 @@ fn what_can_not_be_done_is_said_with_its_exit_code() {
         (
             &["emit", "channel:room?id=42", "unheard"][..],
             1,
-            "has no such event",
+            "does not declare this event",
         ),
-        (
-            &["emit", "channel:nowhere", "ping"],
-            4,
-            "does not allow this",
-        ),
+        (&["emit", "channel:nowhere", "ping"], 4, "permission denied"),
         (
             &["emit", "channel:loose", "ping", "hello"],
             2,
@@ -184,12 +180,12 @@ fn what_can_not_be_done_is_said_with_its_exit_code() {
         (
             &["emit", "/notes/", "ping"],
             2,
-            "write it as channel:room?id=42",
+            "expected a channel such as channel:room?id=42",
         ),
         (
             &["emit", "channel:loose", "ping", "--url", &mark],
             2,
-            "emit speaks HTTP",
+            "emit requires HTTP",
         ),
         (
             &[
@@ -202,17 +198,17 @@ fn what_can_not_be_done_is_said_with_its_exit_code() {
             3,
             "request to 127.0.0.1:1 failed: Connection refused",
         ),
-        (&["watch", "channel:nowhere"], 4, "does not allow this"),
+        (&["watch", "channel:nowhere"], 4, "permission denied"),
         (&["watch", "/notes/", "channel:loose"], 1, "different feeds"),
         (
             &["watch", "channel:loose", "--url", &mark],
             2,
-            "only documents can be watched",
+            "can only watch documents",
         ),
         (
             &["fetch", "/a.md"],
             2,
-            "this command speaks Mark and not HTTP",
+            "this command requires a mark:// URL",
         ),
     ] {
         let (ended, _, said) = world.run(args);

@@ -175,7 +175,7 @@ fn over_the_memory_budget_nothing_that_lasts_begins() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(&dir, "[limits]\nmemory_bytes = 1\n", &["--dev"]);
     wait_for("the first sample", || {
-        server.log().contains("over the memory budget")
+        server.log().contains("limits.memory_bytes exceeded")
     });
     let (status, body) = server.web("GET", "/v1/watch?scope=/", "", "").unwrap();
     assert_eq!(status, 503, "{body}");
@@ -199,7 +199,7 @@ fn http_can_be_turned_off() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(&dir, "", &["--dev", "--http", "off"]);
     assert!(TcpStream::connect(server.http()).is_err());
-    assert!(!server.log().contains("open  "));
+    assert!(!server.log().contains("HTTP API"));
     assert_eq!(server.admin_put("/build/7").unwrap().0, 503);
 }
 
@@ -253,7 +253,7 @@ fn dev_mode_is_refused_where_others_reach_http() {
     let refused = check(&config(&dir, ""), &flags);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        said.contains("needs a loopback address and not 0.0.0.0:0"),
+        said.contains("requires a loopback address, not 0.0.0.0:0"),
         "{said}"
     );
 }
@@ -326,13 +326,13 @@ fn tls_serves_the_certificate_of_mark() {
     let first = watch();
     let said = String::from_utf8_lossy(&first.stderr).into_owned();
     assert!(
-        first.status.success() && said.contains("is trusted now"),
+        first.status.success() && said.contains("pinned its certificate"),
         "{said}"
     );
     let second = watch();
     let said = String::from_utf8_lossy(&second.stderr).into_owned();
     assert!(
-        second.status.success() && !said.contains("trusted now"),
+        second.status.success() && !said.contains("pinned"),
         "{said}"
     );
 }

@@ -99,7 +99,7 @@ fn unopened(error: OpenError) -> Failure {
     let is_in_use = matches!(error, OpenError::InUse { .. });
     let failure = Failure::no(error);
     if is_in_use {
-        failure.fix("files in a server's own tree are imported while it is stopped")
+        failure.fix("stop the server before importing files inside its data directory")
     } else {
         failure
     }

@@ -40,13 +40,13 @@ const UNDER_WAY_MAX: usize = 8;
 /// Arguments of `tidings import`.
 #[derive(Args, Debug)]
 pub(crate) struct ImportArgs {
-    /// The folder.
+    /// Local directory to import.
     dir: PathBuf,
-    /// The directory on the server that its files go to [default: /]. Files in the server's own
-    /// tree stay where they are.
+    /// Destination directory on the server [default: /]. Not allowed for files inside a data
+    /// directory, which are imported in place.
     #[arg(value_parser = parse_path)]
     prefix: Option<DocPath>,
-    /// Publish over documents that have other content.
+    /// Update documents whose content differs.
     #[arg(long)]
     update: bool,
     /// Do not ask before rewriting files that are inside a data directory.
@@ -75,7 +75,7 @@ struct Record<'a> {
 pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     if !args.dir.is_dir() {
         return Err(Failure::usage(format!(
-            "{} is no folder",
+            "{} is not a directory",
             args.dir.display()
         )));
     }
@@ -83,7 +83,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     let ended = match Place::of(&args.dir)? {
         Some(_) if args.prefix.is_some() => {
             return Err(Failure::usage(
-                "files in a server's own tree stay where they are; leave the prefix out",
+                "files inside a data directory are imported in place; omit the prefix",
             ));
         }
         Some(place) => {
@@ -146,7 +146,7 @@ type Placed = (DocPath, Outcome);
 fn flat(
     joined: Result<Result<Placed, Failure>, tokio::task::JoinError>,
 ) -> Result<Placed, Failure> {
-    joined.map_err(|error| Failure::no(format!("a task of the import failed: {error}")))?
+    joined.map_err(|error| Failure::no(format!("import task failed: {error}")))?
 }
 
 /// What the server has in the directory that the files go to at the moment. Files come directory
@@ -255,7 +255,7 @@ impl Tally {
         say!("tidings: {created} imported, {unchanged} unchanged, {refused} refused");
         if self.hidden > 0 {
             let hidden = self.hidden;
-            say!("tidings: {hidden} hidden files and folders were passed over");
+            say!("tidings: skipped {hidden} hidden files and directories");
         }
     }
 }

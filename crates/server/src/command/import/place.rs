@@ -84,8 +84,7 @@ async fn over_existing(
     if !update {
         let version = existing.version.unwrap_or_default();
         return Ok(Outcome::Refused(format!(
-            "there is a document with other content (version {version}); \
-             --update publishes over it"
+            "the document exists with different content (version {version}); --update replaces it"
         )));
     }
     draft.expected = existing.version;
@@ -132,17 +131,17 @@ fn refused(item: &Item, error: Error) -> Result<Outcome, Failure> {
 
 fn archived(item: &Item) -> String {
     let path = &item.path;
-    format!("the document is archived; bring it back with `tidings archive --undo {path}`")
+    format!("the document is archived; restore it with `tidings archive --undo {path}`")
 }
 
 /// Why a text is no document, told before it is sent.
 fn no_document(body: &[u8]) -> Option<String> {
     if body.is_empty() {
-        return Some("the file is empty, and a document is not".to_owned());
+        return Some("the file is empty".to_owned());
     }
     if body.len() > limits::BODY_LEN_MAX {
         let max = limits::BODY_LEN_MAX;
-        return Some(format!("the file is longer than {max} bytes"));
+        return Some(format!("the file exceeds the limit of {max} bytes"));
     }
     std::str::from_utf8(body)
         .is_err()

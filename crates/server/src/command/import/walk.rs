@@ -66,16 +66,16 @@ fn judge(entry: &DirEntry, dir: &DocPath) -> Result<(DocPath, bool), String> {
     let kind = entry.file_type().map_err(|error| error.to_string())?;
     let path = dir.child(name).map_err(|error| error.to_string())?;
     if kind.is_symlink() {
-        return Err("it is a link, and links are not followed".to_owned());
+        return Err("symbolic links are not followed".to_owned());
     }
     if kind.is_dir() {
         return Ok((path, true));
     }
     if !kind.is_file() {
-        return Err("it is no regular file".to_owned());
+        return Err("not a regular file".to_owned());
     }
     if !name.ends_with(".md") {
-        return Err("a document's name ends in .md".to_owned());
+        return Err("document names must end in .md".to_owned());
     }
     Ok((path, false))
 }

@@ -12,7 +12,7 @@ pub(super) const KEYS: &[Key] = &[
         "limits.channels",
         "histories",
         Kind::Count(1, MANY, |s| &mut s.channel_limits.histories),
-        "Topics whose history is kept; the one with the oldest event is forgotten first.",
+        "Maximum topics with a history. The one with the oldest event is evicted first.",
     ),
     key(
         "limits.channels",
@@ -20,24 +20,24 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Count(1, HISTORY_BYTES_MAX, |s| {
             &mut s.channel_limits.history_bytes
         }),
-        "Bytes of all histories together; the oldest events are forgotten first.",
+        "Maximum total size of all histories. The oldest events are evicted first.",
     ),
     key(
         "limits.channels",
         "ring_len",
         Kind::PowerOfTwo(16, 1 << 20, |s| &mut s.channel_limits.ring_len),
-        "Events that a watch may be behind before it is served from the history alone.",
+        "Number of events that a subscriber can lag before it must catch up from the history.",
     ),
     key(
         "limits.channels",
         "topics",
         Kind::Count(1, MANY, |s| &mut s.channel_limits.topics),
-        "Topics that all sockets together follow.",
+        "Maximum subscribed topics across all connections.",
     ),
     key(
         "limits.channels",
         "topics_per_socket",
         Kind::Count(1, MANY, |s| &mut s.channel_limits.topics_per_socket),
-        "Topics that one socket follows.",
+        "Maximum subscribed topics per connection.",
     ),
 ];

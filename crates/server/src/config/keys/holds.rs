@@ -12,41 +12,42 @@ pub(super) const KEYS: &[Key] = &[
         "proxy",
         "listen",
         Kind::Address(|s| &mut s.front.listen),
-        "Where clients of the back ends connect (TCP).",
+        "Listen address of the reverse proxy (TCP).",
     ),
     key(
         "proxy",
         "to",
         Kind::List(|s| &mut s.front.to),
-        "The back ends: `http://127.0.0.1:8000` for all requests, `/api=URL` or \
-         `app.example/api=URL` for some. An `https://` one may choose HTTP/2, an `h2c://` one \
-         speaks it without TLS. Without one there is no proxy.",
+        "Backends: `http://127.0.0.1:8000` for all requests, or `/api=URL` and \
+         `app.example/api=URL` to route by path and host. `https://` may negotiate HTTP/2; \
+         `h2c://` is HTTP/2 without TLS. If empty, nothing is proxied.",
     ),
     key(
         "proxy",
         "over_http",
         Kind::List(|s| &mut s.front.over_http),
-        "Paths such as `/chat`, with all below them, whose WebSockets reach their back ends as \
-         GRIP's WebSocket-over-HTTP.",
+        "Path prefixes, such as `/chat`, whose WebSockets are forwarded to the backend as HTTP \
+         requests (GRIP WebSocket-over-HTTP).",
     ),
     key(
         "proxy",
         "tls",
         Kind::Flag(|s| &mut s.front.tls),
-        "Clients connect over TLS, with the certificate of the Mark face.",
+        "Serve the proxy over TLS, using `serve.certificate`.",
     ),
     key(
         "proxy",
         "trust_forwarded",
         Kind::Flag(|s| &mut s.front.trusts_forwarded),
-        "Another proxy stands before this one, and its `X-Forwarded-*` are true. Otherwise they \
-         are replaced.",
+        "Trust incoming `X-Forwarded-*` headers instead of replacing them. Enable only behind \
+         another proxy.",
     ),
     key(
         "proxy",
         "grip_key",
         Kind::SharedKey(|s| &mut s.front.grip_key),
-        "The key that back ends check `Grip-Sig` with. Unset, nothing is signed.",
+        "Key for signing the `Grip-Sig` header sent to backends. If unset, requests are not \
+         signed.",
     ),
     key(
         "proxy",
@@ -58,134 +59,132 @@ pub(super) const KEYS: &[Key] = &[
         "proxy",
         "grant_path",
         Kind::OptionalText(|s| &mut s.front.grant_path),
-        "The path below which signed URLs open held streams without a question to a back end: \
-         with `/live` they are `/live/stream?g=…`.",
+        "Path prefix of signed URLs, which open held streams without a backend request. `/live` \
+         gives `/live/stream?g=…`.",
     ),
     key(
         "proxy",
         "grant_key",
         Kind::Secret(|s| &mut s.front.grant_key),
-        "The key that these URLs are signed with.",
+        "Key for signing and verifying signed URLs.",
     ),
     key(
         "proxy",
         "grant_key_previous",
         Kind::Secret(|s| &mut s.front.grant_key_previous),
-        "The key before it: what it has signed stays good for as long as it stands here.",
+        "Previous `grant_key`, for key rotation. Its URLs remain valid while this is set.",
     ),
     key(
         "proxy",
         "grant_cookie",
         Kind::Text(|s| &mut s.front.grant_cookie),
-        "The cookie of the session that a signed URL may be bound to.",
+        "Name of the session cookie that a signed URL can be bound to.",
     ),
     key(
         "proxy",
         "connect_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.front.limits.connect_timeout),
-        "How long a connection to a back end may take.",
+        "Timeout for connecting to a backend.",
     ),
     key(
         "proxy",
         "head_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.front.limits.head_timeout),
-        "How long a back end may take to begin its answer.",
+        "Timeout for a backend's response headers.",
     ),
     key(
         "proxy",
         "body_idle_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.front.limits.body_idle_timeout),
-        "How long a body may pause, the client's or the back end's.",
+        "Idle timeout for request and response bodies.",
     ),
     key(
         "proxy",
         "tunnel_idle_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.front.limits.tunnel_idle_timeout),
-        "How long nothing may pass on a WebSocket of a back end's own.",
+        "Idle timeout for WebSockets tunnelled to a backend.",
     ),
     key(
         "proxy",
         "idle_connections",
         Kind::Count(0, MANY, |s| &mut s.front.limits.idle_connections),
-        "Unused connections that are kept for each back end.",
+        "Maximum idle connections per backend.",
     ),
     key(
         "proxy",
         "idle_connection_timeout_ms",
         Kind::Millis(0, DAY_MS, |s| &mut s.front.limits.idle_connection_timeout),
-        "How long an unused connection is kept.",
+        "Time after which an idle backend connection is closed.",
     ),
     key(
         "holds",
         "journal",
         Kind::Flag(|s| &mut s.holds.journal),
-        "Publications to held streams are kept on disk, so that a restart is no gap.",
+        "Store messages for held streams on disk, so that clients can resume after a restart.",
     ),
     key(
         "holds",
         "publish_listen",
         Kind::Listener(|s| &mut s.holds.publish_listen),
-        "Where back ends publish without a token, as GRIP's libraries do (TCP). It is there when a \
-         back end is, or when it is set.",
+        "Listen address for unauthenticated GRIP publishing (TCP). Opened only if the proxy is \
+         configured or this key is set.",
     ),
     key(
         "holds",
         "notify_url",
         Kind::SharedKey(|s| &mut s.holds.notify_url),
-        "A Postgres database whose notifications are published, such as \
-         `postgres://app@127.0.0.1/app`: `NOTIFY tidings, \
-         '{\"channel\":\"prices\",\"event\":\"tick\",\"data\":\"42\"}'`. `sslmode` in it is \
-         libpq's: `prefer`, `require` or `disable`.",
+        "Postgres database whose notifications are published, such as \
+         `postgres://app@127.0.0.1/app`. Example: `NOTIFY tidings, \
+         '{\"channel\":\"prices\",\"event\":\"tick\",\"data\":\"42\"}'`. As in libpq, `sslmode` is \
+         `prefer`, `require` or `disable`.",
     ),
     key(
         "holds",
         "notify_root",
         Kind::Root(|s| &mut s.holds.notify_root),
-        "Who vouches for that database: the system's roots, or a file in PEM form with a root or \
-         with the database's own certificate. TLS is required then. Unset, any certificate is \
-         good.",
+        "Trust anchor for Postgres: the system's root CAs, or a PEM file with a CA or the server's \
+         certificate. Makes TLS mandatory. If unset, the certificate is not verified.",
     ),
     key(
         "holds",
         "notify_channel",
         Kind::Text(|s| &mut s.holds.notify_channel),
-        "The name under which the database sends them.",
+        "Postgres channel to `LISTEN` on.",
     ),
     key(
         "holds",
         "replay_frames",
         Kind::Count(0, MANY, |s| &mut s.holds.limits.replay_frames),
-        "Publications that are kept of each channel for clients that come back. With 0 each of \
-         them is told a gap.",
+        "Messages kept per channel for replay. With 0, reconnecting clients receive a gap.",
     ),
     key(
         "holds",
         "replay_bytes",
         Kind::Count(1 << 20, BYTES_MAX, |s| &mut s.holds.limits.replay_bytes),
-        "Bytes of all that is kept.",
+        "Maximum total size of the replay buffers.",
     ),
     key(
         "holds",
         "replay_age_ms",
         Kind::Millis(1, 365 * DAY_MS, |s| &mut s.holds.limits.replay_age),
-        "How long something is kept at most.",
+        "Maximum age of a message kept for replay.",
     ),
     key(
         "holds",
         "replay_channels",
         Kind::Count(1, MANY, |s| &mut s.holds.limits.replay_channels),
-        "Channels of which something is kept.",
+        "Maximum channels with a replay buffer.",
     ),
     key(
         "holds",
         "journal_bytes",
         Kind::Count64(16 << 20, BYTES_MAX, |s| &mut s.holds.limits.journal_bytes),
-        "Bytes of the journal on disk, above which its oldest part goes.",
+        "Journal size above which the oldest segment is deleted.",
     ),
     key(
         "holds",
         "ring_len",
         Kind::PowerOfTwo(16, 1 << 20, |s| &mut s.holds.limits.ring_len),
-        "Publications that a stream may be behind before it is served from what is kept.",
+        "Number of messages that a stream can lag before it must catch up from the replay buffer.",
     ),
 ];

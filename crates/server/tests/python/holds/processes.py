@@ -134,9 +134,9 @@ class Tidings(Front):
             self.process = subprocess.Popen(
                 command, cwd=self.folder, env=environment, stderr=out
             )
-        banner = wait_for(lambda: "Type next" in (text := log.read_text()) and text)
-        self.api = re.search(r"open +(http://[\d.:]+)", banner)[1]
-        self.url = re.search(r"in front +(https?://[\d.:]+)", banner)[1]
+        banner = wait_for(lambda: "Try these" in (text := log.read_text()) and text)
+        self.api = re.search(r"API +(http://[\d.:]+)", banner)[1]
+        self.url = re.search(r"proxy +(https?://[\d.:]+)", banner)[1]
         self.admin = re.search(r"health +(http://[\d.:]+)", banner)[1]
         self.door = re.search(r"publish +(http://[\d.:]+)", banner)[1]
 

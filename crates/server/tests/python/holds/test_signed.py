@@ -49,5 +49,5 @@ def test_a_signed_url_opens_a_stream_for_its_session(plain, session):
 def test_what_can_not_be_signed_is_refused():
     refused = by_command("news", PROXY_GRANT_PATH="/live")
     assert refused.returncode == 2
-    assert "proxy.grant_key go together" in refused.stderr
+    assert "proxy.grant_key must be set together" in refused.stderr
     assert "set proxy.grant_path and proxy.grant_key" in by_command("news").stderr

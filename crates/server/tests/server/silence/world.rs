@@ -69,7 +69,12 @@ impl World {
     /// Runs `tidings token …` on the data directory, waits until the server has taken what it did,
     /// and gives what it printed.
     pub(crate) async fn token(&self, arguments: &[&str]) -> String {
-        let taken = || self.server.log().matches("took the tokens file").count();
+        let taken = || {
+            self.server
+                .log()
+                .matches("reloaded the tokens file")
+                .count()
+        };
         let before = taken();
         let output = Command::new(TIDINGS)
             .args(["token", "--data"])
