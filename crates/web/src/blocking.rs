@@ -11,7 +11,7 @@ pub(crate) async fn run<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Fault> {
     tokio::task::spawn_blocking(work).await.map_err(|failure| {
-        error!(%failure, "{what}");
+        error!(%failure, task = what, "blocking task failed");
         Fault::new(Code::Internal)
     })
 }

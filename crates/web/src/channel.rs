@@ -25,9 +25,9 @@ use crate::{schema, upload};
 /// The largest data, and the names around it.
 const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
 
-const NAME: Parameter = Parameter::path("name", "The channel.");
+const NAME: Parameter = Parameter::path("name", "The channel name.");
 
-const ABOUT: &str = "The params of the channel stand in the query.";
+const ABOUT: &str = "Pass the channel's parameters in the query string.";
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -41,7 +41,7 @@ pub(crate) const ROUTES: &[Route] = &[
         body: Some(Content::of::<Event>()),
         answers: &[Reply {
             status: 200,
-            about: "It was published; with its position, if the channel keeps a history.",
+            about: "Published. Includes the cursor if the channel keeps a history.",
             content: &[Content::of::<Published>()],
             headers: &[],
         }],
@@ -58,13 +58,13 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/v1/channels/{name}/presence",
         id: "readRoster",
-        summary: "Who follows a channel",
+        summary: "List a channel's members",
         about: ABOUT,
         parameters: &[NAME],
         open_query: true,
         answers: &[Reply {
             status: 200,
-            about: "At most 256 members, and how many there are in all.",
+            about: "Up to 256 members, and the total count.",
             content: &[Content::of::<Roster>()],
             headers: &[],
         }],
@@ -131,7 +131,7 @@ async fn roster(call: Call) -> Result<Answer, Fault> {
     may(&call, &hub, Right::Join, &scope).await?;
     let topic = hub.topic(&scope).map_err(refused)?;
     if !topic.declaration().has_presence() {
-        let detail = "members of this channel are not told of each other";
+        let detail = "presence is disabled for this channel (`channels.NAME.presence`)";
         return Err(Fault::detailed(Code::NotFound, detail));
     }
     let Some(roster) = hub.roster(&topic) else {

@@ -84,7 +84,7 @@ pub(crate) async fn serve_tls(stream: TcpStream, mut client: Client, acceptor: T
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             face.metrics.handshakes_failed.inc();
-            return debug!(peer = %client.peer.addr, %error, "a handshake failed");
+            return debug!(peer = %client.peer.addr, %error, "TLS handshake failed");
         }
         Err(_) => {
             face.metrics.handshakes_failed.inc();
@@ -263,5 +263,5 @@ fn tell_end(face: &Face, peer: &Peer, result: hyper::Result<()>) {
     if error.is_parse() {
         face.metrics.malformed.inc();
     }
-    debug!(peer = %peer.addr, %error, "the connection is over");
+    debug!(peer = %peer.addr, %error, "connection closed with an error");
 }

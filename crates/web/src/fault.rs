@@ -50,159 +50,161 @@ codes! {
         "the document is archived"
         "unarchive it first with POST ?unarchive, or read a version with ?version=";
     BackEndBroken "back-end-broken" BAD_GATEWAY
-        "the back end broke off before it had answered"
-        "see the log of the back end; try again";
+        "the backend connection failed before the response was complete"
+        "check the backend's log and retry";
     BackEndSilent "back-end-silent" GATEWAY_TIMEOUT
-        "the back end did not answer in time"
-        "see what the back end waits for; try again";
+        "the backend response timed out"
+        "check the backend, or raise `proxy.head_timeout_ms`";
     BackEndUnreachable "back-end-unreachable" BAD_GATEWAY
-        "the back end can't be reached"
-        "start it, or correct where the proxy looks for it";
+        "cannot connect to the backend"
+        "start the backend, or correct its address in `proxy.to`";
     BadBody "bad-body" BAD_REQUEST
-        "the body can't be read as what this route takes"
-        "see /v1/docs for the body of this route";
+        "invalid request body"
+        "see /v1/docs for the body that this route accepts";
     BadDocument "bad-document" UNPROCESSABLE_ENTITY
-        "the document breaks the contract of a document"
-        "change what the detail names";
+        "invalid document"
+        "correct the problem described in `detail`";
     BadFrame "bad-frame" BAD_REQUEST
-        "the frame can't be read"
-        "send one JSON object of the sync protocol; see docs/protocol/sync.md";
+        "invalid frame"
+        "send one JSON object per frame; see docs/protocol/sync.md";
     BadHost "bad-host" BAD_REQUEST
-        "the request does not name one host"
-        "send one Host field";
+        "the Host header is missing, repeated or invalid"
+        "send exactly one valid Host header";
     BadIdempotencyKey "bad-idempotency-key" BAD_REQUEST
-        "the Idempotency-Key can't be used"
+        "invalid Idempotency-Key header"
         "send one header of 1 to 255 printable ASCII characters";
     BadInstruction "bad-instruction" BAD_GATEWAY
-        "the back end asked to hold this in a way that can't be followed"
-        "correct the fields of its answer; the detail names what is wrong";
+        "the backend sent an invalid hold instruction"
+        "correct the backend's response as described in `detail`";
     BadParameter "bad-parameter" BAD_REQUEST
-        "a parameter can't be used"
-        "correct the parameter that the detail names";
+        "invalid parameter"
+        "correct the parameter named in `detail`";
     BadPath "bad-path" BAD_REQUEST
-        "the path can't be read"
+        "invalid path"
         "percent-encode the path once, as UTF-8";
     BadRequest "bad-request" BAD_REQUEST
-        "the request breaks the grammar of HTTP"
-        "correct the client, or what changes its requests on the way";
+        "malformed HTTP request"
+        "check the client and any proxy that rewrites its requests";
     BadScope "bad-scope" BAD_REQUEST
-        "the scope can't be watched"
-        "write it as `doc:/notes/` or `channel:room?id=42`";
+        "invalid scope"
+        "use the form `doc:/notes/` or `channel:room?id=42`";
     Busy "busy" SERVICE_UNAVAILABLE
-        "the server works on as much as it may at once"
-        "come back after the time in Retry-After";
+        "the server is at capacity"
+        "retry after the delay in Retry-After";
     Collision "collision" CONFLICT
-        "another document or directory is in the way"
+        "the path conflicts with an existing document or directory"
         "choose a path that is not above or below a document";
     ConditionFailed "condition-failed" PRECONDITION_FAILED
-        "the document is not at the version that the request names"
-        "read it again and apply the change to what is there";
+        "the document is not at the expected version"
+        "read the current version and reapply the change";
     Draining "draining" SERVICE_UNAVAILABLE
-        "the server is about to leave"
-        "come back after the time in Retry-After";
+        "the server is shutting down"
+        "retry after the delay in Retry-After";
     Encoded "encoded-body" UNSUPPORTED_MEDIA_TYPE
-        "the body is compressed"
-        "send the body as it is, without Content-Encoding";
+        "compressed request bodies are not supported"
+        "send the body uncompressed, without Content-Encoding";
     ForeignHost "foreign-host" MISDIRECTED_REQUEST
-        "a development server answers to the names of this machine only"
+        "a development server accepts only local host names"
         "use localhost or 127.0.0.1, or run with tokens instead of --dev";
     ForeignOrigin "foreign-origin" FORBIDDEN
-        "a page of another origin may not use this server"
+        "requests from this origin are not allowed"
         "add the page's origin to `serve.origins`";
     ForwardedRequest "forwarded-request" FORBIDDEN
         "a server without access control does not accept requests from a proxy"
         "run `tidings token add`, or start with --dev to give the proxy's clients full access";
     GrantExpired "grant-expired" UNAUTHORIZED
-        "the time of this URL is over"
-        "ask the application for another one";
+        "the signed URL has expired"
+        "request a new URL from the application";
     GrantInvalid "grant-invalid" UNAUTHORIZED
-        "this URL opens no stream"
-        "use it as the application gave it, in the browser that it was given to";
+        "invalid signed URL"
+        "use the URL unmodified, in the browser that it was issued to";
     HeadTooLarge "head-too-large" REQUEST_HEADER_FIELDS_TOO_LARGE
-        "the head of the request has too many fields or bytes"
-        "send fewer or shorter header fields";
+        "the request headers exceed the size or count limit"
+        "send fewer or shorter headers, or raise `limits.web.head_bytes` or \
+         `limits.web.head_fields`";
     HelloRequired "hello-required" BAD_REQUEST
-        "a socket says hello first"
+        "the first frame must be `hello`"
         "send {\"t\":\"hello\",\"v\":1} before anything else";
     IdempotencyKeyInProgress "idempotency-key-in-progress" CONFLICT
-        "the first request with this Idempotency-Key still runs"
-        "repeat the request when that one is done";
+        "a request with this Idempotency-Key is still in progress"
+        "retry after that request completes";
     IdempotencyKeyReused "idempotency-key-reused" CONFLICT
-        "this Idempotency-Key was used with another request"
-        "use a fresh key for another request";
+        "this Idempotency-Key was already used for a different request"
+        "use a new key for each distinct request";
     Internal "internal" INTERNAL_SERVER_ERROR
-        "the server failed"
-        "see the server's log";
+        "internal server error"
+        "check the server log";
     KeysUnavailable "keys-unavailable" SERVICE_UNAVAILABLE
         "the token's signing key has not been fetched from the identity provider yet"
         "retry after the time in Retry-After; if it persists, check /readyz/issuer";
     ManyFeeds "many-feeds" BAD_REQUEST
-        "the scopes belong to different feeds, and one id can't say where all of them stand"
-        "open a stream for each, or use the socket, where each has its own position";
+        "one stream cannot watch scopes from different feeds"
+        "open one stream per feed, or use the WebSocket at /v1/socket";
     MethodNotAllowed "method-not-allowed" METHOD_NOT_ALLOWED
-        "this route does not take the method"
-        "use a method that Allow lists";
+        "method not allowed on this route"
+        "use a method listed in the Allow header";
     NoTokens "no-tokens" FORBIDDEN
-        "nothing can be written, for there are no tokens"
-        "make one with `tidings token add`";
+        "writes are disabled because no tokens are configured"
+        "create a token with `tidings token add`";
     NobodyListens "nobody-listens" CONFLICT
-        "no stream is held on this channel, and it was asked not to publish then"
-        "publish without `must_reach`, or later";
+        "the channel has no subscribers and `must_reach` is set"
+        "retry later, or publish without `must_reach`";
     NotFound "not-found" NOT_FOUND
-        "there is nothing that may be seen at this path"
-        "check the path, and whether the token may read there";
+        "not found"
+        "check the path and that you have permission to read it";
     NotPermitted "not-permitted" FORBIDDEN
-        "the token does not allow this"
-        "use a token that does; GET /v1/whoami tells what this one allows";
+        "permission denied"
+        "send a token with the required permission; GET /v1/whoami shows your permissions";
     OutcomeUnknown "outcome-unknown" CONFLICT
-        "the server stopped while the first request with this key ran, and can't tell what became \
-         of it"
-        "look at the document, and use a fresh key if the write is still wanted";
+        "the server stopped during the first request with this key, so its outcome is unknown"
+        "read the document, and retry with a new key if the write was not applied";
     PolicyUndecided "policy-undecided" SERVICE_UNAVAILABLE
-        "the policy of the channel could not decide"
-        "try again";
+        "the channel's authorisation policy could not be evaluated"
+        "retry; if it persists, check the server log";
     RateLimited "rate-limited" TOO_MANY_REQUESTS
-        "there are too many requests"
-        "come back after the time in Retry-After";
+        "rate limit exceeded"
+        "retry later, or raise `limits.web.rate_per_second` (HTTP) or \
+         `limits.web.frames_per_second` (WebSocket)";
     SlowBody "slow-body" REQUEST_TIMEOUT
-        "the body did not arrive in time"
-        "send it again over a better line";
+        "timed out reading the request body"
+        "retry, or raise `limits.web.request_timeout_ms`";
     StorageFull "storage-full" INSUFFICIENT_STORAGE
-        "there is no room to store this"
-        "ask the operator for room";
+        "the server's storage is full"
+        "ask the operator to free disk space";
     SubscriptionLimit "subscription-limit" TOO_MANY_REQUESTS
-        "there are as many subscriptions as there may be"
-        "unsubscribe from what is no longer needed";
+        "subscription limit reached"
+        "unsubscribe from unused scopes; the limits per connection are \
+         `limits.web.watches_per_socket` and `limits.channels.topics_per_socket`";
     SubscriptionTaken "subscription-taken" CONFLICT
-        "a subscription of this scope is being decided"
-        "wait for the answer to the first one";
+        "a subscription to this scope is already pending"
+        "wait for the response to the first request";
     TooLarge "too-large" PAYLOAD_TOO_LARGE
-        "the body is longer than the limit"
-        "send less; the detail names the limit";
+        "the body is too large"
+        "reduce it to the limit given in `detail`";
     Unauthorized "unauthorized" UNAUTHORIZED
-        "this needs a token"
-        "send Authorization: Bearer with a token that is in force";
+        "authentication required"
+        "send a valid token as `Authorization: Bearer TOKEN`";
     UndeclaredEvent "undeclared-event" BAD_REQUEST
-        "the channel has no such event"
-        "add the event to the channel's events";
+        "the channel does not declare this event"
+        "add the event to `channels.NAME.events`";
     UnknownFrame "unknown-frame" BAD_REQUEST
-        "the kind of the frame is not known"
-        "see docs/protocol/sync.md for the kinds";
+        "unknown frame type"
+        "see docs/protocol/sync.md for the frame types";
     UnknownParameter "unknown-parameter" BAD_REQUEST
-        "a parameter is not known here"
-        "leave it out; /v1/docs lists the parameters of each route";
+        "unknown parameter"
+        "remove it; /v1/docs lists the parameters of each route";
     UnknownVersion "unknown-version" BAD_REQUEST
-        "this version of the sync protocol is not spoken"
-        "speak version 1";
+        "unsupported sync protocol version"
+        "use version 1";
     Unready "unready" SERVICE_UNAVAILABLE
-        "the server can't write any more until it is restarted"
-        "tell the operator";
+        "writes are disabled until the server restarts"
+        "ask the operator to check the server log and restart the server";
     UpgradeRequired "upgrade-required" UPGRADE_REQUIRED
-        "this path is for WebSocket"
-        "open it with a WebSocket client";
+        "this route requires a WebSocket upgrade"
+        "connect with a WebSocket client";
     UriTooLong "uri-too-long" URI_TOO_LONG
-        "the target of the request is too long"
-        "ask for less at once";
+        "the request URI is too long"
+        "shorten the path or the query string";
 }
 
 /// A refusal of one request.

@@ -64,10 +64,7 @@ async fn publish_by(
     let now = face.streams.now().elapsed;
     let published = if hub.is_durable() {
         let hub = hub.clone();
-        blocking::run("publish to those who are held", move || {
-            publishing(&hub, now)
-        })
-        .await?
+        blocking::run("publish to held streams", move || publishing(&hub, now)).await?
     } else {
         publishing(hub, now)
     };

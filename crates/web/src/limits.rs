@@ -185,16 +185,16 @@ impl Limits {
 #[non_exhaustive]
 pub enum LimitsError {
     /// The largest answer would never be sent.
-    #[error("answer_bytes must be at least 4 MiB, the longest answer")]
+    #[error("answer_bytes must be at least 4 MiB to fit the largest response")]
     AnswerBytes,
     /// Sockets would be idle before they could answer a heartbeat, or end before they heard one.
-    #[error("heartbeat must be at most half of idle_timeout, and shorter than lifetime")]
+    #[error("heartbeat_ms must be at most half of idle_timeout_ms and less than lifetime_ms")]
     Heartbeat,
     /// Fewer bytes than HTTP/1 reads at once.
     #[error("head_bytes must be at least 8 KiB")]
     HeadBytes,
     /// A count that nothing can reach.
-    #[error("a limit is above 2^31")]
+    #[error("answer_bytes, connections, requests and uploads must be less than 2^31")]
     TooLarge,
     /// Nothing would be served.
     #[error("{0} must not be zero")]

@@ -53,7 +53,7 @@ impl Metrics {
         let streams = StreamMetrics::register(registry);
         let web = registry.sub_registry_with_prefix("tidings_web");
         let refusals: Family<Refused, Counter> =
-            add(web, "refusals", "Refusals by the limit that was met");
+            add(web, "refusals", "Rejections, by the limit reached");
         for limit in Limit::ALL {
             // Each has its series from the start, so that its first refusal is a change.
             let limit = limit.as_str();
@@ -61,32 +61,20 @@ impl Metrics {
         }
         Self {
             connections: add(web, "connections", "Open connections"),
-            handshakes_failed: add(
-                web,
-                "handshakes_failed",
-                "TLS handshakes that ended without a connection",
-            ),
+            handshakes_failed: add(web, "handshakes_failed", "Failed TLS handshakes"),
             foreign: add(
                 web,
                 "foreign",
-                "Requests of a foreign host or origin refused",
+                "Requests rejected by host, origin or proxy checks",
             ),
             malformed: add(
                 web,
                 "malformed",
-                "Connections ended by a request that is none",
+                "Connections closed after a malformed request",
             ),
-            replayed: add(
-                web,
-                "replayed",
-                "Writes answered from their idempotency key",
-            ),
+            replayed: add(web, "replayed", "Responses replayed for an idempotency key"),
             streams,
-            links: add(
-                web,
-                "links",
-                "Links of held streams that were asked, by outcome",
-            ),
+            links: add(web, "links", "Grip-Link requests, by outcome"),
             requests: add(web, "requests", "Requests by route and status"),
             refusals,
             total: Arc::default(),

@@ -50,10 +50,10 @@ pub struct Origins {
 #[non_exhaustive]
 pub enum OriginsError {
     /// `*` beside others: it can't go with credentials, and theirs would be lost in it.
-    #[error("`*` stands alone or not at all")]
+    #[error("`*` cannot be combined with other origins")]
     AnyBesideOthers,
     /// Not the form in which browsers send an origin.
-    #[error("`{0}` is no origin: write scheme://host or scheme://host:port in lower case")]
+    #[error("invalid origin `{0}`: use scheme://host or scheme://host:port in lower case")]
     Origin(String),
 }
 

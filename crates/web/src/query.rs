@@ -19,7 +19,7 @@ pub(crate) fn decode(raw: &str) -> Result<String, Fault> {
         )
     })?;
     let decoded = percent_decode_str(raw).decode_utf8();
-    let text = decoded.map_err(|_| Fault::detailed(Code::BadPath, "it is not UTF-8"))?;
+    let text = decoded.map_err(|_| Fault::detailed(Code::BadPath, "invalid UTF-8"))?;
     Ok(text.into_owned())
 }
 
@@ -45,7 +45,8 @@ impl Query {
         let mut pairs = Vec::new();
         for piece in pieces {
             if pairs.len() == PARAMETERS_MAX {
-                return Err(bad("there are too many parameters"));
+                let detail = format!("more than {PARAMETERS_MAX} query parameters");
+                return Err(Fault::detailed(Code::BadParameter, detail));
             }
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
             let read = |text: &str| {
@@ -105,7 +106,7 @@ impl Query {
             None => Ok(first),
             Some(_) => Err(Fault::detailed(
                 Code::BadParameter,
-                format!("`{name}` stands there more than once"),
+                format!("`{name}` is given more than once"),
             )),
         }
     }
@@ -139,7 +140,7 @@ impl Query {
         number.map(Some).ok_or_else(|| {
             let (least, most) = (range.start(), range.end());
             let wanted = match most {
-                &u64::MAX => format!("`{name}` must be an integer from {least}"),
+                &u64::MAX => format!("`{name}` must be an integer of at least {least}"),
                 most => format!("`{name}` must be an integer from {least} to {most}"),
             };
             Fault::detailed(Code::BadParameter, wanted)

@@ -122,7 +122,7 @@ fn caller(face: &Face, route: &Route, head: &Parts, query: &Query) -> Result<Who
     match in_query {
         Some(_) if !face.streams.query_tokens => Err(Fault::detailed(
             Code::BadParameter,
-            "`token` is not taken here; it would stand in logs",
+            "`token` in the URL is disabled; use Authorization or set `serve.query_tokens`",
         )),
         Some(token) => Who::identify(face, Some(token)),
         None => Who::of_head(face, head),
@@ -151,7 +151,7 @@ fn admit(face: &Face, head: &Parts) -> Result<(), Fault> {
     }
     let mut transfers = head.headers.get_all(TRANSFER_ENCODING).iter();
     if transfers.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
-        let detail = "of the codings of a transfer only `chunked` is undone";
+        let detail = "only `Transfer-Encoding: chunked` is supported";
         return Err(Fault::detailed(Code::Encoded, detail));
     }
     Ok(())

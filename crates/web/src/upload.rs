@@ -39,7 +39,7 @@ async fn read(call: &mut Call, len_max: usize) -> Result<Upload, Fault> {
     let face = call.face.clone();
     let too_large = || {
         face.metrics.refused(Limit::BodyBytes);
-        let detail = format!("a body has at most {len_max} bytes");
+        let detail = format!("the limit is {len_max} bytes");
         Fault::detailed(Code::TooLarge, detail)
     };
     let late = |limit| {
@@ -88,7 +88,7 @@ async fn next(body: &mut Incoming) -> Result<Option<Bytes>, Fault> {
                     return Ok(Some(piece));
                 }
             }
-            Some(Err(_)) => return Err(Fault::detailed(Code::BadBody, "it ended early")),
+            Some(Err(_)) => return Err(Fault::detailed(Code::BadBody, "the body is truncated")),
         }
     }
 }

@@ -110,7 +110,7 @@ impl WebTokens {
                     return Fault::new(Code::KeysUnavailable).retry_after(RETRY_SOON);
                 }
             }
-            Fault::detailed(Code::Unauthorized, format!("the token: {error}"))
+            Fault::detailed(Code::Unauthorized, format!("token rejected: {error}"))
         })
     }
 }
@@ -150,7 +150,7 @@ fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Fault> {
         return Ok(None);
     };
     if fields.next().is_some() {
-        let detail = "Authorization stands there more than once";
+        let detail = "the request has more than one Authorization header";
         return Err(Fault::detailed(Code::Unauthorized, detail));
     }
     let token = field.to_str().ok().and_then(|text| {
@@ -176,7 +176,7 @@ fn in_cookie<'a>(face: &'a Face, head: &'a Parts) -> Result<Option<&'a str>, Fau
     let token = tokens.next();
     // Another host of the same site may have set one of them.
     if tokens.any(|other| Some(other) != token) {
-        let detail = format!("the cookie `{name}` stands there with two values");
+        let detail = format!("the cookie `{name}` has conflicting values");
         return Err(Fault::detailed(Code::Unauthorized, detail));
     }
     Ok(token)

@@ -13,12 +13,12 @@ use crate::route::{BLANK, Content, Reply, Route};
 pub(crate) const ROUTES: &[Route] = &[Route {
     template: "/v1/whoami",
     id: "whoami",
-    summary: "The caller's grants",
-    about: "Says whom the server takes the caller for and what the caller's token allows. Places \
-            that are not closed can be read without one.",
+    summary: "Get the caller's identity and permissions",
+    about: "Returns the caller's claims and the path patterns that the token grants. Unprotected \
+            paths are readable without a token.",
     answers: &[Reply {
         status: 200,
-        about: "Who the caller is.",
+        about: "The identity and permissions.",
         content: &[Content::of::<WhoAmI<'_>>()],
         headers: &[],
     }],

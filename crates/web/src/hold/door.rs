@@ -90,10 +90,10 @@ pub(super) async fn read(face: &Face, body: Incoming) -> Result<Bytes, Fault> {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
             face.metrics.refused(Limit::BodyBytes);
-            let detail = format!("a publication has at most {PUBLICATION_BYTES_MAX} bytes");
+            let detail = format!("the limit is {PUBLICATION_BYTES_MAX} bytes");
             Err(Fault::detailed(Code::TooLarge, detail))
         }
-        Ok(Err(_)) => Err(Fault::detailed(Code::BadBody, "it ended early")),
+        Ok(Err(_)) => Err(Fault::detailed(Code::BadBody, "the body is truncated")),
         Err(_) => Err(Code::SlowBody.into()),
     }
 }

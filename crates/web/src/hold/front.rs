@@ -162,7 +162,7 @@ async fn pass_on(
     let (mut head, body) = forwarded.response.into_parts();
     let refused = |fault: holds::Fault| {
         let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
-        warn!(back_end, path, %fault, "an instruction can't be followed");
+        warn!(back_end, path, %fault, "invalid hold instruction from the backend");
         Fault::detailed(Code::BadInstruction, fault.to_string())
     };
     let instruction = Instruction::take(head.status, &mut head.headers).map_err(refused)?;
@@ -173,7 +173,7 @@ async fn pass_on(
         Instruction::Pass => return Ok(asked.pass(head, body)),
         Instruction::Void(fault) => {
             let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
-            warn!(back_end, path, %fault, "an answer is not held");
+            warn!(back_end, path, %fault, "hold instruction ignored; forwarding the response");
             return Ok(asked.pass(head, body));
         }
         Instruction::InBody if asked.method == Method::HEAD => {
@@ -283,13 +283,13 @@ fn splice(face: &Arc<Face>, asked: &Asked, head: Parts, tunnel: Tunnel) -> Resul
     let Some(upgrade) = asked.upgrade.clone() else {
         return Err(Fault::detailed(
             Code::BackEndBroken,
-            "it switched protocols unasked",
+            "unexpected 101 Switching Protocols",
         ));
     };
     tracker.spawn(async move {
         match upgrade.await {
             Ok(upgraded) => join(tunnel, TokioIo::new(upgraded), &stopping).await,
-            Err(error) => debug!(%error, "an upgrade failed"),
+            Err(error) => debug!(%error, "connection upgrade failed"),
         }
     });
     Ok(reply(head, answer::nothing()))
@@ -304,7 +304,7 @@ async fn join(
     tokio::select! {
         spliced = tunnel.splice(client) => {
             if let Err(error) = spliced {
-                debug!(%error, "a tunnel broke");
+                debug!(%error, "proxy tunnel failed");
             }
         }
         () = stopping.cancelled() => {}
@@ -315,9 +315,9 @@ async fn join(
 pub(super) fn told(failure: &Failure) -> Fault {
     if let Some(back_end) = failure.back_end() {
         let source = std::error::Error::source(failure).map(ToString::to_string);
-        warn!(back_end, error = %failure, source, "a request has no answer");
+        warn!(back_end, error = %failure, source, "proxy request failed");
     } else {
-        debug!(error = %failure, "a request has no answer");
+        debug!(error = %failure, "proxy request failed");
     }
     let code = match failure {
         Failure::Broken { .. } => Code::BackEndBroken,

@@ -85,7 +85,7 @@ impl Origin {
     /// Asks for what `question` says, or waits with whoever asks that already.
     pub(super) fn ask(&self, face: &Arc<Face>, question: Question) -> Answer {
         let Some(uri) = resolve(&self.uri, &question.uri) else {
-            warn!(link = ?question.uri, "a link is no URI");
+            warn!(link = ?question.uri, "Grip-Link is not a valid URL");
             face.metrics.linked("failed");
             // Retrying cannot help, so the stream ends and its client reconnects.
             return watch::channel(Some(Reply::More(None, Bytes::new()))).1;
@@ -143,7 +143,7 @@ impl Origin {
             tokio::select! {
                 asked = front.proxy.ask(request(Method::POST, &uri, headers)) => {
                     if let Err(error) = asked {
-                        debug!(%error, "a back end could not be told that a client left");
+                        debug!(%error, "cannot notify the backend of a client disconnect");
                     }
                 }
                 () = face.stopping.cancelled() => {}
@@ -202,7 +202,7 @@ async fn fetch(face: &Face, key: &Key, is_tls: bool) -> Reply {
     let (mut head, body) = match answered.await {
         Ok(answered) => answered.into_parts(),
         Err(error) => {
-            warn!(path, %error, "a link has no answer");
+            warn!(path, %error, "Grip-Link request failed");
             return Reply::Failed;
         }
     };
@@ -211,7 +211,7 @@ async fn fetch(face: &Face, key: &Key, is_tls: bool) -> Reply {
             path,
             status = head.status.as_u16(),
             reason,
-            "a link can't be followed"
+            "invalid Grip-Link response"
         );
         Reply::Failed
     };
@@ -221,7 +221,7 @@ async fn fetch(face: &Face, key: &Key, is_tls: bool) -> Reply {
     }
     let encoding = head.headers.get(CONTENT_ENCODING);
     if !head.status.is_success() || encoding.is_some_and(|it| it != "identity") {
-        return refused("its status or its encoding".to_owned());
+        return refused("expected an uncompressed 2xx response".to_owned());
     }
     let instruction = Instruction::take(head.status, &mut head.headers);
     let words = match stream::collect(body).await {
@@ -239,7 +239,7 @@ async fn fetch(face: &Face, key: &Key, is_tls: bool) -> Reply {
     };
     match &hold {
         Some(hold) if !matches!(hold.mode, Mode::Link | Mode::Stream) => {
-            refused("it holds something else than a stream".to_owned())
+            refused("the hold mode must be `stream`".to_owned())
         }
         _ => Reply::More(hold, words),
     }

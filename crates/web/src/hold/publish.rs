@@ -17,20 +17,20 @@ use crate::limits::PUBLICATION_BYTES_MAX;
 use crate::route::{BLANK, Content, Parameter, Reply, Route, Shape};
 use crate::{stream, upload};
 
-const CHANNEL: Parameter = Parameter::path("channel", "The channel of held streams.");
+const CHANNEL: Parameter = Parameter::path("channel", "The hold channel name.");
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         template: "/v1/holds/{channel}",
         id: "positionOfHolds",
-        summary: "Ask where held streams stand",
-        about: "A page that is made after this and follows the channel with the id as `?since=` \
-                misses nothing that is published in between.",
+        summary: "Get a hold channel's current position",
+        about: "Call this before rendering a page, then subscribe with the returned id as \
+                `?since=` to receive the events published in between.",
         parameters: &[CHANNEL],
         answers: &[Reply {
             status: 200,
-            about: "The id of what was published last, and how many streams are held there.",
+            about: "The latest event id and the number of subscribers on the channel.",
             content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],
@@ -43,24 +43,24 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/v1/holds/{channel}",
         id: "publishToHolds",
         summary: "Publish to held streams",
-        about: "Everybody whose stream a back end has held on this channel is told one event.",
+        about: "Sends one event to every stream that a backend holds on this channel.",
         parameters: &[
             CHANNEL,
             Parameter::query(
                 "also",
                 Shape::List,
-                "Further channels; who is on several is told once.",
+                "Additional channels. A subscriber to several receives the event once.",
             ),
             Parameter::query(
                 "must_reach",
                 Shape::Flag,
-                "Publishes only if somebody is held there.",
+                "Publish only if there is at least one subscriber.",
             ),
         ],
         body: Some(Content::of::<HoldEvent>()),
         answers: &[Reply {
             status: 200,
-            about: "It was published: its id, and how many streams it concerned.",
+            about: "The event id and the number of receivers.",
             content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],
@@ -81,14 +81,14 @@ pub(crate) const ROUTES: &[Route] = &[
         method: Method::DELETE,
         template: "/v1/holds/{channel}",
         id: "endHolds",
-        summary: "End held streams",
-        about: "Ends the streams and sockets on this channel whose session has everything that the \
-                query says, such as `?user=42`; all of them without a query.",
+        summary: "Close held streams",
+        about: "Closes the streams and WebSockets on this channel whose session metadata matches \
+                every query parameter, such as `?user=42`. Without a query, closes all of them.",
         parameters: &[CHANNEL],
         open_query: true,
         answers: &[Reply {
             status: 200,
-            about: "They end after what was published before.",
+            about: "The streams close after earlier events are delivered.",
             content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],

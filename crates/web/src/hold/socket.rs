@@ -107,7 +107,7 @@ pub(super) async fn open_over_http(face: &Arc<Face>, asked: &Asked) -> Result<An
     let now = face.streams.now().elapsed;
     if let Err(trouble) = socket.opened(&head.headers, &body, now) {
         let path = asked.uri.path();
-        warn!(path, %trouble, "a socket can't be opened");
+        warn!(path, %trouble, "invalid backend response to a WebSocket handshake");
         return Err(Fault::detailed(Code::BadInstruction, trouble.to_string()));
     }
     let serving = Serving::new(face, socket, outlet, back_end, admitted);

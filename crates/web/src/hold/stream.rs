@@ -115,7 +115,7 @@ pub(super) async fn begun(
 ) -> Result<(Bytes, bool), Fault> {
     let encoding = headers.get(CONTENT_ENCODING);
     if encoding.is_some_and(|encoding| encoding != "identity") {
-        let detail = "the body of a hold is compressed; what follows it is not";
+        let detail = "the hold response is compressed; send it without Content-Encoding";
         return Err(Fault::detailed(Code::BadInstruction, detail));
     }
     let words = words.collect().await?;
@@ -132,7 +132,7 @@ pub(super) async fn collect(body: Coming) -> Result<Bytes, Fault> {
     let collected = timeout(HELD_BODY_WAIT, collect_all(body)).await;
     collected.unwrap_or_else(|_| {
         let seconds = HELD_BODY_WAIT.as_secs();
-        let detail = format!("the body of a hold ends within {seconds} s; the rest is published");
+        let detail = format!("the hold response body timed out after {seconds} s");
         Err(Fault::detailed(Code::BadInstruction, detail))
     })
 }
@@ -147,7 +147,7 @@ async fn collect_all(mut body: Coming) -> Result<Bytes, Fault> {
             continue;
         };
         if bytes.len() + piece.len() > HELD_BODY_BYTES_MAX {
-            let detail = format!("a hold begins with at most {HELD_BODY_BYTES_MAX} bytes");
+            let detail = format!("the hold response body exceeds {HELD_BODY_BYTES_MAX} bytes");
             return Err(Fault::detailed(Code::BadInstruction, detail));
         }
         bytes.extend_from_slice(&piece);
@@ -280,7 +280,7 @@ fn followed(face: &Face, scopes: Vec<Scope>, since: Since) -> Result<Plan, Fault
     for scope in scopes {
         texts.push(Arc::from(scope.to_string()));
         let Scope::Document(scope) = scope else {
-            let detail = "a back end may hold a stream on documents or on its own channels";
+            let detail = "a held stream accepts only document scopes or hold channels";
             return Err(Fault::detailed(Code::BadInstruction, detail));
         };
         let right = WatchRight::admit(&grants, Caller::vouched(), scope, face.now());

@@ -24,11 +24,11 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/v1/openapi.json",
         id: "describe",
-        summary: "This description",
-        about: "OpenAPI 3.1, made from the table that serves.",
+        summary: "Get the OpenAPI document",
+        about: "Describes this API in OpenAPI 3.1 format.",
         answers: &[Reply {
             status: 200,
-            about: "The description.",
+            about: "The OpenAPI document.",
             content: &[Content::of::<schema::Anything>()],
             headers: &[],
         }],
@@ -38,11 +38,11 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/v1/docs",
         id: "readDescription",
-        summary: "This description as a page",
+        summary: "View the API reference",
         about: "",
         answers: &[Reply {
             status: 200,
-            about: "The page.",
+            about: "An HTML page.",
             content: &[Content::text("text/html")],
             headers: &[],
         }],
@@ -108,7 +108,7 @@ fn document() -> Value {
         "info": {
             "title": "Tidings",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Changes of documents and channels, in order and resumable.",
+            "description": "Ordered, resumable streams of document changes and channel events.",
             "license": { "name": "Apache-2.0 OR MIT", "identifier": "Apache-2.0 OR MIT" },
         },
         "servers": [{ "url": "/" }],
@@ -153,7 +153,7 @@ fn open_query() -> Value {
     json!({
         "name": "params",
         "in": "query",
-        "description": "Names and values of the application, such as `id=42`.",
+        "description": "Application-defined parameters, such as `id=42`.",
         "required": false,
         "style": "form",
         "explode": true,

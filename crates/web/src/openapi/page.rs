@@ -22,10 +22,10 @@ pub(super) fn render() -> String {
             &mut page,
             format_args!("<dt><code>{name}</code> {status}</dt>"),
         );
-        let (message, fix) = (escape(code.message()), escape(code.fix()));
+        let (message, fix) = (prose(code.message()), prose(code.fix()));
         push(
             &mut page,
-            format_args!("<dd>{message}. <em>{fix}.</em></dd>\n"),
+            format_args!("<dd>{message}<br><em>Fix: {fix}</em></dd>\n"),
         );
     }
     page.push_str("</dl>\n</main>\n</html>\n");
@@ -71,10 +71,10 @@ fn push_route(page: &mut String, route: &Route) {
 
 fn push_parameter(page: &mut String, parameter: &Parameter) {
     let kind = match parameter.shape {
-        Shape::Flag => "flag",
+        Shape::Flag => "boolean",
         Shape::Integer(..) => "integer",
-        Shape::List => "text, may be repeated",
-        Shape::Matching(_) | Shape::Text => "text",
+        Shape::List => "string, repeatable",
+        Shape::Matching(_) | Shape::Text => "string",
     };
     let (name, place) = (escape(parameter.name), parameter.place.as_str());
     let about = prose(parameter.about);

@@ -47,10 +47,10 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/",
         id: "root",
-        summary: "Leads to the status page",
+        summary: "Redirect to the status page",
         answers: &[Reply {
             status: 307,
-            about: "Where to look.",
+            about: "A redirect to `/status`.",
             content: &[],
             headers: &["Location"],
         }],
@@ -60,10 +60,10 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/status",
         id: "statusPage",
-        summary: "A page that shows what the server does",
+        summary: "View the status page",
         answers: &[Reply {
             status: 200,
-            about: "The page.",
+            about: "An HTML page.",
             content: &[Content::text("text/html")],
             headers: &[],
         }],
@@ -73,9 +73,9 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: "/v1/status/stream",
         id: "watchStatus",
-        summary: "What the server does, once a second",
-        about: "Server-sent events of the kind `sample`. For whoever asks from this machine \
-                itself, or with a token that may read everything.",
+        summary: "Stream server statistics",
+        about: "Sends one `sample` server-sent event per second. Requires a direct loopback \
+                connection or a token with read permission on `/**`.",
         answers: &[Reply {
             status: 200,
             about: "The stream.",

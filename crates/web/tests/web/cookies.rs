@@ -58,7 +58,11 @@ async fn a_cookie_reads_and_follows_and_says_what_is_wrong_with_it() {
     assert_eq!(world.ask("GET", SECRET, &both, b"").await.status, 401);
     let two = format!("{}; {TOKEN_COOKIE}=writer", reader[0].1);
     let told = world.ask("GET", SECRET, &[("Cookie", &two)], b"").await;
-    assert!(told.text().contains("two values"), "{}", told.text());
+    assert!(
+        told.text().contains("conflicting values"),
+        "{}",
+        told.text()
+    );
     world.stop().await;
 }
 

@@ -116,7 +116,7 @@ impl Client {
         match upgrade.await {
             Ok(upgraded) => Some(Self::new(Box::new(TokioIo::new(upgraded)))),
             Err(error) => {
-                debug!(%error, "an upgrade failed");
+                debug!(%error, "WebSocket upgrade failed");
                 None
             }
         }
@@ -359,11 +359,11 @@ impl Serving {
             Ok((status, headers, body)) => {
                 let answered = self.socket.answered(status, &headers, &body, jitter, now);
                 if let Err(trouble) = answered {
-                    warn!(path, %trouble, "the back end of a held socket failed");
+                    warn!(path, %trouble, "invalid backend response for a held WebSocket");
                 }
             }
             Err(Failed { was_sent, reason }) => {
-                warn!(path, reason, "the back end of a held socket gave no answer");
+                warn!(path, reason, "backend request for a held WebSocket failed");
                 self.socket.failed(was_sent, jitter, now);
             }
         }
