@@ -245,7 +245,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
         this.#tellState();
       },
       onFailed: (cause) => {
-        const error = new TidingsError("catch-up-failed", "the state could not be read again", {
+        const error = new TidingsError("catch-up-failed", "catch-up read failed; retrying", {
           detail: cause instanceof Error ? cause.message : undefined,
           fix: cause instanceof TidingsError ? cause.fix : undefined,
           retry: true,

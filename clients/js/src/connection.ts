@@ -200,13 +200,13 @@ export class Connection {
         break;
       case "leaving":
         if (now >= this.#resumeAt) {
-          this.#drop(CLOSE_GIVEN_UP, "still open at the time to come back");
+          this.#drop(CLOSE_GIVEN_UP, "reconnect delay elapsed");
           this.#dial(now);
         }
         break;
       case "dialling":
       case "greeting":
-        if (now >= this.#dialLimitAt) this.#giveUp(now, "no greeting in time");
+        if (now >= this.#dialLimitAt) this.#giveUp(now, "handshake timed out");
         break;
       case "live":
         this.#attend(now);
@@ -251,9 +251,9 @@ export class Connection {
   /** A live link: is it silent, does it answer, is a beat due? */
   #attend(now: number): void {
     if (this.#probe !== undefined) {
-      if (now >= this.#probe.until) return this.#giveUp(now, "no answer to a probe");
+      if (now >= this.#probe.until) return this.#giveUp(now, "liveness probe timed out");
     } else if (now >= this.#silentAt()) {
-      return this.#giveUp(now, "silent for two heartbeats");
+      return this.#giveUp(now, "missed two heartbeats");
     }
     if (now >= this.#beatAt) this.#beat(now);
     if (now - this.#liveSince >= STABLE_MS) this.#failures = 0;

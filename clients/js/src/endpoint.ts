@@ -45,8 +45,8 @@ export class Endpoint {
     const own = pageOrigin();
     const given = this.#options.url ?? own;
     if (given === undefined) {
-      throw new TidingsError("bad-request", "outside of a page the client needs a url", {
-        fix: 'say where the server is: connect({ url: "http://localhost:8080" })',
+      throw new TidingsError("bad-request", "the url option is required outside a browser", {
+        fix: 'pass the server URL: connect({ url: "http://localhost:8080" })',
       });
     }
     const url = parseAddress(String(given), own);
@@ -80,8 +80,8 @@ export class Endpoint {
     const headers = { Accept: "application/json", ...authorization };
     const answer = await this.#fetch(url, { headers, signal, cache: "no-store" });
     if (!answer.ok) {
-      const message = `${url.origin}${url.pathname} answered ${answer.status}`;
-      const fix = "correct `catch_up` of the channel, or say how to read with `catchUp`";
+      const message = `${url.origin}${url.pathname} returned HTTP ${answer.status}`;
+      const fix = "correct the channel's `catch_up` setting, or pass a `catchUp` function";
       throw new TidingsError("bad-answer", message, { fix });
     }
     return await answer.json();
@@ -110,7 +110,7 @@ function parseAddress(text: string, own: string | undefined): URL {
 }
 
 function notAnAddress(text: string): TidingsError {
-  return new TidingsError("bad-request", `not a server's address: ${JSON.stringify(text)}`, {
-    fix: "write it with its scheme, as in http://localhost:8080",
+  return new TidingsError("bad-request", `invalid server URL: ${JSON.stringify(text)}`, {
+    fix: "include the scheme, as in http://localhost:8080",
   });
 }

@@ -88,7 +88,7 @@ export class EventStreamParser {
 
   #checkLength(): void {
     if (this.#length + this.#rest.length > EVENT_LENGTH_MAX) {
-      throw new RangeError(`an event longer than ${EVENT_LENGTH_MAX} characters`);
+      throw new RangeError(`server-sent event exceeds ${EVENT_LENGTH_MAX} characters`);
     }
   }
 }

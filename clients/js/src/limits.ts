@@ -8,7 +8,8 @@ export const DELAY_MAX_MS = 10 * 60_000;
 /** Returns an option that counts something, or refuses it by its name. */
 export function checked(name: string, value: number, least = 0): number {
   if (Number.isFinite(value) && value >= least) return Math.round(value);
-  throw new TidingsError("bad-request", `${name} must be a number, ${least} or more`);
+  const message = `${name} must be a number >= ${least}, got ${String(value)}`;
+  throw new TidingsError("bad-request", message);
 }
 
 /** Returns an option as JSON text, undefined if it is absent, or refuses it by its name. */
@@ -16,6 +17,6 @@ export function jsonOf(name: string, value: unknown): string | undefined {
   try {
     return JSON.stringify(value);
   } catch (cause) {
-    throw new TidingsError("bad-request", `${name} must be JSON`, { cause });
+    throw new TidingsError("bad-request", `${name} must be JSON-serialisable`, { cause });
   }
 }

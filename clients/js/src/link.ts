@@ -110,7 +110,7 @@ export class Link {
   }
 
   async publish(scope: string, event: string, data: unknown): Promise<Published> {
-    if (event === "") throw new TidingsError("bad-request", "an event needs a name");
+    if (event === "") throw new TidingsError("bad-request", "event name must not be empty");
     if (this.#isOver) throw this.#failure();
     const channel = channelPart(scope);
     const frame = { t: "publish", id: this.#nextId(), channel, event, data: data ?? null } as const;
@@ -208,7 +208,7 @@ export class Link {
     } catch (cause) {
       if (cause instanceof TidingsError && cause.code === "bad-request") return this.#end(cause);
       const details = { cause, retry: true };
-      this.#report(new TidingsError("dial-failed", "the connection could not be begun", details));
+      this.#report(new TidingsError("dial-failed", "could not start connecting", details));
       this.#act((now) => this.#connection.handleClosed(generation, CLOSE_ABNORMAL, now));
     }
   }
@@ -290,7 +290,7 @@ export class Link {
     if (cause === "refused" && this.#session.renewOnce()) return;
     if (cause === "protocol-version") {
       const details = { fix: "reload the page, or update this library or the server" };
-      const message = `the server does not speak version ${PROTOCOL_VERSION} of the protocol`;
+      const message = `the server does not support sync protocol version ${PROTOCOL_VERSION}`;
       this.#lastError = new TidingsError("protocol-version", message, details);
     } else if (this.#options.token !== undefined) {
       this.#lastError = this.#signedOut();
@@ -299,7 +299,7 @@ export class Link {
 
   #signedOut(): TidingsError {
     const details = { fix: "sign in again", cause: this.#lastError };
-    return new TidingsError("signed-out", "the token is not good any more", details);
+    return new TidingsError("signed-out", "the token is invalid or expired", details);
   }
 
   #handleSignedOut(): void {

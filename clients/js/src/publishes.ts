@@ -60,7 +60,7 @@ export class Publishes {
   handleLost(): void {
     this.#send = undefined;
     for (const publish of [...this.#pending.values()]) {
-      const message = "the connection went before the answer";
+      const message = "connection lost before the response; the event may have been published";
       if (publish.isSent) this.#reject(publish, "connection-lost", message);
     }
   }
@@ -78,8 +78,9 @@ export class Publishes {
   }
 
   handleTime(now: number): void {
+    const message = `publish timed out after ${ANSWER_LIMIT_MS} ms`;
     for (const publish of [...this.#pending.values()]) {
-      if (now >= publish.dueAt) this.#reject(publish, "timeout", "no answer in time");
+      if (now >= publish.dueAt) this.#reject(publish, "timeout", message);
     }
   }
 
@@ -97,16 +98,16 @@ export class Publishes {
 
   #whyNot(frame: ClientFrame): TidingsError | undefined {
     if (this.#pending.size >= UNANSWERED_MAX) {
-      const message = `${UNANSWERED_MAX} events wait for an answer`;
+      const message = `publish queue is full: ${UNANSWERED_MAX} events are awaiting a response`;
       return new TidingsError("queue-full", message, { retry: true });
     }
     try {
       const bytes = new TextEncoder().encode(JSON.stringify(frame)).length;
       if (bytes <= FRAME_BYTES_MAX) return undefined;
-      const message = `an event longer than ${FRAME_BYTES_MAX} bytes as JSON`;
+      const message = `event is ${bytes} bytes as JSON; the frame limit is ${FRAME_BYTES_MAX}`;
       return new TidingsError("bad-request", message);
     } catch (cause) {
-      return new TidingsError("bad-request", "the data cannot be written as JSON", { cause });
+      return new TidingsError("bad-request", "event data must be JSON-serialisable", { cause });
     }
   }
 

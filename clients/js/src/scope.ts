@@ -18,12 +18,12 @@ export function canonical(text: string): string {
   const scope = text.startsWith("/") ? `doc:${text}` : text;
   const kind = scope.slice(0, Math.max(scope.indexOf(":"), 0));
   if (!KINDS.includes(kind)) {
-    throw new TidingsError("bad-request", `not a scope: ${JSON.stringify(text.slice(0, 80))}`, {
-      fix: `begin it with one of ${KINDS.map((name) => `${name}:`).join(", ")}`,
+    throw new TidingsError("bad-request", `invalid scope: ${JSON.stringify(text.slice(0, 80))}`, {
+      fix: `start it with / or one of ${KINDS.map((name) => `${name}:`).join(", ")}`,
     });
   }
   if (scope.length > SCOPE_LENGTH_MAX) {
-    throw new TidingsError("bad-request", `scope longer than ${SCOPE_LENGTH_MAX} characters`);
+    throw new TidingsError("bad-request", `scope exceeds ${SCOPE_LENGTH_MAX} characters`);
   }
   return kind === "channel" ? sortedParams(scope) : scope;
 }
@@ -32,10 +32,10 @@ export function canonical(text: string): string {
 export function ofChannel(name: string, params: Params = {}): string {
   const entries = Object.entries(params);
   if (name === "" || /[?#/:\s]/.test(name)) {
-    throw new TidingsError("bad-request", `not a channel's name: ${JSON.stringify(name)}`);
+    throw new TidingsError("bad-request", `invalid channel name: ${JSON.stringify(name)}`);
   }
   if (entries.length > PARAMS_MAX) {
-    throw new TidingsError("bad-request", `more than ${PARAMS_MAX} parameters`);
+    throw new TidingsError("bad-request", `a channel accepts at most ${PARAMS_MAX} parameters`);
   }
   const query = entries.map(([key, value]) => `${encode(key)}=${encode(String(value))}`).join("&");
   return canonical(query === "" ? `channel:${name}` : `channel:${name}?${query}`);
@@ -87,6 +87,6 @@ function encode(text: string): string {
   try {
     return encodeURIComponent(text);
   } catch (cause) {
-    throw new TidingsError("bad-request", "a parameter holds half a surrogate pair", { cause });
+    throw new TidingsError("bad-request", "channel parameter contains a lone surrogate", { cause });
   }
 }

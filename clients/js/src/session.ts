@@ -132,7 +132,7 @@ export class Session {
 
   #handleFetchError(cause: unknown): void {
     const details = { cause, retry: true };
-    this.#hooks.onError(new TidingsError("token-renewal-failed", "no token could be got", details));
+    this.#hooks.onError(new TidingsError("token-renewal-failed", "token renewal failed", details));
     this.#after(delayAfter(this.#failures++, this.#random));
   }
 

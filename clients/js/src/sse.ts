@@ -263,7 +263,7 @@ async function readRefusal(answer: Response): Promise<ErrorFrame> {
   const seconds = Number(answer.headers.get("Retry-After") ?? NaN);
   return readError({
     code,
-    message: `the server answered ${answer.status}`,
+    message: `the server returned HTTP ${answer.status}`,
     retry: answer.status === 429 || answer.status === 503,
     retry_after_ms: seconds * 1_000,
     ...fields,

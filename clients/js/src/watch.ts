@@ -63,7 +63,7 @@ export class Watch implements AsyncIterable<Notice> {
   ) {
     this.#host = host;
     const list = [...new Set((typeof scopes === "string" ? [scopes] : scopes).map(canonical))];
-    if (list.length === 0) throw new TidingsError("bad-request", "a watch needs a scope");
+    if (list.length === 0) throw new TidingsError("bad-request", "the scope list is empty");
     const minGapMs = checked("minGapMs", options.minGapMs ?? 0);
     const take: Take = (follower, notices) => this.#take(follower, notices);
     this.#followers = list.map((scope) => {
@@ -232,7 +232,7 @@ export function checkedCursor(since: unknown): Cursor | undefined {
   if (since === undefined || since === null) return undefined;
   const cursor = parseCursor(since);
   if (cursor !== undefined) return cursor;
-  throw new TidingsError("bad-request", `not a cursor: ${JSON.stringify(since)}`);
+  throw new TidingsError("bad-request", `invalid cursor in since: ${JSON.stringify(since)}`);
 }
 
 function lookUp(since: Exclude<Since, string>, scope: string): unknown {

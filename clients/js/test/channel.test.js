@@ -343,7 +343,7 @@ test("a path to read is on the origin of the page, and a failure names it", asyn
   assert.deepEqual(asked, [["http://app.test/rooms/42", undefined]]);
   const { error } = heard.of("state").at(-1);
   assert.equal(error.code, "catch-up-failed");
-  assert.match(error.detail, /http:\/\/app.test\/rooms\/42 answered 404/);
+  assert.match(error.detail, /http:\/\/app.test\/rooms\/42 returned HTTP 404/);
   assert.match(error.fix, /catch_up/);
 });
 
