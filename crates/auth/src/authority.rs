@@ -70,7 +70,7 @@ pub enum LoadError {
         source: std::io::Error,
     },
     /// The closed places could not be written; they are in force all the same.
-    #[error("{} can't be written, so a restart may open places: {source}", path.display())]
+    #[error("cannot write {}: {source}; a restart may make protected paths public", path.display())]
     Save {
         /// The file.
         path: PathBuf,
@@ -192,7 +192,12 @@ impl Authority {
         files
             .map(|files| files.tokens.as_path())
             .filter(exposed)
-            .map(|path| format!("{} is open to others; make its mode 0600", path.display()))
+            .map(|path| {
+                format!(
+                    "{} is accessible to other users; run chmod 0600",
+                    path.display()
+                )
+            })
             .into_iter()
             .chain(pattern_warnings(grants.pattern_lists()))
             .collect()

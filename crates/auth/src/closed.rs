@@ -27,7 +27,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Pattern>, FileFault> {
     };
     let patterns = reader.patterns("closed", item)?;
     if patterns.len() > CLOSED_MAX {
-        return Err(reader.fault(item.span(), Fault::TooMany(CLOSED_MAX, "closed places")));
+        return Err(reader.fault(item.span(), Fault::TooMany(CLOSED_MAX, "protected paths")));
     }
     Ok(patterns)
 }

@@ -238,35 +238,35 @@ fn is_or_has(claim: Option<&Value>, name: &str) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TokenError {
     /// The token names another algorithm than the key's own, or one that is not taken at all.
-    #[error("its algorithm is unsupported or does not match the key")]
+    #[error("`alg` is unsupported or does not match the key")]
     Algorithm,
     /// The token is for somebody else.
-    #[error("the audience is not ours")]
+    #[error("`aud` claim does not match the configured audience")]
     Audience,
     /// The token ran out.
     #[error("expired")]
     Expired,
     /// The token is from somebody else.
-    #[error("the issuer is not ours")]
+    #[error("`iss` claim does not match the configured issuer")]
     Issuer,
     /// The text is no token, names an algorithm that nobody here knows such as `none`, or has a
     /// date that is none.
-    #[error("not a JSON web token that can be read")]
+    #[error("malformed JWT")]
     Malformed,
     /// The token would be good for ever.
-    #[error("it has no exp claim")]
+    #[error("missing `exp` claim")]
     NoExpiry,
     /// The token is for later.
     #[error("not yet valid")]
     NotYetValid,
     /// The signature is not that of the key.
-    #[error("the signature is wrong")]
+    #[error("invalid signature")]
     Signature,
     /// The token is longer than any that is needed.
     #[error("longer than {TOKEN_LEN_MAX} bytes")]
     TooLong,
     /// No key of this id is known: the issuer may have a new one.
-    #[error("no known key has signed it")]
+    #[error("unknown signing key")]
     UnknownKey,
 }
 

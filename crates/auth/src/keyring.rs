@@ -143,28 +143,28 @@ pub enum EditError {
     #[error(transparent)]
     Load(#[from] LoadError),
     /// A token would be good for nothing.
-    #[error("a token needs a place: give --read GLOB, --publish GLOB or both")]
+    #[error("token has no permissions; pass --read GLOB, --publish GLOB or both")]
     Nothing,
     /// A label that can't stand in the file as it is.
-    #[error("a label is 1 to {LABEL_LEN_MAX} of A-Z a-z 0-9 _ -")]
+    #[error("label must be 1 to {LABEL_LEN_MAX} characters of A-Z a-z 0-9 _ -")]
     Label,
     /// The label is taken.
-    #[error("there is a token `{0}` already; revoke it first or use another label")]
+    #[error("token `{0}` already exists; revoke it first or use another label")]
     LabelTaken(String),
     /// More tokens, patterns or places than the limit.
-    #[error("the limit of {0} {1} is reached")]
+    #[error("limit reached: {0} {1}")]
     Full(usize, &'static str),
     /// No token of that label.
-    #[error("there is no token `{0}`; `tidings token list` shows them")]
+    #[error("token `{0}` does not exist; see `tidings token list`")]
     Unknown(String),
     /// The place isn't closed, or not by this pattern.
-    #[error("`{0}` is not a closed place; closed are: {1}")]
+    #[error("`{0}` is not a protected path; protected paths: {1}")]
     NotClosed(Pattern, String),
     /// Tokens would close it again at once.
-    #[error("`{0}` is what these tokens may read: {1}; revoke them first")]
+    #[error("`{0}` is still a read path of these tokens: {1}; revoke them first")]
     Held(Pattern, String),
     /// The system gave no random bytes.
-    #[error("no random bytes: {0}")]
+    #[error("cannot generate random bytes: {0}")]
     Random(#[from] getrandom::Error),
     /// A file could not be written.
     #[error("{}: {source}", path.display())]
@@ -292,7 +292,7 @@ impl Keyring {
             return Ok(Vec::new());
         }
         if places.len() > closed::CLOSED_MAX {
-            return Err(EditError::Full(closed::CLOSED_MAX, "closed places"));
+            return Err(EditError::Full(closed::CLOSED_MAX, "protected paths"));
         }
         self.write(&self.closed, &closed::encode(&places))?;
         Ok(places.split_off(before))

@@ -220,34 +220,34 @@ impl fmt::Debug for Pattern {
 #[non_exhaustive]
 pub enum PatternError {
     /// A character that no path has.
-    #[error("the pattern has a control character, which no path has")]
+    #[error("pattern must not contain control characters")]
     ControlCharacter,
     /// A `.` or `..` segment, which no canonical path has.
-    #[error("the pattern has a `.` or `..` segment, which no path has; leave it out")]
+    #[error("pattern must not contain a `.` or `..` segment")]
     Dots,
     /// Two slashes in a row.
-    #[error("the pattern has two slashes in a row, which no path has; write one")]
+    #[error("pattern must not contain consecutive slashes")]
     EmptySegment,
     /// The pattern doesn't begin with a slash.
-    #[error("the pattern `{0}` never matches: paths begin with a slash; write `/{0}`")]
+    #[error("pattern `{0}` must start with a slash; use `/{0}`")]
     Relative(String),
     /// An unclosed or empty set, or a `\` with nothing behind it.
-    #[error("the segment `{0}` is malformed; a set is written [a-z], a plain bracket \\[")]
+    #[error("invalid segment `{0}`; use [a-z] for a character class, \\[ for a literal bracket")]
     Segment(String),
     /// `**` and then a slash at the end, which would name directories alone.
-    #[error("the slash after `**` names directories alone; write `{0}`")]
+    #[error("a trailing slash after `**` matches only directories; use `{0}`")]
     SlashAfterStars(String),
     /// `**` beside other characters.
-    #[error("`**` stands alone between slashes, as in /notes/**/tea.md; write `*` here")]
+    #[error("`**` must be a whole segment, as in /notes/**/tea.md; use `*` within a segment")]
     StarsInSegment,
     /// More bytes than a path may have.
     #[error(
-        "the pattern is longer than {} bytes, which no path is",
+        "pattern exceeds the maximum path length of {} bytes",
         DocPath::LEN_MAX
     )]
     TooLong,
     /// A second `**`.
-    #[error("a pattern has one `**` at most; use two patterns")]
+    #[error("pattern must not contain more than one `**`; use two patterns")]
     TwoStars,
 }
 
@@ -338,13 +338,13 @@ mod tests {
     #[test]
     fn patterns_that_never_match_are_refused_with_the_fix() {
         for (text, fix) in [
-            ("notes/**", "write `/notes/**`"),
-            ("", "write `/`"),
-            ("/a//b", "write one"),
-            ("/a/../b", "leave it out"),
+            ("notes/**", "use `/notes/**`"),
+            ("", "use `/`"),
+            ("/a//b", "consecutive slashes"),
+            ("/a/../b", "must not contain a `.` or `..`"),
             ("/a/**/b/**", "two patterns"),
-            ("/a**", "write `*`"),
-            ("/a/**/", "write `/a/**`"),
+            ("/a**", "use `*`"),
+            ("/a/**/", "use `/a/**`"),
             ("/[a", "[a-z]"),
             ("/[]", "[a-z]"),
             ("/[z-a]", "[a-z]"),

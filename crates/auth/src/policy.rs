@@ -84,31 +84,31 @@ pub enum ExpressionFault {
     #[error("expected a value such as claims.sub, params.id, null or \"text\"")]
     Value,
     /// A member was expected after a dot or in brackets.
-    #[error("expected the name of a member")]
+    #[error("expected a member name")]
     Member,
     /// A parenthesis is not closed.
     #[error("expected a closing parenthesis")]
     Parenthesis,
     /// A text or an escape in it is not closed or not known.
-    #[error("a text is not closed or has an unknown escape")]
+    #[error("unterminated string or invalid escape sequence")]
     Text,
     /// A number can't be read.
-    #[error("the number can't be read")]
+    #[error("invalid number")]
     Number,
     /// A character that belongs to nothing.
     #[error("unexpected character")]
     Character,
     /// Something follows the end of the expression.
-    #[error("expected and, or, a comparison or the end")]
+    #[error("expected `and`, `or`, a comparison or the end of the expression")]
     Trailing,
     /// The expression nests too deep.
-    #[error("nested deeper than {EXPRESSION_DEPTH_MAX}")]
+    #[error("expression exceeds {EXPRESSION_DEPTH_MAX} levels of nesting")]
     TooDeep,
     /// The expression is too long.
-    #[error("longer than {EXPRESSION_LEN_MAX} bytes")]
+    #[error("expression exceeds {EXPRESSION_LEN_MAX} bytes")]
     TooLong,
     /// A name other than `claims` and `params` begins a value.
-    #[error("a value begins with claims or params")]
+    #[error("unknown variable; expected `claims` or `params`")]
     Root,
 }
 

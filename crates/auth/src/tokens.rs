@@ -52,22 +52,22 @@ pub struct FileFault {
 #[non_exhaustive]
 pub enum Fault {
     /// The same hash under two labels.
-    #[error("this hash is that of token `{0}` too")]
+    #[error("duplicate hash: already used by token `{0}`")]
     DuplicateHash(String),
     /// An `expires` that is no instant.
-    #[error("`expires` must be an instant such as 2027-01-01T00:00:00Z")]
+    #[error("`expires` must be a timestamp such as 2027-01-01T00:00:00Z")]
     Expires,
     /// A `hash` that is none.
-    #[error("`hash` must be sha256- and 64 lower-case hex digits")]
+    #[error("`hash` must be sha256- followed by 64 lower-case hex digits")]
     Hash,
     /// A field that has to be there.
     #[error("`{0}` is missing")]
     Missing(&'static str),
     /// No `[tokens]` table, as in an empty or truncated file.
-    #[error("there is no [tokens] table; write an empty one to have no tokens")]
+    #[error("missing [tokens] table; add an empty one if there are no tokens")]
     NoTable,
     /// An operation that isn't `publish` or `read`.
-    #[error("an operation is \"publish\" or \"read\"")]
+    #[error("operation must be \"publish\" or \"read\"")]
     Operation,
     /// A pattern that can't be used.
     #[error(transparent)]
@@ -76,13 +76,13 @@ pub enum Fault {
     #[error("`{0}` must be {1}")]
     Shape(&'static str, &'static str),
     /// Text that isn't TOML.
-    #[error("not TOML: {0}")]
+    #[error("invalid TOML: {0}")]
     Syntax(String),
     /// More entries than the limit.
     #[error("more than {0} {1}")]
     TooMany(usize, &'static str),
     /// A field that nobody knows.
-    #[error("unknown field; known are {0}")]
+    #[error("unknown field; expected one of: {0}")]
     Unknown(&'static str),
 }
 
@@ -246,7 +246,7 @@ impl Reader<'_> {
     }
 
     fn texts<'i>(&self, name: &'static str, item: &'i Item) -> Result<Vec<Placed<'i>>, FileFault> {
-        let shape = |span| self.fault(span, Fault::Shape(name, "a list of texts"));
+        let shape = |span| self.fault(span, Fault::Shape(name, "an array of strings"));
         let list = item.as_array().ok_or_else(|| shape(item.span()))?;
         if name != "closed" && list.len() > PATTERNS_PER_TOKEN_MAX {
             let fault = Fault::TooMany(PATTERNS_PER_TOKEN_MAX, "patterns in one token");
@@ -330,7 +330,7 @@ mod tests {
             (
                 token("operations = \"raw-secret\""),
                 7,
-                Fault::Shape("operations", "a list of texts"),
+                Fault::Shape("operations", "an array of strings"),
             ),
             (token("x = 1"), 7, Fault::Unknown(TOKEN_FIELDS)),
             (token(""), 1, Fault::Missing("operations")),
@@ -392,7 +392,7 @@ mod tests {
         );
         let found = fault_of(&text).to_string();
         assert!(
-            found.starts_with("line 3: ") && found.ends_with("write `/notes/**`"),
+            found.starts_with("line 3: ") && found.ends_with("use `/notes/**`"),
             "{found}"
         );
     }

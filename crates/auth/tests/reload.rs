@@ -137,7 +137,7 @@ fn a_named_file_that_is_missing_and_an_empty_one_refuse_the_start() {
     fs::write(desk.tokens(), "").unwrap();
     let refused = Authority::open(required).unwrap_err().to_string();
     assert!(
-        refused.contains("tokens.toml: line 1: there is no [tokens] table"),
+        refused.contains("tokens.toml: line 1: missing [tokens] table"),
         "{refused}"
     );
     assert!(Authority::open(desk.files()).is_err());
@@ -312,7 +312,7 @@ fn only_a_command_opens_a_place_and_only_without_readers() {
         .open(&patterns(&["/private/"])[0])
         .unwrap_err()
         .to_string();
-    assert!(other.contains("closed are: /private/**"), "{other}");
+    assert!(other.contains("protected paths: /private/**"), "{other}");
     keyring.open(place).unwrap();
     assert_eq!(authority.poll(), Reload::Taken);
     assert_eq!(read(&authority, &ANYONE, "/private/a.md"), Ok(()));
@@ -453,7 +453,7 @@ fn the_files_are_made_for_their_owner_alone_and_a_wider_mode_is_warned_of() {
     }
     assert!(desk.open().warnings().is_empty());
     fs::set_permissions(desk.tokens(), fs::Permissions::from_mode(0o640)).unwrap();
-    assert!(desk.open().warnings()[0].ends_with("make its mode 0600"));
+    assert!(desk.open().warnings()[0].ends_with("run chmod 0600"));
     assert!(desk.keyring().list().unwrap().exposed);
     desk.keyring().revoke("reader").unwrap();
     let mode = fs::metadata(desk.tokens()).unwrap().permissions().mode();

@@ -175,25 +175,25 @@ impl DeclarationError {
 #[non_exhaustive]
 pub enum Fault {
     /// The URL of a back end is none.
-    #[error("`{0}` is no http:// or https:// URL to ask")]
+    #[error("ask `{0}` must be an http:// or https:// URL")]
     AskUrl(String),
     /// The place to catch up at is none, or names a param that is not declared.
-    #[error("catch_up `{0}` is no path or URL, or names a param that is not declared")]
+    #[error("catch_up `{0}` must be a path or URL that uses only declared params")]
     CatchUp(String),
     /// An event has a bad name.
-    #[error("event `{0}` is not 1 to 64 characters of A-Z a-z 0-9 . _ -")]
+    #[error("event `{0}` must be 1 to 64 characters of A-Z a-z 0-9 . _ -")]
     EventName(String),
     /// The history is not a number of events that can be kept.
-    #[error("history {0} is not between 1 and {HISTORY_MAX}; leave it out to keep nothing")]
+    #[error("history {0} must be between 1 and {HISTORY_MAX}; omit it to disable history")]
     History(i64),
     /// The channel has a bad name.
-    #[error("the name is not 1 to 64 characters of A-Z a-z 0-9 _ -")]
+    #[error("name must be 1 to 64 characters of A-Z a-z 0-9 _ -")]
     Name,
     /// The channel has no policy.
-    #[error("it has no policy; a channel that is open to all says policy = \"true\"")]
+    #[error("missing policy; set policy = \"true\" for a public channel")]
     NoPolicy,
     /// A param has an unknown kind.
-    #[error("param `{param}` is neither \"int\" nor \"string\" but \"{kind}\"")]
+    #[error("param `{param}` has type \"{kind}\"; expected \"int\" or \"string\"")]
     ParamKind {
         /// The param.
         param: String,
@@ -201,7 +201,7 @@ pub enum Fault {
         kind: String,
     },
     /// A param has a bad name.
-    #[error("param `{0}` is not 1 to 64 characters of A-Z a-z 0-9 _ -")]
+    #[error("param `{0}` must be 1 to 64 characters of A-Z a-z 0-9 _ -")]
     ParamName(String),
     /// A param is declared twice.
     #[error("param `{0}` is declared twice")]
@@ -210,19 +210,19 @@ pub enum Fault {
     #[error("policy: {0}")]
     Policy(ExpressionError),
     /// A policy reads a param that is not declared.
-    #[error("a policy reads params.{0}, which is not declared")]
+    #[error("policy uses undeclared params.{0}; add it to `params`")]
     PolicyParam(String),
     /// The policy for publishing is no expression.
     #[error("publish: {0}")]
     Publish(ExpressionError),
     /// Another channel has the same name.
-    #[error("it is declared twice")]
+    #[error("declared twice")]
     Repeated,
     /// There are too many events.
-    #[error("it has more than {EVENTS_MAX} events")]
+    #[error("more than {EVENTS_MAX} events declared")]
     TooManyEvents,
     /// There are too many params.
-    #[error("it has more than {PARAMS_MAX} params")]
+    #[error("more than {PARAMS_MAX} params declared")]
     TooManyParams,
 }
 

@@ -195,19 +195,19 @@ impl Visitor<'_> for KeyText {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum PayloadError {
     /// It is too long for what a member says about itself.
-    #[error("the meta is longer than {META_LEN_MAX} bytes")]
+    #[error("`meta` exceeds {META_LEN_MAX} bytes")]
     LongMeta,
     /// It is no JSON value that every reader can read.
-    #[error("the data is not JSON")]
+    #[error("payload is not valid JSON")]
     Malformed,
     /// It nests too deep.
-    #[error("the data nests deeper than {PAYLOAD_DEPTH_MAX}")]
+    #[error("payload exceeds {PAYLOAD_DEPTH_MAX} levels of nesting")]
     TooDeep,
     /// It is too long.
-    #[error("the data is longer than {PAYLOAD_LEN_MAX} bytes")]
+    #[error("payload exceeds {PAYLOAD_LEN_MAX} bytes")]
     TooLong,
     /// It has too many values.
-    #[error("the data has more than {PAYLOAD_VALUES_MAX} values")]
+    #[error("payload exceeds {PAYLOAD_VALUES_MAX} JSON values")]
     TooManyValues,
 }
 

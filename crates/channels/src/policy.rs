@@ -151,7 +151,7 @@ impl Verdict {
 
 /// A policy could not decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the policy could not decide")]
+#[error("policy check could not be completed")]
 pub struct Undecided;
 
 /// A verdict, or where to get one.

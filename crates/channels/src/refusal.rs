@@ -6,29 +6,29 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The subscription was dropped while it was being decided.
-    #[error("the subscription was dropped before it was decided")]
+    #[error("subscription was cancelled during authorisation")]
     Dropped,
     /// The node is leaving, or the socket was closed.
-    #[error("this node takes no more subscriptions")]
+    #[error("server is shutting down or the connection is closed")]
     Leaving,
     /// All sockets of this node together follow as many topics as they may.
-    #[error("this node follows as many topics as it may")]
+    #[error("server topic limit reached")]
     NodeTopics,
     /// The channel is not declared, its params are wrong, or the policy said no. It is one
     /// refusal, so that nobody learns from it what is declared (C18, C19).
-    #[error("there is no such channel, its params are wrong, or you may not")]
+    #[error("unknown channel, invalid params or permission denied")]
     NotPermitted,
     /// This socket follows, awaits or was denied as many topics as it may.
-    #[error("this socket follows as many topics as it may")]
+    #[error("subscription limit reached for this connection")]
     SocketTopics,
     /// Another subscription of the same topic is being decided on this socket.
-    #[error("a subscription of this scope is being decided")]
+    #[error("a subscription to this scope is already pending")]
     Taken,
     /// The policy could not decide.
-    #[error("the policy could not decide")]
+    #[error("policy check could not be completed")]
     Undecided,
     /// The channel does not declare this event.
-    #[error("the channel has no such event")]
+    #[error("event is not declared for this channel")]
     UndeclaredEvent,
 }
 
@@ -49,14 +49,14 @@ impl Refusal {
     /// What helps.
     pub const fn fix(self) -> &'static str {
         match self {
-            Self::Dropped => "subscribe again if it is still wanted",
-            Self::Leaving => "connect again",
-            Self::NodeTopics => "try later, or raise [limits] channel_topics",
+            Self::Dropped => "subscribe again if needed",
+            Self::Leaving => "reconnect",
+            Self::NodeTopics => "retry later, or raise `limits.channels.topics`",
             Self::NotPermitted => "check the channel's name and params, and the caller's claims",
-            Self::SocketTopics => "unsubscribe from topics that are no longer needed",
-            Self::Taken => "wait for the answer to the first subscription",
+            Self::SocketTopics => "unsubscribe, or raise `limits.channels.topics_per_socket`",
+            Self::Taken => "wait for the response to the pending subscription",
             Self::Undecided => "try again",
-            Self::UndeclaredEvent => "add the event to the channel's events",
+            Self::UndeclaredEvent => "add the event to `events` in the channel's configuration",
         }
     }
 

@@ -310,12 +310,12 @@ impl State {
 
 /// The place was not above the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the place is not above the head")]
+#[error("sequence number must be greater than the last one published")]
 pub struct StaleSeq;
 
 /// A cursor that can't be resumed from.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cursor can't be resumed: {reason}")]
+#[error("cannot resume from the cursor: {reason}")]
 pub struct Refused {
     /// Why.
     pub reason: GapReason,

@@ -201,13 +201,13 @@ fn replace(path: &Path, text: &str, mode: u32) -> Result<(), CertificateError> {
 #[non_exhaustive]
 pub enum CertificateError {
     /// The file has no certificate in it.
-    #[error("{0} has no certificate")]
+    #[error("no PEM certificate found in {0}")]
     Empty(PathBuf),
     /// The development certificate couldn't be made.
-    #[error("make the development certificate")]
+    #[error("cannot generate the development certificate")]
     Making(#[source] rcgen::Error),
     /// A file can't be read, or isn't PEM.
-    #[error("read {path}")]
+    #[error("cannot read {path}")]
     Pem {
         /// Which file.
         path: PathBuf,
@@ -216,10 +216,10 @@ pub enum CertificateError {
         source: pem::Error,
     },
     /// Certificate and key don't belong together, or are of no use to TLS.
-    #[error("use certificate and key")]
+    #[error("invalid TLS certificate or private key")]
     Unusable(#[source] rustls::Error),
     /// A file can't be written.
-    #[error("write {path}")]
+    #[error("cannot write {path}")]
     Writing {
         /// Which file.
         path: PathBuf,

@@ -55,13 +55,13 @@ impl fmt::Debug for Channel {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ChannelError {
     /// It has a control character.
-    #[error("a channel's name has no control characters")]
+    #[error("channel name must not contain control characters")]
     Control,
     /// It is empty.
-    #[error("a channel has a name")]
+    #[error("channel name must not be empty")]
     Empty,
     /// It is too long.
-    #[error("a channel's name has at most {CHANNEL_LEN_MAX} bytes")]
+    #[error("channel name exceeds {CHANNEL_LEN_MAX} bytes")]
     TooLong,
 }
 

@@ -51,7 +51,7 @@ pub enum GrantError {
     #[error("the grant is for another session")]
     Session,
     /// It is no grant, or signed with none of the keys.
-    #[error("the signature of the grant is not right")]
+    #[error("the grant has an invalid signature")]
     Signature,
 }
 

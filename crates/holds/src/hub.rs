@@ -86,10 +86,10 @@ pub struct PublishError {
 #[derive(Debug, Error)]
 pub enum Refusal {
     /// It could not be made durable.
-    #[error("the journal of held streams does not take it")]
+    #[error("cannot write to the holds journal")]
     Storage(#[from] JournalError),
     /// Too many items of its channel wait for one that did not come.
-    #[error("too many items wait for the one that they follow")]
+    #[error("too many out-of-order items are waiting for their `prev-id`")]
     Waiting,
 }
 

@@ -123,33 +123,33 @@ pub struct Status {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Fault {
     /// Both dialects at once.
-    #[error("the answer has instructions of both dialects")]
+    #[error("response mixes GRIP instructions with M0-Hold or Tidings-Hold; use only one")]
     BothDialects,
     /// The name of a channel is bad.
     #[error(transparent)]
     Channel(#[from] ChannelError),
     /// A field or member can't be read.
-    #[error("{0} can't be read")]
+    #[error("invalid {0}")]
     Field(&'static str),
     /// More than may be.
     #[error(
-        "a hold has at most {HOLD_CHANNELS_MAX} channels, with {CHANNEL_FILTERS_MAX} filters each"
+        "hold exceeds {HOLD_CHANNELS_MAX} channels or {CHANNEL_FILTERS_MAX} filters per channel"
     )]
     Many,
     /// Documents and channels on one stream.
-    #[error("a hold follows documents or channels, not both")]
+    #[error("Tidings-Hold cannot mix `hold:` scopes with other scopes")]
     Mixed,
     /// Nobody could publish to it.
-    #[error("the hold names no channel")]
+    #[error("hold has no channel; set Grip-Channel or M0-Channel")]
     NoChannel,
     /// It is in a body whose status is not 200.
-    #[error("an instruction in the body comes with status 200")]
+    #[error("an application/grip-instruct response must have status 200")]
     Status,
     /// The filter is not known; to pass it over could show what should not be seen.
-    #[error("the filter {0:?} is not known")]
+    #[error("unknown filter {0:?}")]
     UnknownFilter(Box<str>),
     /// The mode is not known.
-    #[error("the mode of the hold is not known")]
+    #[error("hold mode must be one of `stream`, `response` (GRIP) or `websocket` (M0-Hold)")]
     UnknownMode,
 }
 

@@ -40,7 +40,7 @@ pub struct Item {
 
 /// An id that is too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("an id has at most {ITEM_ID_LEN_MAX} bytes")]
+#[error("id exceeds {ITEM_ID_LEN_MAX} bytes")]
 pub struct LongId;
 
 /// What one kind of hold is told.
@@ -152,7 +152,9 @@ impl Item {
         data: &RawValue,
     ) -> serde_json::Result<Self> {
         if name.is_some_and(|name| name.contains(['\r', '\n', '\0'])) {
-            return Err(serde::de::Error::custom("the name of an event is one line"));
+            return Err(serde::de::Error::custom(
+                "event name contains CR, LF or NUL",
+            ));
         }
         let json = data.get();
         let text = json

@@ -150,19 +150,19 @@ pub struct Question {
 #[non_exhaustive]
 pub enum Trouble {
     /// A control message is not known, or asks for more than may be.
-    #[error("a control message can't be followed: {0}")]
+    #[error("invalid GRIP control message: {0}")]
     Control(String),
     /// The events can't be read.
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// The socket's meta is no header, or too long.
-    #[error("the meta of the socket can't be kept")]
+    #[error("connection metadata has an invalid name or exceeds 8 KiB")]
     Meta,
     /// The first answer doesn't open the socket.
     #[error("the first event is not OPEN")]
     NotOpen,
     /// The status is no success.
-    #[error("it answered {0}")]
+    #[error("unexpected backend response with status {0}")]
     Status(StatusCode),
 }
 
@@ -399,7 +399,7 @@ impl Socket {
     /// The back end can't go on.
     fn give_up(&mut self) {
         self.detach();
-        self.say_close(CloseCode::FAILED, "the back end failed");
+        self.say_close(CloseCode::FAILED, "backend request failed");
     }
 
     fn detach(&mut self) {
@@ -465,7 +465,7 @@ impl Socket {
     fn tell_gap(&mut self, reason: GapReason, presented: Option<&str>, cursor: &Cursor) {
         self.tally.gaps.push(reason);
         if matches!(self.speech, Speech::Grip(_)) {
-            return self.close(CloseCode::TRY_LATER, "something was missed");
+            return self.close(CloseCode::TRY_LATER, "messages were missed");
         }
         let gap = GapMessage {
             kind: "m0-gap",

@@ -59,7 +59,7 @@ pub(crate) struct Past {
 
 /// Why the journal can't be used.
 #[derive(Debug, Error)]
-#[error("the journal of held streams")]
+#[error("cannot open the holds journal")]
 pub struct StoreError(#[from] journal::OpenError);
 
 #[derive(Deserialize, Serialize)]
@@ -101,7 +101,7 @@ impl Store {
             (Opened::Ready { journal, .. }, None) => {
                 return Ok((Self::new(journal, past, bytes_max, written), None));
             }
-            (Opened::Ready { .. }, Some(seq)) => Some(format!("record {seq} can't be read")),
+            (Opened::Ready { .. }, Some(seq)) => Some(format!("cannot decode record {seq}")),
             (Opened::Absent, _) => None,
             (Opened::Unusable { reason }, _) => Some(reason.to_string()),
         };

@@ -18,7 +18,7 @@ pub enum JournalError {
         bytes_max: usize,
     },
     /// The sequence number is not above the last one appended; the owner has a bug.
-    #[error("sequence {seq} is not above {last}")]
+    #[error("sequence number {seq} must be greater than {last}")]
     OutOfOrder {
         /// The number that was given.
         seq: Seq,
@@ -27,21 +27,21 @@ pub enum JournalError {
     },
     /// A sync failed at some time. No write will succeed until the journal is opened again, and
     /// then the disk decides what was written.
-    #[error("journal is poisoned by a failed sync")]
+    #[error("journal rejects writes after a failed fsync; check the disk and restart")]
     Poisoned {
         /// The error of that sync.
         #[source]
         cause: Arc<io::Error>,
     },
     /// An old segment could not be removed. Nothing is lost, and the next call tries again.
-    #[error("old journal segment stays")]
+    #[error("cannot delete an old journal segment")]
     Retain {
         /// The error of the storage.
         #[source]
         cause: Arc<io::Error>,
     },
     /// The payload is longer than a record may be.
-    #[error("record of {len} bytes is longer than {bytes_max}")]
+    #[error("record of {len} bytes exceeds the limit of {bytes_max} bytes")]
     TooLarge {
         /// The length of the payload.
         len: usize,

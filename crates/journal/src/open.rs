@@ -66,7 +66,7 @@ pub enum Unusable {
         offset: u64,
     },
     /// The segment was written by a version that knows another format.
-    #[error("segment {segment} has the unknown format {format}")]
+    #[error("segment {segment} has unsupported format version {format}")]
     Format {
         /// The segment's name.
         segment: String,
@@ -74,13 +74,13 @@ pub enum Unusable {
         format: u32,
     },
     /// The segment is a copy: it is not the file that its header was written to.
-    #[error("segment {segment} was copied from another place")]
+    #[error("segment {segment} is a copy of the original file")]
     Identity {
         /// The segment's name.
         segment: String,
     },
     /// The segment does not follow the one before it: another epoch, or records between are gone.
-    #[error("segment {segment} does not follow the one before it")]
+    #[error("segment {segment} is not contiguous with the previous segment")]
     Sequence {
         /// The segment's name.
         segment: String,

@@ -33,10 +33,10 @@ pub struct AnswerBody {
 #[non_exhaustive]
 pub enum Cut {
     /// The back end closed the connection, or sent what can't be read.
-    #[error("the answer broke off")]
+    #[error("upstream response body was interrupted")]
     Broken(#[source] BoxError),
     /// The back end paused for too long.
-    #[error("the answer did not go on")]
+    #[error("upstream response body timed out (`proxy.body_idle_timeout_ms`)")]
     Stalled,
 }
 
@@ -84,7 +84,7 @@ impl AnswerBody {
     fn cut(&mut self, why: Cut) -> Cut {
         let back_end = self.turn.back_end();
         back_end.counters.cut.add_one();
-        warn!(back_end = back_end.origin.as_str(), cause = %why, "an answer was cut");
+        warn!(back_end = back_end.origin.as_str(), cause = %why, "response truncated");
         self.connection = None;
         why
     }

@@ -64,19 +64,19 @@ pub enum Trust {
 #[non_exhaustive]
 pub enum ConfigError {
     /// A route has no back end, or too many.
-    #[error("the route `{0}` needs from 1 to 64 back ends")]
+    #[error("route `{0}` must have 1 to 64 backends")]
     BackEnds(String),
     /// A limit that must not be zero is.
     #[error("`{0}` must not be zero")]
     Limit(&'static str),
     /// A prefix is not the beginning of a path.
-    #[error("the prefix `{0}` must begin with a slash and hold no `?` or `#`")]
+    #[error("prefix `{0}` must start with a slash and must not contain `?` or `#`")]
     Prefix(String),
     /// Two routes are for the same requests.
-    #[error("two routes are for `{0}`")]
+    #[error("duplicate route for `{0}`")]
     Repeated(String),
     /// What is to be stripped is not how the prefix begins.
-    #[error("`{strip}` can't be stripped: the prefix is `{prefix}`")]
+    #[error("cannot strip `{strip}`: it must be a leading part of the prefix `{prefix}`")]
     Strip {
         /// What was to be stripped.
         strip: String,

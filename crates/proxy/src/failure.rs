@@ -18,7 +18,7 @@ pub(crate) type BoxError = Box<dyn Error + Send + Sync>;
 #[non_exhaustive]
 pub enum Failure {
     /// The back end closed the connection, or sent what is no answer.
-    #[error("{back_end} gave no answer")]
+    #[error("backend {back_end} sent no valid response")]
     Broken {
         /// Which.
         back_end: Arc<str>,
@@ -30,16 +30,16 @@ pub enum Failure {
     #[error("malformed request: {0}")]
     Malformed(&'static str),
     /// No route is for the host and the path.
-    #[error("no route is for the request")]
+    #[error("no route matches the request")]
     NoRoute,
     /// The back end took the request and did not answer in time.
-    #[error("{back_end} did not answer in time")]
+    #[error("backend {back_end} timed out (`proxy.head_timeout_ms`)")]
     Silent {
         /// Which.
         back_end: Arc<str>,
     },
     /// The back end, or the last of several, can't be reached.
-    #[error("{back_end} can't be reached")]
+    #[error("cannot connect to backend {back_end}")]
     Unreachable {
         /// Which.
         back_end: Arc<str>,
@@ -48,13 +48,13 @@ pub enum Failure {
         source: io::Error,
     },
     /// A method that is for other kinds of proxies.
-    #[error("CONNECT is not for a reverse proxy")]
+    #[error("CONNECT is not supported")]
     Unsupported,
     /// The client's body broke off: most often the client is gone.
-    #[error("the request's body broke off")]
+    #[error("request body was interrupted")]
     UploadCut(#[source] BoxError),
     /// The client paused for too long within its body.
-    #[error("the request's body did not go on")]
+    #[error("request body timed out (`proxy.body_idle_timeout_ms`)")]
     UploadStalled,
 }
 
@@ -74,14 +74,14 @@ impl Failure {
     /// What the client is told, which names nothing behind the proxy.
     pub fn told(&self) -> &'static str {
         match self {
-            Self::Broken { .. } => "the back end broke off before it answered",
+            Self::Broken { .. } => "backend sent no valid response",
             Self::Malformed(reason) => reason,
-            Self::NoRoute => "nothing is served here",
-            Self::Silent { .. } => "the back end did not answer in time",
-            Self::Unreachable { .. } => "the back end can't be reached",
+            Self::NoRoute => "no route matches the request",
+            Self::Silent { .. } => "backend timed out",
+            Self::Unreachable { .. } => "cannot connect to the backend",
             Self::Unsupported => "CONNECT is not supported",
-            Self::UploadCut(_) => "the request's body broke off",
-            Self::UploadStalled => "the request's body did not go on",
+            Self::UploadCut(_) => "request body was interrupted",
+            Self::UploadStalled => "request body timed out",
         }
     }
 

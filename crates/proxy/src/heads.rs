@@ -38,7 +38,7 @@ pub(crate) fn check(head: &Parts, is_empty: bool) -> Result<(), Failure> {
     let mut lengths = headers.get_all(CONTENT_LENGTH).iter();
     if let Some(length) = lengths.next() {
         if lengths.any(|other| other != length) {
-            return Err(Failure::Malformed("two differing Content-Length"));
+            return Err(Failure::Malformed("conflicting Content-Length headers"));
         }
         if headers.contains_key(TRANSFER_ENCODING) {
             let reason = "Content-Length together with Transfer-Encoding";
@@ -48,17 +48,17 @@ pub(crate) fn check(head: &Parts, is_empty: bool) -> Result<(), Failure> {
         let is_number = !digits.is_empty() && digits.iter().all(u8::is_ascii_digit);
         let is_zero = digits.iter().all(|digit| *digit == b'0');
         if !is_number || (is_empty && !is_zero) {
-            return Err(Failure::Malformed("Content-Length is not the body's"));
+            return Err(Failure::Malformed("Content-Length does not match the body"));
         }
     }
     let mut hosts = headers.get_all(HOST).iter();
     let host = hosts.next();
     if hosts.next().is_some() {
-        return Err(Failure::Malformed("two Host headers"));
+        return Err(Failure::Malformed("multiple Host headers"));
     }
     let is_named = host.is_some() || head.uri.authority().is_some();
     if !is_named && head.version != Version::HTTP_10 {
-        return Err(Failure::Malformed("no Host"));
+        return Err(Failure::Malformed("missing Host header"));
     }
     Ok(())
 }
@@ -68,7 +68,7 @@ pub(crate) fn check_answer(headers: &HeaderMap) -> Result<(), BoxError> {
     let is_twofold =
         headers.contains_key(TRANSFER_ENCODING) && headers.contains_key(CONTENT_LENGTH);
     match is_twofold {
-        true => Err("it said a Content-Length together with a Transfer-Encoding".into()),
+        true => Err("response has both Content-Length and Transfer-Encoding".into()),
         false => Ok(()),
     }
 }

@@ -258,7 +258,7 @@ impl Proxy {
             if back_end.failures() > failures {
                 return Err(Failure::Unreachable {
                     back_end: back_end.origin.text(),
-                    source: io::Error::other("another request tried just before"),
+                    source: io::Error::other("a recent connection attempt failed"),
                 });
             }
             if back_end.is_sharing() {
@@ -340,7 +340,7 @@ impl Proxy {
         let Some(tunnel) = tunnel.filter(|_| may_upgrade) else {
             return Err(Failure::Broken {
                 back_end: turn.back_end().origin.text(),
-                source: "it switched protocols in no proper way".into(),
+                source: "unexpected 101 Switching Protocols response".into(),
             });
         };
         self.counters.tunnels.add_one();
@@ -447,7 +447,7 @@ pub fn system_tls() -> ClientConfig {
     match start().try_with_platform_verifier() {
         Ok(config) => config.with_no_client_auth(),
         Err(error) => {
-            warn!(%error, "no roots of the system: back ends over https can't be reached");
+            warn!(%error, "cannot load system root certificates; HTTPS backends will fail");
             start()
                 .with_root_certificates(RootCertStore::empty())
                 .with_no_client_auth()

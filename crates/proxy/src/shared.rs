@@ -73,7 +73,7 @@ impl Shared {
         // It ends when the back end closes it, or when nobody has a handle on it any more.
         tokio::spawn(async move {
             if let Err(error) = connection.await {
-                debug!(%error, "a shared connection broke");
+                debug!(%error, "upstream HTTP/2 connection failed");
             }
         });
         Ok(Seat(Arc::new(Self {

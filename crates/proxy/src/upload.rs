@@ -62,7 +62,7 @@ pub(crate) struct Progress {
 
 /// The client paused for too long.
 #[derive(Debug, Error)]
-#[error("the client sent nothing for too long")]
+#[error("request body timed out")]
 pub(crate) struct Stalled;
 
 impl Flow {

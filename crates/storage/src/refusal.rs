@@ -9,16 +9,16 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum Refusal {
     /// The path leads through a symbolic link, or opening would follow one.
-    #[error("a symbolic link is in the way")]
+    #[error("path contains a symbolic link")]
     Link,
     /// What bears the name is a directory, a FIFO, a socket or a device.
     #[error("not a regular file")]
     NotRegular,
     /// The path is absolute, holds `..`, or left the root while it was walked.
-    #[error("path leads out of the root")]
+    #[error("path is outside the root directory")]
     Outside,
     /// The file holds more than the caller is ready to read.
-    #[error("file is longer than its limit")]
+    #[error("file exceeds the size limit")]
     TooLong,
 }
 

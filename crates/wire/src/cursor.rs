@@ -192,7 +192,7 @@ pub enum CursorError {
     #[error("the epoch must be 1 to 64 characters of A-Z a-z 0-9 . _ -")]
     Epoch,
     /// Nothing separates epoch and sequence.
-    #[error("a cursor is written <epoch>:<seq>")]
+    #[error("expected a cursor of the form <epoch>:<seq>")]
     Separator,
     /// The sequence is no canonical decimal number below 2^64.
     #[error("the sequence must be a decimal number without sign or leading zeros")]

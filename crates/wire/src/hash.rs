@@ -75,7 +75,7 @@ impl fmt::Debug for ContentHash {
 
 /// The text is not `sha256-` and 64 lower-case hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("a hash is written sha256-<64 lower-case hex digits>")]
+#[error("expected a hash of the form sha256-<64 lower-case hex digits>")]
 pub struct HashError;
 
 #[cfg(test)]

@@ -155,12 +155,12 @@ fn split_front_matter(bytes: &Bytes) -> Option<(&[u8], Bytes)> {
 #[non_exhaustive]
 pub enum ResponseError {
     /// What stands between the fences is no metadata.
-    #[error("the answer's metadata can't be read: {0}")]
+    #[error("invalid response metadata: {0}")]
     Metadata(#[from] MetadataError),
     /// More than [`limits::RESPONSE_LEN_MAX`] bytes.
-    #[error("the answer is longer than {} bytes", limits::RESPONSE_LEN_MAX)]
+    #[error("response exceeds {} bytes", limits::RESPONSE_LEN_MAX)]
     TooLong,
     /// The metadata has no closing fence: the answer was cut.
-    #[error("the answer's metadata has no end")]
+    #[error("response metadata has no closing `---`")]
     Unclosed,
 }

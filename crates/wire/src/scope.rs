@@ -106,22 +106,22 @@ pub fn is_hold_name(name: &str) -> bool {
 #[non_exhaustive]
 pub enum ScopeError {
     /// What follows `channel:` names no channel: its name, its params or their number is bad.
-    #[error("a channel is written channel:name?param=value")]
+    #[error("invalid channel scope; expected channel:name?param=value")]
     Channel,
     /// What follows `hold:` names no channel of held streams.
-    #[error("a channel of held streams has a name of at most {HOLD_NAME_LEN_MAX} bytes")]
+    #[error("hold channel name must be 1 to {HOLD_NAME_LEN_MAX} bytes without control characters")]
     Hold,
     /// The text is neither a path nor begins with a known kind.
-    #[error("a scope is a path such as /notes/ or begins with `doc:`, `channel:` or `hold:`")]
+    #[error("scope must be a path such as /notes/ or start with `doc:`, `channel:` or `hold:`")]
     Kind,
     /// The path of a `doc:` scope is no path.
     #[error(transparent)]
     Path(#[from] PathError),
     /// The kind is known, but nothing here serves it.
-    #[error("this version serves documents, channels and held streams alone")]
+    #[error("unsupported scope type; use `doc:`, `channel:` or `hold:`")]
     Unserved,
     /// A world is named where there is only one.
-    #[error("this server has one world; write doc:/path")]
+    #[error("named document stores are not supported; use doc:/path")]
     World,
 }
 

@@ -124,16 +124,25 @@ impl Keys {
 
     /// The issuer's public key or certificate in PEM: RSA, P-256, P-384 or Ed25519.
     pub fn from_pem(pem: &[u8]) -> Result<Self, KeyError> {
+        Self::parse_pem(pem).map_err(|_| KeyError::Unreadable)
+    }
+
+    /// Like [`from_pem`](Self::from_pem), but the error is a message that names the cause.
+    pub fn parse_pem(pem: &[u8]) -> Result<Self, &'static str> {
         // The library accepts a private RSA key here, and then verifies nothing with it.
         let is_public = !String::from_utf8_lossy(pem).contains("PRIVATE KEY");
         let decoding = DecodingKey::from_ec_pem(pem)
             .or_else(|_| DecodingKey::from_ed_pem(pem))
             .ok()
             .or_else(|| DecodingKey::from_rsa_pem(pem).ok().filter(|_| is_public));
-        Ok(Self(vec![Key::new(
-            None,
-            decoding.ok_or(KeyError::Unreadable)?,
-        )?]))
+        let cause = match decoding.as_ref().map(DecodingKey::family) {
+            _ if !is_public => "found a private key; use the output of `openssl pkey -pubout`",
+            Some(AlgorithmFamily::Rsa) => "RSA key is shorter than 2048 bits",
+            Some(_) => "unsupported curve or compressed point; use P-256, P-384 or Ed25519",
+            None => "not a PEM public key or certificate (RSA, P-256, P-384 or Ed25519)",
+        };
+        let key = Key::new(None, decoding.ok_or(cause)?).map_err(|_| cause)?;
+        Ok(Self(vec![key]))
     }
 
     /// A JWKS document. Keys for other uses and algorithms are passed over: an issuer may have
@@ -198,12 +207,12 @@ pub enum KeyError {
     #[error("no supported signing key: RSA (2048 bits or more), P-256, P-384, Ed25519 or HS256")]
     NoneUsable,
     /// A secret that can be guessed.
-    #[error("a secret has at least {SECRET_LEN_MIN} bytes")]
+    #[error("HS256 secret must be at least {SECRET_LEN_MIN} bytes")]
     ShortSecret,
     /// A document with more keys than an issuer needs.
-    #[error("more than {KEYS_MAX} keys")]
+    #[error("JWKS document has more than {KEYS_MAX} keys")]
     TooMany,
     /// Neither a supported public key in PEM nor a JWKS document.
-    #[error("not a JWKS document or a PEM public key (RSA 2048 or more, P-256, P-384, Ed25519)")]
+    #[error("not a JWKS document (JSON with a `keys` array) or a supported PEM public key")]
     Unreadable,
 }

@@ -240,14 +240,16 @@ fn keys_that_are_none_are_refused() {
         Keys::from_secret(&SECRET[..31]).unwrap_err(),
         KeyError::ShortSecret
     );
-    for pem in [
-        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512)
-            .unwrap()
-            .public_key_pem(),
-        pair(&rcgen::PKCS_RSA_SHA256).0.serialize_pem(),
-        ec.serialize_pem(),
-        "-----BEGIN".to_owned(),
+    let p521 = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
+    let (rsa, _) = pair(&rcgen::PKCS_RSA_SHA256);
+    for (pem, cause) in [
+        (p521.public_key_pem(), "unsupported curve"),
+        (rsa.serialize_pem(), "found a private key"),
+        (ec.serialize_pem(), "found a private key"),
+        ("-----BEGIN".to_owned(), "not a PEM public key"),
     ] {
+        let message = Keys::parse_pem(pem.as_bytes()).unwrap_err();
+        assert!(message.starts_with(cause), "{message}");
         assert_eq!(
             Keys::from_pem(pem.as_bytes()).unwrap_err(),
             KeyError::Unreadable

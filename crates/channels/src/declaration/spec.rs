@@ -37,7 +37,7 @@ pub struct Spec {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(
     untagged,
-    expecting = "a policy is an expression in quotes or { ask = \"http://…\" }"
+    expecting = "policy must be a quoted expression or { ask = \"http://…\" }"
 )]
 pub enum RuleSpec {
     /// An expression.

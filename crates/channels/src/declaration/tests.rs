@@ -97,7 +97,7 @@ fn every_fault_is_told_with_the_channel() {
 fn two_channels_of_one_name_are_refused() {
     let both = [room().build().unwrap(), room().build().unwrap()];
     let error = Declarations::new(both).unwrap_err();
-    assert_eq!(error.to_string(), "channel `room`: it is declared twice");
+    assert_eq!(error.to_string(), "channel `room`: declared twice");
 }
 
 // C18, C63
@@ -193,7 +193,7 @@ fn the_configuration_declares_channels() {
 #[test]
 fn a_configuration_with_a_fault_is_refused() {
     let room = |line: &str| declared(&format!("[channels.room]\n{line}")).unwrap_err();
-    assert!(room("presence = true").starts_with("channel `room`: it has no policy"));
+    assert!(room("presence = true").starts_with("channel `room`: missing policy"));
     assert!(room("policy = \"true\"\nhistory = -1").contains("history -1"));
     for line in [
         "history = nan",

@@ -77,7 +77,7 @@ impl Hold {
     /// Reads an instruction that is the body of an answer, with the answer that it carries. It may
     /// hold nothing and only carry one.
     pub fn from_body(json: &[u8]) -> Result<(Option<Self>, Answer), Fault> {
-        let fault = |_| Fault::Field("the instruction in the body");
+        let fault = |_| Fault::Field("application/grip-instruct body");
         let json: InstructionJson = serde_json::from_slice(json).map_err(fault)?;
         let hold = json.hold.map(HoldJson::read).transpose()?;
         Ok((hold, json.response.read()?))
@@ -104,7 +104,7 @@ impl HoldJson {
             .map(|(name, value)| (name.into(), value.into()))
             .collect();
         if meta_bytes(&hold.session) > META_BYTES_MAX {
-            return Err(Fault::Field("the meta of the hold"));
+            return Err(Fault::Field("`hold.meta`: exceeds 8 KiB"));
         }
         hold.checked()
     }
@@ -112,7 +112,7 @@ impl HoldJson {
 
 impl KeepAliveJson {
     fn read(self) -> Result<KeepAlive, Fault> {
-        let fault = Fault::Field("the keep-alive of the hold");
+        let fault = Fault::Field("`hold.keep-alive` in the instruction body");
         let content = content(self.content, self.content_bin).ok_or_else(|| fault.clone())?;
         let rhythm = match self.mode.as_deref() {
             None | Some("idle") => Rhythm::Idle,
@@ -133,14 +133,14 @@ impl KeepAliveJson {
 
 impl ResponseJson {
     fn read(self) -> Result<Answer, Fault> {
-        let fault = || Fault::Field("the response of the instruction");
+        let fault = || Fault::Field("`response` in the instruction body");
         let code = self.code.unwrap_or(200);
         let code = StatusCode::from_u16(code)
             .ok()
             .filter(|code| code.as_u16() >= 200);
         let mut headers = HeaderMap::new();
-        let pairs = self.headers.map(HeadersJson::into_pairs);
-        for (name, value) in pairs.unwrap_or_default() {
+        let pairs = self.headers.map_or(Some(vec![]), HeadersJson::into_pairs);
+        for (name, value) in pairs.ok_or(Fault::Field("`response`: more than 1024 headers"))? {
             let name: HeaderName = name.parse().map_err(|_| fault())?;
             let value = HeaderValue::try_from(value).map_err(|_| fault())?;
             headers.append(name, value);

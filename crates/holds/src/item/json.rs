@@ -40,10 +40,10 @@ pub enum ItemError {
         message: &'static str,
     },
     /// It is no JSON, or not of this shape.
-    #[error("Body is not valid JSON of items: {0}")]
+    #[error("Body is not valid JSON or has invalid `items`: {0}")]
     Json(String),
     /// There are too many.
-    #[error("more than {ITEMS_MAX} items at once")]
+    #[error("more than {ITEMS_MAX} items in one request; split the batch")]
     Many,
     /// Nothing is said for any kind of hold.
     #[error("item {item}: no formats specified")]
@@ -144,11 +144,16 @@ pub(crate) enum HeadersJson {
 }
 
 impl HeadersJson {
-    pub(crate) fn into_pairs(self) -> Vec<(String, String)> {
-        match self {
+    /// Well below the capacity of a `HeaderMap`, which panics above 24,576 names.
+    const COUNT_MAX: usize = 1024;
+
+    /// Returns `None` if there are too many headers.
+    pub(crate) fn into_pairs(self) -> Option<Vec<(String, String)>> {
+        let pairs = match self {
             Self::Pairs(pairs) => pairs,
             Self::Object(object) => object.into_iter().collect(),
-        }
+        };
+        (pairs.len() <= Self::COUNT_MAX).then_some(pairs)
     }
 }
 
@@ -223,13 +228,13 @@ impl ItemJson {
         let channel = channel.map_err(|error| ItemError::Channel { item, error })?;
         let name = |id: Option<String>| super::name(id.as_deref().unwrap_or_default());
         let named = name(self.id).and_then(|id| Ok((id, name(self.prev_id)?)));
-        let (id, prev_id) = named.map_err(|_| format("the id is too long"))?;
+        let (id, prev_id) = named.map_err(|_| format("`id` or `prev-id` exceeds 1 KiB"))?;
         let meta = self.meta.into_iter();
         let meta: Meta = meta
             .map(|(name, value)| (name.into(), value.into()))
             .collect();
         if meta_bytes(&meta) > META_BYTES_MAX {
-            return Err(format("the meta is too long"));
+            return Err(format("`meta` exceeds 8 KiB"));
         }
         let mut variants = Vec::new();
         if let Some(session) = self.formats.end {
@@ -267,7 +272,7 @@ impl EventJson {
     fn read(self) -> Result<Event, &'static str> {
         let is_line = |name: &String| !name.contains(['\r', '\n', '\0']);
         if !self.name.as_ref().is_none_or(is_line) {
-            return Err("the name of an event is one line");
+            return Err("event name contains CR, LF or NUL");
         }
         Ok(Event {
             name: self.name.map(Into::into),
@@ -289,10 +294,10 @@ fn content(text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>
         (Some(text), None) => Ok(Some(text.into())),
         (None, Some(text)) => match BASE64.decode(text) {
             Ok(bytes) => Ok(Some(bytes.into())),
-            Err(_) => Err("the content is no base64"),
+            Err(_) => Err("`content-bin` or `body-bin` is not valid base64"),
         },
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err("the content is there twice"),
+        (Some(_), Some(_)) => Err("content is set as both text and base64 (`-bin`); use only one"),
     }
 }
 
@@ -320,15 +325,15 @@ impl StreamJson {
             None | Some("send")
                 if !self.content_filters.iter().flatten().all(|it| is_known(it)) =>
             {
-                Err("a filter of http-stream is not known")
+                Err("unknown filter in http-stream `content-filters`")
             }
             None | Some("send") => Ok(StreamAction::Send {
-                content: content.ok_or("http-stream has no content")?,
+                content: content.ok_or("http-stream requires `content` or `content-bin`")?,
                 filters: self
                     .content_filters
                     .map(|names| names.into_iter().map(Into::into).collect()),
             }),
-            Some(_) => Err("the action of http-stream is `send`, `hint` or `close`"),
+            Some(_) => Err("http-stream `action` must be `send`, `hint` or `close`"),
         }
     }
 }
@@ -337,16 +342,16 @@ impl ResponseJson {
     fn read(self) -> Result<Response, &'static str> {
         let code = self.code.unwrap_or(200);
         if !(200..=599).contains(&code) {
-            return Err("the code of http-response is from 200 to 599");
+            return Err("http-response `code` must be between 200 and 599");
         }
-        let headers = self.headers.map(HeadersJson::into_pairs);
-        let headers = headers.unwrap_or_default();
+        let headers = self.headers.map_or(Some(vec![]), HeadersJson::into_pairs);
+        let headers = headers.ok_or("http-response has more than 1024 headers")?;
         let legal = |(name, value): &(String, String)| {
             http::HeaderName::try_from(name.as_str()).is_ok()
                 && http::HeaderValue::try_from(value.as_str()).is_ok()
         };
         if !headers.iter().all(legal) {
-            return Err("a header of http-response is not legal");
+            return Err("http-response has an invalid header name or value");
         }
         let body = match self.body_patch {
             Some(patch) => ResponseBody::Patch(patch),
@@ -372,21 +377,21 @@ impl SocketJson {
             None | Some("send") => {}
             Some("close") => return close(self.code, self.reason),
             Some("refresh") => return Ok(SocketAction::Refresh),
-            Some(_) => return Err("the action of ws-message is `send`, `close` or `refresh`"),
+            Some(_) => return Err("ws-message `action` must be `send`, `close` or `refresh`"),
         }
-        let content = content.ok_or("ws-message has no content")?;
+        let content = content.ok_or("ws-message requires `content` or `content-bin`")?;
         let is_control = content.len() <= CONTROL_LEN_MAX;
         match self.kind.as_deref() {
             None if is_binary => Ok(SocketAction::Binary(content)),
             None | Some("text") => match str::from_utf8(&content) {
                 Ok(_) => Ok(SocketAction::Text(content)),
-                Err(_) => Err("a text message is UTF-8"),
+                Err(_) => Err("ws-message text is not valid UTF-8"),
             },
             Some("binary") => Ok(SocketAction::Binary(content)),
             Some("ping") if is_control => Ok(SocketAction::Ping(content)),
             Some("pong") if is_control => Ok(SocketAction::Pong(content)),
-            Some("ping" | "pong") => Err("a ping or pong has at most 125 bytes"),
-            Some(_) => Err("the type of ws-message is `text`, `binary`, `ping` or `pong`"),
+            Some("ping" | "pong") => Err("ping or pong content exceeds 125 bytes"),
+            Some(_) => Err("ws-message `type` must be `text`, `binary`, `ping` or `pong`"),
         }
     }
 }
@@ -396,7 +401,7 @@ fn close(code: Option<u16>, reason: Option<String>) -> Result<SocketAction, &'st
     // Codes that may stand in a frame, RFC 6455 section 7.4; two bytes of it are the code.
     let is_code = matches!(code, 1000..=1003 | 1007..=1014 | 3000..=4999);
     if !is_code || reason.len() > CONTROL_LEN_MAX - 2 {
-        return Err("the code or the reason of a close is not legal");
+        return Err("ws-message has an invalid close `code` or a `reason` over 123 bytes");
     }
     Ok(SocketAction::Close {
         code,
@@ -523,12 +528,30 @@ mod tests {
             "item 0: no formats specified"
         );
         let no_channel = r#"{"items":[{"http-stream":{"content":"x"}}]}"#;
-        assert_eq!(refused(no_channel), "item 0: a channel has a name");
+        assert_eq!(
+            refused(no_channel),
+            "item 0: channel name must not be empty"
+        );
         let bad = r#"{"items":[{"channel":"\u0001a","http-stream":{"content":"x"}}]}"#;
         assert!(refused(bad).contains("control"));
         let second = r#"{"items":[{"channel":"a","http-stream":{"content":"x"}},
             {"channel":"a","http-stream":{"content-bin":"?"}}]}"#;
-        assert_eq!(refused(second), "item 1: the content is no base64");
+        assert_eq!(
+            refused(second),
+            "item 1: `content-bin` or `body-bin` is not valid base64"
+        );
+    }
+
+    #[test]
+    fn too_many_response_headers_are_rejected() {
+        for (count, is_ok) in [(1024, true), (1025, false), (30_000, false)] {
+            let headers: Vec<_> = (0..count).map(|n| (format!("h{n}"), "")).collect();
+            let response = serde_json::json!({ "headers": headers });
+            let item = format!(r#"{{"items":[{{"channel":"a","http-response":{response}}}]}}"#);
+            assert_eq!(read(&item).is_ok(), is_ok);
+            let body = format!(r#"{{"response":{response}}}"#);
+            assert_eq!(crate::Hold::from_body(body.as_bytes()).is_ok(), is_ok);
+        }
     }
 
     #[test]

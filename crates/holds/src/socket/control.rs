@@ -72,7 +72,7 @@ impl Said {
     pub(super) fn read(self, usual: Duration) -> Result<Option<KeepAlive>, &'static str> {
         let text = self.content.map(String::into_bytes);
         let bytes = self.content_bin.map(|text| BASE64.decode(text));
-        let bytes = bytes.transpose().map_err(|_| "its content is no base64")?;
+        let bytes = bytes.transpose().map_err(|_| "invalid base64 content")?;
         let Some(content) = bytes.or(text) else {
             return Ok(None);
         };
@@ -82,14 +82,14 @@ impl Said {
             Kind::Ping | Kind::Pong => websocket::CONTROL_LEN_MAX,
         };
         if content.len() > len_max {
-            return Err("its content is too long");
+            return Err("content exceeds 4 KiB (125 bytes for a ping or pong)");
         }
         let mut frame = Vec::new();
         match kind {
             Kind::Binary => websocket::binary(&content, &mut frame),
             Kind::Ping => websocket::ping(&content, &mut frame),
             Kind::Pong => websocket::pong(&content, &mut frame),
-            Kind::Text if str::from_utf8(&content).is_err() => return Err("its text is not UTF-8"),
+            Kind::Text if str::from_utf8(&content).is_err() => return Err("invalid UTF-8 in text"),
             Kind::Text => websocket::text(&content, &mut frame),
         }
         let after = self

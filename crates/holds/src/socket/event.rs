@@ -24,7 +24,7 @@ pub(super) enum Event {
 
 /// A body that can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the events of the back end can't be read: {0}")]
+#[error("invalid WebSocket-over-HTTP events from the backend: {0}")]
 pub struct Malformed(&'static str);
 
 impl Event {
@@ -69,7 +69,7 @@ impl Event {
 
     fn read(rest: &mut Bytes) -> Result<Self, Malformed> {
         let line = take_line(rest)?;
-        let line = str::from_utf8(&line).map_err(|_| Malformed("a name is no text"))?;
+        let line = str::from_utf8(&line).map_err(|_| Malformed("event name is not UTF-8"))?;
         let (name, len) = match line.split_once(' ') {
             Some((name, len)) => (name, Some(len)),
             None => (line, None),
@@ -80,7 +80,7 @@ impl Event {
         };
         let is_control = !matches!(name, "BINARY" | "TEXT");
         if is_control && content.len() > CONTROL_LEN_MAX {
-            return Err(Malformed("the content of a control event is too long"));
+            return Err(Malformed("control event exceeds 125 bytes"));
         }
         match name {
             "BINARY" => Ok(Self::Binary(content)),
@@ -89,16 +89,16 @@ impl Event {
             "OPEN" => Ok(Self::Open),
             "PING" => Ok(Self::Ping(content)),
             "PONG" => Ok(Self::Pong(content)),
-            "TEXT" if str::from_utf8(&content).is_err() => Err(Malformed("a text is not UTF-8")),
+            "TEXT" if str::from_utf8(&content).is_err() => Err(Malformed("TEXT is not UTF-8")),
             "TEXT" => Ok(Self::Text(content)),
-            _ => Err(Malformed("an event has no known name")),
+            _ => Err(Malformed("unknown event type")),
         }
     }
 }
 
 fn take_line(rest: &mut Bytes) -> Result<Bytes, Malformed> {
     let end = rest.windows(2).position(|pair| pair == b"\r\n");
-    let end = end.ok_or(Malformed("a line does not end"))?;
+    let end = end.ok_or(Malformed("missing CRLF after the event header"))?;
     let line = rest.split_to(end);
     let _ = rest.split_to(2);
     Ok(line)
@@ -107,11 +107,11 @@ fn take_line(rest: &mut Bytes) -> Result<Bytes, Malformed> {
 fn take_content(rest: &mut Bytes, len: &str) -> Result<Bytes, Malformed> {
     let is_hex = len.bytes().all(|digit| digit.is_ascii_hexdigit());
     let len = usize::from_str_radix(len, 16).ok().filter(|_| is_hex);
-    let len = len.ok_or(Malformed("a length is no hexadecimal number"))?;
+    let len = len.ok_or(Malformed("length is not a hexadecimal number"))?;
     let end = len.checked_add(2).filter(|end| *end <= rest.len());
-    let end = end.ok_or(Malformed("a content is cut"))?;
+    let end = end.ok_or(Malformed("content is truncated"))?;
     if rest[len..end] != *b"\r\n" {
-        return Err(Malformed("a content is longer than it says"));
+        return Err(Malformed("missing CRLF after the declared content length"));
     }
     let content = rest.split_to(len);
     let _ = rest.split_to(2);
@@ -124,7 +124,7 @@ fn close(content: &Bytes) -> Result<Event, Malformed> {
         return Ok(Event::Close(CloseCode::NORMAL, "".into()));
     };
     let code = CloseCode::new(u16::from_be_bytes(*code)).unwrap_or(CloseCode::NORMAL);
-    let reason = str::from_utf8(reason).map_err(|_| Malformed("a reason is not UTF-8"))?;
+    let reason = str::from_utf8(reason).map_err(|_| Malformed("close reason is not UTF-8"))?;
     Ok(Event::Close(code, reason.into()))
 }
 

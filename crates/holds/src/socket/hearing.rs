@@ -91,13 +91,13 @@ impl Socket {
                 let channel = Channel::new(&channel).map_err(|error| refuse(&error.to_string()))?;
                 let mut names = filters.iter().map(|filter| &**filter);
                 if !names.all(|name| FILTERS.contains(&name)) {
-                    return Err(refuse("a filter is not known"));
+                    return Err(refuse("unknown filter"));
                 }
                 let is_more = !self.following.has(&channel);
                 if filters.len() > CHANNEL_FILTERS_MAX
                     || is_more && self.following.len() == HOLD_CHANNELS_MAX
                 {
-                    return Err(refuse("there are too many channels or filters"));
+                    return Err(refuse("more than 20 channels or 5 filters per channel"));
                 }
                 let missed = self.following.join(channel, filters);
                 self.miss(missed);

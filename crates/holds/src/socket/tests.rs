@@ -193,7 +193,7 @@ fn a_message_that_may_have_been_taken_is_not_sent_again() {
     world.now = world.waits(&mut socket);
     assert_eq!(world.asked(&mut socket), "a", "it never left");
     socket.failed(true, Duration::ZERO, world.now);
-    assert!(world.said(&mut socket).contains("the back end failed"));
+    assert!(world.said(&mut socket).contains("backend request failed"));
     assert!(matches!(socket.step(world.now), Step::End));
 }
 
@@ -262,7 +262,7 @@ fn a_back_end_that_fails_is_given_its_events_again_and_in_the_end_the_client_is_
     world.asked(&mut socket);
     let nonsense = world.answer(&mut socket, 200, "TEXT zz\r\n").unwrap_err();
     assert!(matches!(nonsense, Trouble::Malformed(_)));
-    assert!(world.said(&mut socket).contains("the back end failed"));
+    assert!(world.said(&mut socket).contains("backend request failed"));
     assert!(matches!(socket.step(world.now), Step::End), "given twice");
 }
 

@@ -47,7 +47,7 @@ fn numbers_may_skip_and_never_go_back() {
             let refused = journal.append(Seq::new(stale), b"");
             assert_eq!(
                 refused.unwrap_err().to_string(),
-                format!("sequence {stale} is not above {seq}"),
+                format!("sequence number {stale} must be greater than {seq}"),
             );
         }
     }
@@ -213,7 +213,7 @@ fn an_unknown_format_is_not_taken_for_damage() {
     assert!(matches!(reason, Unusable::Format { format: 2, .. }));
     assert_eq!(
         reason.to_string(),
-        "segment 00000000000000000001.seg has the unknown format 2",
+        "segment 00000000000000000001.seg has unsupported format version 2",
     );
 }
 

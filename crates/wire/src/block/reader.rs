@@ -307,27 +307,27 @@ impl EventView<'_> {
 #[non_exhaustive]
 pub enum BlockError {
     /// An event without a cursor, or a cursor that is none.
-    #[error("a watch block has no legal cursor")]
+    #[error("watch block has a missing or invalid `cursor`")]
     Cursor,
     /// What stands between the fences is no flat map.
-    #[error("a watch block is no flat map")]
+    #[error("watch block is not a flat map of `key: value` lines")]
     Grammar,
     /// The hash is none.
-    #[error("a watch block has no legal hash")]
+    #[error("watch block has an invalid `hash`")]
     Hash,
     /// The first line is no fence.
-    #[error("a watch block does not begin with a fence")]
+    #[error("watch block does not start with `---`")]
     NoFence,
     /// An event that doesn't say what happened.
-    #[error("a watch block has no op")]
+    #[error("watch block is missing `op`")]
     Op,
     /// An event without a path, or a path that is none.
-    #[error("a watch block has no legal path")]
+    #[error("watch block has a missing or invalid `path`")]
     Path,
     /// More than [`limits::BLOCK_LEN_MAX`] bytes.
-    #[error("a watch block is longer than {} bytes", limits::BLOCK_LEN_MAX)]
+    #[error("watch block exceeds {} bytes", limits::BLOCK_LEN_MAX)]
     TooLong,
     /// An event without a version, or with version 0.
-    #[error("a watch block has no legal version")]
+    #[error("watch block has an invalid `version`")]
     Version,
 }

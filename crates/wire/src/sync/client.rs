@@ -7,7 +7,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use thiserror::Error;
 
-use crate::limits::{SYNC_ID_LEN_MAX, SYNC_TOKEN_LEN_MAX, SYNC_WORD_LEN_MAX};
+use crate::limits::{
+    SYNC_DEPTH_MAX, SYNC_ID_LEN_MAX, SYNC_TOKEN_LEN_MAX, SYNC_VALUES_MAX, SYNC_WORD_LEN_MAX,
+};
 
 use super::{VERSION, shape};
 
@@ -67,28 +69,28 @@ pub enum ClientFrame<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// Not a JSON object, or a member stands there twice.
-    #[error("the frame is not a JSON object of the sync protocol")]
+    #[error("frame must be a valid JSON object with a `t` member and no duplicate members")]
     Malformed,
     /// A member has another type than it must.
     #[error("`{0}` must be {1}")]
     Mistyped(&'static str, &'static str),
     /// A member that this kind must have is absent.
-    #[error("the frame lacks `{0}`")]
+    #[error("frame is missing `{0}`")]
     Missing(&'static str),
     /// Nested too deep.
-    #[error("the frame is nested too deep")]
+    #[error("frame exceeds {SYNC_DEPTH_MAX} levels of nesting")]
     TooDeep,
     /// A text is longer than it may be.
     #[error("`{0}` is too long")]
     TooLong(&'static str),
     /// Too many values.
-    #[error("the frame has too many values")]
+    #[error("frame exceeds {SYNC_VALUES_MAX} JSON values")]
     TooManyValues,
     /// A kind that nobody knows.
-    #[error("the kind of the frame is not known")]
+    #[error("unknown frame type in `t`")]
     UnknownKind,
     /// A version that is not spoken.
-    #[error("only version 1 of the sync protocol is spoken here")]
+    #[error("unsupported sync protocol version; set `v` to 1")]
     Version,
 }
 
@@ -124,6 +126,10 @@ impl<'a> ClientFrame<'a> {
     /// read, so that the answer can name it.
     pub fn parse(text: &'a str) -> Result<Self, (FrameError, Option<String>)> {
         shape::check(text).map_err(|error| (error, None))?;
+        // Serde would also accept an array of the members in declaration order.
+        if !text.trim_ascii_start().starts_with('{') {
+            return Err((FrameError::Malformed, None));
+        }
         let members: Members<'a> = serde_json::from_str(text).map_err(|_| mistyped(text))?;
         let id = members
             .id
@@ -152,8 +158,8 @@ fn mistyped(text: &str) -> (FrameError, Option<String>) {
     let text = TEXTS.into_iter().find(|name| is_other(name, is_text));
     let number = NUMBERS.into_iter().find(|name| is_other(name, is_number));
     let error = match (text, number) {
-        (Some(name), _) => FrameError::Mistyped(name, "a text"),
-        (None, Some(name)) => FrameError::Mistyped(name, "a whole number, 0 or more"),
+        (Some(name), _) => FrameError::Mistyped(name, "a string"),
+        (None, Some(name)) => FrameError::Mistyped(name, "a non-negative integer"),
         (None, None) => FrameError::Malformed,
     };
     let id = members.get("id");
@@ -269,7 +275,7 @@ mod tests {
             (r#"{"t":"hello","v":2}"#, FrameError::Version),
             (
                 r#"{"t":"hello","v":1.5}"#,
-                FrameError::Mistyped("v", "a whole number, 0 or more"),
+                FrameError::Mistyped("v", "a non-negative integer"),
             ),
             (
                 r#"{"t":"subscribe","id":"1"}"#,
@@ -281,11 +287,11 @@ mod tests {
             ),
             (
                 r#"{"t":"subscribe","id":1,"scope":"/"}"#,
-                FrameError::Mistyped("id", "a text"),
+                FrameError::Mistyped("id", "a string"),
             ),
             (
                 r#"{"t":"subscribe","id":"1","scope":"/","min_gap_ms":-1}"#,
-                FrameError::Mistyped("min_gap_ms", "a whole number, 0 or more"),
+                FrameError::Mistyped("min_gap_ms", "a non-negative integer"),
             ),
             (
                 r#"{"t":"subscribe","id":"1","scope":"/","min_gap_ms":NaN}"#,
@@ -302,6 +308,8 @@ mod tests {
         }
         let (_, id) = ClientFrame::parse(r#"{"t":"token","id":"7","token":5}"#).unwrap_err();
         assert_eq!(id.as_deref(), Some("7"), "the answer names its request");
+        let array = format!(r#"["beat"{}]"#, ",null".repeat(11));
+        assert_eq!(error(&array), FrameError::Malformed);
         let long = format!(
             r#"{{"t":"beat","id":"{}"}}"#,
             "x".repeat(SYNC_ID_LEN_MAX + 1)

@@ -39,16 +39,16 @@ pub enum Message {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Violation {
     /// A binary message where only text is spoken.
-    #[error("binary messages are not spoken here")]
+    #[error("binary messages are not supported")]
     Binary,
     /// A text that is not UTF-8.
-    #[error("the text is not UTF-8")]
+    #[error("text is not valid UTF-8")]
     NotUtf8,
     /// Unmasked, reserved, out of order, or otherwise against the rules.
-    #[error("the frame breaks the protocol")]
+    #[error("WebSocket protocol error")]
     Protocol,
     /// A message over the limit.
-    #[error("the message is over the limit")]
+    #[error("message exceeds the size limit")]
     TooBig,
 }
 
