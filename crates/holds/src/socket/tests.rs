@@ -132,7 +132,10 @@ fn messages_go_one_at_a_time_and_the_client_is_not_read_beyond_its_window() {
         assert_eq!(world.asked(&mut socket), format!("{number:0100}"));
         world.waits(&mut socket);
         let refused = world.answer(&mut socket, 403, "<html>").unwrap_err();
-        assert_eq!(refused.to_string(), "it answered 403 Forbidden");
+        assert_eq!(
+            refused.to_string(),
+            "unexpected backend response with status 403 Forbidden"
+        );
     }
     let Step::Ask(question) = socket.step(world.now) else {
         panic!("a question");
@@ -253,7 +256,7 @@ fn a_back_end_that_fails_is_given_its_events_again_and_in_the_end_the_client_is_
     assert!(
         world
             .said(&mut socket)
-            .starts_with("\u{fffd}\u{15}\u{3}\u{fffd}the back")
+            .starts_with("\u{fffd}\u{18}\u{3}\u{fffd}backend request failed")
     );
     assert!(matches!(socket.step(world.now), Step::End));
 
