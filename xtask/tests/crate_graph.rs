@@ -9,6 +9,7 @@ const LAYERS: &[&str] = &[
     "tidings-feed",
     "tidings-storage",
     "tidings-journal",
+    "tidings-idempotency",
     "tidings-auth",
     "tidings-documents",
     "tidings-channels",
@@ -31,6 +32,7 @@ const PURE: &[&str] = &[
     "tidings-feed",
     "tidings-storage",
     "tidings-journal",
+    "tidings-idempotency",
     "tidings-channels",
     "tidings-holds",
 ];

@@ -32,9 +32,9 @@ use std::sync::{Arc, PoisonError};
 use storage::{Mode, Stamp, Storage, UnixNanos};
 use wire::{ContentHash, DocPath, Epoch, Seq};
 
+use crate::file_store::{Config, Parts};
 use crate::index::{Description, Document, Index, Standing, VersionEntry};
 use crate::layout::{CHECKPOINT, OWN_DIR};
-use crate::store::{Config, Parts};
 use crate::{PublisherMetadata, version_file};
 
 const MAGIC: &[u8; 8] = b"TIDEINDX";

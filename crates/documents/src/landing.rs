@@ -24,10 +24,10 @@ use wire::{Cursor, DocPath, Seq};
 
 use crate::commit::Effect;
 use crate::dirs::DirError;
+use crate::file_store::Parts;
 use crate::index::{Collision, Description, Standing, VersionEntry};
 use crate::layout::{self, Hidden, LinkTarget, Place, VERSIONS_DIR};
 use crate::record::{WriteKind, WriteRecord};
-use crate::store::Parts;
 use crate::temp::Temp;
 use crate::undo::Undo;
 use crate::version_file::{self, Composed};

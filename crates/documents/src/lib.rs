@@ -1,10 +1,9 @@
 //! Versioned documents over plain files, with a change for every write.
 //!
-//! [`FileStore`] keeps a tree of documents in the layout of the Mark specification, an index of
-//! it in memory, a journal of what was committed, and a [`feed::Feed`] that tells it. Every method
-//! blocks on the disk, so an async caller goes through a thread that may block; none of them is
-//! cancelled half-way. Rights are the caller's: it checks before it calls, hands in a closure for
-//! what the store has to ask again, and gets nothing it did not ask for.
+//! Transports call the [`Service`], which enforces permissions and preconditions on a [`Store`].
+//! [`FileStore`] keeps documents in the layout of the Mark specification, with an in-memory index,
+//! a commit journal and a [`feed::Feed`]. Reads and writes block and cannot be cancelled, so async
+//! callers run them on a blocking thread.
 
 mod answer;
 mod checkpoint;
@@ -13,6 +12,7 @@ mod dirs;
 mod draft;
 mod edit;
 mod error;
+mod file_store;
 mod header;
 mod import;
 mod landing;
@@ -22,6 +22,7 @@ mod open;
 mod path_locks;
 mod read;
 mod record;
+mod service;
 mod store;
 mod temp;
 mod undo;
@@ -49,6 +50,7 @@ pub use answer::{
 };
 pub use draft::{Draft, DraftError, MetadataError};
 pub use error::{OpenError, ReadError, WriteError};
+pub use file_store::{Config, FileStore, Health, Progress, Stats};
 pub use import::{Candidate, Existing, Folder, ImportError, ImportVisit};
 pub use inspect::{CheckpointState, Inspection, inspect};
 pub use journal::Inspected as JournalState;
@@ -57,7 +59,8 @@ pub use lookup::{Lookup, LookupError, LookupRequest, Match, Matches, Table};
 pub use open::nesting::check_ancestors;
 pub use open::origin::Origin;
 pub use open::{Difference, Report};
-pub use store::{Config, FileStore, Health, Progress, Stats};
+pub use service::{Action, ETags, InvalidETag, Precondition, Service, ServiceError, WriteRequest};
+pub use store::{Store, WriteOp};
 
 /// What happened to a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

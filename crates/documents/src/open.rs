@@ -39,9 +39,9 @@ use self::scan::Found;
 use crate::checkpoint::{self, Checkpoint, Schedule};
 use crate::commit::Committer;
 use crate::dirs::Dirs;
+use crate::file_store::{Config, Counters, Parts, Progress};
 use crate::layout::{self, JOURNAL_DIR, LOCK, OWN_DIR};
 use crate::path_locks::PathLocks;
-use crate::store::{Config, Counters, Parts, Progress};
 use crate::temp::Temps;
 use crate::{Change, OpenError};
 

@@ -7,8 +7,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::file_store::Parts;
 use crate::layout::Place;
-use crate::store::Parts;
 
 /// The steps of one write.
 #[derive(Debug)]

@@ -13,11 +13,11 @@ use wire::{DocPath, Seq, limits};
 use crate::answer::{Outcome, Written};
 use crate::commit::Effect;
 use crate::draft::{self, Draft};
+use crate::file_store::Parts;
 use crate::index::{Description, Standing, VersionEntry};
 use crate::landing::{Landed, Landing};
 use crate::layout::{self, Place};
 use crate::record::{WriteKind, WriteRecord};
-use crate::store::Parts;
 use crate::undo::Undo;
 use crate::{Change, FileStore, Op, ReadError, StillAllowed, WriteError};
 
@@ -114,8 +114,21 @@ impl FileStore {
         path: &DocPath,
         still_allowed: StillAllowed<'_>,
     ) -> Result<Written, WriteError> {
+        self.archive_version(path, None, still_allowed)
+    }
+
+    pub(crate) fn archive_version(
+        &self,
+        path: &DocPath,
+        expected: Option<u64>,
+        still_allowed: StillAllowed<'_>,
+    ) -> Result<Written, WriteError> {
         let _writer = self.parts.locks.lock(path);
         let before = self.before(path)?.filter(is_document);
+        let server = before.as_ref().map_or(0, |before| before.current.number);
+        if let Some(yours) = expected.filter(|yours| before.is_none() || *yours != server) {
+            return Err(WriteError::Conflict { server, yours });
+        }
         let before = before.ok_or(WriteError::NotFound)?;
         if before.is_archived() {
             return Ok(self.unchanged(&before));

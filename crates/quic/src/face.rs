@@ -5,10 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use auth::Authority;
-use documents::{Change, FileStore};
+use documents::{Change, FileStore, Service};
 use feed::Feed;
 use gate::{Admission, Buckets, Memory, Network, Phase, Rate, Window};
-use jiff::Timestamp;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
@@ -88,7 +87,7 @@ impl Face {
             answers: Semaphore::new(limits.answer_bytes),
             answer_shares: Shares::new(limits.answer_bytes_per_address()),
             feed: store.feed().clone(),
-            handler: Handler::new(store, authority.clone(), Timestamp::now),
+            handler: Handler::new(Service::new(Arc::new(store), authority.clone())),
             memory,
             metrics,
             pending: TaskTracker::new(),

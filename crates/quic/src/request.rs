@@ -215,6 +215,10 @@ async fn answer(received: Received, mut reply: Reply, deadline: Instant, client:
     });
     face.metrics
         .answered(verb.as_str(), response.status.as_str());
+    // The handler uses this status only for a closed store.
+    if response.status == Status::RateLimited {
+        face.metrics.refused(Limit::Draining);
+    }
     if is_authorised(response.status) {
         client.grow();
     }

@@ -6,15 +6,15 @@ use std::time::Instant;
 
 use auth::Authority;
 use channels::{Question, Verdict};
-use documents::FileStore;
+use documents::{FileStore, Service};
 use gate::{Admission, Buckets, Memory, Network, Phase, Rate, Window};
+use idempotency::Keys;
 use jiff::Timestamp;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::hold::{Front, Links};
-use crate::idempotency::Keys;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::origin::Origins;
@@ -33,6 +33,7 @@ pub(crate) struct Signal {
 /// What the handlers draw on.
 #[derive(Clone, Debug)]
 pub(crate) struct Sources {
+    pub(crate) documents: Service,
     pub(crate) store: FileStore,
     pub(crate) authority: Authority,
     pub(crate) keys: Keys,
@@ -52,6 +53,7 @@ pub(crate) struct Face {
     pub(crate) began: Began,
     /// Connections: what a drain waits for at its end.
     pub(crate) connections: TaskTracker,
+    pub(crate) documents: Service,
     /// What stands in front of back ends.
     pub(crate) front: Option<Arc<Front>>,
     /// Streams that are held, whichever way: what a drain waits for before its end.
@@ -90,6 +92,7 @@ impl Face {
         now: Instant,
     ) -> Arc<Self> {
         let Sources {
+            documents,
             store,
             authority,
             keys,
@@ -112,6 +115,7 @@ impl Face {
             answers: Arc::new(Semaphore::new(limits.answer_bytes)),
             began: Began(now),
             connections: TaskTracker::new(),
+            documents,
             front: front.map(Arc::new),
             held: TaskTracker::new(),
             keys,

@@ -21,7 +21,6 @@ mod grammar;
 mod guard;
 mod held;
 mod hold;
-mod idempotency;
 mod limits;
 mod metrics;
 mod openapi;

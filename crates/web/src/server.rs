@@ -12,8 +12,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Authority;
-use documents::FileStore;
+use documents::{FileStore, Service};
 use gate::{Certificate, CertificateError, Memory, Network, Phase, Verdict};
+use idempotency::{Keys, KeysError};
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
 use rustls::ServerConfig;
@@ -33,7 +34,6 @@ use crate::connection::{self, Client, Place};
 use crate::face::{Face, Sources};
 use crate::fanout::Fanout;
 use crate::hold::Front;
-use crate::idempotency::{Keys, KeysError};
 use crate::limits::{Limit, Limits, LimitsError};
 use crate::metrics::Metrics;
 use crate::origin::Origins;
@@ -135,12 +135,13 @@ impl WebServer {
             listeners.push(Listener::bind(addr, None, Door::Publish)?);
         }
         let metrics = Metrics::register(registry);
+        let documents = Service::new(Arc::new(store.clone()), authority.clone());
         let keys = Keys::open(
             config.storage,
             config.limits.idempotency_keys,
             store.feed().head().epoch,
             Timestamp::now(),
-            &mut |intent| crate::documents::judge(&store, intent),
+            &mut |intent| documents.recover(intent, crate::documents::render_written),
         )?;
         let places = Arc::new(Semaphore::new(config.limits.connections));
         let now = Instant::now().into_std();
@@ -148,6 +149,7 @@ impl WebServer {
             config.limits,
             config.origins,
             Sources {
+                documents,
                 store,
                 authority,
                 keys,
@@ -215,7 +217,7 @@ impl WebServer {
         tokio::select! {
             () = &mut accepting => {}
             () = leave.cancelled() => {
-                info!(held = self.face.held.len(), "leaving");
+                info!(held = self.face.held.len(), "draining HTTP listeners");
                 tokio::select! {
                     () = &mut accepting => {}
                     () = self.close_held() => {}
@@ -244,7 +246,7 @@ impl WebServer {
             match listener.socket.accept().await {
                 Ok((stream, addr)) => self.admit(listener, stream, addr, place),
                 Err(error) => {
-                    warn!(%error, "accept a connection");
+                    warn!(%error, "cannot accept a TCP connection");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -299,7 +301,7 @@ impl WebServer {
         if timeout_at(latest, face.held.wait()).await.is_err() {
             warn!(
                 held = face.held.len(),
-                "held streams were not told of the end in time"
+                "timed out waiting for streams to close"
             );
         }
     }
@@ -313,10 +315,10 @@ impl WebServer {
         if ended.is_err() {
             debug!(
                 connections = face.connections.len(),
-                "connections were cut by the end of the drain"
+                "drain timed out; closing remaining connections"
             );
         }
-        info!("closed");
+        info!("HTTP listeners closed");
     }
 }
 
@@ -359,7 +361,7 @@ pub enum BindError {
     #[error("limits: {0}")]
     Limits(#[from] LimitsError),
     /// The socket can't be had.
-    #[error("listen on {addr} (TCP)")]
+    #[error("cannot listen on {addr} (TCP)")]
     Socket {
         /// Where.
         addr: SocketAddr,
@@ -368,6 +370,6 @@ pub enum BindError {
         source: io::Error,
     },
     /// TLS can't be set up.
-    #[error("set up TLS")]
+    #[error("cannot set up TLS")]
     Tls(#[source] rustls::Error),
 }

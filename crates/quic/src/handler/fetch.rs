@@ -1,10 +1,10 @@
 //! FETCH: a document, one of its versions, a content by its hash, or a directory.
 
-use documents::{Fetched, ReadError, Resolved, Which};
-use wire::{ContentHash, DocPath, Metadata, Response, Status};
+use documents::{Fetched, ReadError, Resolved, ServiceError, Which};
+use wire::{DocPath, Metadata, Response, Status};
 
 use super::condition::copy_is_current;
-use super::{Answer, Ask, Handler, internal_error, not_found, response, unread};
+use super::{Answer, Ask, Handler, internal_error, not_found, read_error, response};
 
 /// Says that the server is there; it shadows a document of that name.
 const HEALTH_PATH: &str = "/health";
@@ -18,65 +18,38 @@ impl Handler {
         if ask.path.as_str() == HEALTH_PATH {
             return Ok(self.health());
         }
-        match self.store.resolve(&ask.path) {
-            Resolved::ContentAddress(hash) => self.fetch_content(ask, &hash),
-            Resolved::Directory(dir) => self.fetch_directory(ask, &dir),
-            Resolved::Document(path) => self.fetch_version(ask, &path, Which::Current),
-            Resolved::Nothing(path) => {
-                self.may_read(ask, &path)?;
-                Err(not_found(&ask.spelled))
+        let resolved = self.resolve(ask)?;
+        let (path, which) = match &resolved {
+            Resolved::ContentAddress(_) | Resolved::Document(_) => (&ask.path, Which::Current),
+            Resolved::Directory(dir) => return self.fetch_directory(ask, dir),
+            Resolved::Version(path, Some(number)) => (path, Which::Version(*number)),
+            Resolved::Nothing(_) | Resolved::Version(..) => return Err(not_found(&ask.spelled)),
+        };
+        match (self.service.fetch(&ask.caller, path, which), resolved) {
+            (Ok(fetched), _) => Ok(document(ask, fetched, which)),
+            (Err(ServiceError::Read(ReadError::NotFound)), Resolved::ContentAddress(hash)) => {
+                let message = format!("content not found for hash {hash}");
+                Err(Response::error(Status::NotFound, &message))
             }
-            Resolved::Version(path, Some(number)) => {
-                self.fetch_version(ask, &path, Which::Version(number))
-            }
-            Resolved::Version(path, None) => {
-                self.may_read(ask, &path)?;
-                Err(not_found(&ask.spelled))
-            }
+            (Err(error), _) => Err(read_error(ask, &error)),
         }
     }
 
     fn health(&self) -> Response {
-        match self.store.health().poisoned {
+        match self.service.health().poisoned {
             None => response(Status::Ok, Metadata::new(), HEALTH_BODY),
             Some(_) => Response::error(Status::ServerError, "writes are refused until a restart"),
         }
     }
 
-    fn fetch_version(&self, ask: &Ask, path: &DocPath, which: Which) -> Answer {
-        self.may_read(ask, path)?;
-        let fetched = self
-            .store
-            .fetch(path, which)
-            .map_err(|fault| unread(ask, fault))?;
-        Ok(document(ask, fetched, which))
-    }
-
-    /// A content that the caller may not read is answered like one that nobody has (D80).
-    fn fetch_content(&self, ask: &Ask, hash: &ContentHash) -> Answer {
-        let can_read = self.can_read(ask);
-        match self.store.fetch_by_hash(hash, &can_read) {
-            Ok(fetched) => Ok(document(ask, fetched, Which::Current)),
-            Err(ReadError::NotFound | ReadError::Archived(_)) => {
-                let message = format!("content not found for hash {hash}");
-                Err(Response::error(Status::NotFound, &message))
-            }
-            Err(fault) => Err(unread(ask, fault)),
-        }
-    }
-
     /// The directory's `index.md` if there is one that may be seen, else its listing.
     fn fetch_directory(&self, ask: &Ask, dir: &DocPath) -> Answer {
-        self.may_read(ask, dir)?;
         let index = dir.child(INDEX_NAME).map_err(|_| internal_error())?;
-        if self.may_read(ask, &index).is_ok() {
-            match self.store.fetch(&index, Which::Current) {
-                Ok(fetched) => return Ok(document(ask, fetched, Which::Current)),
-                Err(ReadError::NotFound | ReadError::Archived(_)) => {}
-                Err(fault) => return Err(unread(ask, fault)),
-            }
+        match self.service.fetch(&ask.caller, &index, Which::Current) {
+            Ok(fetched) => Ok(document(ask, fetched, Which::Current)),
+            Err(ServiceError::Read(ReadError::Storage(_))) => Err(internal_error()),
+            Err(_) => self.directory_text(ask, dir),
         }
-        self.directory_text(ask, dir)
     }
 }
 

@@ -6,19 +6,13 @@ use documents::{Detail, ListRequest, Listing, Resolved};
 use wire::{DocPath, ListCursor, Metadata, Response, Status, limits};
 
 use super::condition::copy_is_current;
-use super::{Answer, Ask, Handler, bad_request, not_found, response, unread};
+use super::{Answer, Ask, Handler, bad_request, not_found, read_error, response};
 
 impl Handler {
     pub(super) fn list(&self, ask: &Ask) -> Answer {
-        let dir = match self.store.resolve(&ask.path) {
-            Resolved::ContentAddress(_) => return Err(not_found(&ask.spelled)),
-            Resolved::Directory(dir) => dir,
-            Resolved::Document(path) | Resolved::Nothing(path) | Resolved::Version(path, _) => {
-                self.may_read(ask, &path)?;
-                return Err(not_found(&ask.spelled));
-            }
+        let Resolved::Directory(dir) = self.resolve(ask)? else {
+            return Err(not_found(&ask.spelled));
         };
-        self.may_read(ask, &dir)?;
         let request = list_request(&ask.request.metadata, &dir)?;
         let detail = match ask.request.metadata.get("details") {
             Some("true") => Detail::Versions,
@@ -68,11 +62,10 @@ impl Handler {
         request: &ListRequest,
         detail: Detail,
     ) -> Result<Listing, Response> {
-        let can_read = self.can_read(ask);
         let page = self
-            .store
-            .list(dir, request, &can_read)
-            .map_err(|fault| unread(ask, fault))?;
+            .service
+            .list(&ask.caller, dir, request)
+            .map_err(|error| read_error(ask, &error))?;
         Ok(Listing::new(dir, &page, detail))
     }
 }

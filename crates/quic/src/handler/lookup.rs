@@ -3,19 +3,13 @@
 use documents::{Lookup, LookupRequest, Resolved};
 use wire::{Metadata, Status};
 
-use super::{Answer, Ask, Handler, bad_request, not_found, response, unread};
+use super::{Answer, Ask, Handler, bad_request, not_found, read_error, response};
 
 impl Handler {
     pub(super) fn lookup(&self, ask: &Ask) -> Answer {
-        let scope = match self.store.resolve(&ask.path) {
-            Resolved::Directory(scope) => scope,
-            Resolved::ContentAddress(_) => return Err(not_found(&ask.spelled)),
-            Resolved::Document(path) | Resolved::Nothing(path) | Resolved::Version(path, _) => {
-                self.may_read(ask, &path)?;
-                return Err(not_found(&ask.spelled));
-            }
+        let Resolved::Directory(scope) = self.resolve(ask)? else {
+            return Err(not_found(&ask.spelled));
         };
-        self.may_read(ask, &scope)?;
         let keys = &ask.request.metadata;
         let lookup = Lookup::parse(LookupRequest {
             query: keys.get("query").unwrap_or_default(),
@@ -24,11 +18,10 @@ impl Handler {
             mode: keys.get("match"),
         })
         .map_err(|fault| bad_request(&fault.to_string()))?;
-        let can_read = self.can_read(ask);
         let matches = self
-            .store
-            .lookup(&lookup, &scope, &can_read)
-            .map_err(|fault| unread(ask, fault))?;
+            .service
+            .lookup(&ask.caller, &scope, &lookup)
+            .map_err(|error| read_error(ask, &error))?;
         let table = matches.table(&lookup, &scope);
         let mut metadata = Metadata::new();
         metadata.set("matches", table.rows.to_string());

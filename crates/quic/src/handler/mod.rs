@@ -1,10 +1,7 @@
-//! The Mark verbs over the file store: a request in, an answer out.
+//! Translates Mark requests into calls to the document [`Service`] and renders the results.
 //!
-//! No sockets, no tasks: everything here blocks on the disk and is called from a thread that may.
-//! The order of checks is the wire's: the path in its one canonical spelling, what the path is
-//! reserved for, the caller's right, then the content. So no spelling of a path reads more than
-//! another, and whoever lacks the right learns nothing of what is there. A write asks for the
-//! right again under the store's commit lock.
+//! Everything here blocks. Errors are reported in the protocol's order: path syntax, reserved
+//! paths, permissions, then content.
 //!
 //! Answers are those of the September generation, byte for byte; the golden test names where they
 //! differ from the older one.
@@ -18,18 +15,19 @@ mod write;
 
 use std::fmt;
 
-use auth::{Authority, Caller, Denied, Operation};
-use documents::{FileStore, ReadError};
+use auth::{Caller, Denied};
+use documents::{Action, ReadError, Resolved, Service, ServiceError};
 use jiff::Timestamp;
-use tracing::{debug, error};
+use tracing::debug;
 use wire::{DocPath, Metadata, PathError, Request, Response, Status, Target, Verb, limits};
+
+/// The message for a request rejected during shutdown.
+pub(crate) const DRAINING: &str = "the server is shutting down";
 
 /// What serves the verbs. A cheap handle: clones share the store and the grants.
 #[derive(Clone, Debug)]
 pub(crate) struct Handler {
-    store: FileStore,
-    authority: Authority,
-    clock: fn() -> Timestamp,
+    service: Service,
 }
 
 /// Who asks for what, with the path in its canonical spelling.
@@ -46,13 +44,8 @@ struct Ask {
 type Answer = Result<Response, Response>;
 
 impl Handler {
-    /// `clock` tells the time for expiries; a write asks it again at its commit.
-    pub(crate) fn new(store: FileStore, authority: Authority, clock: fn() -> Timestamp) -> Self {
-        Self {
-            store,
-            authority,
-            clock,
-        }
+    pub(crate) fn new(service: Service) -> Self {
+        Self { service }
     }
 
     /// Answers every verb but WATCH. Blocks on the disk; a write that began is never left half
@@ -63,11 +56,11 @@ impl Handler {
 
     /// The time by the clock that expiries go by.
     pub(crate) fn now(&self) -> Timestamp {
-        (self.clock)()
+        Timestamp::now()
     }
 
     fn try_answer(&self, request: Request) -> Answer {
-        self.authority.refresh();
+        self.service.authority().refresh();
         let verb = request.verb;
         let target = target(&request)?;
         if target
@@ -77,7 +70,7 @@ impl Handler {
         {
             return Err(internal_error());
         }
-        let mut ask = Ask {
+        let ask = Ask {
             caller: caller(&request.metadata),
             path: target.path,
             spelled: printable(&request.path),
@@ -87,31 +80,21 @@ impl Handler {
             return Err(reserved_hash());
         }
         match verb {
-            Verb::Append => self.append(&mut ask),
-            Verb::Archive => self.archive(&ask),
+            Verb::Append => self.write(&ask, Action::Append),
+            Verb::Archive => self.write(&ask, Action::Archive),
             Verb::Fetch => self.fetch(&ask),
             Verb::List => self.list(&ask),
             Verb::Lookup => self.lookup(&ask),
-            Verb::Publish => self.publish(&mut ask),
+            Verb::Publish if ask.request.body.is_empty() => self.write(&ask, Action::Unarchive),
+            Verb::Publish => self.write(&ask, Action::Publish),
             Verb::Versions => self.versions(&ask),
             Verb::Watch => Err(bad_request("bad request")),
         }
     }
 
-    fn may_read(&self, ask: &Ask, path: &DocPath) -> Result<(), Response> {
-        self.check(ask, Operation::Read, path).map_err(denied)
-    }
-
-    fn can_read(&self, ask: &Ask) -> impl Fn(&DocPath) -> bool {
-        let (grants, now) = (self.authority.current(), self.now());
-        let caller = ask.caller.clone();
-        move |path| grants.check(&caller, Operation::Read, path, now).is_ok()
-    }
-
-    fn check(&self, ask: &Ask, operation: Operation, path: &DocPath) -> Result<(), Denied> {
-        self.authority
-            .current()
-            .check(&ask.caller, operation, path, self.now())
+    fn resolve(&self, ask: &Ask) -> Result<Resolved, Response> {
+        let resolved = self.service.resolve(&ask.caller, &ask.path);
+        resolved.map_err(|error| read_error(ask, &error))
     }
 }
 
@@ -162,17 +145,14 @@ pub(crate) fn internal_error() -> Response {
     Response::error(Status::ServerError, "internal error")
 }
 
-/// The answer to a read that found nothing to give.
-fn unread(ask: &Ask, fault: ReadError) -> Response {
-    match fault {
-        ReadError::Archived(_) => {
+fn read_error(ask: &Ask, error: &ServiceError) -> Response {
+    match error {
+        ServiceError::Denied(cause) => denied(*cause),
+        ServiceError::Read(ReadError::Archived(_)) => {
             Response::error(Status::Archived, &format!("{} is archived", ask.spelled))
         }
-        ReadError::NotFound => not_found(&ask.spelled),
-        fault => {
-            error!(path = %ask.path, %fault, "read a document");
-            internal_error()
-        }
+        ServiceError::Read(ReadError::NotFound) => not_found(&ask.spelled),
+        _ => internal_error(),
     }
 }
 

@@ -5,24 +5,18 @@ use wire::{Metadata, Response, Status, limits};
 
 use super::fetch::time;
 use super::listing::page_size;
-use super::{Answer, Ask, Handler, bad_request, not_found, response, unread};
+use super::{Answer, Ask, Handler, bad_request, not_found, read_error, response};
 
 impl Handler {
     pub(super) fn versions(&self, ask: &Ask) -> Answer {
-        let path = match self.store.resolve(&ask.path) {
-            Resolved::Document(path) => path,
-            Resolved::ContentAddress(_) => return Err(not_found(&ask.spelled)),
-            Resolved::Directory(path) | Resolved::Nothing(path) | Resolved::Version(path, _) => {
-                self.may_read(ask, &path)?;
-                return Err(not_found(&ask.spelled));
-            }
+        let Resolved::Document(path) = self.resolve(ask)? else {
+            return Err(not_found(&ask.spelled));
         };
-        self.may_read(ask, &path)?;
         let request = versions_request(&ask.request.metadata)?;
         let page = self
-            .store
-            .versions(&path, &request)
-            .map_err(|fault| unread(ask, fault))?;
+            .service
+            .versions(&ask.caller, &path, &request)
+            .map_err(|error| read_error(ask, &error))?;
         let mut text = format!("\n# Version History: {path}\n\n");
         let link = segment(path.as_str());
         let mut last = None;

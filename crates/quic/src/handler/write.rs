@@ -1,8 +1,9 @@
 //! PUBLISH, APPEND and ARCHIVE.
 
-use auth::{Denied, Operation};
-use documents::{Draft, DraftError, Outcome, WriteError, Written};
-use tracing::{debug, error, warn};
+use auth::Denied;
+use documents::{
+    Action, DraftError, Outcome, Precondition, ServiceError, WriteError, WriteRequest, Written,
+};
 use wire::{Metadata, Response, Status};
 
 use super::fetch::time;
@@ -21,114 +22,78 @@ const APPEND_ADVICE: &str =
     "Fetch the latest version and verify whether your append was applied before retrying.";
 const PUBLISH_ADVICE: &str = "Please fetch the latest version and reapply your edits.";
 
+/// When to retry a write that reached a closed store; the same as over HTTP.
+const DRAINING_RETRY_MS: &str = "1000";
+
 impl Handler {
-    pub(super) fn publish(&self, ask: &mut Ask) -> Answer {
-        self.may_write(ask, "publishing")?;
-        let body = std::mem::take(&mut ask.request.body);
-        let is_empty = body.is_empty();
-        let draft = Draft::publish(
-            ask.path.clone(),
-            body,
-            publisher_keys(&ask.request.metadata),
-        )
-        .map_err(|fault| refused_draft(&fault))?;
-        let expected = match ask.request.metadata.get("expected-version") {
-            // An empty body says nothing of a version: it unarchives whatever is there.
-            Some(text) if !is_empty => Some(
-                text.parse()
-                    .map_err(|_| bad_request("invalid expected-version"))?,
-            ),
-            _ => None,
-        };
-        let written = self
-            .store
-            .publish(draft, expected, &|| self.still_may_write(ask))
-            .map_err(|fault| self.unwritten(ask, fault, PUBLISH_ADVICE))?;
-        if is_empty {
-            let mut metadata = Metadata::new();
-            metadata.set("version", written.version.to_string());
-            return Ok(response(Status::Ok, metadata, ""));
-        }
-        Ok(version_written(&written))
-    }
-
-    pub(super) fn append(&self, ask: &mut Ask) -> Answer {
-        self.may_write(ask, "appending")?;
-        let body = std::mem::take(&mut ask.request.body);
-        let draft = Draft::append(
-            ask.path.clone(),
-            body,
-            publisher_keys(&ask.request.metadata),
-        )
-        .map_err(|fault| refused_draft(&fault))?;
-        let expected = match ask.request.metadata.get("expected-version") {
-            None => return Err(bad_request("APPEND requires expected-version metadata")),
-            Some(text) => text
-                .parse()
-                .ok()
-                .filter(|expected| *expected >= 1)
-                .ok_or_else(|| bad_request("invalid expected-version for APPEND (must be >= 1)"))?,
-        };
-        let written = self
-            .store
-            .append(draft, expected, &|| self.still_may_write(ask))
-            .map_err(|fault| self.unwritten(ask, fault, APPEND_ADVICE))?;
-        Ok(version_written(&written))
-    }
-
-    pub(super) fn archive(&self, ask: &Ask) -> Answer {
-        self.may_write(ask, "archiving")?;
-        let written = self
-            .store
-            .archive(&ask.path, &|| self.still_may_write(ask))
-            .map_err(|fault| self.unwritten(ask, fault, PUBLISH_ADVICE))?;
-        let mut metadata = Metadata::new();
-        metadata
-            .set("archived", "true")
-            .set("version", written.version.to_string());
-        Ok(response(Status::Ok, metadata, ""))
-    }
-
-    fn may_write(&self, ask: &Ask, doing: &str) -> Result<(), Response> {
-        self.check(ask, Operation::Publish, &ask.path)
-            .map_err(|cause| match cause {
-                Denied::NoTokens => {
-                    let message = format!("{doing} requires auth configuration");
-                    Response::error(Status::NotPermitted, &message)
-                }
-                cause => denied(cause),
-            })
-    }
-
-    /// Asked under the commit lock: a right that went away while the body arrived writes nothing.
-    fn still_may_write(&self, ask: &Ask) -> bool {
-        self.check(ask, Operation::Publish, &ask.path).is_ok()
-    }
-
-    fn unwritten(&self, ask: &Ask, fault: WriteError, advice: &str) -> Response {
-        match fault {
-            WriteError::Archived => {
-                Response::error(Status::Archived, "document is archived; unarchive first")
-            }
-            WriteError::Collision { .. } | WriteError::FlatFile { .. } => {
-                bad_request(&fault.to_string())
-            }
-            WriteError::Conflict { server, yours } => conflict(server, yours, advice),
-            WriteError::Draft(fault) => refused_draft(&fault),
-            WriteError::NotFound => not_found(&ask.spelled),
-            WriteError::NotPermitted => match self.check(ask, Operation::Publish, &ask.path) {
-                Err(cause) => denied(cause),
-                // The right is back already; the write was refused all the same.
-                Ok(()) => denied(Denied::NotPermitted),
+    pub(super) fn write(&self, ask: &Ask, action: Action) -> Answer {
+        let keys = &ask.request.metadata;
+        let metadata = keys.iter().filter(|(key, _)| !CONTROL_KEYS.contains(key));
+        let version = expected_version(keys, action);
+        let request = WriteRequest {
+            action,
+            path: ask.path.clone(),
+            body: ask.request.body.clone(),
+            metadata: metadata.map(|(k, v)| (k.into(), v.into())).collect(),
+            precondition: Precondition {
+                version: version.unwrap_or_default(),
+                ..Precondition::default()
             },
-            WriteError::TooLarge { .. } => {
-                Response::error(Status::ServerError, "content exceeds size limit")
-            }
-            fault => {
-                log_storage(ask, &fault);
-                unstored(&fault)
-            }
+        };
+        let result = match version {
+            Ok(_) => (self.service.write(&ask.caller, &request)).map(|it| written(&it, action)),
+            // Permission and content errors take precedence.
+            Err(text) => (self.service.validate(&ask.caller, &request)).map(|()| bad_request(text)),
+        };
+        result.map_err(|error| write_error(ask, action, error))
+    }
+}
+
+fn expected_version(keys: &Metadata, action: Action) -> Result<Option<u64>, &'static str> {
+    match (action, keys.get("expected-version").map(str::parse)) {
+        (Action::Append, None) => Err("APPEND requires expected-version metadata"),
+        (Action::Append, Some(Ok(0) | Err(_))) => {
+            Err("invalid expected-version for APPEND (must be >= 1)")
         }
+        (Action::Archive | Action::Unarchive, _) => Ok(None),
+        (_, version) => version.transpose().map_err(|_| "invalid expected-version"),
+    }
+}
+
+fn write_error(ask: &Ask, action: Action, error: ServiceError) -> Response {
+    let (activity, advice) = match action {
+        Action::Append => ("appending", APPEND_ADVICE),
+        Action::Archive => ("archiving", PUBLISH_ADVICE),
+        Action::Publish | Action::Unarchive => ("publishing", PUBLISH_ADVICE),
+    };
+    let error = match error {
+        ServiceError::Denied(Denied::NoTokens) => {
+            let message = format!("{activity} requires auth configuration");
+            return Response::error(Status::NotPermitted, &message);
+        }
+        ServiceError::Denied(cause) => return denied(cause),
+        ServiceError::Write(error) => error,
+        _ => return internal_error(),
+    };
+    let message = error.to_string();
+    match error {
+        WriteError::Archived => Response::error(Status::Archived, &message),
+        WriteError::Closed => Response::new(Status::RateLimited)
+            .with("message", super::DRAINING)
+            .with("retry-after", DRAINING_RETRY_MS),
+        WriteError::Conflict { server, yours } => conflict(server, yours, advice),
+        WriteError::Draft(DraftError::EmptyAppend) => {
+            Response::error(Status::ServerError, &message)
+        }
+        WriteError::Collision { .. } | WriteError::Draft(_) | WriteError::FlatFile { .. } => {
+            bad_request(&message)
+        }
+        WriteError::NotFound => not_found(&ask.spelled),
+        WriteError::NotPermitted => denied(Denied::NotPermitted),
+        WriteError::TooLarge { .. } => {
+            Response::error(Status::ServerError, "content exceeds size limit")
+        }
+        error => unstored(&error),
     }
 }
 
@@ -144,41 +109,18 @@ fn unstored(fault: &WriteError) -> Response {
     Response::error(Status::ServerError, message)
 }
 
-fn log_storage(ask: &Ask, fault: &WriteError) {
-    match fault {
-        // Whoever poisoned the journal has logged it.
-        WriteError::Poisoned(_) => {
-            debug!(path = %ask.path, "refused a write: the journal takes no more");
-        }
-        fault if fault.is_full() => {
-            warn!(path = %ask.path, %fault, "write a document");
-        }
-        fault => error!(path = %ask.path, %fault, "write a document"),
-    }
-}
-
-fn refused_draft(fault: &DraftError) -> Response {
-    match fault {
-        DraftError::EmptyAppend => Response::error(Status::ServerError, "append requires a body"),
-        fault => bad_request(&fault.to_string()),
-    }
-}
-
-fn publisher_keys(metadata: &Metadata) -> impl Iterator<Item = (&str, &str)> {
-    metadata
-        .iter()
-        .filter(|(key, _)| !CONTROL_KEYS.contains(key))
-}
-
-fn version_written(written: &Written) -> Response {
+fn written(written: &Written, action: Action) -> Response {
     let status = match written.outcome {
         Outcome::Created => Status::Created,
         Outcome::Archived | Outcome::Unarchived | Outcome::Unchanged => Status::Ok,
     };
     let mut metadata = Metadata::new();
-    metadata
-        .set("modified", time(written.modified))
-        .set("version", written.version.to_string());
+    match action {
+        Action::Append | Action::Publish => _ = metadata.set("modified", time(written.modified)),
+        Action::Archive => _ = metadata.set("archived", "true"),
+        Action::Unarchive => {}
+    }
+    metadata.set("version", written.version.to_string());
     response(status, metadata, "")
 }
 

@@ -124,7 +124,7 @@ fn admit(request: &Request, face: &Face) -> Result<(WatchRight, Option<Cursor>),
     let since = since.map_err(|_| bad_request("invalid since cursor"))?;
     if let Phase::Closing(window) = face.phase() {
         let after = window.returns_after(face.ticket()).as_millis();
-        let refusal = rate_limited(face, Limit::Draining, "the server is leaving");
+        let refusal = rate_limited(face, Limit::Draining, handler::DRAINING);
         return Err(refusal.with("retry-after", after.to_string()));
     }
     Ok((right, since))

@@ -118,3 +118,15 @@ async fn a_client_that_reads_nothing_does_not_hold_a_drain_up_and_its_goodbye_is
     world.left().await;
     world.metric_reaches("tidings_mark_unsaid_total", 1).await;
 }
+
+#[tokio::test]
+async fn a_write_to_a_closed_store_is_rejected_as_draining() {
+    let world = World::open(limits()).await;
+    world.publish("/tea.md", "one").await;
+    world.store.close().unwrap();
+    let response = world.dial().await.get(Verb::Archive, "/tea.md").await;
+    assert_eq!(response.status, Status::RateLimited);
+    assert_eq!(response.metadata.get("retry-after"), Some("1000"));
+    let refusals = world.metric("tidings_mark_refusals_total{limit=\"draining\"}");
+    assert_eq!(refusals, 1);
+}

@@ -1,14 +1,15 @@
 //! A directory's entries and a document's history, as JSON.
 
 use auth::Operation;
-use documents::{ListRequest, Resolved, VersionsRequest};
+use documents::{ListRequest, VersionsRequest};
 use hyper::header::HeaderValue;
 use hyper::{Response, StatusCode};
-use serde_json::{Value, json};
+use serde::Serialize;
 use wire::{Cursor, DocPath, ListCursor, limits};
 
-use super::read::{CURSOR, can_read};
-use super::unread;
+use super::error::fault;
+use super::json;
+use super::read::CURSOR;
 use crate::answer::{self, Body};
 use crate::call::Call;
 use crate::fault::{Code, Fault};
@@ -19,16 +20,13 @@ pub(super) fn directory(
     path: &DocPath,
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
-    call.check(Operation::Read, path)?;
-    let store = &call.face.store;
-    let Resolved::Directory(path) = store.resolve(path) else {
-        return Err(Code::NotFound.into());
-    };
+    let (service, caller) = (&call.face.documents, &call.who.caller);
+    service.check_directory(caller, path).map_err(fault)?;
     let include_archived = call.query.flag("archived")?;
     let after = call
         .query
         .one("cursor")?
-        .map(|text| ListCursor::decode_for(text, &path, include_archived))
+        .map(|text| ListCursor::decode_for(text, path, include_archived))
         .transpose()
         .map_err(|fault| Fault::detailed(Code::BadParameter, fault.to_string()))?
         .map(|cursor| cursor.after);
@@ -37,10 +35,7 @@ pub(super) fn directory(
         after,
         include_archived,
     };
-    let page = store
-        .list(&path, &request, &can_read(call))
-        .map_err(|error| unread(&path, error))?;
-    let entries: Vec<Value> = page.entries.iter().map(entry).collect();
+    let page = service.list(caller, path, &request).map_err(fault)?;
     let last = page.entries.last().filter(|_| !page.complete);
     let next = last.map(|last| {
         let after = last.name.clone();
@@ -52,26 +47,20 @@ pub(super) fn directory(
         }
         .encode()
     });
-    let listing = json!({
-        "path": path.with_slash(),
-        "entries": entries,
-        "next": next,
-        "cursor": cursor.to_string(),
+    let entries = page.entries.into_iter().map(|entry| json::Entry {
+        archived: entry.document.map(|_| entry.archived),
+        hash: entry.document.map(|(_, hash)| hash),
+        kind: entry.document.map_or("directory", |_| "document"),
+        name: entry.name,
+        version: entry.document.map(|(version, _)| version),
     });
+    let listing = json::Listing {
+        cursor: cursor.clone(),
+        entries: entries.collect(),
+        next,
+        path: path.with_slash(),
+    };
     Ok(at(cursor, &listing))
-}
-
-fn entry(entry: &documents::ListEntry) -> Value {
-    match entry.document {
-        None => json!({ "name": entry.name, "kind": "directory" }),
-        Some((version, hash)) => json!({
-            "name": entry.name,
-            "kind": "document",
-            "version": version,
-            "hash": hash.to_string(),
-            "archived": entry.archived,
-        }),
-    }
 }
 
 /// The versions of the document at `path`, newest first.
@@ -80,39 +69,32 @@ pub(super) fn history(
     path: &DocPath,
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
-    call.check(Operation::Read, path)?;
+    let (service, caller) = (&call.face.documents, &call.who.caller);
+    let permission = service.authorize(caller, Operation::Read, path);
+    permission.map_err(fault)?;
     let before = call.query.number("cursor", 1..=u64::MAX)?;
     let request = VersionsRequest {
         page_size: page_size(call)?,
         before,
     };
-    let page = call
-        .face
-        .store
-        .versions(path, &request)
-        .map_err(|error| unread(path, error))?;
-    let versions: Vec<Value> = page
-        .versions
-        .iter()
-        .map(|(version, modified, hash)| {
-            json!({
-                "version": version,
-                "modified": modified.to_string(),
-                "hash": hash.to_string(),
-            })
-        })
-        .collect();
+    let page = service.versions(caller, path, &request).map_err(fault)?;
     let last = page.versions.last().filter(|_| !page.complete);
-    let history = json!({
-        "path": path.as_str(),
-        "current": page.current,
-        "total": page.total,
-        "chain_valid": page.chain_valid,
-        "archived": page.archived,
-        "versions": versions,
-        "next": last.map(|(version, ..)| version.to_string()),
-        "cursor": cursor.to_string(),
+    let versions = page.versions.iter();
+    let versions = versions.map(|&(version, modified, hash)| json::Version {
+        hash,
+        modified: modified.to_string(),
+        version,
     });
+    let history = json::History {
+        archived: page.archived,
+        chain_valid: page.chain_valid,
+        current: page.current,
+        cursor: cursor.clone(),
+        next: last.map(|(version, ..)| version.to_string()),
+        path: path.as_str().to_owned(),
+        total: page.total,
+        versions: versions.collect(),
+    };
     Ok(at(cursor, &history))
 }
 
@@ -125,7 +107,7 @@ fn page_size(call: &Call) -> Result<usize, Fault> {
 }
 
 /// `value` with the position at which it is true.
-pub(super) fn at(cursor: &Cursor, value: &Value) -> Response<Body> {
+pub(super) fn at(cursor: &Cursor, value: &impl Serialize) -> Response<Body> {
     let mut reply = answer::json(StatusCode::OK, value);
     if let Ok(cursor) = HeaderValue::try_from(cursor.to_string()) {
         reply.headers_mut().insert(CURSOR, cursor);

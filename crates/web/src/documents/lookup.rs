@@ -1,15 +1,12 @@
 //! Searching documents by tag and title.
 
-use auth::Operation;
-use documents::{Lookup, LookupRequest, Match, Resolved};
-use hyper::Response;
-use serde_json::{Value, json};
-use wire::{Cursor, DocPath, limits};
+use documents::{Lookup, LookupRequest};
+use wire::limits;
 
+use super::error::fault;
 use super::listing::at;
-use super::read::can_read;
-use super::{parse_target, unread};
-use crate::answer::{Answer, Body};
+use super::{json, parse_target};
+use crate::answer::Answer;
 use crate::blocking;
 use crate::call::Call;
 use crate::fault::{Code, Fault};
@@ -23,10 +20,23 @@ pub(super) async fn lookup(call: Call) -> Result<Answer, Fault> {
     let turn = call.turn().await?;
     let searching = blocking::run("search documents", move || {
         let _turn = turn;
-        let cursor = call.face.store.feed().head();
-        search(&call, &scope, &lookup, &cursor)
+        let service = &call.face.documents;
+        let cursor = service.feed().head();
+        let found = service.lookup(&call.who.caller, &scope, &lookup)?;
+        let rows = found.rows.into_iter().map(|row| json::Match {
+            importance: row.importance,
+            path: row.path.as_str().to_owned(),
+            tags: row.tags,
+            title: row.title,
+        });
+        let body = json::Matches {
+            cursor,
+            matches: rows.collect(),
+            path: scope.with_slash(),
+        };
+        Ok(at(&body.cursor, &body))
     });
-    Ok(searching.await??.into())
+    Ok(searching.await?.map_err(fault)?.into())
 }
 
 fn question(call: &Call) -> Result<Lookup, Fault> {
@@ -39,7 +49,7 @@ fn question(call: &Call) -> Result<Lookup, Fault> {
         .chain(kind.map(|it| ("type", it)))
     {
         if value.contains(',') {
-            let detail = format!("`{key}` has a comma, which separates conditions");
+            let detail = format!("`{key}` must not contain a comma: {value:?}");
             return Err(Fault::detailed(Code::BadParameter, detail));
         }
         clauses.push(format!("{key}={value}"));
@@ -52,36 +62,4 @@ fn question(call: &Call) -> Result<Lookup, Fault> {
         mode: None,
     })
     .map_err(|fault| Fault::detailed(Code::BadParameter, fault.to_string()))
-}
-
-fn search(
-    call: &Call,
-    scope: &DocPath,
-    lookup: &Lookup,
-    cursor: &Cursor,
-) -> Result<Response<Body>, Fault> {
-    call.check(Operation::Read, scope)?;
-    let store = &call.face.store;
-    let Resolved::Directory(scope) = store.resolve(scope) else {
-        return Err(Code::NotFound.into());
-    };
-    let found = store
-        .lookup(lookup, &scope, &can_read(call))
-        .map_err(|error| unread(&scope, error))?;
-    let rows: Vec<Value> = found.rows.iter().map(row).collect();
-    let matches = json!({
-        "path": scope.with_slash(),
-        "matches": rows,
-        "cursor": cursor.to_string(),
-    });
-    Ok(at(cursor, &matches))
-}
-
-fn row(row: &Match) -> Value {
-    json!({
-        "path": row.path.as_str(),
-        "title": row.title,
-        "tags": row.tags,
-        "importance": row.importance,
-    })
 }

@@ -1,41 +1,35 @@
 //! Documents over HTTP: read, list, search, publish, append, archive.
 //!
-//! The order of checks is that of the Mark face: the path in its one canonical spelling, the
-//! caller's right, then what is there; so whoever lacks the right learns nothing of it. A write
-//! asks for the right again under the store's commit lock.
+//! The handlers parse requests and render responses. The logic is in [`documents::Service`].
 
 mod condition;
-mod digest;
-mod intent;
+mod error;
+mod json;
 mod listing;
 mod lookup;
-mod once;
-mod order;
 mod read;
 mod tags;
 mod write;
 
-use documents::ReadError;
-use tracing::error;
-use wire::{DocPath, PathError, Target, limits};
+use documents::Action;
+use wire::{PathError, Target, limits};
 
 use crate::call::Call;
 use crate::fault::{Code, Fault};
 use crate::route::{BLANK, Content, Parameter, Reply, Route, Shape};
 
-pub(crate) use intent::judge;
+pub(crate) use write::render_written;
 
 /// Where a document's path stands in the table.
 const TEMPLATE: &str = "/v1/documents/{path*}";
 const PATH: Parameter = Parameter::path(
     "path",
-    "The document's path. Slashes in it may be percent-encoded or not. One that ends in a slash \
-     is a directory.",
+    "Document path. Slashes may be percent-encoded. A trailing slash denotes a directory.",
 );
 const EXPECT: Parameter = Parameter::query(
     "expect",
     Shape::Integer(0, None),
-    "Write only if the document is at this version; 0 is none.",
+    "Write only if the document is at this version; 0 means that it must not exist.",
 );
 const IF_MATCH: Parameter = Parameter::header(
     "If-Match",
@@ -43,18 +37,17 @@ const IF_MATCH: Parameter = Parameter::header(
 );
 const IF_NONE_MATCH: Parameter = Parameter::header(
     "If-None-Match",
-    "`*`: write only if there is no document. An ETag: go on only if the current body has another.",
+    "`*`: write only if the document does not exist. An ETag: proceed only if it does not match.",
 );
 const KEY: Parameter = Parameter::header(
     "Idempotency-Key",
-    "A text that names this write: within 24 hours a repeat of it is answered with the first \
-     answer.",
+    "Unique key for this write. A retry within 24 hours returns the original response.",
 )
 .shaped(Shape::Matching("^[!-~]{1,255}$"));
 const TAG: Parameter = Parameter::query(
     "tag",
     Shape::List,
-    "A tag of the version. Further metadata goes in `Tidings-Meta-KEY` fields, percent-encoded.",
+    "A tag for the version. Send other metadata in `Tidings-Meta-KEY` headers, percent-encoded.",
 );
 const TITLE: Parameter = Parameter::query("title", Shape::Text, "The title of the version.");
 
@@ -62,13 +55,13 @@ const WRITTEN_FIELDS: &[&str] = &["ETag", "Tidings-Version", "Tidings-Cursor"];
 const WRITTEN: &[Content] = &[Content::json("Written")];
 const CREATED: Reply = Reply {
     status: 201,
-    about: "A version was made; it is durable and told.",
+    about: "A version was created, stored durably and published to subscribers.",
     content: WRITTEN,
     headers: WRITTEN_FIELDS,
 };
 const UNCHANGED: Reply = Reply {
     status: 200,
-    about: "Everything is as the request wants it.",
+    about: "The document is in the requested state; no version was created.",
     content: WRITTEN,
     headers: WRITTEN_FIELDS,
 };
@@ -96,29 +89,25 @@ pub(crate) const ROUTES: &[Route] = &[
         template: TEMPLATE,
         id: "readDocument",
         summary: "Read a document, its history or a directory",
-        about: "The body comes as it is stored. A path that ends in a slash lists the directory; \
-                `?versions` tells the document's history.",
+        about: "Returns the stored body unchanged. A trailing slash lists a directory, and \
+                `?versions` returns the document's history.",
         parameters: &[
             PATH,
             IF_NONE_MATCH,
             Parameter::query("version", Shape::Integer(1, None), "Read this version."),
-            Parameter::query("versions", Shape::Flag, "Tell the history, newest first."),
-            Parameter::query(
-                "cursor",
-                Shape::Text,
-                "Go on after the page that gave this.",
-            ),
+            Parameter::query("versions", Shape::Flag, "List versions, newest first."),
+            Parameter::query("cursor", Shape::Text, "`next` from the previous page."),
             Parameter::query(
                 "page_size",
                 Shape::Integer(1, Some(limits::PAGE_ENTRIES_MAX as u64)),
-                "At most so many entries.",
+                "Maximum number of entries.",
             ),
-            Parameter::query("archived", Shape::Flag, "List archived documents too."),
+            Parameter::query("archived", Shape::Flag, "Include archived documents."),
         ],
         answers: &[
             Reply {
                 status: 200,
-                about: "The body, the directory or the history.",
+                about: "The document body, directory listing or version history.",
                 content: &[Content::text("text/markdown"), Content::json("Reading")],
                 headers: &[
                     "ETag",
@@ -130,7 +119,7 @@ pub(crate) const ROUTES: &[Route] = &[
             },
             Reply {
                 status: 304,
-                about: "The copy that If-None-Match names is current.",
+                about: "The document matches If-None-Match.",
                 content: &[],
                 headers: WRITTEN_FIELDS,
             },
@@ -144,13 +133,13 @@ pub(crate) const ROUTES: &[Route] = &[
         template: TEMPLATE,
         id: "publishDocument",
         summary: "Publish a version",
-        about: "The body is the whole document, UTF-8 Markdown. When the answer comes, the version \
-                is durable and every watcher was told.",
+        about: "The body is the complete document in UTF-8 Markdown. The response is sent once the \
+                version is durable and published to subscribers.",
         parameters: &[PATH, EXPECT, IF_MATCH, IF_NONE_MATCH, KEY, TAG, TITLE],
         body: Some(Content::text("text/markdown")),
         answers: &[CREATED, UNCHANGED],
         errors: WRITE_ERRORS,
-        handler: |call| Box::pin(write::publish(call)),
+        handler: |call| Box::pin(write::write(call, Action::Publish)),
         ..BLANK
     },
     Route {
@@ -158,12 +147,12 @@ pub(crate) const ROUTES: &[Route] = &[
         template: TEMPLATE,
         id: "changeDocument",
         summary: "Append to a document, or unarchive it",
-        about: "Say either `?append` with a body, or `?unarchive` without one. Without a condition \
-                the body is appended to whatever is there.",
+        about: "Use either `?append` with a body or `?unarchive` without one. Without a \
+                precondition, the body is appended to the current version.",
         parameters: &[
             PATH,
             Parameter::query("append", Shape::Flag, "Append the body."),
-            Parameter::query("unarchive", Shape::Flag, "Make the document live again."),
+            Parameter::query("unarchive", Shape::Flag, "Restore an archived document."),
             EXPECT,
             IF_MATCH,
             IF_NONE_MATCH,
@@ -182,23 +171,23 @@ pub(crate) const ROUTES: &[Route] = &[
         template: TEMPLATE,
         id: "archiveDocument",
         summary: "Archive a document",
-        about: "Its versions stay and can be read by number.",
+        about: "Its versions are retained and remain readable by number.",
         parameters: &[PATH, EXPECT, IF_MATCH, IF_NONE_MATCH, KEY],
         answers: &[UNCHANGED],
         errors: WRITE_ERRORS,
-        handler: |call| Box::pin(write::archive(call)),
+        handler: |call| Box::pin(write::write(call, Action::Archive)),
         ..BLANK
     },
     Route {
         template: "/v1/lookup",
         id: "lookupDocuments",
         summary: "Search documents by tag and title",
-        about: "Terms are literal. What the caller may not read is in no row.",
+        about: "Terms match literally. Documents that the caller cannot read are omitted.",
         parameters: &[
             Parameter::query(
                 "q",
                 Shape::Text,
-                "Terms; `*`, which is usual, is any document.",
+                "Search terms. The default, `*`, matches all.",
             ),
             Parameter::query("tag", Shape::List, "Only documents with this tag."),
             Parameter::query("type", Shape::Text, "Only documents of this type."),
@@ -206,7 +195,7 @@ pub(crate) const ROUTES: &[Route] = &[
             Parameter::query(
                 "limit",
                 Shape::Integer(1, Some(limits::LOOKUP_ROWS_MAX as u64)),
-                "At most so many rows.",
+                "Maximum number of matches.",
             ),
         ],
         answers: &[Reply {
@@ -233,20 +222,8 @@ fn parse_target(text: &str) -> Result<Target, Fault> {
     })?;
     let is_long = |name: &str| name.len() > limits::NAME_LEN_MAX;
     if target.path.segments().any(is_long) {
-        let detail = format!("a name has at most {} bytes", limits::NAME_LEN_MAX);
+        let detail = format!("path segment exceeds {} bytes", limits::NAME_LEN_MAX);
         return Err(Fault::detailed(Code::BadPath, detail));
     }
     Ok(target)
-}
-
-/// The refusal of a read that found nothing to give.
-fn unread(path: &DocPath, error: ReadError) -> Fault {
-    match error {
-        ReadError::Archived(_) => Code::Archived.into(),
-        ReadError::NotFound => Code::NotFound.into(),
-        error => {
-            error!(%path, %error, "read a document");
-            Code::Internal.into()
-        }
-    }
 }

@@ -1,14 +1,16 @@
 //! Reading a document, one of its versions, or a content by its hash.
 
-use auth::{Caller, Operation};
-use documents::{Fetched, ReadError, Resolved, Which};
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue};
+use documents::{Fetched, Which};
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH,
+};
 use hyper::{Response, StatusCode};
 use tokio::time::timeout;
-use wire::{ContentHash, Cursor, DocPath};
+use wire::{Cursor, DocPath};
 
-use super::condition::copy_is_current;
-use super::{listing, tags, target, unread};
+use super::condition::etags;
+use super::error::fault;
+use super::{listing, tags, target};
 use crate::answer::{self, Answer, Body, REVALIDATE};
 use crate::blocking;
 use crate::call::{Call, RETRY_SOON};
@@ -38,7 +40,7 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
         let _turn = turn;
         // A change after this position is told to whoever watches from it, so no write between the
         // read and the watch is missed (P7).
-        let cursor = call.face.store.feed().head();
+        let cursor = call.face.documents.feed().head();
         match wish {
             Wish::Directory => listing::directory(&call, &target.path, &cursor),
             Wish::Document(which) => document(&call, &target.path, which, &cursor),
@@ -59,7 +61,7 @@ fn wish(call: &Call, trailing_slash: bool) -> Result<Wish, Fault> {
         .iter()
         .find(|name| !is_page && query.names().any(|it| it == **name))
     {
-        let detail = format!("`{name}` is for a directory or ?versions");
+        let detail = format!("`{name}` applies only to a directory listing or `?versions`");
         return Err(Fault::detailed(Code::BadParameter, detail));
     }
     match (version, history, trailing_slash) {
@@ -69,7 +71,7 @@ fn wish(call: &Call, trailing_slash: bool) -> Result<Wish, Fault> {
         (None, false, false) => Ok(Wish::Document(Which::Current)),
         _ => Err(Fault::detailed(
             Code::BadParameter,
-            "a directory, `version` and `versions` exclude each other",
+            "use only one of `version`, `versions` and a trailing slash",
         )),
     }
 }
@@ -80,54 +82,17 @@ fn document(
     which: Which,
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
-    let store = &call.face.store;
-    let fetched = match (store.resolve(path), which) {
-        (Resolved::ContentAddress(hash), Which::Current) => content(call, &hash)?,
-        (Resolved::Document(path), which) => {
-            call.check(Operation::Read, &path)?;
-            store
-                .fetch(&path, which)
-                .map_err(|error| unread(&path, error))?
-        }
-        (Resolved::Version(path, Some(number)), Which::Current) => {
-            call.check(Operation::Read, &path)?;
-            let which = Which::Version(number);
-            store
-                .fetch(&path, which)
-                .map_err(|error| unread(&path, error))?
-        }
-        _ => {
-            call.check(Operation::Read, path)?;
-            return Err(Code::NotFound.into());
-        }
-    };
+    let fetched = call.face.documents.fetch(&call.who.caller, path, which);
+    let fetched = fetched.map_err(fault)?;
     let headers = fields(&fetched, cursor);
-    if copy_is_current(call.headers(), &fetched.info.content_hash) {
+    let cached = etags(call.headers(), &IF_NONE_MATCH);
+    if cached.is_some_and(|tags| tags.contains(&fetched.info.content_hash)) {
         return Ok(answer::bare(StatusCode::NOT_MODIFIED, headers));
     }
     let mut reply = Response::new(answer::whole(fetched.body));
     *reply.headers_mut() = headers;
     reply.headers_mut().insert(CONTENT_TYPE, MARKDOWN);
     Ok(reply)
-}
-
-/// A content that the caller may not read is answered like one that nobody has (D80).
-fn content(call: &Call, hash: &ContentHash) -> Result<Fetched, Fault> {
-    let can_read = can_read(call);
-    match call.face.store.fetch_by_hash(hash, &can_read) {
-        Err(ReadError::NotFound | ReadError::Archived(_)) => Err(Code::NotFound.into()),
-        other => other.map_err(|error| unread(&DocPath::root(), error)),
-    }
-}
-
-/// The right to see a path, by the grants of this moment.
-pub(super) fn can_read(call: &Call) -> impl Fn(&DocPath) -> bool + use<> {
-    let (grants, now) = (call.face.authority.current(), call.face.now());
-    let caller: Caller = call.who.caller.clone();
-    move |path| {
-        let checked = grants.check(&caller, Operation::Read, path, now);
-        checked.is_ok()
-    }
 }
 
 fn fields(fetched: &Fetched, cursor: &Cursor) -> HeaderMap {

@@ -42,9 +42,7 @@ pub(super) fn read(call: &Call) -> Result<Vec<(String, String)>, Fault> {
     }
     let tags: Vec<&str> = call.query.all("tag").collect();
     if let Some(tag) = tags.iter().find(|tag| tag.contains(',')) {
-        return Err(bad(format!(
-            "the tag {tag:?} has a comma, which separates tags"
-        )));
+        return Err(bad(format!("tag {tag:?} must not contain a comma")));
     }
     if !tags.is_empty() {
         pairs.push(("tags".to_owned(), tags.join(",")));
@@ -54,7 +52,7 @@ pub(super) fn read(call: &Call) -> Result<Vec<(String, String)>, Fault> {
     }
     pairs.sort_unstable();
     match pairs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        Some(pair) => Err(bad(format!("`{}` stands there more than once", pair[0].0))),
+        Some(pair) => Err(bad(format!("duplicate metadata key `{}`", pair[0].0))),
         None => Ok(pairs),
     }
 }

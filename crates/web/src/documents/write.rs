@@ -1,142 +1,100 @@
-//! Publishing, appending, archiving: from the request to the answer.
+//! Publishing, appending, archiving and unarchiving.
 //!
-//! The right is asked before the body is read, so that nobody without it makes the server read a
-//! megabyte. A write that has begun runs to its end even if the client is gone.
+//! A write that has started runs to completion even if the client disconnects.
 
 use auth::Operation;
-use bytes::Bytes;
-use hyper::header::{HeaderName, HeaderValue};
+use documents::{Action, Outcome, Precondition, ServiceError, WriteRequest, Written};
+use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use hyper::{Response, StatusCode};
+use idempotency::{Digest, KeyError, StoredResponse};
 use tracing::warn;
 use wire::DocPath;
 use wire::limits::BODY_LEN_MAX;
 
-use super::condition::Conditions;
-use super::once::{self, Answered, Failed};
-use super::order::{self, Order, Verb, World};
-use super::{tags, target};
+use super::condition::etags;
+use super::error::fault;
+use super::read::{CURSOR, VERSION};
+use super::{json, tags, target};
 use crate::answer::{self, Answer, Body, JSON};
-use crate::blocking;
-use crate::call::{Call, RETRY_SOON};
-use crate::face::Face;
+use crate::call::Call;
 use crate::fault::{Code, Fault};
-use crate::idempotency::{Digest, Kept, KeyError};
 use crate::limits::Limit;
-use crate::upload::{self, Upload};
+use crate::{blocking, upload};
 
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
 /// The longest key.
 const KEY_LEN_MAX: usize = 255;
 
-pub(super) async fn publish(mut call: Call) -> Result<Answer, Fault> {
-    let metadata = tags::read(&call)?;
-    let path = document_path(&call)?;
-    call.check(Operation::Publish, &path)?;
-    let upload = upload::receive(&mut call, BODY_LEN_MAX).await?;
-    if upload.bytes.is_empty() {
-        let detail = "a document has a body; POST ?unarchive makes an archived one live again";
-        return Err(Fault::detailed(Code::BadDocument, detail));
-    }
-    run(call, Verb::Publish, path, upload, metadata).await
-}
-
-pub(super) async fn change(mut call: Call) -> Result<Answer, Fault> {
-    let verb = match (call.query.flag("append")?, call.query.flag("unarchive")?) {
-        (true, false) => Verb::Append,
-        (false, true) => Verb::Unarchive,
+/// Handles POST, whose query selects the action.
+pub(super) async fn change(call: Call) -> Result<Answer, Fault> {
+    match (call.query.flag("append")?, call.query.flag("unarchive")?) {
+        (true, false) => write(call, Action::Append).await,
+        (false, true) => write(call, Action::Unarchive).await,
         _ => {
-            let detail = "say either `append` or `unarchive`";
-            return Err(Fault::detailed(Code::BadParameter, detail));
+            let detail = "specify exactly one of `append` and `unarchive`";
+            Err(Fault::detailed(Code::BadParameter, detail))
         }
-    };
-    let metadata = tags::read(&call)?;
-    let path = document_path(&call)?;
-    call.check(Operation::Publish, &path)?;
-    let len_max = match verb {
-        Verb::Append => BODY_LEN_MAX,
-        _ => 0,
-    };
-    let upload = upload::receive(&mut call, len_max).await?;
-    run(call, verb, path, upload, metadata).await
+    }
 }
 
-pub(super) async fn archive(mut call: Call) -> Result<Answer, Fault> {
-    let path = document_path(&call)?;
-    call.check(Operation::Publish, &path)?;
-    let upload = upload::receive(&mut call, 0).await?;
-    run(call, Verb::Archive, path, upload, Vec::new()).await
-}
-
-/// The document that is meant; a slash at its end makes it a directory, which nobody writes.
-fn document_path(call: &Call) -> Result<DocPath, Fault> {
-    let target = target(call)?;
+pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Fault> {
+    let (metadata, len_max) = match action {
+        Action::Append | Action::Publish => (tags::read(&call)?, BODY_LEN_MAX),
+        Action::Archive => (Vec::new(), 0),
+        Action::Unarchive => (tags::read(&call)?, 0),
+    };
+    let target = target(&call)?;
     if target.trailing_slash {
-        let detail = "a path that ends in a slash is a directory";
+        let detail = "cannot write to a directory; remove the trailing slash";
         return Err(Fault::detailed(Code::BadDocument, detail));
     }
-    Ok(target.path)
-}
-
-async fn run(
-    call: Call,
-    verb: Verb,
-    path: DocPath,
-    upload: Upload,
-    metadata: Vec<(String, String)>,
-) -> Result<Answer, Fault> {
-    let expect = call.query.number("expect", 0..=u64::MAX)?;
-    let order = Order {
-        verb,
-        path,
+    // An unauthorised client must not make the server read a large body.
+    let service = &call.face.documents;
+    let permission = service.authorize(&call.who.caller, Operation::Publish, &target.path);
+    permission.map_err(fault)?;
+    let upload = upload::receive(&mut call, len_max).await?;
+    if action == Action::Publish && upload.bytes.is_empty() {
+        let detail = "the body is empty; to restore an archived document, use POST ?unarchive";
+        return Err(Fault::detailed(Code::BadDocument, detail));
+    }
+    let request = WriteRequest {
+        action,
+        path: target.path,
         body: upload.bytes,
         metadata,
-        conditions: Conditions::read(call.headers(), expect),
-        caller: call.who.caller.clone(),
+        precondition: Precondition {
+            version: call.query.number("expect", 0..=u64::MAX)?,
+            if_match: etags(call.headers(), &IF_MATCH),
+            if_none_match: etags(call.headers(), &IF_NONE_MATCH),
+        },
     };
     let key = key(&call)?;
-    let turn = call.turn().await?;
-    let face = call.face.clone();
-    let place = upload.place;
-    let world = World::of(&face);
-    let keys = face.keys.clone();
+    let permits = (call.turn().await?, upload.place);
+    let (service, keys) = (call.face.documents.clone(), call.face.keys.clone());
+    let caller = call.who.caller.clone();
     let writing = blocking::run("write a document", move || {
-        let _held = (turn, place);
+        let _permits = permits;
+        let render = |written| render_written(&request.path, &written);
         match key {
-            Some(key) => once::run(&keys, key, &order, &world),
-            None => order
-                .run(&world)
-                .map_err(Failed::Write)
-                .map(|written| Answered {
-                    kept: order::written(&order.path, &written),
-                    replayed: false,
-                }),
+            Some(key) => service.write_once(&caller, &request, &keys, key, |result| {
+                result.map_or_else(render_error, render)
+            }),
+            None => Ok((render(service.write(&caller, &request)?), false)),
         }
     });
-    let Answered { kept, replayed } = writing.await?.map_err(|failed| match failed {
-        Failed::Key(error) => refused(&face, &error),
-        Failed::Write(fault) => fault,
-    })?;
-    if replayed {
-        face.metrics.replayed.inc();
-    }
-    Ok(reply(&kept, replayed).into())
-}
-
-fn refused(face: &Face, error: &KeyError) -> Fault {
-    match error {
-        KeyError::Full => {
-            face.metrics.refused(Limit::IdempotencyKeys);
-            Fault::detailed(Code::Busy, error.to_string()).retry_after(RETRY_SOON)
+    let result = writing.await?;
+    let metrics = &call.face.metrics;
+    match &result {
+        Ok((_, true)) => _ = metrics.replayed.inc(),
+        Err(ServiceError::Idempotency(KeyError::Full(_))) => {
+            metrics.refused(Limit::IdempotencyKeys);
         }
-        KeyError::InProgress => Fault::new(Code::IdempotencyKeyInProgress).retry_after(RETRY_SOON),
-        KeyError::Journal(cause) => {
-            warn!(%cause, "note an idempotency key");
-            Code::Unready.into()
-        }
-        KeyError::Reused => Code::IdempotencyKeyReused.into(),
-        KeyError::Unknown => Code::OutcomeUnknown.into(),
+        Err(ServiceError::Idempotency(error @ KeyError::Journal(_))) => warn!("{error}"),
+        _ => {}
     }
+    let (response, replayed) = result.map_err(fault)?;
+    Ok(reply(response, replayed).into())
 }
 
 /// The digest of the key that was sent, if one was. Keys of one caller say nothing to another.
@@ -151,24 +109,59 @@ fn key(call: &Call) -> Result<Option<Digest>, Fault> {
     let (Some(text), None) = (text, fields.next()) else {
         return Err(Code::BadIdempotencyKey.into());
     };
-    let grants = call.face.authority.current();
+    let grants = call.face.documents.authority().current();
     // A renewed web token is the same caller.
     let owner = match (
-        grants.label(&call.who.caller, call.face.now()),
+        grants.label(&call.who.caller, jiff::Timestamp::now()),
         call.who.claims.subject(),
     ) {
         (Some(label), _) => format!("token {label}"),
         (None, Some(subject)) => format!("subject {subject}"),
         (None, None) => String::new(),
     };
-    Ok(Some(once::key_digest(&owner, text)))
+    Ok(Some(idempotency::key_digest(&owner, text)))
 }
 
-fn reply(kept: &Kept, replayed: bool) -> Response<Body> {
-    let status = StatusCode::from_u16(kept.status).unwrap_or(StatusCode::OK);
-    let mut reply = answer::typed(status, JSON, Bytes::from(kept.body.clone()));
+pub(crate) fn render_written(path: &DocPath, written: &Written) -> StoredResponse {
+    let (status, outcome) = match written.outcome {
+        Outcome::Archived => (200, "archived"),
+        Outcome::Created => (201, "created"),
+        Outcome::Unarchived => (200, "unarchived"),
+        Outcome::Unchanged => (200, "unchanged"),
+    };
+    let body = json::Written {
+        cursor: written.cursor.clone(),
+        hash: written.hash,
+        modified: written.modified.to_string(),
+        outcome,
+        path: path.as_str().to_owned(),
+        version: written.version,
+    };
+    StoredResponse {
+        status,
+        headers: vec![
+            ("etag".to_owned(), format!("\"{}\"", written.hash)),
+            (VERSION.to_string(), written.version.to_string()),
+            (CURSOR.to_string(), written.cursor.to_string()),
+        ],
+        body: serde_json::to_string(&body).expect("all keys are strings"),
+    }
+}
+
+fn render_error(error: ServiceError) -> StoredResponse {
+    let fault = fault(error);
+    StoredResponse {
+        status: fault.code.status().as_u16(),
+        headers: Vec::new(),
+        body: serde_json::to_string(&fault.body()).expect("all keys are strings"),
+    }
+}
+
+fn reply(response: StoredResponse, replayed: bool) -> Response<Body> {
+    let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::OK);
+    let mut reply = answer::typed(status, JSON, response.body);
     let headers = reply.headers_mut();
-    for (name, value) in &kept.fields {
+    for (name, value) in &response.headers {
         let field = (HeaderName::try_from(name), HeaderValue::try_from(value));
         if let (Ok(name), Ok(value)) = field {
             headers.insert(name, value);

@@ -89,6 +89,9 @@ async fn a_write_with_if_match_happens_for_the_exact_tag_alone() {
         (bare, "content hash"),
         ("\"sha256-0\"".to_owned(), "content hash"),
         ("nonsense".to_owned(), "content hash"),
+        ("\"\"".to_owned(), "content hash"),
+        (",".to_owned(), "version 1"),
+        (etag("other"), "version 1"),
     ] {
         let refused = world.put(TEA, &[("If-Match", &value)], "two").await;
         assert_eq!(
@@ -380,5 +383,48 @@ async fn rights_hold_for_every_spelling_of_a_path() {
         world.get(&format!("/v1/documents/{hash}")).await.status,
         404
     );
+    world.stop().await;
+}
+
+fn etag(body: &str) -> String {
+    format!("\"{}\"", wire::ContentHash::of(body.as_bytes()))
+}
+
+#[tokio::test]
+async fn preconditions_accept_lists_and_wildcards() {
+    let world = World::open().await;
+    let (a, b) = (etag("a"), etag("b"));
+    for (method, name, value, status) in [
+        ("DELETE", "If-None-Match", "*", 412),
+        ("PUT", "If-Match", &a, 412),
+        ("PUT", "If-None-Match", "*", 201),
+        ("PUT", "If-None-Match", &a, 412),
+        ("PUT", "If-None-Match", &b, 200),
+        ("PUT", "If-Match", "*", 200),
+        ("PUT", "If-Match", &format!("{b}, {a}"), 200),
+        ("PUT", "If-Match", &format!("W/{b}, {a}"), 200),
+        ("GET", "If-None-Match", "*", 304),
+        ("GET", "If-None-Match", &format!("{b},W/{a}"), 304),
+        ("GET", "If-None-Match", &b, 200),
+        ("GET", "If-None-Match", a.trim_matches('"'), 200),
+        ("GET", "If-None-Match", "x, \"", 200),
+    ] {
+        let body: &[u8] = if method == "PUT" { b"a" } else { b"" };
+        let response = world.ask(method, TEA, &[(name, value)], body).await;
+        assert_eq!(response.status, status, "{method} {name}: {value}");
+    }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_write_to_a_closed_store_is_rejected_as_draining_and_can_be_retried() {
+    let world = World::open().await;
+    world.store.close().unwrap();
+    let key = [("Idempotency-Key", "k")];
+    let response = world.put(TEA, &key, "one").await;
+    assert_eq!((response.status, response.code()), (503, "draining".into()));
+    assert_eq!(response.field("retry-after"), Some("1"));
+    let world = world.restart().await;
+    assert_eq!(world.put(TEA, &key, "one").await.status, 201);
     world.stop().await;
 }

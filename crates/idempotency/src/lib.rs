@@ -1,20 +1,13 @@
-//! Idempotency keys: a repeated write answers what the first one did.
+//! Durable idempotency keys: a retried write returns the original response.
 //!
-//! A key is reserved durably before its write begins, and what became of the write is noted
-//! durably before it is answered. So a repeat within [`KEPT_FOR`] gets the first answer, also
-//! after a restart; one with another input, and one while the first still runs, is refused. If the
-//! process dies between the two notes, the next start looks at what the write was meant to change
-//! ([`Verdict`]): it was done and its answer is made up for, or it was not and the key is free, or
-//! nobody can tell, and repeats are told so. Nothing is ever done twice on a guess.
+//! A key is reserved on disk before its write starts, and the response is stored before it is sent.
+//! Retries within 24 hours receive that response, even after a restart. If the process crashes
+//! between the two records, the next start passes the stored intent to the source, which determines
+//! the outcome ([`Recovery`]). If it cannot, retries are rejected rather than applied twice.
 //!
-//! The notes are records of a [`Journal`] of their own. Losing it (a torn disk, a copied tree)
-//! forgets keys and loses no write. When the journal can't be written, requests with a key are
-//! refused and others go on. The number of keys is bounded; over it a fresh key is refused, since
-//! forgetting an old one could do a write twice.
-//!
-//! Methods block on the disk and are called from threads that may. Keeping the note in the
-//! document's own record was rejected: a refused write has no record, and its repeat must be
-//! refused alike.
+//! The records have their own [`Journal`], because a rejected write leaves no record in its source
+//! but must be replayed too. Losing the journal loses keys, not writes. At the key limit new keys
+//! are rejected, since evicting one could repeat a write. Methods block on disk I/O.
 
 mod record;
 #[cfg(test)]
@@ -33,31 +26,34 @@ use wire::{ContentHash, Epoch, Seq};
 
 use record::Record;
 
-pub(crate) use record::Kept;
+pub use record::StoredResponse;
 
 /// How long a key is remembered: as long as a client may sensibly go on repeating.
-pub(crate) const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
+const KEPT_FOR: SignedDuration = SignedDuration::from_hours(24);
 
 /// Where the journal lies beneath the data directory.
 const DIR: &str = ".tidings/idempotency";
 
 /// The digest by which a key, or an input, is known. Neither is kept itself.
-pub(crate) type Digest = ContentHash;
+pub type Digest = ContentHash;
 
-/// What became of a write whose process died under it.
+/// Identifies `key` within the namespace of `owner`, so that callers never share a key.
+pub fn key_digest(owner: &str, key: &str) -> Digest {
+    Digest::of(format!("{owner}\n{key}").as_bytes())
+}
+
+/// The outcome of a write that a crash interrupted.
 #[derive(Clone, Debug)]
-pub(crate) enum Verdict {
-    /// It was done, and this is its answer.
-    Done(Kept),
-    /// It was not done.
-    NotDone,
-    /// What is there fits both.
-    Unknown,
+pub enum Recovery {
+    /// The write was applied; retries receive this response.
+    Applied(StoredResponse),
+    /// The write was not applied; the key is released.
+    NotApplied,
 }
 
 /// The keys. A cheap handle: clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct Keys(Arc<Inner>);
+pub struct Keys(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -84,34 +80,34 @@ struct Entry {
 
 #[derive(Clone, Debug)]
 enum Outcome {
-    Kept(Arc<Kept>),
+    Kept(Arc<StoredResponse>),
     Running,
     Unknown,
 }
 
 /// What a key means for a request.
 #[derive(Debug)]
-pub(crate) enum Begun {
+pub enum Begun {
     /// The write is to be done, and its outcome noted.
     Fresh(Reservation),
     /// The write was done; this was the answer.
-    Repeat(Arc<Kept>),
+    Repeat(Arc<StoredResponse>),
 }
 
 /// Why a request with a key is refused.
 #[derive(Debug, Error)]
-pub(crate) enum KeyError {
-    /// There are as many keys as may be.
-    #[error("there are as many idempotency keys as may be")]
-    Full,
+pub enum KeyError {
+    /// The key limit has been reached.
+    #[error("idempotency key limit reached: {0} keys (`limits.web.idempotency_keys`)")]
+    Full(usize),
     /// The first request still runs.
-    #[error("the first request with the key still runs")]
+    #[error("a request with this idempotency key is in progress")]
     InProgress,
     /// The note can't be made durable.
-    #[error("the key can't be noted: {0}")]
+    #[error("cannot store the idempotency key: {0}")]
     Journal(#[from] JournalError),
     /// The key was used with another input.
-    #[error("the key was used with another request")]
+    #[error("the idempotency key was used for a different request")]
     Reused,
     /// The process died under the first request, and nobody can tell what became of it.
     #[error("the outcome of the first request is unknown")]
@@ -120,18 +116,18 @@ pub(crate) enum KeyError {
 
 /// Why the keys can't be opened.
 #[derive(Debug, Error)]
-#[error("open the idempotency keys")]
+#[error("cannot open the idempotency journal in {DIR}")]
 pub struct KeysError(#[from] journal::OpenError);
 
 impl Keys {
-    /// Reads the keys beneath the data directory and settles those whose process died. `judge` is
-    /// given the intent of each.
-    pub(crate) fn open(
+    /// Loads the keys from the data directory. `recover` receives the intent of each interrupted
+    /// write and returns its outcome, or `None` if that is unknown.
+    pub fn open(
         storage: Arc<dyn Storage>,
         keys_max: usize,
         epoch: Epoch,
         now: Timestamp,
-        judge: &mut dyn FnMut(&serde_json::Value) -> Verdict,
+        recover: &mut dyn FnMut(&serde_json::Value) -> Option<Recovery>,
     ) -> Result<Self, KeysError> {
         let config = journal::Config::new(DIR);
         let mut replay = Replay::default();
@@ -142,7 +138,7 @@ impl Keys {
             Opened::Ready { journal, .. } => journal,
             other => {
                 if let Opened::Unusable { reason } = other {
-                    warn!(%reason, "idempotency keys are forgotten");
+                    warn!(%reason, "idempotency journal is unusable; discarding all keys");
                 }
                 replay = Replay::default();
                 Journal::create(storage, config, epoch, Seq::ZERO.next())?
@@ -156,12 +152,12 @@ impl Keys {
             state: Mutex::new(replay.state),
         }));
         keys.forget(now);
-        keys.settle(intents, judge);
+        keys.settle(intents, recover);
         Ok(keys)
     }
 
     /// Begins a request with the key `id`. When this gives a reservation, it is durable.
-    pub(crate) fn begin(
+    pub fn begin(
         &self,
         id: Digest,
         input: Digest,
@@ -175,7 +171,7 @@ impl Keys {
                 return entry.answer(input);
             }
             if state.reserved.len() >= self.0.keys_max {
-                return Err(KeyError::Full);
+                return Err(KeyError::Full(self.0.keys_max));
             }
             let seq = state.last.next();
             let record = Record::Reserve {
@@ -207,7 +203,7 @@ impl Keys {
         match self.0.journal.wait(&ticket) {
             Ok(()) => Ok(Begun::Fresh(reservation)),
             Err(failure) => {
-                reservation.free();
+                reservation.release();
                 Err(failure.into())
             }
         }
@@ -232,7 +228,7 @@ impl Keys {
         if let Some(oldest) = oldest
             && let Err(error) = self.0.journal.retain_from(oldest)
         {
-            warn!(%error, "old idempotency keys stay on disk");
+            warn!(%error, "cannot delete expired idempotency keys");
         }
     }
 
@@ -240,7 +236,7 @@ impl Keys {
     fn settle(
         &self,
         intents: HashMap<Digest, serde_json::Value>,
-        judge: &mut dyn FnMut(&serde_json::Value) -> Verdict,
+        recover: &mut dyn FnMut(&serde_json::Value) -> Option<Recovery>,
     ) {
         for (id, intent) in intents {
             let running = self.state().entries.get(&id).map(|entry| entry.seq);
@@ -251,10 +247,10 @@ impl Keys {
                 seq,
                 is_settled: false,
             };
-            match judge(&intent) {
-                Verdict::Done(kept) => reservation.keep(kept),
-                Verdict::NotDone => reservation.free(),
-                Verdict::Unknown => reservation.lose(),
+            match recover(&intent) {
+                Some(Recovery::Applied(kept)) => reservation.complete(kept),
+                Some(Recovery::NotApplied) => reservation.release(),
+                None => reservation.lose(),
             }
         }
     }
@@ -309,7 +305,7 @@ impl Entry {
 /// A key whose write is under way. Dropped without a word, as by a panic, it stays taken and its
 /// outcome is unknown until the next start judges it.
 #[derive(Debug)]
-pub(crate) struct Reservation {
+pub struct Reservation {
     keys: Keys,
     id: Digest,
     seq: Seq,
@@ -319,14 +315,14 @@ pub(crate) struct Reservation {
 impl Reservation {
     /// Notes the answer durably. Repeats get it from here on, also if the note fails: then the
     /// next start judges again.
-    pub(crate) fn keep(mut self, kept: Kept) {
+    pub fn complete(mut self, kept: StoredResponse) {
         self.is_settled = true;
         let record = Record::Keep {
             id: self.id,
             kept: kept.clone(),
         };
         if let Err(error) = self.keys.note(&record) {
-            error!(%error, "note the outcome of an idempotency key");
+            error!(%error, "cannot store the response for an idempotency key");
         }
         let outcome = Outcome::Kept(Arc::new(kept));
         self.keys.state().set(self.id, self.seq, outcome);
@@ -334,19 +330,19 @@ impl Reservation {
 
     /// Frees the key: nothing was done. It is noted durably, or a later start could take the write
     /// of somebody else for this one.
-    pub(crate) fn free(mut self) {
+    pub fn release(mut self) {
         self.is_settled = true;
         if let Err(error) = self.keys.note(&Record::Free { id: self.id }) {
-            warn!(%error, "note that an idempotency key is free");
+            warn!(%error, "cannot record the release of an idempotency key");
         }
         self.keys.state().remove(self.id, self.seq);
     }
 
     /// Notes that nobody can tell what became of the write.
-    pub(crate) fn lose(mut self) {
+    fn lose(mut self) {
         self.is_settled = true;
         if let Err(error) = self.keys.note(&Record::Lose { id: self.id }) {
-            error!(%error, "note that the outcome of an idempotency key is unknown");
+            error!(%error, "cannot record the unknown outcome of an idempotent write");
         }
         self.keys.state().set(self.id, self.seq, Outcome::Unknown);
     }
@@ -371,7 +367,7 @@ struct Replay {
 impl Replay {
     fn take(&mut self, seq: Seq, payload: &[u8]) {
         let Some(record) = Record::decode(payload) else {
-            return warn!(%seq, "an idempotency record is of an unknown form");
+            return warn!(%seq, "skipping an idempotency record with an unknown format");
         };
         let id = record.id();
         let known = self.state.entries.get(&id).map(|entry| entry.seq);

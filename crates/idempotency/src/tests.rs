@@ -19,10 +19,10 @@ fn digest(text: &str) -> Digest {
     Digest::of(text.as_bytes())
 }
 
-fn kept(body: &str) -> Kept {
-    Kept {
+fn kept(body: &str) -> StoredResponse {
+    StoredResponse {
         status: 201,
-        fields: vec![("etag".into(), "\"x\"".into())],
+        headers: vec![("etag".into(), "\"x\"".into())],
         body: body.into(),
     }
 }
@@ -35,7 +35,7 @@ fn disk() -> Arc<CrashingDisk> {
     Arc::new(disk)
 }
 
-fn open(disk: &Arc<CrashingDisk>, now: Timestamp, verdict: &Verdict) -> Keys {
+fn open(disk: &Arc<CrashingDisk>, now: Timestamp, verdict: &Option<Recovery>) -> Keys {
     let storage: Arc<dyn Storage> = disk.clone();
     Keys::open(storage, 4, epoch(), now, &mut |_| verdict.clone()).unwrap()
 }
@@ -51,7 +51,7 @@ fn fresh(keys: &Keys, key: &str, input: &str) -> Reservation {
     }
 }
 
-fn repeat(keys: &Keys, key: &str, input: &str) -> Arc<Kept> {
+fn repeat(keys: &Keys, key: &str, input: &str) -> Arc<StoredResponse> {
     match begin(keys, key, input, now()) {
         Ok(Begun::Repeat(kept)) => kept,
         other => panic!("{other:?}"),
@@ -61,11 +61,11 @@ fn repeat(keys: &Keys, key: &str, input: &str) -> Arc<Kept> {
 #[test]
 fn a_repeat_gets_the_first_answer_also_after_a_restart() {
     let disk = disk();
-    let keys = open(&disk, now(), &Verdict::Unknown);
-    fresh(&keys, "a", "one").keep(kept("first"));
+    let keys = open(&disk, now(), &None);
+    fresh(&keys, "a", "one").complete(kept("first"));
     assert_eq!(*repeat(&keys, "a", "one"), kept("first"));
     drop(keys);
-    let keys = open(&disk, now(), &Verdict::Unknown);
+    let keys = open(&disk, now(), &None);
     assert_eq!(*repeat(&keys, "a", "one"), kept("first"));
     let reused = begin(&keys, "a", "two", now());
     assert!(matches!(reused, Err(KeyError::Reused)), "{reused:?}");
@@ -73,11 +73,11 @@ fn a_repeat_gets_the_first_answer_also_after_a_restart() {
 
 #[test]
 fn a_repeat_while_the_first_runs_is_refused_and_a_freed_key_is_fresh() {
-    let keys = open(&disk(), now(), &Verdict::Unknown);
+    let keys = open(&disk(), now(), &None);
     let running = fresh(&keys, "a", "one");
     let second = begin(&keys, "a", "one", now());
     assert!(matches!(second, Err(KeyError::InProgress)), "{second:?}");
-    running.free();
+    running.release();
     drop(fresh(&keys, "a", "one"));
     let unknown = begin(&keys, "a", "one", now());
     assert!(matches!(unknown, Err(KeyError::Unknown)), "{unknown:?}");
@@ -86,18 +86,18 @@ fn a_repeat_while_the_first_runs_is_refused_and_a_freed_key_is_fresh() {
 #[test]
 fn a_key_whose_process_died_is_judged_once() {
     for (verdict, expected) in [
-        (Verdict::Done(kept("made up")), "kept"),
-        (Verdict::NotDone, "fresh"),
-        (Verdict::Unknown, "unknown"),
+        (Some(Recovery::Applied(kept("made up"))), "kept"),
+        (Some(Recovery::NotApplied), "fresh"),
+        (None, "unknown"),
     ] {
         let disk = disk();
-        let keys = open(&disk, now(), &Verdict::Unknown);
+        let keys = open(&disk, now(), &None);
         std::mem::forget(fresh(&keys, "a", "one"));
         drop(keys);
         let judged = open(&disk, now(), &verdict);
         drop(judged);
         // The next start does not ask again.
-        let keys = open(&disk, now(), &Verdict::Done(kept("asked again")));
+        let keys = open(&disk, now(), &Some(Recovery::Applied(kept("asked again"))));
         let found = match begin(&keys, "a", "one", now()) {
             Ok(Begun::Repeat(found)) => {
                 assert_eq!(found.body, "made up");
@@ -114,8 +114,8 @@ fn a_key_whose_process_died_is_judged_once() {
 #[test]
 fn a_key_is_forgotten_after_a_day_and_not_before() {
     let disk = disk();
-    let keys = open(&disk, now(), &Verdict::Unknown);
-    fresh(&keys, "a", "one").keep(kept("first"));
+    let keys = open(&disk, now(), &None);
+    fresh(&keys, "a", "one").complete(kept("first"));
     let almost = now() + KEPT_FOR - SignedDuration::from_millis(1);
     assert!(matches!(
         begin(&keys, "a", "one", almost),
@@ -127,7 +127,7 @@ fn a_key_is_forgotten_after_a_day_and_not_before() {
         Ok(Begun::Fresh(_))
     ));
     drop(keys);
-    let keys = open(&disk, later, &Verdict::NotDone);
+    let keys = open(&disk, later, &Some(Recovery::NotApplied));
     assert!(matches!(
         begin(&keys, "a", "three", later),
         Ok(Begun::Fresh(_))
@@ -136,12 +136,12 @@ fn a_key_is_forgotten_after_a_day_and_not_before() {
 
 #[test]
 fn a_further_key_is_refused_when_there_are_as_many_as_may_be() {
-    let keys = open(&disk(), now(), &Verdict::Unknown);
+    let keys = open(&disk(), now(), &None);
     for key in ["a", "b", "c", "d"] {
-        fresh(&keys, key, "one").keep(kept(key));
+        fresh(&keys, key, "one").complete(kept(key));
     }
     let full = begin(&keys, "e", "one", now());
-    assert!(matches!(full, Err(KeyError::Full)), "{full:?}");
+    assert!(matches!(full, Err(KeyError::Full(4))), "{full:?}");
     assert_eq!(repeat(&keys, "a", "one").body, "a");
     let later = now() + KEPT_FOR;
     assert!(matches!(

@@ -5,14 +5,16 @@ use wire::ContentHash;
 
 use super::Digest;
 
-/// An answer as it is given again.
+/// A response saved for replay.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Kept {
-    pub(crate) status: u16,
-    /// Header fields beyond those that every answer has.
-    pub(crate) fields: Vec<(String, String)>,
+pub struct StoredResponse {
+    /// The HTTP status code.
+    pub status: u16,
+    /// The headers specific to this response.
+    #[serde(rename = "fields")]
+    pub headers: Vec<(String, String)>,
     /// The body, which is JSON.
-    pub(crate) body: String,
+    pub body: String,
 }
 
 /// One note.
@@ -33,7 +35,7 @@ pub(super) enum Record {
     Keep {
         #[serde(with = "hex")]
         id: Digest,
-        kept: Kept,
+        kept: StoredResponse,
     },
     /// The write was not done, and the key may be used afresh.
     Free {

@@ -1,0 +1,210 @@
+//! The document operations that every transport shares.
+//!
+//! Each operation checks permissions first, so an unauthorised caller cannot learn whether a path
+//! exists. Listings, searches and reads by hash omit unreadable documents. A write is authorised
+//! again at commit. Storage failures are logged here, so transports only render the error.
+
+mod idempotent;
+mod request;
+#[cfg(test)]
+mod tests;
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use auth::{Authority, Caller, Denied, Operation};
+use feed::Feed;
+use jiff::Timestamp;
+use tracing::{debug, error, warn};
+use wire::DocPath;
+
+use crate::{
+    Change, Fetched, Health, ListPage, ListRequest, Lookup, Matches, ReadError, Resolved, Store,
+    VersionsPage, VersionsRequest, Which, WriteError, WriteOp, Written,
+};
+
+pub use request::{Action, ETags, InvalidETag, Precondition, WriteRequest};
+
+/// How many races an unconditional append may lose before the client has to retry it.
+const APPEND_ATTEMPTS_MAX: usize = 32;
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// Authorised access to a [`Store`]. Cheap to clone. Reads and writes block.
+#[derive(Clone, Debug)]
+pub struct Service {
+    store: Arc<dyn Store>,
+    authority: Authority,
+}
+
+impl Service {
+    /// Serves `store` under the permissions of `authority`.
+    pub fn new(store: Arc<dyn Store>, authority: Authority) -> Self {
+        Self { store, authority }
+    }
+
+    /// Returns the source of permissions.
+    pub fn authority(&self) -> &Authority {
+        &self.authority
+    }
+
+    /// Returns the store's feed, which is not filtered by permission.
+    pub fn feed(&self) -> &Feed<Change> {
+        self.store.feed()
+    }
+
+    /// Reports the store's health.
+    pub fn health(&self) -> Health {
+        self.store.health()
+    }
+
+    /// Checks a permission without blocking, so that a transport can reject a request early.
+    pub fn authorize(&self, caller: &Caller, operation: Operation, path: &DocPath) -> Result<()> {
+        let grants = self.authority.current();
+        Ok(grants.check(caller, operation, path, Timestamp::now())?)
+    }
+
+    /// Checks that `path` is a directory that `caller` can read.
+    pub fn check_directory(&self, caller: &Caller, path: &DocPath) -> Result<()> {
+        self.authorize(caller, Operation::Read, path)?;
+        match self.store.resolve(path) {
+            Resolved::Directory(_) => Ok(()),
+            _ => Err(ServiceError::Read(ReadError::NotFound)),
+        }
+    }
+
+    /// Determines what `path` refers to. A version has the permissions of its document.
+    pub fn resolve(&self, caller: &Caller, path: &DocPath) -> Result<Resolved> {
+        let resolved = self.store.resolve(path);
+        match &resolved {
+            Resolved::ContentAddress(_) => {}
+            Resolved::Version(document, _) => self.authorize(caller, Operation::Read, document)?,
+            _ => self.authorize(caller, Operation::Read, path)?,
+        }
+        Ok(resolved)
+    }
+
+    /// Reads a document. With [`Which::Current`], `path` can also be `PATH/vN` or `/sha256-HASH`.
+    pub fn fetch(&self, caller: &Caller, path: &DocPath, which: Which) -> Result<Fetched> {
+        let (document, which) = match (self.store.resolve(path), which) {
+            (Resolved::ContentAddress(hash), Which::Current) => {
+                return log_read(path, self.store.fetch_by_hash(&hash, &self.filter(caller)));
+            }
+            (Resolved::Version(base, Some(n)), Which::Current) => (base, Which::Version(n)),
+            _ => (path.clone(), which),
+        };
+        self.authorize(caller, Operation::Read, &document)?;
+        log_read(path, self.store.fetch(&document, which))
+    }
+
+    /// Reads one page of a directory.
+    pub fn list(&self, caller: &Caller, dir: &DocPath, page: &ListRequest) -> Result<ListPage> {
+        self.check_directory(caller, dir)?;
+        log_read(dir, self.store.list(dir, page, &self.filter(caller)))
+    }
+
+    /// Searches the live documents below `dir`.
+    pub fn lookup(&self, caller: &Caller, dir: &DocPath, query: &Lookup) -> Result<Matches> {
+        self.check_directory(caller, dir)?;
+        log_read(dir, self.store.lookup(query, dir, &self.filter(caller)))
+    }
+
+    /// Reads one page of a document's history.
+    pub fn versions(
+        &self,
+        caller: &Caller,
+        path: &DocPath,
+        page: &VersionsRequest,
+    ) -> Result<VersionsPage> {
+        self.authorize(caller, Operation::Read, path)?;
+        log_read(path, self.store.versions(path, page))
+    }
+
+    /// Checks the permission and content of a write without applying it.
+    pub fn validate(&self, caller: &Caller, request: &WriteRequest) -> Result<()> {
+        self.authorize(caller, Operation::Publish, &request.path)?;
+        request.draft().map(drop)
+    }
+
+    /// Checks the permission, content and precondition of a write, in that order, and applies it.
+    pub fn write(&self, caller: &Caller, request: &WriteRequest) -> Result<Written> {
+        let path = &request.path;
+        self.authorize(caller, Operation::Publish, path)?;
+        let draft = request.draft()?;
+        let expected = request.precondition.resolve(&*self.store, path)?;
+        let commit = |op| self.commit(caller, path, op);
+        let Some(draft) = draft else {
+            return commit(WriteOp::Archive(path.clone(), expected));
+        };
+        if request.action != Action::Append {
+            return commit(WriteOp::Publish(draft, expected));
+        }
+        for _ in 0..APPEND_ATTEMPTS_MAX {
+            let base = expected.or_else(|| self.store.current_number(path));
+            let base = base.ok_or(WriteError::NotFound)?;
+            match commit(WriteOp::Append(draft.clone(), base)) {
+                Err(ServiceError::Write(WriteError::Conflict { .. })) if expected.is_none() => {}
+                result => return result,
+            }
+        }
+        Err(ServiceError::Contended)
+    }
+
+    fn commit(&self, caller: &Caller, path: &DocPath, op: WriteOp) -> Result<Written> {
+        let denial = Cell::new(None);
+        let allowed = || {
+            let result = self.authorize(caller, Operation::Publish, path);
+            result.map_err(|error| denial.set(Some(error))).is_ok()
+        };
+        self.store.write(op, &allowed).map_err(|error| {
+            match &error {
+                // The failure that poisoned the journal has already been logged.
+                WriteError::Poisoned(_) => debug!(%path, %error, "document write rejected"),
+                _ if error.is_full() => warn!(%path, %error, "document write failed"),
+                WriteError::Storage(_) => error!(%path, %error, "document write failed"),
+                _ => {}
+            }
+            denial.take().unwrap_or(ServiceError::Write(error))
+        })
+    }
+
+    /// Returns a read filter over one snapshot of the permissions.
+    fn filter(&self, caller: &Caller) -> impl Fn(&DocPath) -> bool {
+        let (grants, now) = (self.authority.current(), Timestamp::now());
+        move |path| grants.check(caller, Operation::Read, path, now).is_ok()
+    }
+}
+
+fn log_read<T>(path: &DocPath, result: std::result::Result<T, ReadError>) -> Result<T> {
+    if let Err(ReadError::Storage(error)) = &result {
+        error!(%path, %error, "document read failed");
+    }
+    result.map_err(ServiceError::Read)
+}
+
+/// Why a [`Service`] operation failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ServiceError {
+    /// An unconditional append kept conflicting with other writes.
+    #[error("append conflicted with other writes {APPEND_ATTEMPTS_MAX} times")]
+    Contended,
+    /// The caller lacks the permission, or lost it before the commit.
+    #[error(transparent)]
+    Denied(#[from] Denied),
+    /// The idempotency key was rejected.
+    #[error(transparent)]
+    Idempotency(#[from] idempotency::KeyError),
+    /// No ETag matched, and at least one was invalid.
+    #[error(transparent)]
+    InvalidETag(InvalidETag),
+    /// A precondition with ETags failed. Contains the current version, or 0 for no document.
+    #[error("precondition failed at version {0}")]
+    Precondition(u64),
+    /// The read failed.
+    #[error(transparent)]
+    Read(ReadError),
+    /// The write was invalid, or the store rejected it.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}

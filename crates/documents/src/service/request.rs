@@ -1,0 +1,117 @@
+//! Write requests and their preconditions.
+
+use bytes::Bytes;
+use wire::{ContentHash, DocPath};
+
+use super::{Result, ServiceError, log_read};
+use crate::{Draft, ReadError, Store, WriteError};
+
+/// A write as the client sent it, before validation.
+#[derive(Clone, Debug)]
+pub struct WriteRequest {
+    /// The operation.
+    pub action: Action,
+    /// The target document.
+    pub path: DocPath,
+    /// The content to publish or append; empty for the other actions.
+    pub body: Bytes,
+    /// Publisher metadata. Its order affects the idempotency digest.
+    pub metadata: Vec<(String, String)>,
+    /// The required state of the document.
+    pub precondition: Precondition,
+}
+
+impl WriteRequest {
+    /// Validates the content. An archive request has none.
+    pub(super) fn draft(&self) -> Result<Option<Draft>> {
+        let (path, body) = (self.path.clone(), self.body.clone());
+        let metadata = self.metadata.iter().map(|(key, value)| (&**key, &**value));
+        let draft = match self.action {
+            Action::Append => Draft::append(path, body, metadata),
+            Action::Archive => return Ok(None),
+            Action::Publish | Action::Unarchive => Draft::publish(path, body, metadata),
+        };
+        Ok(Some(draft.map_err(WriteError::from)?))
+    }
+}
+
+/// The operation of a [`WriteRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Appends to the current version.
+    Append,
+    /// Archives the document.
+    Archive,
+    /// Creates a version.
+    Publish,
+    /// Restores an archived document.
+    Unarchive,
+}
+
+/// Conditions that must all hold for a write to proceed. The default is unconditional.
+#[derive(Clone, Debug, Default)]
+pub struct Precondition {
+    /// The required version; 0 means that the document must not exist.
+    pub version: Option<u64>,
+    /// The document must exist and match one of these.
+    pub if_match: Option<ETags>,
+    /// The document must be absent or match none of these.
+    pub if_none_match: Option<ETags>,
+}
+
+impl Precondition {
+    /// Reduces the conditions to an expected version. The store checks that atomically with the
+    /// write, so only one of several writers with the same ETag succeeds.
+    pub(super) fn resolve(&self, store: &dyn Store, path: &DocPath) -> Result<Option<u64>> {
+        if self.if_match.is_none() && self.if_none_match.is_none() {
+            return Ok(self.version);
+        }
+        let current = match store.current(path) {
+            Err(ReadError::NotFound) => None,
+            result => Some(log_read(path, result)?),
+        };
+        let version = current.map_or(0, |current| current.version);
+        let matches = |tags: &ETags| current.is_some_and(|current| tags.contains(&current.hash));
+        let unmatched = self.if_match.as_ref().filter(|tags| !matches(tags));
+        if let (Some(ETags::List(_, Some(invalid))), Some(_)) = (unmatched, current) {
+            return Err(ServiceError::InvalidETag(*invalid));
+        }
+        if unmatched.is_some()
+            || self.if_none_match.as_ref().is_some_and(matches)
+            || self.version.is_some_and(|expected| expected != version)
+        {
+            return Err(ServiceError::Precondition(version));
+        }
+        Ok(Some(version))
+    }
+}
+
+/// A set of entity tags.
+#[derive(Clone, Debug)]
+pub enum ETags {
+    /// `*`, which matches any content.
+    Any,
+    /// The valid tags, and the reason if any others were rejected.
+    List(Vec<ContentHash>, Option<InvalidETag>),
+}
+
+impl ETags {
+    /// Returns true if content with this hash matches.
+    pub fn contains(&self, hash: &ContentHash) -> bool {
+        match self {
+            Self::Any => true,
+            Self::List(hashes, _) => hashes.contains(hash),
+        }
+    }
+}
+
+/// Why an entity tag can never match.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum InvalidETag {
+    /// The tag is not a quoted content hash.
+    #[error("the ETag is not a quoted content hash; send it exactly as received")]
+    Malformed,
+    /// The tag is weak, but the comparison is strong.
+    #[error("a weak ETag never satisfies If-Match; remove the `W/` prefix")]
+    Weak,
+}

@@ -1,0 +1,44 @@
+//! The HTTP error for each error of the document service.
+
+use documents::{DraftError, ReadError, ServiceError, WriteError};
+use idempotency::KeyError;
+
+use crate::call::{self, RETRY_SOON};
+use crate::fault::{Code, Fault};
+
+pub(super) fn fault(error: ServiceError) -> Fault {
+    use ServiceError::{Contended, Denied, Idempotency, InvalidETag, Precondition, Read, Write};
+    let detail = error.to_string();
+    let detailed = |code| Fault::detailed(code, detail);
+    let retry = |code| Fault::new(code).retry_after(RETRY_SOON);
+    match error {
+        Contended => retry(Code::Busy),
+        Denied(denied) => call::denied(denied),
+        Idempotency(KeyError::Full(_)) => detailed(Code::Busy).retry_after(RETRY_SOON),
+        Idempotency(KeyError::InProgress) => retry(Code::IdempotencyKeyInProgress),
+        Idempotency(KeyError::Journal(_)) | Write(WriteError::Poisoned(_)) => Code::Unready.into(),
+        Idempotency(KeyError::Reused) => Code::IdempotencyKeyReused.into(),
+        Idempotency(KeyError::Unknown) => Code::OutcomeUnknown.into(),
+        InvalidETag(_) => detailed(Code::ConditionFailed),
+        Precondition(server) | Write(WriteError::Conflict { server, .. }) => {
+            let detail = match server {
+                0 => "there is no document at this path".to_owned(),
+                _ => format!("the document is at version {server}"),
+            };
+            Fault::detailed(Code::ConditionFailed, detail)
+        }
+        Read(ReadError::Archived(_)) | Write(WriteError::Archived) => Code::Archived.into(),
+        Read(ReadError::NotFound) | Write(WriteError::NotFound) => Code::NotFound.into(),
+        Write(WriteError::Closed) => retry(Code::Draining),
+        Write(WriteError::Collision { .. } | WriteError::FlatFile { .. }) => {
+            detailed(Code::Collision)
+        }
+        Write(WriteError::Draft(DraftError::TooLarge) | WriteError::TooLarge { .. }) => {
+            detailed(Code::TooLarge)
+        }
+        Write(WriteError::Draft(_)) => detailed(Code::BadDocument),
+        Write(WriteError::NotPermitted) => Code::NotPermitted.into(),
+        Write(error) if error.is_full() => Code::StorageFull.into(),
+        _ => Code::Internal.into(),
+    }
+}
