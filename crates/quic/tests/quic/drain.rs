@@ -69,7 +69,7 @@ async fn until_its_moment_a_watch_goes_on_and_no_other_is_admitted() {
     assert!(refused.metadata.get("retry-after").is_some());
     assert_eq!(
         refused.metadata.get("message"),
-        Some("the server is leaving")
+        Some("the server is shutting down")
     );
     assert_eq!(client.get(Verb::Fetch, "/health").await.status, Status::Ok);
     world.left().await;

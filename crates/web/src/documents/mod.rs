@@ -52,7 +52,7 @@ const TAG: Parameter = Parameter::query(
 const TITLE: Parameter = Parameter::query("title", Shape::Text, "The title of the version.");
 
 const WRITTEN_FIELDS: &[&str] = &["ETag", "Tidings-Version", "Tidings-Cursor"];
-const WRITTEN: &[Content] = &[Content::json("Written")];
+const WRITTEN: &[Content] = &[Content::of::<json::Written>()];
 const CREATED: Reply = Reply {
     status: 201,
     about: "A version was created, stored durably and published to subscribers.",
@@ -108,7 +108,10 @@ pub(crate) const ROUTES: &[Route] = &[
             Reply {
                 status: 200,
                 about: "The document body, directory listing or version history.",
-                content: &[Content::text("text/markdown"), Content::json("Reading")],
+                content: &[
+                    Content::text("text/markdown"),
+                    Content::of::<json::Reading>(),
+                ],
                 headers: &[
                     "ETag",
                     "Tidings-Version",
@@ -201,7 +204,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[Reply {
             status: 200,
             about: "The matches, best first.",
-            content: &[Content::json("Matches")],
+            content: &[Content::of::<json::Matches>()],
             headers: &["Tidings-Cursor"],
         }],
         errors: &[Code::NotFound, Code::NotPermitted],

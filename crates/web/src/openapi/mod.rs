@@ -4,7 +4,6 @@
 //! plain HTML without a script, so that it reads anywhere and needs nothing from elsewhere.
 
 mod page;
-mod schemas;
 
 use std::sync::OnceLock;
 
