@@ -100,7 +100,7 @@ impl Parts {
             schedule.last = told;
         }
         if let Err(error) = self.write_checkpoint() {
-            tracing::warn!(%error, "the checkpoint was not written");
+            tracing::warn!(%error, "cannot write checkpoint");
         }
     }
 
@@ -128,7 +128,7 @@ impl Parts {
         let ring = self.config.ring_len as u64;
         let needed = Seq::new((seq.get() + 1).saturating_sub(ring));
         if let Err(error) = self.committer.journal().retain_from(needed) {
-            tracing::warn!(%error, "the journal keeps more than it needs");
+            tracing::warn!(%error, "cannot delete old journal segments");
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ pub(crate) fn read(storage: &dyn Storage) -> io::Result<Option<Checkpoint>> {
     let bytes = file.read_all(FILE_LEN_MAX)?;
     let checkpoint = decode(&bytes);
     if checkpoint.is_none() {
-        tracing::warn!("the checkpoint is damaged and not used");
+        tracing::warn!("ignoring corrupt checkpoint");
     }
     Ok(checkpoint)
 }

@@ -269,8 +269,8 @@ impl Committer {
     }
 
     fn break_at(&self, seq: Seq, error: &WriteError) {
-        tracing::error!(%seq, %error, "a failed write can't be taken back; writes stop");
-        let reason = format!("the write {seq} failed and could not be taken back: {error}");
+        tracing::error!(%seq, %error, "cannot roll back a failed write; writes disabled");
+        let reason = format!("write {seq} failed and could not be rolled back: {error}");
         let mut tail = self.tail();
         if tail.broken.as_ref().is_none_or(|(first, _)| seq < *first) {
             tail.broken = Some((seq, reason.into()));

@@ -183,7 +183,7 @@ pub enum MetadataError {
 
 fn check_path(path: &DocPath) -> Result<(), DraftError> {
     if path.segments().next() == Some(crate::layout::OWN_DIR) {
-        return Err(DraftError::ReservedPath("it is the server's own"));
+        return Err(DraftError::ReservedPath("`.tidings` holds internal files"));
     }
     if path
         .segments()

@@ -41,7 +41,7 @@ impl FileStore {
         let stored = version_file::read(&*self.parts.storage, &file, number)?;
         let is_edited = stored.entry.file_hash != known.file_hash;
         if is_edited && is_current {
-            tracing::warn!(%path, number, "the current version was edited by hand");
+            tracing::warn!(%path, number, "current version was modified outside Tidings");
             self.parts
                 .counters
                 .edits_by_hand

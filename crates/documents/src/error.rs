@@ -63,7 +63,7 @@ pub enum WriteError {
     #[error(transparent)]
     Draft(#[from] DraftError),
     /// A hand-written file lies at the path; `tidings import` makes it a document.
-    #[error("a file put there by hand lies at {path}; run `tidings import` to make it a document")]
+    #[error("an unversioned file exists at {path}; run `tidings import` to make it a document")]
     FlatFile {
         /// The file's path.
         path: DocPath,
@@ -72,10 +72,10 @@ pub enum WriteError {
     #[error("not found")]
     NotFound,
     /// The right to write went away while the write was under way.
-    #[error("the right to write was taken away")]
+    #[error("write permission was revoked")]
     NotPermitted,
     /// The journal is poisoned by a failed sync: every write is refused until a restart.
-    #[error("the change journal failed and takes no more writes until a restart: {0}")]
+    #[error("the journal failed; writes are disabled until the server restarts: {0}")]
     Poisoned(String),
     /// The disk failed or is full. The document is as it was.
     #[error("storage: {0}")]
@@ -116,7 +116,7 @@ pub enum OpenError {
         process: String,
     },
     /// Two documents of the older layout claim one place in the present one.
-    #[error("{path} can't be moved to the present layout: its versions would lie over {other}")]
+    #[error("cannot migrate {path} to the current layout: its versions would overwrite {other}")]
     Migration {
         /// The document that can't be moved.
         path: String,
@@ -133,7 +133,7 @@ pub enum OpenError {
         other: PathBuf,
     },
     /// A file or directory can't be read: a world that silently shrank must not be told as truth.
-    #[error("can't read {path}: {source}")]
+    #[error("cannot read {path}: {source}")]
     Unreadable {
         /// What can't be read.
         path: String,

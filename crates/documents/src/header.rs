@@ -114,7 +114,7 @@ impl Header {
 
 /// The file doesn't begin with a fenced header of a bearable length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the stored file has no header between fences")]
+#[error("the version file has no `---` delimited header")]
 pub(crate) struct HeaderError;
 
 /// The bytes between the fences and the offset of what follows.

@@ -43,10 +43,10 @@ pub enum Existing {
 pub enum ImportError {
     /// Somebody wrote to the file while it was imported. The document has what was read; what the
     /// file holds by now lies at the hidden name.
-    #[error("was written to meanwhile; what it holds by now is kept at {}", .0.display())]
+    #[error("modified during import; the newer content was saved to {}", .0.display())]
     Changed(PathBuf),
     /// There is a document with other content.
-    #[error("a document with other content is there; ask for overwriting to replace it")]
+    #[error("a document with different content already exists")]
     Differs,
     /// It breaks the contract of a document.
     #[error(transparent)]
@@ -55,19 +55,19 @@ pub enum ImportError {
     #[error("the file is empty")]
     Empty,
     /// The directory belongs to another program, or holds versions.
-    #[error("the directory is not one of documents")]
+    #[error("hidden or reserved directory")]
     ForeignDir,
     /// It is a symbolic link, which is never followed.
     #[error("symbolic links are not followed")]
     Link,
     /// Its name, or that of a directory above it, can't be part of a path.
-    #[error("the name can't be the path of a document")]
+    #[error("the file name is not a valid document path")]
     Name,
     /// It is no regular file.
     #[error("not a regular file")]
     NotRegular,
     /// It can't be read.
-    #[error("can't be read: {0}")]
+    #[error("cannot read: {0}")]
     Read(io::Error),
     /// The store refused it.
     #[error(transparent)]

@@ -145,7 +145,7 @@ impl Parts {
         let cursor = committed.tell(Effect::Version(entry.clone(), description))?;
         undo.keep();
         if let Err(error) = self.committer.pay(&*self.storage, &place.dir) {
-            tracing::warn!(path = %landing.path, %error, "a link is on disk by its record alone");
+            tracing::warn!(path = %landing.path, %error, "directory sync failed after commit");
         }
         drop(reservation);
         if landing.kept_from() > 0 {
@@ -276,14 +276,14 @@ impl Parts {
         for number in old {
             match self.storage.remove_file(&place.version(number)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    tracing::warn!(%path, number, %error, "an old version stays");
+                    tracing::warn!(%path, number, %error, "cannot delete old version");
                     break;
                 }
                 Ok(()) | Err(_) => removed.push(number),
             }
         }
         if let Err(error) = self.storage.sync_dir(&place.versions()) {
-            tracing::warn!(%path, %error, "old versions may come back after a power cut");
+            tracing::warn!(%path, %error, "sync failed; deleted versions may reappear on a crash");
         }
         let mut index = self.index_mut();
         for number in removed {
@@ -320,7 +320,8 @@ pub(crate) fn set_aside(storage: &dyn Storage, place: &Place, number: u64) -> io
         number,
         Hidden::Aside,
     )?;
-    tracing::warn!(from = %place.version(number).display(), to = %to.display(), "set aside");
+    let from = place.version(number);
+    tracing::warn!(from = %from.display(), to = %to.display(), "stray file set aside");
     Ok(to)
 }
 

@@ -111,7 +111,7 @@ pub(crate) fn open(
         counters: Counters::default(),
     };
     if let Err(error) = parts.write_checkpoint() {
-        tracing::warn!(%error, "the checkpoint was not written; the next start reads everything");
+        tracing::warn!(%error, "cannot write checkpoint; the next start will scan all files");
     }
     Ok(parts)
 }
@@ -150,8 +150,8 @@ impl Past {
         })?;
         let (journal, mut reason) = match opened {
             Opened::Ready { journal, .. } => (Some(journal), None),
-            Opened::Absent => (None, Some("there is no journal".to_owned())),
-            Opened::Unusable { reason } => (None, Some(format!("the journal: {reason}"))),
+            Opened::Absent => (None, Some("the journal is missing".to_owned())),
+            Opened::Unusable { reason } => (None, Some(format!("unusable journal: {reason}"))),
         };
         if reason.is_none() {
             reason = misfit(journal.as_ref(), &replay, checkpoint.as_ref());
@@ -174,7 +174,9 @@ impl Past {
     }
 
     fn break_reason(&self, config: &Config) -> Option<String> {
-        let asked = config.new_epoch.then(|| "it was asked for".to_owned());
+        let asked = config
+            .new_epoch
+            .then(|| "requested by the operator".to_owned());
         self.reason.clone().or(asked)
     }
 }
@@ -190,13 +192,13 @@ fn misfit(
         return Some(format!("journal record {seq}: {error}"));
     }
     let Some(checkpoint) = checkpoint else {
-        return Some("there is no checkpoint of the tree".to_owned());
+        return Some("the checkpoint is missing".to_owned());
     };
     if checkpoint.epoch != *journal.epoch() {
         return Some("the checkpoint belongs to another epoch".to_owned());
     }
     if checkpoint.seq > journal.last() || checkpoint.seq.next() < journal.oldest() {
-        return Some("the journal and the checkpoint don't meet".to_owned());
+        return Some("the checkpoint does not match the journal".to_owned());
     }
     None
 }
@@ -233,7 +235,7 @@ impl Tree {
             }
         })?;
         if converted > 0 {
-            tracing::info!(documents = converted, "converted from the older layout");
+            tracing::info!(documents = converted, "migrated from the legacy layout");
         }
         let total = documents.len();
         let mut tree = Self {
@@ -248,7 +250,7 @@ impl Tree {
                 progress(Progress { done, total });
             }
             let Some(path) = layout::path_of(&found.place.link()) else {
-                tracing::warn!(link = %found.place.link().display(), "no document has such a name");
+                tracing::warn!(link = %found.place.link().display(), "invalid document name");
                 continue;
             };
             let known = past.known.get(&path);
@@ -305,12 +307,12 @@ fn new_journal(storage: &Arc<dyn Storage>, config: &Config) -> Result<Journal, O
 /// Says why an epoch begins: `reason`, or that it is the first.
 fn begin_epoch(temps: &Temps, epoch: &Epoch, reason: Option<&str>) {
     match reason {
-        Some(reason) => tracing::warn!(reason, "a new epoch begins"),
-        None => tracing::info!("the first epoch of this tree begins"),
+        Some(reason) => tracing::warn!(reason, "starting a new epoch"),
+        None => tracing::info!("starting the first epoch"),
     }
-    let reason = reason.unwrap_or("it is the first of this tree");
+    let reason = reason.unwrap_or("new data directory");
     if let Err(error) = origin::write(temps, epoch, reason) {
-        tracing::warn!(%error, "why the epoch began was not noted");
+        tracing::warn!(%error, "cannot record the reason for the new epoch");
     }
 }
 

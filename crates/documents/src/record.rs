@@ -164,7 +164,7 @@ impl WriteRecord {
 
 /// The payload has no meaning: the key that is missing or unreadable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("the journal record has no readable {0}")]
+#[error("invalid {0} in journal record")]
 pub(crate) struct RecordError(&'static str);
 
 fn number(text: &str) -> Option<u64> {

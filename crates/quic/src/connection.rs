@@ -31,7 +31,7 @@ use crate::watch::{Opening, Order, Serving};
 const OPENINGS_MAX: usize = 16;
 
 /// What a client reads whose connection reached its longest age.
-const AGED_REASON: &[u8] = b"the connection reached its longest age";
+const AGED_REASON: &[u8] = b"maximum connection lifetime reached";
 
 /// What a client reads whose server leaves.
 pub(crate) const LEFT_REASON: &[u8] = b"server closed";
@@ -88,7 +88,7 @@ pub(crate) async fn serve(connection: quinn::Connection, seat: Seat, face: Arc<F
     face.metrics.connections.inc();
     let client = Client::new(connection.clone(), seat.network(), face.clone());
     let reason = client.accept_streams().await;
-    debug!(%reason, remote = %connection.remote_address(), "the connection is over");
+    debug!(%reason, remote = %connection.remote_address(), "connection closed");
     drop(client);
     drop(seat);
     face.metrics.connections.dec();
@@ -157,7 +157,7 @@ impl Client {
     async fn grow_old(&self) {
         let limits = &self.face.limits;
         sleep(jittered(self.face.ticket(), limits.lifetime)).await;
-        debug!("the connection reached its longest age");
+        debug!("maximum connection lifetime reached");
         self.face.metrics.aged.inc();
         self.order(Order::Leave).await;
         let _ = timeout(limits.closing_window_max + limits.write_stall, self.idle()).await;

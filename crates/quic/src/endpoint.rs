@@ -135,13 +135,13 @@ fn transport(limits: &Limits) -> Result<TransportConfig, EndpointError> {
 #[non_exhaustive]
 pub enum EndpointError {
     /// The cipher suite that QUIC starts with is missing.
-    #[error("the TLS provider lacks QUIC's first cipher suite")]
+    #[error("the TLS provider lacks TLS_AES_128_GCM_SHA256, which QUIC requires")]
     CipherSuite(#[from] NoInitialCipherSuite),
     /// QUIC can't express the idle timeout.
-    #[error("an idle timeout of {0:?} is too long")]
+    #[error("idle timeout of {0:?} is too long; lower `limits.idle_timeout_ms`")]
     IdleTimeout(Duration),
     /// The socket couldn't be made or bound.
-    #[error("bind udp {addr}")]
+    #[error("cannot listen on {addr} (UDP)")]
     Socket {
         /// Where.
         addr: SocketAddr,
@@ -150,6 +150,6 @@ pub enum EndpointError {
         source: io::Error,
     },
     /// TLS 1.3 isn't available.
-    #[error("set up TLS")]
+    #[error("cannot set up TLS")]
     Tls(#[from] rustls::Error),
 }

@@ -209,16 +209,16 @@ const COUNT_MAX: usize = u32::MAX as usize >> 1;
 #[non_exhaustive]
 pub enum LimitsError {
     /// The largest answer would never be sent.
-    #[error("answer_bytes must be at least 4 MiB, the longest answer")]
+    #[error("answer_bytes must be at least 4 MiB, the maximum response size")]
     AnswerBytes,
     /// Every idle watch would lose its connection between two heartbeats.
-    #[error("heartbeat must be shorter than idle_timeout")]
+    #[error("heartbeat_ms must be shorter than idle_timeout_ms")]
     Heartbeat,
     /// A connection would start above its own limit.
     #[error("streams_initial must not be above streams_max")]
     Streams,
     /// A count that nothing can reach.
-    #[error("a limit is above 2^31")]
+    #[error("answer_bytes, requests, uploads and watches must not exceed 2^31")]
     TooLarge,
     /// Nothing would be served.
     #[error("{0} must not be zero")]

@@ -154,27 +154,23 @@ impl Metrics {
             aged: add(
                 mark,
                 "connections_aged",
-                "Connections that reached their longest age",
+                "Connections closed at their maximum lifetime",
             ),
             connections: add(mark, "connections", "Open connections"),
             handshakes: add(mark, "handshakes", "Handshakes completed"),
-            handshakes_failed: add(
-                mark,
-                "handshakes_failed",
-                "Handshakes that ended without a connection",
-            ),
+            handshakes_failed: add(mark, "handshakes_failed", "Failed handshakes"),
             retries: add(
                 mark,
                 "address_proofs",
-                "Dialers asked to prove their address",
+                "QUIC Retry packets sent for address validation",
             ),
             requests: add(mark, "requests", "Requests by verb and status"),
-            refusals: add(mark, "refusals", "Refusals by the limit that was met"),
-            malformed: add(mark, "malformed", "Requests that broke the grammar"),
-            request_bytes: add(mark, "request_bytes", "Bytes of requests read"),
-            answer_bytes: add(mark, "answer_bytes", "Bytes of answers written"),
-            unsaid: add(mark, "unsaid", "Goodbyes that could not be said"),
-            watches: add(mark, "watches", "Running watches"),
+            refusals: add(mark, "refusals", "Rejections by limit"),
+            malformed: add(mark, "malformed", "Malformed requests"),
+            request_bytes: add(mark, "request_bytes", "Request bytes received"),
+            answer_bytes: add(mark, "answer_bytes", "Response bytes sent"),
+            unsaid: add(mark, "unsaid", "Undelivered final watch blocks"),
+            watches: add(mark, "watches", "Active watches"),
             watches_ended: add(mark, "watches_ended", "Watches that ended, by cause"),
             blocks: BlockKind::ALL.map(|kind| {
                 blocks.get_or_create_owned(&Written {
@@ -182,8 +178,8 @@ impl Metrics {
                 })
             }),
             block_bytes: add(mark, "block_bytes", "Bytes of blocks written"),
-            withheld: add(mark, "withheld", "Changes left out for lack of a right"),
-            gaps: add(mark, "gaps", "Gaps told to watchers by reason"),
+            withheld: add(mark, "withheld", "Changes withheld by read permissions"),
+            gaps: add(mark, "gaps", "Gaps sent to watchers by reason"),
         };
         metrics.begin_at_zero();
         metrics

@@ -163,9 +163,9 @@ fn refusal(client: &Client, fault: &Fault) -> Option<Response> {
     let face = &client.face;
     match fault {
         Fault::Lost => None,
-        Fault::Over(limit) => Some(rate_limited(face, *limit, "too many requests at once")),
+        Fault::Over(limit) => Some(rate_limited(face, *limit, "too many concurrent requests")),
         Fault::Refused(error) => {
-            debug!(%error, "refused a request");
+            debug!(%error, "rejected a malformed request");
             match error {
                 RequestError::Unreadable(Unreadable::Incomplete) => {
                     face.metrics.refused(Limit::RequestTimeout);
@@ -192,13 +192,13 @@ async fn answer(received: Received, mut reply: Reply, deadline: Instant, client:
         let refused = rate_limited(
             face,
             Limit::RequestsPerConnection,
-            "too many requests at once",
+            "too many concurrent requests",
         );
         send(client, &mut reply, &refused).await;
         return;
     };
     let Some(slot) = request_slot(client, deadline).await else {
-        let refused = rate_limited(face, Limit::Requests, "too many requests at once");
+        let refused = rate_limited(face, Limit::Requests, "too many concurrent requests");
         send(client, &mut reply, &refused).await;
         return;
     };
@@ -210,7 +210,7 @@ async fn answer(received: Received, mut reply: Reply, deadline: Instant, client:
         span.in_scope(|| handler.answer(request))
     });
     let response = answering.await.unwrap_or_else(|| {
-        error!(%verb, "answer a request");
+        error!(%verb, "request handler panicked");
         internal_error()
     });
     face.metrics
@@ -330,7 +330,7 @@ pub(crate) async fn send(client: &Client, reply: &mut Reply, response: &Response
     };
     match tokio::time::timeout(timeout, writing).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => debug!(%error, "the client left before its answer"),
+        Ok(Err(error)) => debug!(%error, "client disconnected before the response"),
         Err(_) => {
             face.metrics.refused(Limit::RequestTimeout);
             reply.reset(ABANDONED);

@@ -108,7 +108,7 @@ impl MarkServer {
         tokio::select! {
             () = &mut accepting => {}
             () = leave.cancelled() => {
-                info!(watches = self.face.watch_count(), "leaving");
+                info!(watches = self.face.watch_count(), "draining QUIC listener");
                 tokio::select! {
                     () = &mut accepting => {}
                     () = self.close_watches() => {}
@@ -161,7 +161,7 @@ impl MarkServer {
             // Clients that take nothing; their idle timeouts tell them.
             _ => info!(
                 watches = face.watch_count(),
-                "some clients did not take the end of their watches"
+                "some clients did not acknowledge the end of their watches"
             ),
         }
     }
@@ -177,7 +177,7 @@ impl MarkServer {
         {
             info!(
                 tasks = face.pending.len(),
-                "requests or their connections were cut by the end of the drain"
+                "drain timed out; closing remaining connections"
             );
         }
         self.endpoint.close(CLOSED, connection::LEFT_REASON);
@@ -185,9 +185,9 @@ impl MarkServer {
             .await
             .is_err()
         {
-            debug!("some connections did not confirm their end");
+            debug!("some connections did not close cleanly");
         }
-        info!("closed");
+        info!("QUIC listener closed");
     }
 }
 
@@ -204,7 +204,7 @@ async fn shake_hands(incoming: Incoming, mut seat: Seat, face: Arc<Face>) {
     let remote = incoming.remote_address();
     let failed = |error: &dyn fmt::Display| {
         face.metrics.handshakes_failed.inc();
-        debug!(%remote, %error, "a handshake failed");
+        debug!(%remote, %error, "handshake failed");
     };
     let connecting = match incoming.accept() {
         Ok(connecting) => connecting,
@@ -220,7 +220,7 @@ async fn shake_hands(incoming: Incoming, mut seat: Seat, face: Arc<Face>) {
         Ok(Err(error)) => failed(&error),
         Err(_) => {
             face.metrics.refused(Limit::HandshakeTimeout);
-            failed(&"it took too long");
+            failed(&"timed out");
         }
     }
 }

@@ -176,7 +176,7 @@ impl Case<'_> {
                 Loaded::Broken(placeholder(ContentHash::from_bytes([0; 32])))
             }
             Err(error) => {
-                tracing::error!(path = %self.path, number, %error, "a version can't be read");
+                tracing::error!(path = %self.path, number, %error, "cannot read version file");
                 let recorded = self.known.and_then(|known| known.versions.get(&number));
                 Loaded::Unreadable(recorded.map_or_else(
                     || placeholder(ContentHash::from_bytes([0; 32])),
@@ -235,7 +235,7 @@ impl Case<'_> {
             if self.known.is_some_and(|known| !known.versions.is_empty())
                 && self.outcome.taken_back.is_empty()
             {
-                self.differs("has no whole version any more");
+                self.differs("has no intact version");
             }
             return Ok(());
         };
@@ -371,14 +371,14 @@ impl Case<'_> {
             return Ok(Standing::Unlinked);
         }
         if known.is_some_and(|known| known.unlinked) && has_link {
-            self.differs("its link was put back");
+            self.differs("had its symbolic link restored");
         }
         if self.link == FoundLink::Flat && self.is_adopting(current) {
             self.outcome.fixes.push(Fix::AdoptFlat(current));
             return self.archived(current);
         }
         if self.is_taken() || !has_link && was_told {
-            self.differs("its link was removed");
+            self.differs("had its symbolic link removed");
             return Ok(Standing::Unlinked);
         }
         if self.link != FoundLink::Version(current) {
@@ -408,7 +408,7 @@ impl Case<'_> {
                 archived = known.archived;
                 self.outcome.fixes.push(Fix::WriteSidecar(archived));
             } else {
-                self.differs("its archived state was flipped");
+                self.differs("had its archived state changed");
             }
         }
         Ok(match archived {

@@ -37,7 +37,7 @@ pub(super) fn mend(
     };
     let place = &found.place;
     for fix in &case.outcome.fixes {
-        tracing::info!(path = %case.path, ?fix, "mending what was left unfinished");
+        tracing::info!(path = %case.path, ?fix, "recovering an interrupted write");
         match fix {
             Fix::AdoptFlat(number) => {
                 landing::adopt_flat(storage, place, *number)?;
@@ -100,7 +100,7 @@ pub(super) fn take_back(journal: &Journal, seqs: &HashSet<Seq>) -> Result<(), Op
     let mut seqs: Vec<Seq> = seqs.iter().copied().collect();
     seqs.sort_unstable();
     for void in seqs {
-        tracing::info!(seq = %void, "a write that never landed is taken back");
+        tracing::info!(seq = %void, "rolling back an incomplete write");
         let seq = journal.last().next();
         let ticket = journal.append(seq, &Record::Void(void).encode());
         ticket
@@ -129,7 +129,7 @@ pub(super) fn index(cases: Vec<Case>, report: &mut Report) -> Index {
         if let Some(document) = case.outcome.document
             && index.insert_document(document).is_err()
         {
-            tracing::error!(path = %case.path, "another document or directory has this place");
+            tracing::error!(path = %case.path, "path collides with another document or directory");
             report.displaced.push(case.path);
         }
     }

@@ -62,7 +62,7 @@ fn each_file_of_a_folder_lands_or_is_refused_with_its_reason() {
     let folder = real_wiki();
     let results = import(&world.store, folder.path(), Existing::Keep);
     let expected = [
-        (".git", "the directory is not one of documents"),
+        (".git", "hidden or reserved directory"),
         ("Case.md", "Created 1"),
         ("bom.md", "Created 1"),
         ("case.md", "Created 1"),
@@ -73,7 +73,7 @@ fn each_file_of_a_folder_lands_or_is_refused_with_its_reason() {
         ("latin.md", "document body must be valid UTF-8 text"),
         ("leak.md", "symbolic links are not followed"),
         ("picture.png", "publish path must end in .md"),
-        ("versions", "the directory is not one of documents"),
+        ("versions", "hidden or reserved directory"),
     ]
     .map(|(file, result)| (file.to_owned(), result.to_owned()));
     assert_eq!(results, expected);
@@ -108,7 +108,7 @@ fn a_second_import_changes_nothing_and_overwrites_only_when_asked() {
         .iter()
         .find(|(file, _)| file == "home.md")
         .expect("told");
-    assert!(refused.1.contains("other content"));
+    assert!(refused.1.contains("different content"));
     import(&world.store, folder.path(), Existing::Overwrite);
     assert_eq!(body(&world.store, "/wiki/home.md"), "# Another home");
     assert_eq!(told(&world.store, &before).expect("goes on").len(), 1);

@@ -133,7 +133,8 @@ fn admit(request: &Request, face: &Face) -> Result<(WatchRight, Option<Cursor>),
 fn seats(client: &Arc<Client>) -> Result<Seats, Response> {
     let face = &client.face;
     if face.memory.is_over() {
-        return Err(rate_limited(face, Limit::Memory, "over the limit memory"));
+        let message = "memory limit reached (`limits.memory_bytes`)";
+        return Err(rate_limited(face, Limit::Memory, message));
     }
     let of_connection = place(face, &client.watches, Limit::WatchesPerConnection)?;
     place(face, &face.watches, Limit::Watches)?.forget();
@@ -147,9 +148,17 @@ fn place<'a>(
     places: &'a Semaphore,
     limit: Limit,
 ) -> Result<SemaphorePermit<'a>, Response> {
-    places
-        .try_acquire()
-        .map_err(|_| rate_limited(face, limit, &format!("over the limit {}", limit.as_str())))
+    places.try_acquire().map_err(|_| {
+        let (max, key) = match limit {
+            Limit::Watches => (face.limits.watches, "`limits.watches`"),
+            _ => (
+                face.limits.watches_per_connection(),
+                "half of `limits.streams_max`",
+            ),
+        };
+        let message = format!("limit reached: {max} {} ({key})", limit.as_str());
+        rate_limited(face, limit, &message)
+    })
 }
 
 /// The original's watch client shows the key `message` and reads no body.

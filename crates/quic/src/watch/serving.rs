@@ -116,7 +116,7 @@ impl Serving {
         }
         debug!(
             watches = self.watches.len(),
-            "the connection's watches are over"
+            "all watches on the connection ended"
         );
     }
 
@@ -140,7 +140,7 @@ impl Serving {
             Err(refused) => return self.refuse(opening, &refused),
         };
         super::answered(&self.face, Status::Ok);
-        debug!(scope = %opening.right.scope(), "a watch begins");
+        debug!(scope = %opening.right.scope(), "watch started");
         let Opening {
             reply,
             right,
@@ -395,7 +395,7 @@ impl Serving {
             self.owners.remove(&token);
         }
         let cohort = &mut self.cohorts[watch.cohort];
-        debug!(scope = %cohort.right.scope(), cause = end.as_str(), "a watch is over");
+        debug!(scope = %cohort.right.scope(), cause = end.as_str(), "watch ended");
         self.face.metrics.watch_ended(end);
         self.face.metrics.watches.dec();
         cohort.watches -= 1;

@@ -76,6 +76,6 @@ async fn a_watch_is_told_when_to_come_back_and_what_is_under_way_is_finished() {
     let answer = wire::Response::decode(&crate::world::read(&mut recv).await).unwrap();
     assert_eq!(answer.status, wire::Status::Created);
     let closed = within(client.connection.closed()).await;
-    assert!(closed.to_string().contains("longest age"), "{closed}");
+    assert!(closed.to_string().contains("lifetime reached"), "{closed}");
     assert_eq!(world.metric(AGED), 1);
 }
