@@ -28,7 +28,7 @@ use mimalloc::MiMalloc;
 use cli::{Cli, Command};
 
 /// A watch is a dozen small allocations that outlive the request's larger ones, and every delivery
-/// makes and frees a few more; `docs/decisions/0008-an-allocator-of-our-own.md` has the figures.
+/// makes and frees a few more; `docs/decisions/0008-mimalloc.md` has the figures.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

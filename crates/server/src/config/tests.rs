@@ -130,7 +130,7 @@ fn combinations_that_cannot_work_are_refused() {
     for (text, expected) in [
         (
             "[limits]\nheartbeat_ms = 31000\n",
-            "heartbeat_ms must be shorter than idle_timeout",
+            "heartbeat must be shorter than idle_timeout",
         ),
         (
             "[limits]\nstreams_initial = 300\n",
@@ -181,7 +181,7 @@ fn a_variable_sets_a_key_of_a_channel_that_is_declared() {
     let refused = load(ROOM, &[other], &[]).unwrap_err();
     assert_eq!(
         refused,
-        "TIDINGS_CHANNELS_HALL_POLICY is for no channel that the file declares; it declares: \
+        "TIDINGS_CHANNELS_HALL_POLICY does not match a declared channel; declared: \
          chat-room"
     );
 }

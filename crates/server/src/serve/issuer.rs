@@ -75,7 +75,8 @@ impl Issuer {
                     place()
                 );
             }
-            own = own.and(Keys::from_pem(&pem).with_context(place)?);
+            let keys = Keys::parse_pem(&pem).map_err(anyhow::Error::msg);
+            own = own.and(keys.with_context(place)?);
         }
         let source = jwt.jwks.as_deref().map(Source::parse);
         if own.is_empty() && source.is_none() {

@@ -231,7 +231,7 @@ fn a_certificate_that_can_not_be_used_is_told_with_the_reason() {
     let renewal = "rm -f";
     patient
         .examine()
-        .expect("bad", "certificate", "use certificate and key", renewal);
+        .expect("bad", "certificate", "invalid TLS certificate", renewal);
     fs::write(&cert, "nothing").unwrap();
     patient
         .examine()
@@ -275,7 +275,7 @@ fn a_certificate_that_does_not_fit_the_day_or_the_name_is_told() {
     diagnosis.expect(
         "warn",
         "certificate",
-        "for localhost only",
+        "only for localhost",
         "serve.certificate",
     );
 }
@@ -307,7 +307,9 @@ fn buffers_that_the_kernel_does_not_grant_are_told_with_the_command() {
     let mut patient = Patient::fresh();
     patient.set("TIDINGS_LIMITS_UDP_BUFFER_BYTES", "1073741824");
     let mend = "sysctl -w net.core.rmem_max=1073741824";
-    patient.examine().expect("warn", "buffers", "granted", mend);
+    patient
+        .examine()
+        .expect("warn", "buffers", "below the requested", mend);
 }
 
 #[test]
@@ -406,9 +408,12 @@ fn a_journal_that_was_cut_is_told_and_one_that_was_damaged_is_bad() {
     let path = segment(&patient);
     let whole = fs::read(&path).unwrap();
     fs::write(&path, [&whole[..], b"half a record"].concat()).unwrap();
-    patient
-        .examine()
-        .expect("warn", "journal", "drops 13 bytes", "tidings serve");
+    patient.examine().expect(
+        "warn",
+        "journal",
+        "drops 13 unacknowledged bytes",
+        "tidings serve",
+    );
     let mut damaged = whole.clone();
     damaged[40] ^= 1;
     fs::write(&path, &damaged).unwrap();
@@ -424,7 +429,7 @@ fn a_journal_that_was_cut_is_told_and_one_that_was_damaged_is_bad() {
     fs::rename(&copy, &path).unwrap();
     patient
         .examine()
-        .expect("bad", "journal", "was copied", "new epoch");
+        .expect("bad", "journal", "is a copy of the original", "new epoch");
     fs::remove_dir_all(patient.private().join("journal")).unwrap();
     patient
         .examine()

@@ -240,7 +240,7 @@ fn once_a_token_was_made_the_server_is_not_dev_any_more() {
     let token = String::from_utf8(made.stdout).unwrap();
     let server = ServerProcess::start(TIDINGS, &data, &[]);
     assert!(
-        server.log().contains("rights     by tokens"),
+        server.log().contains("access     by token"),
         "{}",
         server.log()
     );
@@ -311,7 +311,7 @@ fn what_cannot_be_reloaded_shows_in_readiness_and_disturbs_nobody() {
     });
     assert_eq!(server.stop().code(), Some(0));
     // Files that a test writes have the mode of any file.
-    server.assert_quiet(&["keeping the previous", "is open to others"]);
+    server.assert_quiet(&["keeping the previous", "is accessible to other users"]);
 }
 
 // D78

@@ -70,7 +70,7 @@ fn a_pattern_that_never_matches_is_refused_with_the_fix() {
     let refused = token(&data, &["add", "--read", "private/**"]);
     assert_eq!(refused.status.code(), Some(2));
     assert!(
-        said(&refused).contains("write `/private/**`"),
+        said(&refused).contains("use `/private/**`"),
         "{}",
         said(&refused)
     );
@@ -81,12 +81,12 @@ fn a_pattern_that_never_matches_is_refused_with_the_fix() {
 fn what_is_not_there_or_good_for_nothing_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let refusals: [(&[&str], &str); 4] = [
-        (&["revoke", "nobody"], "there is no token `nobody`"),
+        (&["revoke", "nobody"], "token `nobody` does not exist"),
         (
             &["open", "/notes/**"],
-            "is not a closed place; closed are: none",
+            "is not a protected path; protected paths: none",
         ),
-        (&["add"], "give --read GLOB, --publish GLOB or both"),
+        (&["add"], "pass --read GLOB, --publish GLOB or both"),
         (
             &[
                 "add",

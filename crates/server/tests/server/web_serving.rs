@@ -80,7 +80,7 @@ fn both_faces_serve_one_store_and_are_named_at_the_start() {
     assert!(
         server
             .log()
-            .contains(&format!("open       {}/", server.http_url()))
+            .contains(&format!("HTTP API   {}/", server.http_url()))
     );
     let (_, ready) = server.admin_get("/readyz").unwrap();
     assert!(
@@ -208,10 +208,10 @@ fn http_can_be_turned_off() {
 fn a_channel_that_can_not_be_served_ends_the_start_and_is_named() {
     let dir = tempfile::tempdir().unwrap();
     for (text, expected) in [
-        ("[channels.room]\n", "channel `room`: it has no policy"),
+        ("[channels.room]\n", "channel `room`: missing policy"),
         (
             "[channels.\"a b\"]\npolicy = \"true\"\n",
-            "channel `a b`: the name",
+            "channel `a b`: name must be",
         ),
         (
             "[channels.room]\npolicy = \"claims.\"\n",
@@ -219,11 +219,11 @@ fn a_channel_that_can_not_be_served_ends_the_start_and_is_named() {
         ),
         (
             "[channels.room]\npolicy = \"params.id == 1\"\n",
-            "a policy reads params.id, which is not declared",
+            "policy uses undeclared params.id",
         ),
         (
             "[channels.room]\npolicy = true\n",
-            "[channels.room]: a policy is an expression",
+            "[channels.room]: policy must be a quoted expression",
         ),
         (
             "[channels.room]\npolcy = \"true\"\n",
@@ -231,13 +231,16 @@ fn a_channel_that_can_not_be_served_ends_the_start_and_is_named() {
         ),
         (
             "[channels.room]\npolicy = \"true\"\nhistory = 0\n",
-            "history 0 is not between",
+            "history 0 must be between",
         ),
         (
             "[channels.a]\npolicy = \"true\"\n[channels.a]\n",
             "duplicate key",
         ),
-        ("[channels]\nroom = 1\n", "[channels.room]: in"),
+        (
+            "[channels]\nroom = 1\n",
+            "[channels.room]: expected a table in",
+        ),
     ] {
         let refused = check(&config(&dir, text), &["--check"]);
         let said = String::from_utf8_lossy(&refused.stderr).into_owned();
