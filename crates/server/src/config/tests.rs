@@ -130,7 +130,7 @@ fn combinations_that_cannot_work_are_refused() {
     for (text, expected) in [
         (
             "[limits]\nheartbeat_ms = 31000\n",
-            "heartbeat must be shorter than idle_timeout",
+            "heartbeat_ms must be shorter than idle_timeout_ms",
         ),
         (
             "[limits]\nstreams_initial = 300\n",

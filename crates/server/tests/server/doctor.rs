@@ -214,7 +214,7 @@ fn a_new_epoch_is_begun_when_it_is_asked_for() {
     );
     let diagnosis = patient.examine();
     diagnosis.expect_all_ok();
-    diagnosis.expect("ok", "journal", "it was asked for", "");
+    diagnosis.expect("ok", "journal", "requested by the operator", "");
 }
 
 #[test]

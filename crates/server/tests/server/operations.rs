@@ -209,8 +209,8 @@ async fn the_log_names_connection_request_and_scope_and_no_payload() {
         "connection{id=",
         "remote=127.0.0.1:",
         "request{verb=PUBLISH path=/notes/tea.md}",
-        "a watch begins scope=/",
-        "a watch is over scope=/ cause=",
+        "watch started scope=/",
+        "watch ended scope=/ cause=",
     ] {
         assert!(log.contains(part), "{part} in:\n{log}");
     }
