@@ -8,6 +8,7 @@ mod bare;
 mod blaster;
 mod clock;
 mod comeback;
+mod compare;
 mod crowd;
 mod floor;
 mod forward;
@@ -27,7 +28,7 @@ mod web;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::{Parser, ValueEnum};
 use mimalloc::MiMalloc;
 
@@ -40,6 +41,9 @@ struct Arguments {
     /// The server to measure.
     #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
+    /// Another build of the server, for `compare`.
+    #[arg(long)]
+    baseline: Option<PathBuf>,
     /// Where table and charts go.
     #[arg(long, default_value = "bench/results")]
     out: PathBuf,
@@ -63,6 +67,8 @@ fn target_dir() -> PathBuf {
 enum Part {
     /// Ten thousand held streams whose server is killed; runs when it is named.
     Comeback,
+    /// Fan-out CPU and idle memory against `--baseline`; not run by default.
+    Compare,
     Latency,
     FanOut,
     /// Streams that are held for a back end.
@@ -163,6 +169,11 @@ async fn measure(
     let save = |chapter: &Chapter| report::write(&arguments.out, chapter);
     let section = match part {
         Part::Comeback => comeback::comeback(binary, extent.held, progress).await?,
+        Part::Compare => {
+            let baseline = arguments.baseline.as_ref().context("pass --baseline")?;
+            let largest = extent.shapes[extent.shapes.len() - 1];
+            compare::compare([binary, baseline], largest, progress)?
+        }
         Part::Latency => scenario::latency(binary, extent).await?,
         Part::FanOut => scenario::fan_out(binary, extent, progress).await?,
         Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,
