@@ -1,6 +1,8 @@
 //! Dependencies between the crates of the workspace point down only (`docs/architecture.md`).
 
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 /// The crates from the bottom up. A crate may depend on those before it.
@@ -11,12 +13,17 @@ const LAYERS: &[&str] = &[
     "tidings-journal",
     "tidings-idempotency",
     "tidings-auth",
+    "tidings-source",
     "tidings-documents",
     "tidings-channels",
     "tidings-holds",
     "tidings-gate",
     "tidings-volley",
     "tidings-proxy",
+    "tidings-http",
+    "tidings-sync",
+    "tidings-fanout",
+    "tidings-hold-proxy",
     "tidings-quic",
     "tidings-web",
     "tidings-client",
@@ -35,6 +42,8 @@ const PURE: &[&str] = &[
     "tidings-idempotency",
     "tidings-channels",
     "tidings-holds",
+    "tidings-source",
+    "tidings-sync",
 ];
 
 /// What a crate of the core must not name.
@@ -70,6 +79,54 @@ fn the_core_names_no_runtime_and_no_socket() {
             );
         }
     }
+}
+
+#[test]
+fn delivery_depends_on_no_source() {
+    let workspace = workspace();
+    let sources = layer("tidings-source") + 1..layer("tidings-gate");
+    let mut reached = vec!["tidings-fanout", "tidings-sync"];
+    while let Some(name) = reached.pop() {
+        assert!(!sources.contains(&layer(name)), "delivery reaches {name}");
+        let dependencies = workspace[name].iter().map(String::as_str);
+        reached.extend(dependencies.filter(|name| LAYERS.contains(name)));
+    }
+}
+
+#[test]
+fn the_modules_of_the_delivery_crates_have_no_import_cycles() {
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
+    for name in ["source", "http", "sync", "fanout", "hold-proxy", "web"] {
+        let mut modules: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for entry in fs::read_dir(crates.join(name).join("src")).unwrap() {
+            let path = entry.unwrap().path();
+            let module = path.file_stem().unwrap().to_string_lossy().into_owned();
+            let others = imports(&path).into_iter().filter(|it| *it != module);
+            modules.entry(module.clone()).or_default().extend(others);
+        }
+        while let Some((leaf, _)) = modules
+            .iter()
+            .find(|(_, uses)| uses.iter().all(|it| !modules.contains_key(it)))
+        {
+            modules.remove(&leaf.clone());
+        }
+        assert!(modules.is_empty(), "a cycle in {name}: {modules:?}");
+    }
+}
+
+/// The top-level modules that the files at `path` import, outside their tests.
+fn imports(path: &Path) -> Vec<String> {
+    if let Ok(entries) = fs::read_dir(path) {
+        return entries
+            .flatten()
+            .flat_map(|it| imports(&it.path()))
+            .collect();
+    }
+    let text = fs::read_to_string(path).expect("sources are UTF-8");
+    let paths = text.split("\nuse crate::").skip(1);
+    let heads = paths.filter_map(|rest| rest.split([':', ';']).next());
+    let names = heads.flat_map(|head| head.split(['{', ',', '}']));
+    names.map(|name| name.trim().to_owned()).collect()
 }
 
 fn layer(name: &str) -> usize {

@@ -219,18 +219,14 @@ impl Socket {
     /// Decides every seat anew, at a heartbeat or after the policies' world has changed.
     pub fn recheck(&self) -> Recheck {
         let own = self.shared.own();
-        let (claims, identity) = (own.claims.clone(), own.identity);
         let topics: Vec<Topic> = own.seats().map(|(topic, _)| topic.clone()).collect();
         drop(own);
         let mut recheck = Recheck::default();
         for topic in topics {
-            let policy = topic.declaration().join_policy();
-            match policy.decide(Right::Join, &topic, &claims, identity) {
-                Decision::Ask(question) => recheck.questions.push(question),
-                Decision::Made(verdict) => match self.shared.settle(&topic, identity, verdict) {
-                    Settled::Kept | Settled::Stale => {}
-                    settled => recheck.settled.push((topic, settled)),
-                },
+            match self.recheck_topic(&topic) {
+                Ok(Settled::Kept | Settled::Stale) => {}
+                Ok(settled) => recheck.settled.push((topic, settled)),
+                Err(question) => recheck.questions.push(question),
             }
         }
         recheck
@@ -240,6 +236,35 @@ impl Socket {
     pub fn settle(&self, question: &Question, verdict: Verdict) -> Settled {
         self.shared
             .settle(question.topic(), question.identity(), verdict)
+    }
+
+    /// Announces a confirmed membership and starts reading.
+    pub(crate) fn enter(
+        &self,
+        topic: &Topic,
+        seat: Arc<Seat>,
+        since: Option<&Cursor>,
+        outlet: &Arc<Outlet>,
+        now: Now,
+    ) -> Joined {
+        self.shared.enter(topic, seat, since, outlet, now)
+    }
+
+    /// Leaves `topic`.
+    pub(crate) fn leave(&self, topic: &Topic) {
+        self.shared.vacate(topic, &mut self.shared.own());
+    }
+
+    /// Applies the join policy of `topic` again, or returns the request that will decide it.
+    pub(crate) fn recheck_topic(&self, topic: &Topic) -> Result<Settled, Question> {
+        let own = self.shared.own();
+        let (claims, identity) = (own.claims.clone(), own.identity);
+        drop(own);
+        let policy = topic.declaration().join_policy();
+        match policy.decide(Right::Join, topic, &claims, identity) {
+            Decision::Ask(question) => Err(question),
+            Decision::Made(verdict) => Ok(self.shared.settle(topic, identity, verdict)),
+        }
     }
 
     /// Makes the socket present wherever it has a seat.

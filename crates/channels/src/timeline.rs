@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use feed::{Feed, History, Outlet, Subscription};
+use feed::{Feed, History, Merged, Outlet};
 use wire::{Cursor, Epoch, GapReason, Seq};
 
 use crate::event::{Content, Event};
@@ -24,7 +24,7 @@ pub(crate) struct Timeline {
 
 /// Where a join begins.
 pub(crate) struct Followed {
-    pub(crate) subscription: Subscription<Event>,
+    pub(crate) subscription: Merged<Event>,
     /// The position from which on everything comes live.
     pub(crate) head: Cursor,
     /// What happened between the cursor that was given and the head, or why that can't be said.
@@ -99,19 +99,17 @@ impl Timeline {
         topic: &Topic,
         from: &Cursor,
         outlet: &Arc<Outlet>,
-    ) -> (Subscription<Event>, Option<Cursor>) {
+    ) -> (Merged<Event>, Option<Cursor>) {
         let _history = self.lock();
-        let resumed = self.feed.subscribe(topic.feed_scope(), Some(from), outlet);
+        let resumed = Merged::open(&self.feed, [topic.feed_scope()], Some(from), outlet);
         resumed.map_or_else(
             |refused| (self.subscribe(topic, outlet), Some(refused.head)),
             |subscription| (subscription, None),
         )
     }
 
-    fn subscribe(&self, topic: &Topic, outlet: &Arc<Outlet>) -> Subscription<Event> {
-        self.feed
-            .subscribe(topic.feed_scope(), None, outlet)
-            .expect("only a cursor is refused")
+    fn subscribe(&self, topic: &Topic, outlet: &Arc<Outlet>) -> Merged<Event> {
+        Merged::open_at_head(&self.feed, &[topic.feed_scope()], outlet)
     }
 
     /// What happened to `topic` after `since` up to `upto`, unless some of it is gone.

@@ -1,14 +1,13 @@
-//! The reading side of a seat.
+//! Reads one topic.
 //!
-//! A watch reads its topic from the feed and mends what the feed's ring lost: on a channel with
-//! history from the history, all or nothing, else with a gap; on one without, not at all, as
-//! declared. Where members are present, whatever was lost is followed by the whole roster.
+//! What the ring has lost is recovered from the topic's history, or reported as a gap if the
+//! channel is declared to report gaps. On a channel with presence, any loss is followed by the
+//! roster.
 
-use std::collections::VecDeque;
-use std::fmt;
 use std::sync::Arc;
 
-use feed::{Outlet, Subscription, Token};
+use feed::{Outlet, Token};
+use source::{Entry, Replay, Step};
 use wire::{Cursor, GapReason, Seq};
 
 use crate::event::{Content, Event};
@@ -39,210 +38,141 @@ pub enum Next {
     Roster(Arc<Roster>),
 }
 
-/// The reading side of a seat. Dropping it does not give the seat back.
+/// A reader of one topic. Dropping it does not leave the topic.
+#[derive(Debug)]
 pub struct Watch {
     hub: Hub,
     topic: Topic,
-    seat: Arc<Seat>,
-    subscription: Subscription<Event>,
-    /// What is to be told before the subscription.
-    replay: VecDeque<Event>,
-    /// Everything of the topic up to here was told.
-    told: Cursor,
-    /// Where the subscription begins, if what lies between was not looked for yet.
-    behind: Option<Cursor>,
-    /// Events were discarded during a suspension, and the gap is not yet reported.
-    has_discarded: bool,
-    /// A roster is to be told before anything else.
-    owes_roster: bool,
-    /// Deltas up to here are in the roster that was told.
+    membership: Arc<Seat>,
+    events: Replay<Event, Event>,
+    /// The position before events that a suspension discarded, until their gap is reported.
+    suspended_at: Option<Cursor>,
+    /// The roster is delivered next.
+    pub(crate) needs_roster: bool,
+    /// Presence changes up to here are included in the last roster.
     roster_as_of: Seq,
 }
 
 impl Watch {
     pub(crate) fn new(
-        hub: Hub,
-        topic: Topic,
-        seat: Arc<Seat>,
-        subscription: Subscription<Event>,
-        replay: VecDeque<Event>,
-        told: Cursor,
+        hub: &Hub,
+        topic: &Topic,
+        membership: Arc<Seat>,
+        events: Replay<Event, Event>,
     ) -> Self {
         Self {
-            hub,
-            topic,
-            seat,
-            subscription,
-            replay,
-            told,
-            behind: None,
-            has_discarded: false,
-            owes_roster: false,
+            hub: hub.clone(),
+            topic: topic.clone(),
+            membership,
+            events,
+            suspended_at: None,
+            needs_roster: false,
             roster_as_of: Seq::ZERO,
         }
     }
 
-    /// Goes on from after a position that was told live.
+    /// Continues after a position that was delivered live.
     pub(crate) fn resume(
         hub: &Hub,
         topic: &Topic,
-        seat: Arc<Seat>,
+        membership: Arc<Seat>,
         from: &Cursor,
         outlet: &Arc<Outlet>,
     ) -> Self {
-        let (subscription, behind) = hub.timeline().resume(topic, from, outlet);
-        let (hub, topic) = (hub.clone(), topic.clone());
-        Self {
-            behind,
-            ..Self::new(
-                hub,
-                topic,
-                seat,
-                subscription,
-                VecDeque::new(),
-                from.clone(),
-            )
-        }
+        let (live, lapped) = hub.timeline().resume(topic, from, outlet);
+        let events = Replay::resume(from.clone(), lapped, live);
+        Self::new(hub, topic, membership, events)
     }
 
-    /// Its name in the outlet.
+    /// The token by which the outlet wakes it.
     pub fn token(&self) -> Token {
-        self.subscription.token()
+        self.events.tokens().next().expect("it has one scope")
     }
 
-    /// What it is told of.
+    /// The topic that it reads.
     pub const fn topic(&self) -> &Topic {
         &self.topic
     }
 
-    /// Everything of the topic up to here was told.
+    /// Everything in the topic up to this cursor was returned.
     pub fn position(&self) -> Cursor {
-        if self.replay.is_empty() && self.behind.is_none() && !self.has_discarded {
-            self.subscription.position()
-        } else {
-            self.told.clone()
-        }
+        self.suspended_at
+            .clone()
+            .unwrap_or_else(|| self.events.position())
     }
 
-    /// The next thing to tell. After `Idle` the outlet names the watch again when there is more;
-    /// after [`Socket::settle`](crate::Socket::settle), `recheck` and `identify` it is to be read
-    /// as well, for those who changed a seat know it without being woken.
-    // Not an iterator's `next`: that one's `None` means the end, and `Idle` doesn't.
+    /// Returns the next item. After `Idle`, the outlet wakes the watch when there is more. It is
+    /// not woken by [`Socket::settle`](crate::Socket::settle), `recheck` or `identify`: read it
+    /// then.
+    // `Idle` is not the end, so this is not an iterator.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Next {
         loop {
-            if self.seat.has_ended() {
+            if self.membership.has_ended() {
                 return Next::Ended;
             }
-            if self.seat.is_suspended() {
+            if self.membership.is_suspended() {
                 return self.discard();
             }
-            if self.seat.take_gap() {
-                return self.tell_suspension();
+            if self.membership.take_gap() {
+                return match self.discard() {
+                    Next::Idle => self.gap(GapReason::Revoked, self.events.position()),
+                    closed => closed,
+                };
             }
-            if let Some(head) = self.behind.take()
-                && let Some(gap) = self.mend(GapReason::Lapped, head)
-            {
-                return gap;
-            }
-            if std::mem::take(&mut self.owes_roster)
+            if std::mem::take(&mut self.needs_roster)
                 && let Some(roster) = self.hub.roster(&self.topic)
             {
                 self.roster_as_of = roster.as_of;
                 return Next::Roster(roster);
             }
-            if let Some(event) = self.replay.pop_front() {
-                self.told.seq = event.cursor().seq;
-                return Next::Event(event);
+            let (declaration, timeline) = (self.topic.declaration(), self.hub.timeline());
+            let history = |after: &Cursor, upto: &Cursor| {
+                declaration.history()?;
+                timeline.between(&self.topic, after.seq, upto.seq)
+            };
+            match self.events.next(history) {
+                Step::Entry(event) if self.is_in_roster(&event) => continue,
+                Step::Entry(event) => return Next::Event(event),
+                Step::Idle => return Next::Idle,
+                Step::Closed => return Next::Closed,
+                Step::Gap(reason, at) if declaration.tells_gaps() => return self.gap(reason, at),
+                Step::Gap(..) => self.hub.counters().losses.add(1),
+                Step::Recovered => self.hub.counters().recovered.add(1),
             }
-            match self.subscription.next() {
-                feed::Next::Change(slot) => {
-                    let event = slot.change();
-                    self.told.seq = event.cursor().seq;
-                    if !self.is_in_roster(event) {
-                        return Next::Event(event.clone());
-                    }
-                }
-                feed::Next::Gap { reason, head } => {
-                    if let Some(gap) = self.mend(reason, head) {
-                        return gap;
-                    }
-                }
-                feed::Next::Idle => {
-                    self.told = self.subscription.position();
-                    return Next::Idle;
-                }
-                feed::Next::Closed => return Next::Closed,
-            }
+            self.needs_roster = true;
         }
     }
 
     fn is_in_roster(&self, event: &Event) -> bool {
-        let is_delta = matches!(event.content(), Content::Presence(_));
-        is_delta && event.cursor().seq <= self.roster_as_of
+        matches!(event.content(), Content::Presence(_)) && event.cursor().seq <= self.roster_as_of
     }
 
-    /// Makes up for what the ring lost before `head`; gives the gap to tell if that can't be done.
-    fn mend(&mut self, reason: GapReason, head: Cursor) -> Option<Next> {
-        let declaration = self.topic.declaration();
-        self.owes_roster = declaration.has_presence();
-        if !declaration.tells_gaps() {
-            self.hub.counters().losses.add(1);
-            self.told = head;
-            return None;
-        }
-        let timeline = self.hub.timeline();
-        let missed = declaration
-            .history()
-            .and_then(|_| timeline.between(&self.topic, self.told.seq, head.seq));
-        if let (GapReason::Lapped, Some(missed)) = (reason, missed) {
-            self.hub.counters().recovered.add(1);
-            self.replay = missed;
-            return None;
-        }
+    fn gap(&mut self, reason: GapReason, cursor: Cursor) -> Next {
+        (self.suspended_at, self.needs_roster) = (None, true);
         self.hub.counters().gaps.add(1);
-        self.told = head.clone();
-        Some(Next::Gap {
-            reason,
-            cursor: head,
-        })
+        Next::Gap { reason, cursor }
     }
 
-    /// Passes over everything that is there.
+    /// Skips everything that is available.
     fn discard(&mut self) -> Next {
-        self.has_discarded = true;
-        self.replay.clear();
-        self.behind = None;
+        self.suspended_at = Some(self.position());
         loop {
-            match self.subscription.next() {
-                feed::Next::Change(_) | feed::Next::Gap { .. } => {}
-                feed::Next::Idle => return Next::Idle,
-                feed::Next::Closed => return Next::Closed,
+            match self.events.next(|_, _| None) {
+                Step::Idle => return Next::Idle,
+                Step::Closed => return Next::Closed,
+                _ => {}
             }
-        }
-    }
-
-    /// Tells the gap that suspensions left, once.
-    fn tell_suspension(&mut self) -> Next {
-        if let Next::Closed = self.discard() {
-            return Next::Closed;
-        }
-        self.has_discarded = false;
-        self.told = self.subscription.position();
-        self.owes_roster = self.topic.declaration().has_presence();
-        self.hub.counters().gaps.add(1);
-        Next::Gap {
-            reason: GapReason::Revoked,
-            cursor: self.told.clone(),
         }
     }
 }
 
-impl fmt::Debug for Watch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watch")
-            .field("topic", &self.topic)
-            .field("told", &self.told)
-            .finish_non_exhaustive()
+impl Entry<Self> for Event {
+    fn from_change(event: &Self) -> Option<Self> {
+        Some(event.clone())
+    }
+
+    fn position(&self) -> &Cursor {
+        self.cursor()
     }
 }

@@ -27,6 +27,7 @@ mod store;
 mod temp;
 mod undo;
 mod version_file;
+mod watch;
 mod write;
 
 mod importance;
@@ -61,6 +62,7 @@ pub use open::origin::Origin;
 pub use open::{Difference, Report};
 pub use service::{Action, ETags, InvalidETag, Precondition, Service, ServiceError, WriteRequest};
 pub use store::{Store, WriteOp};
+pub use watch::DocumentSource;
 
 /// What happened to a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -7,20 +7,20 @@
 
 use auth::Pattern;
 use channels::limits::PAYLOAD_LEN_MAX;
-use channels::{Decision, Hub, Payload, PayloadError, Right};
+use channels::{ChannelSource, Payload, PayloadError, Refusal, Right};
 use hyper::{Method, StatusCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer, JSON};
+use tidings_http::route::{Content, Parameter, Reply};
+use tidings_http::upload;
 use wire::{ChannelScope, DocPath, with_scope};
 
-use crate::answer::{self, Answer, JSON};
-use crate::call::Call;
-use crate::fault::{Code, Fault};
-use crate::route::{BLANK, Content, Parameter, Reply, Route};
-use crate::stream::{closed_channel, refused, roster_object};
-use crate::{schema, upload};
+use crate::app::{Call, Route};
+use crate::schema;
 
 /// The largest data, and the names around it.
 const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
@@ -53,7 +53,7 @@ pub(crate) const ROUTES: &[Route] = &[
             Code::UndeclaredEvent,
         ],
         handler: |call| Box::pin(publish(call)),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         template: "/v1/channels/{name}/presence",
@@ -70,7 +70,7 @@ pub(crate) const ROUTES: &[Route] = &[
         }],
         errors: &[Code::NotFound, Code::NotPermitted, Code::PolicyUndecided],
         handler: |call| Box::pin(roster(call)),
-        ..BLANK
+        ..Route::BLANK
     },
 ];
 
@@ -111,64 +111,62 @@ schema::component!(Roster, |_| {
 });
 
 async fn publish(mut call: Call) -> Result<Answer, Fault> {
-    let (hub, scope) = place(&call)?;
-    may(&call, &hub, Right::Publish, &scope).await?;
+    let (channels, scope) = place(&call)?;
+    may(&call, &channels, Right::Publish, &scope).await?;
     let upload = upload::receive(&mut call, BODY_LEN_MAX).await?;
     let request: Event = serde_json::from_slice(&upload.bytes)
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     let data = request.data.as_deref().map_or("null", RawValue::get);
     let data = Payload::parse(data.as_bytes()).map_err(unfit)?;
-    let now = call.face.streams.now();
-    let published = hub
-        .publish(&scope, &request.event, data, now)
-        .map_err(refused)?;
+    let now = channels.environment.now();
+    let published = channels.hub.publish(&scope, &request.event, data, now)?;
     let cursor = published.cursor.map(|cursor| cursor.to_string());
     Ok(answer::json(StatusCode::OK, &Published { cursor }).into())
 }
 
 async fn roster(call: Call) -> Result<Answer, Fault> {
-    let (hub, scope) = place(&call)?;
-    may(&call, &hub, Right::Join, &scope).await?;
-    let topic = hub.topic(&scope).map_err(refused)?;
+    let (channels, scope) = place(&call)?;
+    may(&call, &channels, Right::Join, &scope).await?;
+    let topic = channels.hub.topic(&scope)?;
     if !topic.declaration().has_presence() {
         let detail = "presence is disabled for this channel (`channels.NAME.presence`)";
         return Err(Fault::detailed(Code::NotFound, detail));
     }
-    let Some(roster) = hub.roster(&topic) else {
+    let Some(roster) = channels.hub.roster(&topic) else {
         let nobody = json!({ "kind": "sync", "members": [], "total": 0, "scope": topic.as_str() });
         return Ok(answer::json(StatusCode::OK, &nobody).into());
     };
     let mut body = Vec::new();
-    with_scope(&roster_object(&roster), topic.as_str(), &mut body);
+    with_scope(&roster.to_json(), topic.as_str(), &mut body);
     Ok(answer::typed(StatusCode::OK, JSON, body).into())
 }
 
 /// The channel that a request names, declared or not.
-fn place(call: &Call) -> Result<(Hub, ChannelScope), Fault> {
-    let hub = call.face.streams.channels.clone();
+fn place(call: &Call) -> Result<(ChannelSource, ChannelScope), Fault> {
+    let channels = call.app.channels.clone();
     let scope = ChannelScope::new(call.param("name"), call.query.pairs());
-    hub.zip(scope.ok()).ok_or_else(closed_channel)
+    Ok(channels.zip(scope.ok()).ok_or(Refusal::NotPermitted)?)
 }
 
 /// Asks for a right; for publishing, whether it is the application itself that asks.
-async fn may(call: &Call, hub: &Hub, right: Right, scope: &ChannelScope) -> Result<(), Fault> {
-    let decision = hub
-        .decide(right, scope, &call.who.claims)
-        .map_err(refused)?;
+async fn may(
+    call: &Call,
+    channels: &ChannelSource,
+    right: Right,
+    scope: &ChannelScope,
+) -> Result<(), Fault> {
+    let decision = channels.hub.decide(right, scope, &call.principal.claims)?;
     if is_application(call) {
         return Ok(());
     }
-    let verdict = match decision {
-        Decision::Made(verdict) => verdict,
-        Decision::Ask(question) => call.face.ask(&question, &call.who).await,
-    };
-    hub.permit(verdict).map_err(refused)
+    let verdict = channels.verdict(decision, &call.principal).await;
+    Ok(channels.hub.permit(verdict)?)
 }
 
 /// True for whoever may publish everything.
 fn is_application(call: &Call) -> bool {
-    let grants = call.face.authority.current();
-    let allowed = grants.allowed(&call.who.caller, call.face.now());
+    let grants = call.context.authority.current();
+    let allowed = grants.allowed(&call.principal.caller, call.context.now());
     let covers_all = |pattern: &Pattern| pattern.covers_below(&DocPath::root());
     grants.is_dev() || allowed.is_some_and(|allowed| allowed.publish.iter().any(covers_all))
 }

@@ -1,21 +1,21 @@
 //! The one table of routes.
 
-use crate::route::Route;
-use crate::{channel, documents, hold, openapi, socket, status, stream, whoami};
+use crate::app::Route;
+use crate::{channel, documents, holds, openapi, socket, status, watch, whoami};
 
 /// The rows by the noun they are about.
 const TABLES: &[&[Route]] = &[
     channel::ROUTES,
     documents::ROUTES,
-    hold::ROUTES,
+    holds::ROUTES,
     openapi::ROUTES,
     socket::ROUTES,
     status::ROUTES,
-    stream::ROUTES,
+    watch::ROUTES,
     whoami::ROUTES,
 ];
 
 /// Every row.
-pub(crate) fn all() -> impl Iterator<Item = &'static Route> {
-    TABLES.iter().copied().flatten()
+pub(crate) fn all() -> Vec<&'static Route> {
+    TABLES.iter().copied().flatten().collect()
 }

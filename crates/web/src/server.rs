@@ -5,23 +5,32 @@
 //! told, no new connections; requests under way are finished; then what is left is closed. A
 //! second order to leave changes nothing.
 
-use std::fmt;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use auth::Authority;
-use documents::{FileStore, Service};
-use gate::{Certificate, CertificateError, Memory, Network, Phase, Verdict};
+use channels::{ChannelSource, Hub, Refusal};
+use documents::{DocumentSource, FileStore, Service};
+use fanout::Fanout;
+use gate::{Admission, Certificate, CertificateError, Memory, Network, Phase, Verdict};
+use hold_proxy::{Front, HoldProxy, Publisher, serve_front, serve_publish};
 use idempotency::{Keys, KeysError};
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use socket2::{Domain, Protocol, Socket, Type};
+use source::{Code, Sources};
 use storage::Storage;
 use thiserror::Error;
+use tidings_http::call::Peer;
+use tidings_http::connection::{self, Client, Handler, handler};
+use tidings_http::held::Place;
+use tidings_http::limits::{Limit, Limits, LimitsError};
+use tidings_http::origin::Origins;
+use tidings_http::{Context, TokenSettings, WebTokens, router};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -29,16 +38,9 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use crate::call::{Door, Peer};
-use crate::connection::{self, Client, Place};
-use crate::face::{Face, Sources};
-use crate::fanout::Fanout;
-use crate::hold::Front;
-use crate::limits::{Limit, Limits, LimitsError};
-use crate::metrics::Metrics;
-use crate::origin::Origins;
-use crate::stream::StreamConfig;
-use crate::who::WebTokens;
+use crate::app::App;
+use crate::auth_client::ChannelEnvironment;
+use crate::{routes, status};
 
 /// Dials that wait in the kernel. A herd that comes back fills it faster than it is emptied; the
 /// kernel cuts it to its own bound.
@@ -77,11 +79,26 @@ pub struct Config {
     pub publish: Option<SocketAddr>,
 }
 
+/// What streams and sockets draw on beside the documents.
+#[derive(Clone, Debug, Default)]
+pub struct StreamConfig {
+    /// The build of the application that is current, if it is known at the start.
+    pub build: Option<String>,
+    /// The channels, if any are declared. Whoever made them also runs them.
+    pub channels: Option<Hub>,
+    /// What back ends publish to held streams, if any are held. Whoever made it also runs it.
+    pub holds: Option<holds::Hub>,
+    /// Takes a token from `?token=` too, for clients that can't set a header. It may then stand in
+    /// the logs of proxies.
+    pub query_tokens: bool,
+}
+
 /// A bound socket, and what is served on it.
 struct Listener {
     acceptor: Option<TlsAcceptor>,
     addr: SocketAddr,
-    door: Door,
+    certificate: Option<Certificate>,
+    handler: Handler,
     socket: TcpListener,
 }
 
@@ -89,14 +106,15 @@ impl Listener {
     fn bind(
         addr: SocketAddr,
         certificate: Option<Certificate>,
-        door: Door,
+        handler: Handler,
     ) -> Result<Self, BindError> {
         let listening = |source| BindError::Socket { addr, source };
         let socket = listen(addr).map_err(listening)?;
         Ok(Self {
-            acceptor: certificate.map(acceptor).transpose()?,
+            acceptor: certificate.clone().map(acceptor).transpose()?,
             addr: socket.local_addr().map_err(listening)?,
-            door,
+            certificate,
+            handler,
             socket,
         })
     }
@@ -104,11 +122,12 @@ impl Listener {
 
 /// A bound listener that serves once [`run`](Self::run) is called.
 pub struct WebServer {
-    /// Those that are shown on any of the listeners.
-    certificates: Vec<Certificate>,
-    face: Arc<Face>,
-    /// That of the API first.
-    listeners: Vec<Listener>,
+    admission: Admission,
+    context: Arc<Context>,
+    fanout: Arc<Fanout>,
+    api: Listener,
+    front: Option<Listener>,
+    publish: Option<Listener>,
     /// Connections that may be open; one is taken before each accept.
     places: Arc<Semaphore>,
 }
@@ -122,88 +141,79 @@ impl WebServer {
         authority: Authority,
         registry: &mut Registry,
     ) -> Result<Self, BindError> {
+        Self::bind_with(config, store, authority, registry, |_| {})
+    }
+
+    /// Like [`bind`](Self::bind), but `extend` can register further sources.
+    pub fn bind_with(
+        config: Config,
+        store: FileStore,
+        authority: Authority,
+        registry: &mut Registry,
+        extend: impl FnOnce(&mut Sources),
+    ) -> Result<Self, BindError> {
         config.limits.check()?;
-        let own = config.certificate.clone();
-        let mut certificates: Vec<_> = own.iter().cloned().collect();
-        let mut listeners = vec![Listener::bind(config.addr, own, Door::Api)?];
-        if let Some(front) = &config.front {
-            let shown = front.certificate.clone();
-            certificates.extend(shown.clone());
-            listeners.push(Listener::bind(front.addr, shown, Door::Front)?);
-        }
-        if let Some(addr) = config.publish {
-            listeners.push(Listener::bind(addr, None, Door::Publish)?);
-        }
-        let metrics = Metrics::register(registry);
-        let documents = Service::new(Arc::new(store.clone()), authority.clone());
-        let keys = Keys::open(
-            config.storage,
-            config.limits.idempotency_keys,
-            store.feed().head().epoch,
-            Timestamp::now(),
-            &mut |intent| documents.recover(intent, crate::documents::render_written),
+        let app = Arc::new(assemble(
+            config.clone(),
+            store,
+            authority,
+            registry,
+            extend,
+        )?);
+        let (context, fanout) = (app.context.clone(), app.fanout.clone());
+        let api = Listener::bind(
+            config.addr,
+            config.certificate,
+            handler(app.clone(), router::serve),
         )?;
-        let places = Arc::new(Semaphore::new(config.limits.connections));
-        let now = Instant::now().into_std();
-        let face = Face::new(
-            config.limits,
-            config.origins,
-            Sources {
-                documents,
-                store,
-                authority,
-                keys,
-                memory: config.memory,
-                web_tokens: config.web_tokens,
-                token_cookie: config.token_cookie,
-                streams: config.streams,
-                front: config.front,
-            },
-            metrics,
-            now,
-        );
+        let front = config.front.map(|front| {
+            let (addr, certificate) = (front.addr, front.certificate.clone());
+            let proxy = HoldProxy::new(front, app.holds.clone(), context.clone(), fanout.clone());
+            Listener::bind(addr, certificate, handler(Arc::new(proxy), serve_front))
+        });
+        let publish = config.publish.map(|addr| {
+            let (context, hub) = (context.clone(), app.holds.clone());
+            let publisher = Arc::new(Publisher { context, hub });
+            Listener::bind(addr, None, handler(publisher, serve_publish))
+        });
         Ok(Self {
-            certificates,
-            face,
-            listeners,
-            places,
+            admission: Admission::new(config.limits.bounds(), context.started),
+            context,
+            fanout,
+            api,
+            front: front.transpose()?,
+            publish: publish.transpose()?,
+            places: Arc::new(Semaphore::new(config.limits.connections)),
         })
     }
 
     /// Where it listens.
     pub fn local_addr(&self) -> SocketAddr {
-        self.listeners[0].addr
+        self.api.addr
     }
 
     /// Where it stands in front of back ends, if it does.
     pub fn front_addr(&self) -> Option<SocketAddr> {
-        self.addr_of(Door::Front)
+        self.front.as_ref().map(|listener| listener.addr)
     }
 
     /// Where back ends publish without a token, if they may.
     pub fn publish_addr(&self) -> Option<SocketAddr> {
-        self.addr_of(Door::Publish)
-    }
-
-    fn addr_of(&self, door: Door) -> Option<SocketAddr> {
-        let found = self.listeners.iter().find(|listener| listener.door == door);
-        found.map(|listener| listener.addr)
+        self.publish.as_ref().map(|listener| listener.addr)
     }
 
     /// Reads the certificate again for the handshakes to come; open connections aren't touched.
     /// Blocks on the disk.
     pub fn reload_certificate(&self) -> Result<(), CertificateError> {
-        self.certificates.iter().try_for_each(Certificate::reload)
+        let listeners = [&self.api].into_iter().chain(&self.front);
+        listeners
+            .flat_map(|it| &it.certificate)
+            .try_for_each(Certificate::reload)
     }
 
     /// Says which build of the application is current; sockets that said another are told.
     pub fn set_build(&self, build: Option<&str>) {
-        let build = build.map(Arc::from);
-        self.face.streams.build.send_if_modified(|current| {
-            let is_other = *current != build;
-            *current = build;
-            is_other
-        });
+        self.fanout.set_build(build);
     }
 
     /// Serves until `leave` is cancelled, then drains and returns.
@@ -211,13 +221,12 @@ impl WebServer {
     /// Not cancel-safe: dropping the future closes nothing in order. A drain takes at most the
     /// closing window, the stall limit and the drain timeout of [`Limits`] together.
     pub async fn run(&self, leave: CancellationToken) {
-        Fanout::start(&self.face);
         let accepting = self.accept();
         tokio::pin!(accepting);
         tokio::select! {
             () = &mut accepting => {}
             () = leave.cancelled() => {
-                info!(held = self.face.held.len(), "draining HTTP listeners");
+                info!(held = self.context.held.len(), "draining HTTP listeners");
                 tokio::select! {
                     () = &mut accepting => {}
                     () = self.close_held() => {}
@@ -228,16 +237,15 @@ impl WebServer {
     }
 
     async fn accept(&self) {
-        let accept = async |place| {
-            if let Some(listener) = self.listeners.get(place) {
-                self.accept_on(listener).await;
-            }
-        };
-        // The API, the front and the door for publishing: there are no more.
-        tokio::join!(accept(0), accept(1), accept(2));
+        tokio::join!(
+            self.accept_on(Some(&self.api)),
+            self.accept_on(self.front.as_ref()),
+            self.accept_on(self.publish.as_ref())
+        );
     }
 
-    async fn accept_on(&self, listener: &Listener) {
+    async fn accept_on(&self, listener: Option<&Listener>) {
+        let Some(listener) = listener else { return };
         loop {
             // Nobody closes the semaphore.
             let Ok(place) = self.places.clone().acquire_owned().await else {
@@ -256,32 +264,32 @@ impl WebServer {
     fn admit(&self, listener: &Listener, stream: TcpStream, addr: SocketAddr, place: Place) {
         let network = Network::of(addr.ip());
         let now = Instant::now().into_std();
-        let mut seat = match self.face.admission.dial(network, true, now) {
+        let mut seat = match self.admission.dial(network, true, now) {
             Verdict::Admit(seat) => seat,
             // A TCP address is proved, so it is never asked for.
             Verdict::Prove => return,
-            Verdict::Refuse(over) => return self.face.metrics.refused(Limit::from(over)),
+            Verdict::Refuse(over) => return self.context.metrics.refused(Limit::from(over)),
         };
         // A small frame that waits for the last one's acknowledgement would come late.
         let _ = stream.set_nodelay(true);
         let peer = Peer {
             addr,
             network,
-            door: listener.door,
             is_plain: listener.acceptor.is_none(),
         };
         if listener.acceptor.is_none() {
             seat.established();
         }
         let client = Client {
-            face: self.face.clone(),
+            context: self.context.clone(),
+            handler: listener.handler.clone(),
             peer,
             place,
             seat,
         };
-        let connections = self.face.metrics.connections.clone();
+        let connections = self.context.metrics.connections.clone();
         let acceptor = listener.acceptor.clone();
-        self.face.connections.spawn(async move {
+        self.context.connections.spawn(async move {
             connections.inc();
             match acceptor {
                 Some(acceptor) => connection::serve_tls(stream, client, acceptor).await,
@@ -293,14 +301,14 @@ impl WebServer {
 
     /// Tells everything that is held to leave within the window, and waits until it has.
     async fn close_held(&self) {
-        let face = &self.face;
-        let window = face.window(Instant::now().into_std());
-        face.enter(Phase::Closing(window));
-        let latest = Instant::from_std(window.ends_at()) + face.limits.write_stall;
-        face.held.close();
-        if timeout_at(latest, face.held.wait()).await.is_err() {
+        let context = &self.context;
+        let window = context.window(Instant::now().into_std());
+        context.enter(Phase::Closing(window));
+        let latest = Instant::from_std(window.ends_at()) + context.limits.write_stall;
+        context.held.close();
+        if timeout_at(latest, context.held.wait()).await.is_err() {
             warn!(
-                held = face.held.len(),
+                held = context.held.len(),
                 "timed out waiting for streams to close"
             );
         }
@@ -308,13 +316,13 @@ impl WebServer {
 
     /// Lets requests finish, then closes all connections.
     async fn finish(&self) {
-        let face = &self.face;
-        face.enter(Phase::Stopping);
-        face.connections.close();
-        let ended = timeout(face.limits.drain_timeout, face.connections.wait()).await;
+        let context = &self.context;
+        context.enter(Phase::Stopping);
+        context.connections.close();
+        let ended = timeout(context.limits.drain_timeout, context.connections.wait()).await;
         if ended.is_err() {
             debug!(
-                connections = face.connections.len(),
+                connections = context.connections.len(),
                 "drain timed out; closing remaining connections"
             );
         }
@@ -328,6 +336,67 @@ impl fmt::Debug for WebServer {
             .field("addr", &self.local_addr())
             .finish_non_exhaustive()
     }
+}
+
+/// Opens the idempotency keys, registers the sources and starts the delivery tasks.
+fn assemble(
+    config: Config,
+    store: FileStore,
+    authority: Authority,
+    registry: &mut Registry,
+    extend: impl FnOnce(&mut Sources),
+) -> Result<App, BindError> {
+    let (store, streams, limits) = (Arc::new(store), config.streams, config.limits);
+    let documents = Service::new(store.clone(), authority.clone());
+    let keys = Keys::open(
+        config.storage,
+        limits.idempotency_keys,
+        store.feed().head().epoch,
+        Timestamp::now(),
+        &mut |intent| documents.recover(intent, crate::documents::render_written),
+    )?;
+    let tokens = TokenSettings {
+        web_tokens: config.web_tokens,
+        cookie: config.token_cookie,
+        in_query: streams.query_tokens,
+    };
+    let context = Context::new(
+        limits,
+        config.origins,
+        authority,
+        tokens,
+        config.memory,
+        registry,
+    );
+    let channels = streams.channels.map(|hub| ChannelSource {
+        hub,
+        environment: Arc::new(ChannelEnvironment::new(context.clone())),
+    });
+
+    let mut sources = Sources::default();
+    sources.register("doc", Arc::new(DocumentSource(store)));
+    match &channels {
+        Some(channels) => sources.register("channel", Arc::new(channels.clone())),
+        None => sources.disable("channel", Refusal::NotPermitted.into()),
+    }
+    match &streams.holds {
+        Some(hub) => sources.register("hold", Arc::new(hub.clone())),
+        None => sources.disable("hold", Code::NotFound.into()),
+    }
+    extend(&mut sources);
+
+    let fanout = Fanout::start(context.clone(), sources, registry);
+    fanout.set_build(streams.build.as_deref());
+    Ok(App {
+        channels,
+        context,
+        documents,
+        fanout,
+        holds: streams.holds,
+        keys,
+        routes: routes::all(),
+        viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
+    })
 }
 
 fn listen(addr: SocketAddr) -> io::Result<TcpListener> {

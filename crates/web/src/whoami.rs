@@ -5,10 +5,10 @@ use hyper::StatusCode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
+use tidings_http::answer::{self, Answer};
+use tidings_http::route::{Content, Reply};
 
-use crate::answer::{self, Answer};
-use crate::call::Call;
-use crate::route::{BLANK, Content, Reply, Route};
+use crate::app::{Call, Route};
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     template: "/v1/whoami",
@@ -23,7 +23,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         headers: &[],
     }],
     handler: |call| Box::pin(async move { Ok(whoami(&call)) }),
-    ..BLANK
+    ..Route::BLANK
 }];
 
 #[derive(Serialize, JsonSchema)]
@@ -40,15 +40,15 @@ struct WhoAmI<'a> {
 }
 
 fn whoami(call: &Call) -> Answer {
-    let grants = call.face.authority.current();
-    let allowed = grants.allowed(&call.who.caller, call.face.now());
+    let grants = call.context.authority.current();
+    let allowed = grants.allowed(&call.principal.caller, call.context.now());
     let token_expires = allowed.and_then(|allowed| allowed.expires);
-    let expires = token_expires.or_else(|| call.who.claims.expires());
+    let expires = token_expires.or_else(|| call.principal.claims.expires());
     let who = WhoAmI {
-        anonymous: call.who.caller.is_anonymous() && call.who.claims.is_anonymous(),
+        anonymous: call.principal.caller.is_anonymous() && call.principal.claims.is_anonymous(),
         dev: grants.is_dev(),
         label: allowed.map(|allowed| allowed.label),
-        claims: call.who.claims.members(),
+        claims: call.principal.claims.members(),
         expires: expires.map(|it| it.to_string()),
         read: allowed.map_or_else(Vec::new, |allowed| texts(allowed.read)),
         publish: allowed.map_or_else(Vec::new, |allowed| texts(allowed.publish)),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use auth::Claims;
 use feed::Outlet;
+use source::Replay;
 use wire::{Cursor, GapReason};
 
 use super::{Own, Place, Shared};
@@ -94,6 +95,12 @@ impl Reservation {
         outlet: &Arc<Outlet>,
         now: Now,
     ) -> Result<Joined, Refusal> {
+        let seat = self.confirm(verdict)?;
+        Ok(self.shared.enter(&self.topic, seat, since, outlet, now))
+    }
+
+    /// Turns the reservation into a membership if the verdict allows it.
+    pub(crate) fn confirm(&self, verdict: Verdict) -> Result<Arc<Seat>, Refusal> {
         let hub = &self.shared.hub;
         let mut own = self.shared.own();
         if !own.holds(&self.topic, self.ticket) {
@@ -120,28 +127,29 @@ impl Reservation {
         let seat = Arc::new(Seat::new(self.meta.clone()));
         own.places
             .insert(self.topic.clone(), Place::Taken(seat.clone()));
-        hub.counters().joined.add(1);
-        Ok(self.take(&own.claims, seat, since, outlet, now))
+        Ok(seat)
     }
+}
 
+impl Shared {
     /// Enters the room and begins the watch under one lock, so that the roster is the one at the
     /// position from which on deltas are told.
-    fn take(
+    pub(super) fn enter(
         &self,
-        claims: &Claims,
+        topic: &Topic,
         seat: Arc<Seat>,
         since: Option<&Cursor>,
         outlet: &Arc<Outlet>,
         now: Now,
     ) -> Joined {
-        let hub = &self.shared.hub;
-        let topic = &self.topic;
+        let (hub, own) = (&self.hub, self.own());
+        hub.counters().joined.add(1);
         let tells_gaps = topic.declaration().tells_gaps();
         let mut rooms = hub.rooms();
         let has_presence = topic.declaration().has_presence();
-        if has_presence {
-            let member = self.shared.member(claims, &seat, now);
-            rooms.enter(self.shared.key, topic, member, now.elapsed);
+        if has_presence && !seat.has_ended() {
+            let member = self.member(&own.claims, &seat, now);
+            rooms.enter(self.key, topic, member, now.elapsed);
             hub.announce(&mut rooms, topic, now);
         }
         let since = since.filter(|_| tells_gaps);
@@ -156,14 +164,8 @@ impl Reservation {
                 (Start::Gap(reason), followed.head, VecDeque::new())
             }
         };
-        let watch = Watch::new(
-            hub.clone(),
-            topic.clone(),
-            seat,
-            followed.subscription,
-            replay,
-            cursor.clone(),
-        );
+        let events = Replay::new(cursor.clone(), replay, followed.subscription);
+        let watch = Watch::new(hub, topic, seat, events);
         Joined {
             topic: topic.clone(),
             cursor,

@@ -2,9 +2,7 @@
 
 use documents::{DraftError, ReadError, ServiceError, WriteError};
 use idempotency::KeyError;
-
-use crate::call::{self, RETRY_SOON};
-use crate::fault::{Code, Fault};
+use source::{Code, Fault, RETRY_SOON};
 
 pub(super) fn fault(error: ServiceError) -> Fault {
     use ServiceError::{Contended, Denied, Idempotency, InvalidETag, Precondition, Read, Write};
@@ -13,7 +11,7 @@ pub(super) fn fault(error: ServiceError) -> Fault {
     let retry = |code| Fault::new(code).retry_after(RETRY_SOON);
     match error {
         Contended => retry(Code::Busy),
-        Denied(denied) => call::denied(denied),
+        Denied(denied) => Fault::from(denied),
         Idempotency(KeyError::Full(_)) => detailed(Code::Busy).retry_after(RETRY_SOON),
         Idempotency(KeyError::InProgress) => retry(Code::IdempotencyKeyInProgress),
         Idempotency(KeyError::Journal(_)) | Write(WriteError::Poisoned(_)) => Code::Unready.into(),

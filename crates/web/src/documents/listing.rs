@@ -5,14 +5,14 @@ use documents::{ListRequest, VersionsRequest};
 use hyper::header::HeaderValue;
 use hyper::{Response, StatusCode};
 use serde::Serialize;
+use source::{Code, Fault};
+use tidings_http::answer::{self, Body};
 use wire::{Cursor, DocPath, ListCursor, limits};
 
 use super::error::fault;
 use super::json;
 use super::read::CURSOR;
-use crate::answer::{self, Body};
-use crate::call::Call;
-use crate::fault::{Code, Fault};
+use crate::app::Call;
 
 /// What is in the directory `path`.
 pub(super) fn directory(
@@ -20,7 +20,7 @@ pub(super) fn directory(
     path: &DocPath,
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
-    let (service, caller) = (&call.face.documents, &call.who.caller);
+    let (service, caller) = (&call.app.documents, &call.principal.caller);
     service.check_directory(caller, path).map_err(fault)?;
     let include_archived = call.query.flag("archived")?;
     let after = call
@@ -69,7 +69,7 @@ pub(super) fn history(
     path: &DocPath,
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
-    let (service, caller) = (&call.face.documents, &call.who.caller);
+    let (service, caller) = (&call.app.documents, &call.principal.caller);
     let permission = service.authorize(caller, Operation::Read, path);
     permission.map_err(fault)?;
     let before = call.query.number("cursor", 1..=u64::MAX)?;

@@ -1,15 +1,15 @@
 //! Searching documents by tag and title.
 
 use documents::{Lookup, LookupRequest};
+use source::{Code, Fault};
+use tidings_http::answer::Answer;
+use tidings_http::blocking;
 use wire::limits;
 
 use super::error::fault;
 use super::listing::at;
 use super::{json, parse_target};
-use crate::answer::Answer;
-use crate::blocking;
-use crate::call::Call;
-use crate::fault::{Code, Fault};
+use crate::app::Call;
 
 /// The query that every document matches.
 const ANY: &str = "*";
@@ -20,9 +20,9 @@ pub(super) async fn lookup(call: Call) -> Result<Answer, Fault> {
     let turn = call.turn().await?;
     let searching = blocking::run("search documents", move || {
         let _turn = turn;
-        let service = &call.face.documents;
+        let service = &call.app.documents;
         let cursor = service.feed().head();
-        let found = service.lookup(&call.who.caller, &scope, &lookup)?;
+        let found = service.lookup(&call.principal.caller, &scope, &lookup)?;
         let rows = found.rows.into_iter().map(|row| json::Match {
             importance: row.importance,
             path: row.path.as_str().to_owned(),

@@ -12,11 +12,11 @@ mod tags;
 mod write;
 
 use documents::Action;
+use source::{Code, Fault};
+use tidings_http::route::{Content, Parameter, Reply, Shape};
 use wire::{PathError, Target, limits};
 
-use crate::call::Call;
-use crate::fault::{Code, Fault};
-use crate::route::{BLANK, Content, Parameter, Reply, Route, Shape};
+use crate::app::{Call, Route};
 
 pub(crate) use write::render_written;
 
@@ -129,7 +129,7 @@ pub(crate) const ROUTES: &[Route] = &[
         ],
         errors: &[Code::Archived, Code::NotFound, Code::NotPermitted],
         handler: |call| Box::pin(read::read(call)),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         method: hyper::Method::PUT,
@@ -143,7 +143,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[CREATED, UNCHANGED],
         errors: WRITE_ERRORS,
         handler: |call| Box::pin(write::write(call, Action::Publish)),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         method: hyper::Method::POST,
@@ -167,7 +167,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[CREATED, UNCHANGED],
         errors: WRITE_ERRORS,
         handler: |call| Box::pin(write::change(call)),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         method: hyper::Method::DELETE,
@@ -179,7 +179,7 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[UNCHANGED],
         errors: WRITE_ERRORS,
         handler: |call| Box::pin(write::write(call, Action::Archive)),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         template: "/v1/lookup",
@@ -209,7 +209,7 @@ pub(crate) const ROUTES: &[Route] = &[
         }],
         errors: &[Code::NotFound, Code::NotPermitted],
         handler: |call| Box::pin(lookup::lookup(call)),
-        ..BLANK
+        ..Route::BLANK
     },
 ];
 

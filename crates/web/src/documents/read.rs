@@ -5,17 +5,17 @@ use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH,
 };
 use hyper::{Response, StatusCode};
+use source::{Code, Fault, RETRY_SOON};
+use tidings_http::answer::{self, Answer, Body, REVALIDATE};
+use tidings_http::blocking;
+use tidings_http::limits::Limit;
 use tokio::time::timeout;
 use wire::{Cursor, DocPath};
 
 use super::condition::etags;
 use super::error::fault;
 use super::{listing, tags, target};
-use crate::answer::{self, Answer, Body, REVALIDATE};
-use crate::blocking;
-use crate::call::{Call, RETRY_SOON};
-use crate::fault::{Code, Fault};
-use crate::limits::Limit;
+use crate::app::Call;
 
 pub(crate) const VERSION: HeaderName = HeaderName::from_static("tidings-version");
 pub(crate) const CURSOR: HeaderName = HeaderName::from_static("tidings-cursor");
@@ -35,12 +35,12 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
     let target = target(&call)?;
     let wish = wish(&call, target.trailing_slash)?;
     let turn = call.turn().await?;
-    let face = call.face.clone();
+    let context = call.context.clone();
     let reading = blocking::run("read a document", move || {
         let _turn = turn;
         // A change after this position is told to whoever watches from it, so no write between the
         // read and the watch is missed (P7).
-        let cursor = call.face.documents.feed().head();
+        let cursor = call.app.documents.feed().head();
         match wish {
             Wish::Directory => listing::directory(&call, &target.path, &cursor),
             Wish::Document(which) => document(&call, &target.path, which, &cursor),
@@ -48,7 +48,7 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
         }
     });
     let reply = reading.await??;
-    Ok(with_room(&face, reply).await?.into())
+    Ok(with_room(&context, reply).await?.into())
 }
 
 fn wish(call: &Call, trailing_slash: bool) -> Result<Wish, Fault> {
@@ -82,7 +82,10 @@ fn document(
     which: Which,
     cursor: &Cursor,
 ) -> Result<Response<Body>, Fault> {
-    let fetched = call.face.documents.fetch(&call.who.caller, path, which);
+    let fetched = call
+        .app
+        .documents
+        .fetch(&call.principal.caller, path, which);
     let fetched = fetched.map_err(fault)?;
     let headers = fields(&fetched, cursor);
     let cached = etags(call.headers(), &IF_NONE_MATCH);
@@ -118,17 +121,17 @@ fn fields(fetched: &Fetched, cursor: &Cursor) -> HeaderMap {
 
 /// Waits for room among the answers that are being sent; the room is given back with the body.
 async fn with_room(
-    face: &crate::face::Face,
+    context: &tidings_http::Context,
     reply: Response<Body>,
 ) -> Result<Response<Body>, Fault> {
     use hyper::body::Body as _;
     let len = reply.body().size_hint().lower();
     let bytes = u32::try_from(len).unwrap_or(u32::MAX);
-    let room = face.answers.clone().acquire_many_owned(bytes);
-    match timeout(face.limits.request_timeout, room).await {
+    let room = context.answers.clone().acquire_many_owned(bytes);
+    match timeout(context.limits.request_timeout, room).await {
         Ok(Ok(room)) => Ok(reply.map(|body| answer::keeping(body, room))),
         _ => {
-            face.metrics.refused(Limit::AnswerBytes);
+            context.metrics.refused(Limit::AnswerBytes);
             Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
         }
     }

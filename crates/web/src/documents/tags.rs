@@ -3,10 +3,10 @@
 use documents::PublisherMetadata;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use source::{Code, Fault};
+use tidings_http::query;
 
-use crate::call::Call;
-use crate::fault::{Code, Fault};
-use crate::query;
+use crate::app::Call;
 
 /// What begins the name of a field.
 const PREFIX: &str = "tidings-meta-";

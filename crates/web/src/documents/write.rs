@@ -7,6 +7,10 @@ use documents::{Action, Outcome, Precondition, ServiceError, WriteRequest, Writt
 use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use hyper::{Response, StatusCode};
 use idempotency::{Digest, KeyError, StoredResponse};
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer, Body, JSON};
+use tidings_http::limits::Limit;
+use tidings_http::{blocking, upload};
 use tracing::warn;
 use wire::DocPath;
 use wire::limits::BODY_LEN_MAX;
@@ -15,11 +19,7 @@ use super::condition::etags;
 use super::error::fault;
 use super::read::{CURSOR, VERSION};
 use super::{json, tags, target};
-use crate::answer::{self, Answer, Body, JSON};
-use crate::call::Call;
-use crate::fault::{Code, Fault};
-use crate::limits::Limit;
-use crate::{blocking, upload};
+use crate::app::Call;
 
 const KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
@@ -50,8 +50,8 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
         return Err(Fault::detailed(Code::BadDocument, detail));
     }
     // An unauthorised client must not make the server read a large body.
-    let service = &call.face.documents;
-    let permission = service.authorize(&call.who.caller, Operation::Publish, &target.path);
+    let service = &call.app.documents;
+    let permission = service.authorize(&call.principal.caller, Operation::Publish, &target.path);
     permission.map_err(fault)?;
     let upload = upload::receive(&mut call, len_max).await?;
     if action == Action::Publish && upload.bytes.is_empty() {
@@ -71,8 +71,8 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
     };
     let key = key(&call)?;
     let permits = (call.turn().await?, upload.place);
-    let (service, keys) = (call.face.documents.clone(), call.face.keys.clone());
-    let caller = call.who.caller.clone();
+    let (service, keys) = (call.app.documents.clone(), call.app.keys.clone());
+    let caller = call.principal.caller.clone();
     let writing = blocking::run("write a document", move || {
         let _permits = permits;
         let render = |written| render_written(&request.path, &written);
@@ -84,7 +84,7 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
         }
     });
     let result = writing.await?;
-    let metrics = &call.face.metrics;
+    let metrics = &call.context.metrics;
     match &result {
         Ok((_, true)) => _ = metrics.replayed.inc(),
         Err(ServiceError::Idempotency(KeyError::Full(_))) => {
@@ -109,11 +109,11 @@ fn key(call: &Call) -> Result<Option<Digest>, Fault> {
     let (Some(text), None) = (text, fields.next()) else {
         return Err(Code::BadIdempotencyKey.into());
     };
-    let grants = call.face.documents.authority().current();
+    let grants = call.app.documents.authority().current();
     // A renewed web token is the same caller.
     let owner = match (
-        grants.label(&call.who.caller, jiff::Timestamp::now()),
-        call.who.claims.subject(),
+        grants.label(&call.principal.caller, jiff::Timestamp::now()),
+        call.principal.claims.subject(),
     ) {
         (Some(label), _) => format!("token {label}"),
         (None, Some(subject)) => format!("subject {subject}"),

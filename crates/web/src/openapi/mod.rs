@@ -13,11 +13,12 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{ReplaceBoolSchemas, RestrictFormats};
 use serde_json::{Map, Value, json};
+use source::{Code, ErrorBody};
+use tidings_http::answer::{self, Answer, JSON};
+use tidings_http::route::{Content, Parameter, Place, Reply, Shape};
 
-use crate::answer::{self, Answer, JSON};
-use crate::fault::{Code, ErrorBody};
-use crate::route::{BLANK, Content, Parameter, Place, Reply, Route, Shape};
-use crate::{routes, schema};
+use crate::app::Route;
+use crate::schema;
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -31,8 +32,8 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[Content::of::<schema::Anything>()],
             headers: &[],
         }],
-        handler: |_| Box::pin(async { Ok(described()) }),
-        ..BLANK
+        handler: |call| Box::pin(async move { Ok(described(&call.app.routes)) }),
+        ..Route::BLANK
     },
     Route {
         template: "/v1/docs",
@@ -45,8 +46,8 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[Content::text("text/html")],
             headers: &[],
         }],
-        handler: |_| Box::pin(async { Ok(page()) }),
-        ..BLANK
+        handler: |call| Box::pin(async move { Ok(page(&call.app.routes)) }),
+        ..Route::BLANK
     },
 ];
 
@@ -71,20 +72,20 @@ pub(crate) const COMMON_ERRORS: &[Code] = &[
     Code::UriTooLong,
 ];
 
-fn described() -> Answer {
+fn described(routes: &[&Route]) -> Answer {
     static TEXT: OnceLock<Bytes> = OnceLock::new();
-    let text = TEXT.get_or_init(|| document().to_string().into());
+    let text = TEXT.get_or_init(|| document(routes).to_string().into());
     answer::typed(StatusCode::OK, JSON, text.clone()).into()
 }
 
-fn page() -> Answer {
+fn page(routes: &[&Route]) -> Answer {
     static TEXT: OnceLock<Bytes> = OnceLock::new();
-    let text = TEXT.get_or_init(|| page::render().into());
+    let text = TEXT.get_or_init(|| page::render(routes).into());
     answer::page(text.clone()).into()
 }
 
 /// The whole description.
-fn document() -> Value {
+fn document(routes: &[&Route]) -> Value {
     // Client generators tend to reject `true` as a schema, and formats such as `uint64`.
     let mut formats = RestrictFormats::default();
     formats.allowed_formats.insert("date-time".into());
@@ -96,7 +97,7 @@ fn document() -> Value {
     // OpenAPI 3.1 cannot describe the items of a stream, so no route refers to this schema.
     generator.subschema_for::<schema::Change>();
     let mut paths: Map<String, Value> = Map::new();
-    for route in routes::all() {
+    for route in routes {
         let path = paths
             .entry(described_path(route.template))
             .or_insert_with(|| json!({}));
@@ -239,6 +240,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::routes;
 
     /// Every `$ref` below `value`.
     fn references(value: &Value, found: &mut BTreeSet<String>) {
@@ -256,7 +258,7 @@ mod tests {
 
     #[test]
     fn every_reference_leads_to_a_schema() {
-        let document = document();
+        let document = document(&routes::all());
         let mut found = BTreeSet::new();
         references(&document, &mut found);
         assert!(!found.is_empty());
@@ -268,7 +270,7 @@ mod tests {
 
     #[test]
     fn component_names_are_stable() {
-        let document = document();
+        let document = document(&routes::all());
         let schemas = document["components"]["schemas"].as_object().unwrap();
         assert_eq!(
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
@@ -296,7 +298,7 @@ mod tests {
 
     #[test]
     fn a_made_client_can_send_params_of_any_name() {
-        let document = document();
+        let document = document(&routes::all());
         let publish = &document["paths"]["/v1/channels/{name}"]["post"];
         let parameters = publish["parameters"].as_array().unwrap();
         let open = parameters
@@ -311,7 +313,7 @@ mod tests {
 
     #[test]
     fn the_page_tells_every_route_and_escapes_what_it_quotes() {
-        let page = page::render();
+        let page = page::render(&routes::all());
         for route in routes::all() {
             assert!(page.contains(route.summary), "{}", route.id);
         }

@@ -2,17 +2,18 @@
 
 use std::fmt::Write;
 
+use source::Code;
+use tidings_http::route::{Parameter, Shape};
+
 use super::{described_path, errors};
-use crate::fault::Code;
-use crate::route::{Parameter, Route, Shape};
-use crate::routes;
+use crate::app::Route;
 
 const HEAD: &str = include_str!("page.html");
 
 /// The page.
-pub(super) fn render() -> String {
+pub(super) fn render(routes: &[&Route]) -> String {
     let mut page = HEAD.to_owned();
-    for route in routes::all() {
+    for route in routes {
         push_route(&mut page, route);
     }
     page.push_str("<h2 id=\"errors\">Errors</h2>\n<dl class=\"errors\">\n");

@@ -6,9 +6,6 @@
 //! anyone may have it. The stream is for whoever asks from this very machine, or shows a token that
 //! may read everything.
 
-mod sample;
-
-use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Operation;
@@ -16,19 +13,16 @@ use bytes::Bytes;
 use gate::Phase;
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderMap, HeaderValue, LOCATION};
 use hyper::{Response, StatusCode};
+use serde_json::{Map, Value, json};
+use source::{Code, Fault, RETRY_SOON};
+use tidings_http::answer::{self, Answer, REVALIDATE};
+use tidings_http::origin;
+use tidings_http::route::{Content, Reply};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
 use wire::{DocPath, DocumentScope};
 
-use crate::answer::{self, Answer, REVALIDATE};
-use crate::call::{Call, RETRY_SOON};
-use crate::face::Face;
-use crate::fault::{Code, Fault};
-use crate::origin;
-use crate::route::{BLANK, Content, Reply, Route};
-use sample::Sample;
-
-pub(crate) use sample::Began;
+use crate::app::{App, Call, Route};
 
 const PAGE: &str = include_str!("page.html");
 
@@ -55,7 +49,7 @@ pub(crate) const ROUTES: &[Route] = &[
             headers: &["Location"],
         }],
         handler: |_| Box::pin(async { Ok(to_page()) }),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         template: "/status",
@@ -68,7 +62,7 @@ pub(crate) const ROUTES: &[Route] = &[
             headers: &[],
         }],
         handler: |_| Box::pin(async { Ok(page()) }),
-        ..BLANK
+        ..Route::BLANK
     },
     Route {
         template: "/v1/status/stream",
@@ -84,7 +78,7 @@ pub(crate) const ROUTES: &[Route] = &[
         }],
         errors: &[Code::NotPermitted],
         handler: |call| Box::pin(async move { watch(&call) }),
-        ..BLANK
+        ..Route::BLANK
     },
 ];
 
@@ -100,17 +94,17 @@ fn page() -> Answer {
 
 fn watch(call: &Call) -> Result<Answer, Fault> {
     may_look(call)?;
-    if call.face.phase() != Phase::Serving {
+    if call.context.phase() != Phase::Serving {
         return Err(Fault::new(Code::Draining).retry_after(RETRY_SOON));
     }
-    let viewers = call.face.viewers.clone();
+    let viewers = call.app.viewers.clone();
     let seat = viewers
         .try_acquire_owned()
         .map_err(|_| Fault::new(Code::Busy).retry_after(RETRY_SOON))?;
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
-    let face = call.face.clone();
-    call.face.held.spawn(async move {
-        tell(&face, &sender).await;
+    let app = call.app.clone();
+    call.context.held.spawn(async move {
+        tell(&app, &sender).await;
         drop(seat);
     });
     let mut reply = Response::new(answer::arriving(receiver));
@@ -126,7 +120,7 @@ fn is_here(call: &Call) -> bool {
     let host = origin::host(&call.head).ok().flatten();
     call.peer.addr.ip().to_canonical().is_loopback()
         && host.as_ref().is_none_or(origin::is_of_this_machine)
-        && !origin::is_foreign(host.as_ref(), headers, &call.face.origins)
+        && !origin::is_foreign(host.as_ref(), headers, &call.context.origins)
         && !origin::is_forwarded(headers)
 }
 
@@ -134,8 +128,8 @@ fn may_look(call: &Call) -> Result<(), Fault> {
     if is_here(call) {
         return Ok(());
     }
-    let grants = call.face.authority.current();
-    if !grants.knows(&call.who.caller, call.face.now()) {
+    let grants = call.context.authority.current();
+    if !grants.knows(&call.principal.caller, call.context.now()) {
         return Err(Code::Unauthorized.into());
     }
     let everything = DocumentScope {
@@ -143,14 +137,14 @@ fn may_look(call: &Call) -> Result<(), Fault> {
         subtree: true,
     };
     grants
-        .check_scope(&call.who.caller, &everything, call.face.now())
-        .map_err(crate::call::denied)?;
+        .check_scope(&call.principal.caller, &everything, call.context.now())
+        .map_err(Fault::from)?;
     call.check(Operation::Read, &everything.path)
 }
 
 /// Sends samples until the viewer or the server leaves.
-async fn tell(face: &Arc<Face>, sender: &mpsc::Sender<Bytes>) {
-    let mut signal = face.signal.subscribe();
+async fn tell(app: &App, sender: &mpsc::Sender<Bytes>) {
+    let mut signal = app.context.signal.subscribe();
     let leaving = async {
         let seen = signal
             .wait_for(|signal| signal.phase != Phase::Serving)
@@ -162,7 +156,7 @@ async fn tell(face: &Arc<Face>, sender: &mpsc::Sender<Bytes>) {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
-            let event = format!("event: sample\ndata: {}\n\n", Sample::of(face).to_json());
+            let event = format!("event: sample\ndata: {}\n\n", sample(app));
             if sender.send(event.into()).await.is_err() {
                 return;
             }
@@ -177,4 +171,18 @@ async fn tell(face: &Arc<Face>, sender: &mpsc::Sender<Bytes>) {
             let _ = sender.try_send(goodbye);
         }
     }
+}
+
+/// The current counters. The page derives rates from two samples.
+fn sample(app: &App) -> Value {
+    let metrics = app.fanout.metrics();
+    let gauges = metrics.gauges().map(|(name, n)| (name.into(), n.into()));
+    json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "uptime_s": app.context.started.elapsed().as_secs(),
+        "requests": app.context.metrics.requests_total(),
+        "told": metrics.delivered(),
+        "followers": gauges.collect::<Map<_, _>>(),
+        "worlds": app.fanout.sources().status(),
+    })
 }

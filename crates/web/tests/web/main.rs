@@ -4,6 +4,7 @@
 
 mod asking;
 mod channels;
+mod contract;
 mod cookies;
 mod described;
 mod documents;

@@ -386,57 +386,6 @@ fn narrow(world: &World) -> TcpStream {
     TcpStream::from_std(socket.into()).unwrap()
 }
 
-// T6, T7, T20, T22
-#[tokio::test(flavor = "multi_thread")]
-async fn a_reader_that_stops_hurts_itself_alone_and_is_told_what_it_missed() {
-    let limits = Limits {
-        write_stall: Duration::from_secs(60),
-        ..limits()
-    };
-    let world = World::with(limits, Origins::default()).await;
-    let mut stuck = narrow(&world);
-    let request = format!(
-        "GET /v1/watch?scope=/ HTTP/1.1\r\nHost: {}\r\n\r\n",
-        world.addr
-    );
-    stuck.write_all(request.as_bytes()).await.unwrap();
-    let (mut neighbour, _) = Stream::follow(world.addr, "/").await;
-    // Enough to fill what the kernel keeps and to pass the ring. The neighbour keeps up with each
-    // part of it, so the one that is stuck delays nobody.
-    let count = 16_000;
-    let path = format!("/{}", ["x".repeat(200).as_str(); 4].join("/"));
-    for version in 1..=count {
-        tell(&world.store, &path, version);
-        if version % 100 == 0 {
-            let told =
-                async |stream: &mut Stream| stream.next_told().await.data["version"].as_u64();
-            while told(&mut neighbour).await != Some(version) {}
-        }
-    }
-    let mut stream = Stream::over(stuck).await;
-    let (mut last, mut gaps) = (0, 0);
-    while last < count {
-        let event = stream.next_told().await;
-        match event.event.as_str() {
-            "publish" => {
-                let version = event.data["version"].as_u64().unwrap();
-                assert!(version == last + 1 || gaps > 0, "{version} after {last}");
-                last = version;
-            }
-            "gap" => {
-                assert_eq!(event.data["reason"], "lapped");
-                gaps += 1;
-                // What lies before the gap's position is what was missed.
-                last = seq(&event);
-            }
-            other => panic!("{other}"),
-        }
-    }
-    assert!(gaps >= 1, "it was lapped");
-    assert!(world.metrics().contains("gaps_total{reason=\"lapped\"}"));
-    world.stop().await;
-}
-
 // T22
 #[tokio::test]
 async fn a_reader_that_takes_nothing_is_closed_after_the_stall_limit() {

@@ -16,10 +16,14 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use web::Origins;
 
+pub(crate) fn certificate(dir: &std::path::Path) -> Certificate {
+    let (chain, key) = (dir.join("cert.pem"), dir.join("key.pem"));
+    Certificate::load_or_create(&chain, &key, Timestamp::now()).unwrap()
+}
+
 async fn open() -> (World, Certificate) {
     let dir = tempfile::tempdir().unwrap();
-    let (chain, key) = (dir.path().join("cert.pem"), dir.path().join("key.pem"));
-    let certificate = Certificate::load_or_create(&chain, &key, Timestamp::now()).unwrap();
+    let certificate = certificate(dir.path());
     let shown = Some(certificate.clone());
     let world = World::start(dir, Authority::dev(), limits(), Origins::default(), shown).await;
     (world, certificate)
@@ -29,7 +33,11 @@ async fn connect(world: &World, certificate: &Certificate, alpn: &[u8]) -> TlsSt
     dial(world.addr, certificate, alpn).await
 }
 
-async fn dial(addr: SocketAddr, certificate: &Certificate, alpn: &[u8]) -> TlsStream<TcpStream> {
+pub(crate) async fn dial(
+    addr: SocketAddr,
+    certificate: &Certificate,
+    alpn: &[u8],
+) -> TlsStream<TcpStream> {
     let mut roots = RootCertStore::empty();
     roots.add(certificate.leaf()).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -113,42 +121,6 @@ async fn read_until(stream: &mut TlsStream<TcpStream>, said: &mut String, what: 
         assert!(len > 0, "it ended after {said}");
         said.push_str(&String::from_utf8_lossy(&bytes[..len]));
     }
-}
-
-#[tokio::test]
-async fn a_stream_and_a_socket_over_tls_are_told_changes_and_goodbye() {
-    let (world, certificate) = open().await;
-    let mut stream = connect(&world, &certificate, b"http/1.1").await;
-    let request = b"GET /v1/watch?scope=/ HTTP/1.1\r\nHost: localhost\r\n\r\n";
-    stream.write_all(request).await.unwrap();
-    let mut said = String::new();
-    read_until(&mut stream, &mut said, "event: beat").await;
-    let mut socket = connect(&world, &certificate, b"http/1.1").await;
-    let handshake = b"GET /v1/socket HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\n\
-        Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-        Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
-    socket.write_all(handshake).await.unwrap();
-    let mut heard = String::new();
-    read_until(&mut socket, &mut heard, "\r\n\r\n").await;
-    assert!(heard.starts_with("HTTP/1.1 101 "), "{heard}");
-    for frame in [
-        r#"{"t":"hello","v":1}"#,
-        r#"{"t":"subscribe","id":"1","scope":"/"}"#,
-    ] {
-        socket
-            .write_all(&crate::listener::masked(0x81, frame.as_bytes()))
-            .await
-            .unwrap();
-    }
-    read_until(&mut socket, &mut heard, r#""t":"ack""#).await;
-    crate::listener::tell(&world.store, "/a", 7);
-    read_until(&mut stream, &mut said, r#""version":7"#).await;
-    read_until(&mut socket, &mut heard, r#""version":7"#).await;
-    world.leave();
-    read_until(&mut stream, &mut said, "event: closing").await;
-    read_until(&mut socket, &mut heard, r#""t":"reconnect""#).await;
-    drop((stream, socket));
-    world.stop().await;
 }
 
 // H65

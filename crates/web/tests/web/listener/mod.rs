@@ -322,7 +322,7 @@ impl Socket {
 }
 
 /// Reads a server's frame: whole, unmasked, in the shortest form.
-fn unframe(bytes: &[u8]) -> Option<(Heard, usize)> {
+pub fn unframe(bytes: &[u8]) -> Option<(Heard, usize)> {
     let (first, second) = (*bytes.first()?, *bytes.get(1)?);
     assert_eq!(first & 0x70, 0, "reserved bits");
     assert_eq!(first & 0x80, 0x80, "fragments are not sent");

@@ -1,0 +1,294 @@
+//! Documents as a source: `doc:` scopes.
+//!
+//! Each change is checked against the grants at the time of delivery. One that the subscriber may
+//! not read is skipped, and the position still advances (P10).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::{Caller, Denied, WatchRight};
+use bytes::Bytes;
+use feed::{Encoding, Feed, Merged, Next, Outlet, Token};
+use serde_json::json;
+use source::{
+    Access, Batch, Client, Code, Decision, Fault, Item, Kind, Opened, Principal, ReadStatus,
+    Reader, Recheck, Replacement, ShareKey, Since, Source, SourceStatus, SubscribeOptions,
+    Subscription,
+};
+use wire::{ChangeRecord, Cursor, DocPath, DocumentScope, Scope};
+
+use crate::store::Store;
+use crate::{Change, Op, feed_scope};
+
+/// Changes that one read skips before it yields.
+const WITHHELD_MAX: u64 = 1_024;
+
+/// Serves the changes of a store.
+#[derive(Debug)]
+pub struct DocumentSource(pub Arc<dyn Store>);
+
+impl Source for DocumentSource {
+    fn canonical(&self, scope: &str) -> Result<String, Fault> {
+        Ok(scope.parse::<Scope>()?.to_string())
+    }
+
+    fn authorize(
+        &self,
+        scopes: &[&str],
+        options: SubscribeOptions<'_>,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Arc<dyn Subscription>> {
+        let scopes = scopes.iter().map(|scope| match scope.parse()? {
+            Scope::Document(scope) => Ok(scope),
+            _ => Err(Fault::new(Code::ManyFeeds)),
+        });
+        let caller = client.principal.caller.clone();
+        source::ready(Arc::new(Watch {
+            feed: self.0.feed().clone(),
+            permissions: admit(scopes.collect::<Result<_, _>>()?, &caller, access)?,
+            caller,
+            min_gap: options.min_gap,
+        }))
+    }
+
+    fn status(&self) -> SourceStatus {
+        let (stats, health) = (self.0.feed().stats(), self.0.health());
+        let writable = health.poisoned.is_none();
+        SourceStatus {
+            name: "documents",
+            cursor: self.0.feed().head(),
+            changes: stats.published,
+            gaps: source::feed_gaps(&stats),
+            details: json!({ "documents": health.documents, "writable": writable }),
+        }
+    }
+}
+
+fn admit(
+    scopes: Vec<DocumentScope>,
+    caller: &Caller,
+    access: &Access,
+) -> Result<Arc<[WatchRight]>, Denied> {
+    let admit = |scope| WatchRight::admit(&access.grants, caller.clone(), scope, access.now);
+    scopes.into_iter().map(admit).collect()
+}
+
+#[derive(Clone, Debug)]
+struct Watch {
+    feed: Feed<Change>,
+    caller: Caller,
+    /// One for each scope.
+    permissions: Arc<[WatchRight]>,
+    min_gap: Duration,
+}
+
+impl Watch {
+    fn scopes(&self) -> impl Iterator<Item = DocumentScope> {
+        self.permissions.iter().map(|it| it.scope().clone())
+    }
+
+    /// The first scope in which the subscriber may see a change of `path`.
+    fn visible_in(&self, path: &DocPath, access: &Access) -> Option<usize> {
+        self.permissions.iter().position(|it| {
+            let is_in_scope = self.permissions.len() == 1 || it.scope().contains(path);
+            is_in_scope && it.may_see(&access.grants, path, access.now)
+        })
+    }
+}
+
+impl Subscription for Watch {
+    fn share_key(&self) -> ShareKey {
+        let scopes = self.scopes().map(|it| Scope::Document(it).to_string());
+        let mut key = ShareKey::new(scopes, self.permissions.clone());
+        key.min_gap = self.min_gap;
+        key
+    }
+
+    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
+        let scopes: Vec<_> = self.scopes().map(|scope| feed_scope(&scope)).collect();
+        let (changes, start) = source::open_feed(&self.feed, &scopes, since, outlet);
+        let watch = self.clone();
+        (Box::new(ChangeReader { watch, changes }), start)
+    }
+
+    fn reauthorize(&self, access: &Access) -> Recheck {
+        let check = |it: &WatchRight| it.recheck(&access.grants, access.now);
+        self.permissions.iter().try_for_each(check).into()
+    }
+
+    fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
+        if principal.caller == self.caller {
+            return Ok(None);
+        }
+        Ok(Some(Arc::new(Self {
+            permissions: admit(self.scopes().collect(), &principal.caller, access)?,
+            caller: principal.caller.clone(),
+            ..self.clone()
+        })))
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
+
+    /// A JWT grants nothing on documents, so its expiry does not end a stream.
+    fn checks_token(&self) -> bool {
+        true
+    }
+}
+
+#[derive(Debug)]
+struct ChangeReader {
+    watch: Watch,
+    changes: Merged<Change>,
+}
+
+impl Reader for ChangeReader {
+    fn read(&mut self, access: &Access, batch: &mut Batch) -> ReadStatus {
+        // Otherwise an expired token would skip changes, and resume after them once renewed.
+        if let Recheck::End(code) = self.watch.reauthorize(access) {
+            return ReadStatus::Denied(code);
+        }
+        let mut latest = HashMap::new();
+        while !batch.is_full() && batch.withheld < WITHHELD_MAX {
+            let slot = match self.changes.next() {
+                Next::Change(slot) => slot,
+                Next::Closed => return ReadStatus::Closed,
+                Next::Gap { reason, head } => return ReadStatus::Gap(reason, head),
+                Next::Idle => return ReadStatus::Idle,
+            };
+            let change = slot.change();
+            let Some(scope) = self.watch.visible_in(&change.path, access) else {
+                batch.withheld += 1;
+                continue;
+            };
+            let index = batch.push(Item {
+                kind: Kind::Change(op_name(change.op)),
+                cursor: slot.cursor(),
+                data: slot.encoded(Encoding::Json, encode),
+                scope,
+            });
+            if self.watch.min_gap.is_zero() {
+                continue;
+            }
+            // Updates of one document are coalesced, but never across a create or an archive.
+            if change.op == Op::Archive || change.version <= 1 {
+                latest.remove(&change.path);
+            } else if let Some(previous) = latest.insert(change.path.clone(), index) {
+                batch.supersede(previous);
+            }
+        }
+        ReadStatus::More
+    }
+
+    fn position(&self) -> Cursor {
+        self.changes.position()
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        self.changes.tokens().collect()
+    }
+}
+
+const fn op_name(op: Op) -> &'static str {
+    match op {
+        Op::Append => wire::Op::Append.as_str(),
+        Op::Archive => wire::Op::Archive.as_str(),
+        Op::Publish => wire::Op::Publish.as_str(),
+    }
+}
+
+fn encode(cursor: &Cursor, change: &Change) -> Bytes {
+    let record = ChangeRecord {
+        cursor,
+        op: op_name(change.op),
+        name: change.path.as_str(),
+        version: change.version,
+        hash: Some(change.hash),
+        agent: change.agent.as_deref(),
+        at: None,
+        data: None,
+        scope: None,
+    };
+    let mut json = Vec::new();
+    record.encode_into(&mut json);
+    json.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use auth::Authority;
+    use wire::{ContentHash, Epoch, GapReason, Seq, Target};
+
+    use super::*;
+
+    /// Publishes `changes` to a ring of 512 and reads until idle. Returns the sequence number and
+    /// scope of each item, and the status and position after each read.
+    #[allow(clippy::type_complexity)]
+    fn read(
+        scopes: &[&str],
+        min_gap: Duration,
+        changes: &[(Op, &str, u64)],
+    ) -> (Vec<(u64, usize)>, Vec<(ReadStatus, u64)>) {
+        let target = |text: &str| Target::parse(text.as_bytes()).unwrap();
+        let (grants, now) = (Authority::dev().current(), jiff::Timestamp::UNIX_EPOCH);
+        let (access, caller) = (Access { grants, now }, Caller::anonymous());
+        let scopes = scopes.iter().map(|it| target(it).into()).collect();
+        let watch = Watch {
+            feed: Feed::new(Epoch::new("e").unwrap(), Seq::ZERO, 512),
+            permissions: admit(scopes, &caller, &access).unwrap(),
+            caller,
+            min_gap,
+        };
+        let (mut reader, _) = watch.open(&Since::Head, &Outlet::new());
+        for &(op, path, version) in changes {
+            watch.feed.publish(Change {
+                op,
+                path: target(path).path,
+                version,
+                hash: ContentHash::of(b""),
+                agent: None,
+            });
+        }
+        let (mut items, mut reads) = (Vec::new(), Vec::new());
+        while !matches!(reads.last(), Some((ReadStatus::Idle, _))) {
+            let mut batch = Batch::default();
+            let status = reader.read(&access, &mut batch);
+            reads.push((status, reader.position().seq.get()));
+            items.extend(batch.iter().map(|it| (it.cursor.seq.get(), it.scope)));
+        }
+        (items, reads)
+    }
+
+    #[test]
+    fn several_scopes_share_one_order_position_and_gap() {
+        let scopes = ["/a/", "/b/", "/a/x"];
+        let changes = ["/b/1", "/a/x", "/c/1", "/a/y", "/c/2"].map(|path| (Op::Publish, path, 1));
+        let (items, reads) = read(&scopes, Duration::ZERO, &changes);
+        assert_eq!(items, [(1, 1), (2, 0), (4, 0)]);
+        assert_eq!(reads, [(ReadStatus::Idle, 5)]);
+
+        let (_, reads) = read(&scopes, Duration::ZERO, &changes[..2].repeat(200));
+        assert_eq!(reads, [(ReadStatus::More, 256), (ReadStatus::Idle, 400)]);
+
+        let lapping = [&changes[..1], &[changes[1]; 512]].concat();
+        let (items, reads) = read(&scopes, Duration::ZERO, &lapping);
+        let gap = ReadStatus::Gap(GapReason::Lapped, "e:513".parse().unwrap());
+        assert_eq!((items.len(), &reads[0].0), (0, &gap));
+    }
+
+    #[test]
+    fn updates_are_coalesced_in_order_but_not_across_a_create_or_an_archive() {
+        let delivered = |changes: &[_]| {
+            let (items, _) = read(&["/"], Duration::from_secs(1), changes);
+            items.iter().map(|it| it.0).collect::<Vec<_>>()
+        };
+        let a = |version| (Op::Publish, "/a", version);
+        let updates = [a(2), (Op::Publish, "/b", 2), (Op::Append, "/a", 3), a(4)];
+        assert_eq!(delivered(&updates), [2, 4]);
+        let archived = [a(1), a(2), a(3), (Op::Archive, "/a", 3), a(3)];
+        assert_eq!(delivered(&archived), [1, 3, 4, 5]);
+    }
+}

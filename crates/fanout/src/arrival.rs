@@ -1,0 +1,79 @@
+//! A new connection on its way to a worker.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use gate::Seat;
+use source::{Credential, Since, Subscription};
+use sync::Session;
+use tidings_http::admission::Admitted;
+use tidings_http::held::Place;
+use tokio_util::task::task_tracker::TaskTrackerToken;
+use wire::websocket::Decoder;
+
+use crate::format::Format;
+use crate::io::Io;
+
+/// An HTTP response that delivers one subscription.
+#[derive(Debug)]
+pub struct Stream {
+    /// What is delivered.
+    pub subscription: Arc<dyn Subscription>,
+    /// How it is encoded.
+    pub format: Arc<dyn Format>,
+    /// Where it starts.
+    pub since: Since,
+    /// The client's `Last-Event-ID`, for formats that echo it in a gap.
+    pub last_event_id: Option<Box<str>>,
+    /// The stream ends when this is no longer valid.
+    pub credential: Option<Credential>,
+    /// The stream ends at this time at the latest.
+    pub deadline: Option<Instant>,
+}
+
+impl Stream {
+    /// A stream that depends on no token.
+    pub fn new(subscription: Arc<dyn Subscription>, format: Arc<dyn Format>, since: Since) -> Self {
+        Self {
+            subscription,
+            format,
+            since,
+            last_event_id: None,
+            credential: None,
+            deadline: None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct WebSocket {
+    pub(crate) decoder: Decoder,
+    pub(crate) session: Session,
+}
+
+#[derive(Debug)]
+pub(crate) enum Protocol {
+    Stream(Box<Stream>),
+    WebSocket(Box<WebSocket>, Option<Credential>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Arrival {
+    pub(crate) io: Io,
+    /// Bytes that the client sent after its request.
+    pub(crate) input: Bytes,
+    /// Bytes to write first.
+    pub(crate) output: Vec<u8>,
+    pub(crate) protocol: Protocol,
+    pub(crate) permits: Permits,
+}
+
+/// What a connection counts against until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Permits {
+    /// The connection limits, unless the HTTP server still owns the socket.
+    pub(crate) _connection: Option<(Place, Seat)>,
+    pub(crate) _drain: TaskTrackerToken,
+    pub(crate) _stream: Admitted,
+}

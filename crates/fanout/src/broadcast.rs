@@ -1,0 +1,204 @@
+//! Live delivery: read a cohort's batch once, encode it once and send it to every member.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use gate::Key;
+use source::{Batch, ReadStatus};
+use sync::frames::encode;
+use volley::Volley;
+use wire::{Cursor, Seq};
+
+use crate::client::Client;
+use crate::connection::Sent;
+use crate::metrics::FrameKind;
+use crate::subscriber::Tables;
+use crate::watches::Member;
+
+/// Frames for one cohort before the others have their turn.
+const FRAMES_PER_TURN: usize = 32;
+
+/// Sockets per system call, which then takes about a millisecond.
+const VOLLEY_MAX: u16 = 128;
+
+/// System calls between two yields. A yield wakes another thread, which competes with the readers.
+const VOLLEYS_PER_TURN: usize = 8;
+
+/// After a gap, refetches are spread over one millisecond per member, up to this many.
+const REFETCH_SPREAD_MAX_MS: usize = 10_000;
+
+/// Sends to cohorts. It owns the buffers that make a send free of allocations.
+pub(crate) struct Broadcaster {
+    volley: Volley,
+    batch: Batch,
+    results: Vec<io::Result<usize>>,
+    /// Members that did not accept the last frame.
+    behind: Vec<Member>,
+    /// Connections that the worker must poll next, because they are blocked, broken or have output.
+    pub(crate) unsettled: Vec<Key>,
+}
+
+impl Broadcaster {
+    pub(crate) fn new() -> Self {
+        Self {
+            volley: Volley::new(VOLLEY_MAX),
+            batch: Batch::default(),
+            results: Vec::new(),
+            behind: Vec::new(),
+            unsettled: Vec::new(),
+        }
+    }
+
+    /// Delivers what is available to the cohort `key`, up to a turn's worth.
+    pub(crate) async fn deliver(&mut self, key: Key, tables: &mut Tables) {
+        for _ in 0..FRAMES_PER_TURN {
+            let Some(cohort) = tables.watches.cohorts.get_mut(key) else {
+                return;
+            };
+            let min_gap = cohort.encoder.key.min_gap;
+            if !min_gap.is_zero() && cohort.last_batch.elapsed() < min_gap {
+                let at = cohort.last_batch + min_gap;
+                return tables.watches.set_timer(key, at);
+            }
+            let before = cohort.reader.position();
+            let mut frame = Vec::new();
+            let status = cohort.encoder.read(
+                &mut *cohort.reader,
+                &tables.shared,
+                &mut self.batch,
+                &mut frame,
+            );
+            self.send_batch(key, &frame.into(), &before, tables).await;
+            match status {
+                ReadStatus::Idle => return,
+                ReadStatus::More => {}
+                ReadStatus::Gap(..) | ReadStatus::Ended(_) => {
+                    self.notify(key, &status, &before, tables)
+                }
+                ReadStatus::Denied(_) | ReadStatus::Closed => {
+                    return self.notify(key, &status, &before, tables);
+                }
+            }
+        }
+        tables.watches.defer(key);
+    }
+
+    /// Delivers what was held back, and sends a heartbeat if the cohort has been silent.
+    pub(crate) async fn handle_timer(&mut self, key: Key, tables: &mut Tables) {
+        self.deliver(key, tables).await;
+        let Some(cohort) = tables.watches.cohorts.get_mut(key) else {
+            return;
+        };
+        let (heartbeat, encoder) = (cohort.heartbeat, &cohort.encoder);
+        if cohort.last_sent.elapsed() >= heartbeat {
+            let cursor = cohort.reader.position();
+            let beat = encode(|out| encoder.format.beat(&encoder.key.scopes, &cursor, out));
+            let is_due = |member: &Member| member.joined_at <= cursor.seq;
+            self.send(key, &beat.into(), FrameKind::Beat, is_due, tables)
+                .await;
+            // A member does not fall behind by missing a heartbeat.
+            let behind = self.behind.drain(..).map(|member| member.connection);
+            self.unsettled.extend(behind);
+        }
+        let at = tables.watches.cohorts[key].last_sent + heartbeat;
+        tables.watches.set_timer(key, at);
+    }
+
+    /// Sends the current batch, which follows `before`, and detaches the members it did not reach.
+    async fn send_batch(&mut self, key: Key, frame: &Bytes, before: &Cursor, tables: &mut Tables) {
+        let Some((first, last)) = self.batch.span().map(|(first, last)| (first, last.seq)) else {
+            return;
+        };
+        let is_due = |member: &Member| member.joined_at < first;
+        self.send(key, frame, FrameKind::Changes, is_due, tables)
+            .await;
+        let has_part = |member: &&Member| (first..last).contains(&member.joined_at);
+        let cohort = &mut tables.watches.cohorts[key];
+        cohort.last_batch = cohort.last_sent;
+        self.behind.extend(cohort.members.iter().filter(has_part));
+        for member in self.behind.drain(..) {
+            if let Some(mut subscriber) = tables.subscriber(member.connection) {
+                let after = Cursor::new(before.epoch.clone(), before.seq.max(member.joined_at));
+                subscriber.detach(member.watch, &after);
+                self.unsettled.push(member.connection);
+            }
+        }
+    }
+
+    /// Sends `frame` to each member that passes `is_due`, up to 128 sockets per system call.
+    async fn send(
+        &mut self,
+        key: Key,
+        frame: &Bytes,
+        kind: FrameKind,
+        is_due: impl Fn(&Member) -> bool,
+        tables: &mut Tables,
+    ) {
+        let (cohort, now) = (&mut tables.watches.cohorts[key], Instant::now());
+        cohort.last_sent = now;
+        if frame.is_empty() {
+            return;
+        }
+        let (connections, mut copies) = (&mut tables.connections.slab, 0);
+        for (round, members) in cohort.members.chunks(VOLLEY_MAX.into()).enumerate() {
+            if round > 0 && round % VOLLEYS_PER_TURN == 0 {
+                tokio::task::yield_now().await;
+            }
+            let due = members.iter().filter(|member| is_due(member));
+            // A connection has at most one member in a cohort, so no socket is written twice.
+            let direct = due
+                .clone()
+                .filter_map(|member| connections[member.connection].direct());
+            self.volley.send(frame, direct, &mut self.results);
+            let mut results = self.results.drain(..);
+            for member in due {
+                let connection = &mut connections[member.connection];
+                let sent = match connection.direct().and_then(|_| results.next()) {
+                    Some(result) => connection.sent(&result, frame, now),
+                    None => connection.send(frame, now),
+                };
+                match sent {
+                    Sent::Accepted if connection.is_blocked() => {
+                        self.unsettled.push(member.connection)
+                    }
+                    Sent::Accepted => {}
+                    Sent::Blocked | Sent::Gone if connection.is_closing() => {}
+                    Sent::Blocked | Sent::Gone => self.behind.push(*member),
+                }
+                copies += u64::from(sent == Sent::Accepted);
+            }
+        }
+        let transport = cohort.encoder.format.name();
+        tables.shared.metrics.sent(transport, kind, copies);
+    }
+
+    /// Applies a gap or an end to each member that has not passed it on its own reader.
+    fn notify(&mut self, key: Key, status: &ReadStatus, before: &Cursor, tables: &mut Tables) {
+        let cursor = match status {
+            ReadStatus::Gap(_, cursor) | ReadStatus::Ended(cursor) => Some(cursor),
+            _ => None,
+        };
+        let members = &mut tables.watches.cohorts[key].members;
+        let window = Duration::from_millis(members.len().min(REFETCH_SPREAD_MAX_MS) as u64);
+        for member in members {
+            match cursor {
+                Some(at) if at.epoch == before.epoch && member.joined_at >= at.seq => continue,
+                // Its position may belong to the previous epoch.
+                Some(_) => member.joined_at = Seq::ZERO,
+                None => {}
+            }
+            self.behind.push(*member);
+        }
+        for member in self.behind.drain(..) {
+            if let Some(mut client) = tables.subscriber(member.connection).map(Client) {
+                client.handle_status(member.watch, status, window);
+                // Otherwise further gaps would pile up in its outbox.
+                if let Some(cursor) = cursor.filter(|_| client.0.connection.is_blocked()) {
+                    client.0.detach(member.watch, cursor);
+                }
+                self.unsettled.push(member.connection);
+            }
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! The life cycle of one connection: input, catching up, periodic checks and disconnection.
+
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+use gate::{Key, spread};
+use source::{Batch, Code, Fault, ReadStatus, Subscription};
+use sync::Session;
+
+use crate::arrival::{Stream, WebSocket};
+use crate::connection::Sent;
+use crate::format::Gap;
+use crate::lifetime::Disconnect;
+use crate::metrics::{End, FrameKind};
+use crate::shared::Shared;
+use crate::subscriber::Subscriber;
+use crate::watches::State;
+use crate::websocket;
+
+/// What one connection may do before the others have their turn.
+const FRAMES_PER_TURN: usize = 32;
+const READS_PER_TURN: usize = 16;
+
+/// Clients with a gap of their own are rarely alone, so their refetches are spread over this time.
+const REFETCH_SPREAD: Duration = Duration::from_secs(1);
+
+/// A stream's client cannot send signs of life, so its leases are renewed this often.
+const LEASE_RENEWAL: Duration = Duration::from_secs(10);
+
+/// The interval of permission checks that need I/O.
+const REVALIDATION: Duration = Duration::from_secs(60);
+
+/// The interval at which a connection's permissions are checked.
+pub(crate) fn check_interval(shared: &Shared, is_websocket: bool) -> Duration {
+    match shared.context.limits.streams.heartbeat {
+        heartbeat if is_websocket => heartbeat,
+        heartbeat => heartbeat.min(LEASE_RENEWAL),
+    }
+}
+
+/// Buffers that all connections of a worker share.
+pub(crate) struct Scratch {
+    pub(crate) batch: Batch,
+    pub(crate) input: Box<[u8]>,
+}
+
+/// Drives one connection. Every other method only queues output, and is followed by `poll`.
+pub(crate) struct Client<'a>(pub(crate) Subscriber<'a>);
+
+impl<'a> Client<'a> {
+    pub(crate) fn start_stream(&mut self, stream: Stream) {
+        let (io, format) = (&mut self.0, stream.format);
+        let (watch, start) = io.add(stream.subscription, format.clone(), &stream.since);
+        let retry = io.shared.context.reconnect_delay();
+        io.connection
+            .queue(|out| format.opening(&start, retry, out));
+        io.send_start(watch, &start, stream.last_event_id.as_deref());
+    }
+
+    /// Writes, reads and catches up as far as the socket allows. Returns true if work remains.
+    pub(crate) fn poll(&mut self, scratch: &mut Scratch) -> Result<bool, End> {
+        self.0.connection.waker().rearm();
+        flush(&mut self.0)?;
+        let read = self.with_websocket(|socket, io| read(socket, &mut scratch.input, io));
+        let has_input = read.transpose()?;
+        self.poll_revalidations();
+        let has_output = self.catch_up(&mut scratch.batch)?;
+        if self.0.connection.is_closing() || !self.0.connection.is_blocked() {
+            flush(&mut self.0)?;
+        }
+        if self.0.connection.is_closing() || has_input.is_none() {
+            self.0.connection.discard_input(&mut scratch.input)?;
+        }
+        Ok(has_output || has_input == Some(true))
+    }
+
+    pub(crate) fn handle_timer(&mut self, now: Instant) {
+        let (shared, peer) = (self.0.shared, self.0.connection.state_mut());
+        if let Some(disconnect) = peer.lifetime.expired(&shared.context) {
+            return self.disconnect(disconnect);
+        }
+        if now >= peer.next_check {
+            let interval = check_interval(shared, peer.websocket.is_some());
+            peer.next_check = shared.next_check(interval);
+            peer.checks_since_revalidation += 1;
+            let revalidate = interval * peer.checks_since_revalidation >= REVALIDATION;
+            self.check_permissions(revalidate);
+            self.keep_alive(now);
+        }
+        self.with_websocket(|socket, io| socket.session.handle_timeout(now, io));
+    }
+
+    /// Reauthorises every watch, and closes the connection if its token is no longer valid.
+    pub(crate) fn check_permissions(&mut self, revalidate: bool) {
+        let (access, peer) = (
+            self.0.shared.context.access(),
+            self.0.connection.state_mut(),
+        );
+        let is_valid = peer.credential.iter().all(|it| it.is_valid(&access));
+        if revalidate {
+            peer.checks_since_revalidation = 0;
+        }
+        for watch in self.0.watch_keys() {
+            match self.0.reauthorize(watch, &access) {
+                Err(code) => self.revoke(watch, code),
+                // On a WebSocket the subscription stays wanted: the client resumes it after it
+                // reconnects with a new token.
+                Ok(()) if !is_valid && self.0.connection.state().websocket.is_none() => {
+                    self.revoke(watch, Code::Unauthorized)
+                }
+                Ok(()) if is_valid && revalidate => self.0.revalidate(watch),
+                Ok(()) => {}
+            }
+        }
+        if !is_valid && !self.0.connection.is_closing() {
+            let watches = self.0.connection.state().watches.len();
+            self.0.shared.metrics.revoked.inc_by(watches as u64);
+            let fault = Fault::detailed(Code::Unauthorized, "the token has expired or was revoked");
+            self.with_websocket(|_, io| Session::reject_token(&fault, io));
+        }
+    }
+
+    /// Acts on the reason why a read for `watch` stopped. Refetches are spread over `window`.
+    pub(crate) fn handle_status(&mut self, watch: Key, status: &ReadStatus, window: Duration) {
+        let context = &self.0.shared.context;
+        match status {
+            ReadStatus::Idle | ReadStatus::More => {}
+            ReadStatus::Gap(reason, cursor) => {
+                let delay = spread(context.ticket(), window);
+                self.0.send_gap(watch, Gap::new(*reason, cursor, delay));
+            }
+            ReadStatus::Denied(code) => self.revoke(watch, *code),
+            ReadStatus::Ended(_) => self.disconnect(Disconnect::new("closed", None)),
+            ReadStatus::Closed => {
+                let delay = context
+                    .window(Instant::now())
+                    .returns_after(context.ticket());
+                self.disconnect(Disconnect::new("draining", Some(delay)));
+            }
+        }
+    }
+
+    /// Runs `run` if the connection is a WebSocket that is not closing.
+    pub(crate) fn with_websocket<T>(
+        &mut self,
+        run: impl FnOnce(&mut WebSocket, &mut Subscriber<'a>) -> T,
+    ) -> Option<T> {
+        let is_open = !self.0.connection.is_closing();
+        let slot = &mut self.0.connection.state_mut().websocket;
+        let mut socket = slot.take_if(|_| is_open)?;
+        let result = run(&mut socket, &mut self.0);
+        self.0.connection.state_mut().websocket = Some(socket);
+        Some(result)
+    }
+
+    /// Ends one subscription of a WebSocket, or a whole stream.
+    fn revoke(&mut self, watch: Key, code: Code) {
+        if self.0.connection.is_closing() {
+            return;
+        }
+        let ended = self.with_websocket(|socket, io| socket.session.handle_ended(watch, code, io));
+        if ended.is_none() {
+            self.disconnect(Disconnect::new("revoked", None));
+        }
+        self.0.revoke(watch);
+    }
+
+    /// Sends the reason and the position of each watch, and closes the connection.
+    fn disconnect(&mut self, disconnect: Disconnect) {
+        let delay = disconnect.retry_after.unwrap_or_default();
+        self.with_websocket(|socket, io| socket.session.disconnect(disconnect.reason, delay, io));
+        let io = &mut self.0;
+        if let [watch] = io.connection.state().watches[..] {
+            let (format, cursor) = (
+                &io.watches.encoder(watch).format,
+                io.watches.position(watch),
+            );
+            io.connection
+                .queue(|out| format.closing(&cursor, disconnect, out));
+        }
+        io.connection.close();
+    }
+
+    /// Sends the heartbeats that no cohort sends, and renews a stream's leases.
+    fn keep_alive(&mut self, now: Instant) {
+        let pinged = self.with_websocket(|socket, io| socket.session.handle_heartbeat(now, io));
+        let io = &mut self.0;
+        if pinged.is_none() {
+            io.leases().for_each(Subscription::renew_lease);
+        }
+        for watch in io.watch_keys() {
+            if let State::CatchingUp(reader) = &io.watches.slab[watch].state
+                && !io.connection.is_blocked()
+            {
+                let (encoder, cursor) = (io.watches.encoder(watch), reader.position());
+                io.connection
+                    .queue(|out| encoder.format.beat(&encoder.key.scopes, &cursor, out));
+            }
+        }
+    }
+
+    fn poll_revalidations(&mut self) {
+        for (watch, mut check) in std::mem::take(&mut self.0.connection.state_mut().revalidations) {
+            let mut cx = self.0.connection.waker().context();
+            if check.as_mut().poll(&mut cx).is_pending() {
+                let peer = self.0.connection.state_mut();
+                peer.revalidations.push((watch, check));
+            } else if let Err(code) = self.0.reauthorize(watch, &self.0.shared.context.access()) {
+                self.revoke(watch, code);
+            }
+        }
+    }
+
+    /// Delivers to the watches that have their own reader. Returns true if more is available.
+    fn catch_up(&mut self, batch: &mut Batch) -> Result<bool, End> {
+        let (mut index, mut frames) = (0, 0);
+        while let Some(&key) = self.0.connection.state().watches.get(index) {
+            let Subscriber {
+                connection,
+                watches,
+                shared,
+                ..
+            } = &mut self.0;
+            if connection.is_blocked() || frames == FRAMES_PER_TURN {
+                // The next turn starts after the watch that used up this one.
+                let keys = &mut connection.state_mut().watches;
+                keys.rotate_left(if frames > 0 { index + 1 } else { index });
+                return Ok(!connection.is_blocked());
+            }
+            let watch = &mut watches.slab[key];
+            let State::CatchingUp(reader) = &mut watch.state else {
+                index += 1;
+                continue;
+            };
+            let cohort = &watches.cohorts[watch.cohort];
+            let cohort_position = cohort.reader.position();
+            let mut status = ReadStatus::Idle;
+            connection.queue(|out| status = cohort.encoder.read(&mut **reader, shared, batch, out));
+            let (transport, copies) = (connection.state().transport, batch.span().is_some().into());
+            shared.metrics.sent(transport, FrameKind::Changes, copies);
+            if status == ReadStatus::Idle {
+                watches.go_live(key, &cohort_position);
+                index += 1;
+            } else {
+                self.handle_status(key, &status, REFETCH_SPREAD);
+                frames += 1;
+            }
+            flush(&mut self.0)?;
+        }
+        Ok(false)
+    }
+}
+
+/// Handles a WebSocket's input, but only while the client accepts the responses. Returns true if
+/// more may be available.
+fn read(socket: &mut WebSocket, scratch: &mut [u8], io: &mut Subscriber<'_>) -> Result<bool, End> {
+    socket.session.poll_pending(io);
+    for _ in 0..READS_PER_TURN {
+        if io.connection.is_blocked() {
+            return Ok(false);
+        }
+        match io.connection.poll_read(scratch) {
+            Poll::Pending => return Ok(false),
+            Poll::Ready(Ok([]) | Err(_)) => return Err(End::Left),
+            Poll::Ready(Ok(input)) => websocket::receive(socket, input, io),
+        }
+        flush(io)?;
+    }
+    Ok(true)
+}
+
+fn flush(io: &mut Subscriber<'_>) -> Result<(), End> {
+    match io.connection.flush(Instant::now()) {
+        Sent::Gone => Err(End::Left),
+        Sent::Accepted | Sent::Blocked => Ok(()),
+    }
+}

@@ -1,0 +1,61 @@
+//! A worker's connections and their timers.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use gate::{Alarm, Key, Schedule, Slab, Wakes};
+use source::{BoxFuture, Credential};
+
+use crate::arrival::{Permits, WebSocket};
+use crate::connection::Connection;
+use crate::lifetime::Lifetime;
+
+/// What a worker knows about the client on a connection.
+pub(crate) struct Peer {
+    /// The label in metrics.
+    pub(crate) transport: &'static str,
+    pub(crate) watches: Vec<Key>,
+    /// Taken out while the session runs.
+    pub(crate) websocket: Option<Box<WebSocket>>,
+    pub(crate) credential: Option<Box<Credential>>,
+    /// Permission checks in progress, by watch.
+    pub(crate) revalidations: Vec<(Key, BoxFuture<()>)>,
+    pub(crate) lifetime: Lifetime,
+    pub(crate) next_check: Instant,
+    pub(crate) checks_since_revalidation: u32,
+    pub(crate) is_deferred: bool,
+    pub(crate) alarm: Alarm,
+    pub(crate) _permits: Permits,
+}
+
+#[derive(Default)]
+pub(crate) struct Connections {
+    pub(crate) slab: Slab<Connection<Peer>>,
+    pub(crate) timers: Schedule<Key>,
+    pub(crate) wakes: Arc<Wakes>,
+    /// Connections with more work, to be polled after the others.
+    pub(crate) deferred: Vec<Key>,
+}
+
+impl Connections {
+    pub(crate) fn defer(&mut self, key: Key) {
+        if !std::mem::replace(&mut self.slab[key].state_mut().is_deferred, true) {
+            self.deferred.push(key);
+        }
+    }
+
+    /// Sets a connection's timer to its earliest deadline.
+    pub(crate) fn set_timer(&mut self, key: Key, stall: Duration) {
+        let connection = &mut self.slab[key];
+        let (timeout, is_closing) = (connection.timeout(stall), connection.is_closing());
+        let peer = connection.state_mut();
+        let mut at = peer.next_check.min(peer.lifetime.deadline());
+        if let Some(websocket) = &peer.websocket {
+            at = at.min(websocket.session.deadline());
+        }
+        if let Some((timeout, _)) = timeout {
+            at = if is_closing { timeout } else { at.min(timeout) };
+        }
+        self.timers.set(key, &mut peer.alarm, at);
+    }
+}

@@ -1,0 +1,210 @@
+//! Turns HTTP requests into connections of the workers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::available_parallelism;
+use std::time::Instant;
+
+use bytes::Bytes;
+use gate::Rate;
+use http_body_util::BodyExt;
+use hyper::upgrade::OnUpgrade;
+use hyper::{HeaderMap, Response, StatusCode};
+use hyper_util::rt::TokioIo;
+use prometheus_client::registry::Registry;
+use source::{Code, Fault, Principal, RETRY_SOON, Sources};
+use sync::Session;
+use tidings_http::Context;
+use tidings_http::admission::Admitted;
+use tidings_http::answer::{self, Answer};
+use tidings_http::held::{self, Held};
+use tokio::sync::{mpsc, watch};
+use tracing::debug;
+use wire::limits::SYNC_FRAME_LEN_MAX;
+use wire::websocket::Decoder;
+
+use crate::arrival::{Arrival, Permits, Protocol, Stream, WebSocket};
+use crate::body::BodyPipe;
+use crate::io::Io;
+use crate::metrics::StreamMetrics;
+use crate::shared::Shared;
+use crate::worker::Worker;
+
+/// Connections that may wait for one worker: a reconnect storm during one long broadcast. Further
+/// ones are closed, and reconnect.
+const ARRIVALS_MAX: usize = 4_096;
+
+/// The delivery tasks of one listener.
+#[derive(Debug)]
+pub struct Fanout {
+    shared: Arc<Shared>,
+    sessions: Arc<sync::Config>,
+    workers: Vec<mpsc::Sender<Arrival>>,
+    next_worker: AtomicUsize,
+}
+
+impl Fanout {
+    /// Spawns the workers, which end when the listener stops or this is dropped.
+    pub fn start(context: Arc<Context>, sources: Sources, registry: &mut Registry) -> Arc<Self> {
+        let limits = &context.limits.streams;
+        let sessions = Arc::new(sync::Config {
+            sources,
+            frames: Rate {
+                per_second: limits.frames_per_second,
+                burst: limits.frames_burst,
+            },
+            heartbeat: limits.heartbeat,
+            hello_timeout: limits.hello_timeout,
+            idle_timeout: limits.idle_timeout,
+            min_gap_max: limits.min_gap_max,
+            subscriptions: limits.watches_per_socket,
+        });
+        let shared = Arc::new(Shared {
+            context,
+            metrics: StreamMetrics::register(registry),
+            build: watch::Sender::new(None),
+        });
+        let spawn = |_| {
+            let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
+            // The worker yields by itself. A poll budget would make it visit sockets twice.
+            let run = Worker::new(shared.clone()).run(arrivals);
+            tokio::spawn(tokio::task::unconstrained(run));
+            sender
+        };
+        // One core is left for requests. A worker on every core delays the next publish by a whole
+        // broadcast, and costs 10% more per copy.
+        let cores = available_parallelism().map_or(1, usize::from);
+        Arc::new(Self {
+            workers: (1..cores.max(2)).map(spawn).collect(),
+            shared,
+            sessions,
+            next_worker: AtomicUsize::new(0),
+        })
+    }
+
+    /// Responds with `response` and continues its body with `stream`. The subscription is open
+    /// before the client receives the headers. With `take_socket`, the worker takes over the TCP
+    /// socket.
+    pub async fn stream(
+        self: &Arc<Self>,
+        stream: Stream,
+        response: Response<Bytes>,
+        admitted: Admitted,
+        take_socket: bool,
+    ) -> Result<Answer, Fault> {
+        let (protocol, permits) = (Protocol::Stream(Box::new(stream)), self.permits(admitted));
+        let (head, preface) = response.into_parts();
+        if take_socket {
+            return Ok(self.take_socket(head.status, head.headers, preface, protocol, permits));
+        }
+        let (writer, body) = BodyPipe::pair();
+        self.assign(Arrival {
+            io: Io::Body(writer),
+            input: Bytes::new(),
+            output: preface.into(),
+            protocol,
+            permits,
+        });
+        match body.started().await {
+            true => Ok(Response::from_parts(head, body.boxed_unsync()).into()),
+            false => Err(Fault::new(Code::Busy).retry_after(RETRY_SOON)),
+        }
+    }
+
+    /// Completes a WebSocket handshake with `headers` and runs a sync session. Without `upgrade`,
+    /// the worker takes over the TCP socket.
+    pub fn websocket(
+        self: &Arc<Self>,
+        principal: Principal,
+        build: Option<&str>,
+        headers: HeaderMap,
+        admitted: Admitted,
+        upgrade: Option<OnUpgrade>,
+    ) -> Answer {
+        let (credential, client) = (
+            principal.credential(),
+            self.shared.context.client(principal),
+        );
+        let socket = Box::new(WebSocket {
+            decoder: Decoder::new(SYNC_FRAME_LEN_MAX),
+            session: Session::new(self.sessions.clone(), client, build, Instant::now()),
+        });
+        let protocol = Protocol::WebSocket(socket, credential);
+        let (status, permits) = (StatusCode::SWITCHING_PROTOCOLS, self.permits(admitted));
+        let Some(upgrade) = upgrade else {
+            return self.take_socket(status, headers, Bytes::new(), protocol, permits);
+        };
+        let fanout = self.clone();
+        self.shared.context.connections.spawn(async move {
+            match upgrade.await {
+                Ok(upgraded) => fanout.assign(Arrival {
+                    io: Io::Upgraded(Box::new(TokioIo::new(upgraded))),
+                    input: Bytes::new(),
+                    output: Vec::new(),
+                    protocol,
+                    permits,
+                }),
+                Err(error) => debug!(%error, "WebSocket upgrade failed"),
+            }
+        });
+        answer::bare(status, headers).into()
+    }
+
+    /// Sets the application's current build. Sessions that run another one are notified.
+    pub fn set_build(&self, build: Option<&str>) {
+        let replace = |current: &mut Option<Arc<str>>| {
+            std::mem::replace(current, build.map(Arc::from)).as_deref() != build
+        };
+        self.shared.build.send_if_modified(replace);
+    }
+
+    /// What clients can subscribe to.
+    pub fn sources(&self) -> &Sources {
+        &self.sessions.sources
+    }
+
+    /// The `tidings_stream_*` metrics.
+    pub fn metrics(&self) -> &StreamMetrics {
+        &self.shared.metrics
+    }
+
+    fn permits(&self, mut admitted: Admitted) -> Permits {
+        admitted.begin();
+        Permits {
+            _connection: None,
+            _drain: self.shared.context.held.token(),
+            _stream: admitted,
+        }
+    }
+
+    fn take_socket(
+        self: &Arc<Self>,
+        status: StatusCode,
+        mut headers: HeaderMap,
+        preface: Bytes,
+        protocol: Protocol,
+        mut permits: Permits,
+    ) -> Answer {
+        let fanout = self.clone();
+        Answer::Hold(Box::new(move |held: Held| {
+            headers.extend(held.headers);
+            permits._connection = Some((held.place, held.seat));
+            let mut output = held::response_head(status, &headers);
+            output.extend_from_slice(&preface);
+            fanout.assign(Arrival {
+                io: Io::plain(held.io),
+                input: held.read_buf,
+                output,
+                protocol,
+                permits,
+            });
+        }))
+    }
+
+    fn assign(&self, arrival: Arrival) {
+        let index = self.next_worker.fetch_add(1, Ordering::Relaxed) % self.workers.len();
+        if self.workers[index].try_send(arrival).is_err() {
+            self.shared.metrics.turned_away.inc();
+        }
+    }
+}

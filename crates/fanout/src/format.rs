@@ -1,0 +1,248 @@
+//! How items, heartbeats and gaps are encoded on each transport.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use source::{Batch, Kind, Scopes, Snapshot, Start};
+use sync::frames::{self, encode, millis};
+use wire::{Cursor, GapReason, NoticeRecord, sse, websocket, with_scope};
+
+use crate::lifetime::Disconnect;
+
+/// An encoding of a watch. Methods append to `out`.
+///
+/// A cohort uses the format of its first member, so any setting besides the name must be part of
+/// the subscription's share key.
+pub trait Format: Debug + Send + Sync {
+    /// The transport's label in metrics.
+    fn name(&self) -> &'static str;
+
+    /// Encodes a batch that leads to the position `after`.
+    fn batch(&self, scopes: &Scopes, batch: &Batch, after: &Cursor, out: &mut Vec<u8>);
+
+    /// Encodes a heartbeat, if the format has one.
+    fn beat(&self, scopes: &Scopes, cursor: &Cursor, out: &mut Vec<u8>);
+
+    /// Encodes a gap. If the format cannot express one, it appends nothing and the stream ends.
+    fn gap(&self, scopes: &Scopes, gap: &Gap<'_>, out: &mut Vec<u8>);
+
+    /// Encodes the first bytes of a stream, which precede an initial gap or snapshot.
+    fn opening(&self, _start: &Start, _retry: Duration, _out: &mut Vec<u8>) {}
+
+    /// Encodes the initial state of a scope.
+    fn snapshot(&self, _scope: &str, _snapshot: &Snapshot, _out: &mut Vec<u8>) {}
+
+    /// Encodes the last bytes of a stream.
+    fn closing(&self, _cursor: &Cursor, _disconnect: Disconnect, _out: &mut Vec<u8>) {}
+
+    /// The heartbeat interval, if it differs from the server's.
+    fn heartbeat(&self) -> Option<Duration> {
+        None
+    }
+}
+
+/// A gap to report.
+#[derive(Clone, Copy, Debug)]
+pub struct Gap<'a> {
+    /// Why items were lost.
+    pub reason: GapReason,
+    /// Delivery continues after this cursor.
+    pub cursor: &'a Cursor,
+    /// How long the client should wait before it fetches the current state.
+    pub delay_ms: Option<u64>,
+    /// Where it can fetch that.
+    pub catch_up: Option<&'a str>,
+    /// The `Last-Event-ID` that could not be resumed from.
+    pub last_event_id: Option<&'a str>,
+}
+
+impl<'a> Gap<'a> {
+    pub(crate) fn new(reason: GapReason, cursor: &'a Cursor, delay: Duration) -> Self {
+        Self {
+            reason,
+            cursor,
+            delay_ms: Some(millis(delay)).filter(|ms| *ms > 0),
+            catch_up: None,
+            last_event_id: None,
+        }
+    }
+}
+
+/// The formats of `/v1/watch`: one JSON record per item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Records {
+    /// Newline-delimited JSON.
+    Ndjson,
+    /// Server-sent events.
+    Sse,
+}
+
+impl Records {
+    fn record(self, name: &'static str, id: Option<&Cursor>, json: &[u8], out: &mut Vec<u8>) {
+        match self {
+            Self::Ndjson => {
+                out.extend_from_slice(json);
+                out.push(b'\n');
+            }
+            Self::Sse => sse::event(name, id, str::from_utf8(json).expect("JSON is UTF-8"), out),
+        }
+    }
+
+    fn notice(self, name: &'static str, id: &Cursor, notice: &NoticeRecord<'_>, out: &mut Vec<u8>) {
+        let json = encode(|json| notice.encode_into(json));
+        self.record(name, Some(id), &json, out);
+    }
+}
+
+impl Format for Records {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Ndjson => "ndjson",
+            Self::Sse => "sse",
+        }
+    }
+
+    fn batch(&self, scopes: &Scopes, batch: &Batch, _: &Cursor, out: &mut Vec<u8>) {
+        let mut json = Vec::new();
+        for item in batch.iter() {
+            json.clear();
+            with_scope(&item.data, &scopes[item.scope], &mut json);
+            let name = match item.kind {
+                Kind::Change(name) | Kind::Frame(name) => name,
+                Kind::Event => "event",
+            };
+            self.record(name, Some(&item.cursor), &json, out);
+        }
+    }
+
+    fn beat(&self, _: &Scopes, cursor: &Cursor, out: &mut Vec<u8>) {
+        self.notice("beat", cursor, &NoticeRecord::Beat { cursor }, out);
+    }
+
+    fn gap(&self, scopes: &Scopes, gap: &Gap<'_>, out: &mut Vec<u8>) {
+        let notice = NoticeRecord::Gap {
+            cursor: Some(gap.cursor),
+            reason: Some(gap.reason),
+            delay_ms: gap.delay_ms,
+            catch_up: gap.catch_up,
+            // A gap without a scope applies to all of them.
+            scope: (scopes.len() == 1).then_some(&*scopes[0]),
+        };
+        self.notice("gap", gap.cursor, &notice, out);
+    }
+
+    fn opening(&self, start: &Start, retry: Duration, out: &mut Vec<u8>) {
+        if *self == Self::Sse {
+            sse::retry(retry, out);
+            sse::comment("", out);
+        }
+        if start.gap.is_none() {
+            self.beat(&[], &start.cursor, out);
+        }
+    }
+
+    fn snapshot(&self, scope: &str, snapshot: &Snapshot, out: &mut Vec<u8>) {
+        let json = encode(|json| with_scope(&snapshot.data, scope, json));
+        self.record(snapshot.kind, None, &json, out);
+    }
+
+    fn closing(&self, cursor: &Cursor, disconnect: Disconnect, out: &mut Vec<u8>) {
+        if let (Self::Sse, Some(retry)) = (self, disconnect.retry_after) {
+            sse::retry(retry, out);
+        }
+        let notice = NoticeRecord::Closing {
+            cursor,
+            reason: disconnect.reason,
+            retry_after_ms: disconnect.retry_after.map(millis),
+        };
+        self.notice("closing", cursor, &notice, out);
+    }
+}
+
+/// Sync frames in WebSocket text messages. The session opens and closes the connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SyncFrames;
+
+impl Format for SyncFrames {
+    fn name(&self) -> &'static str {
+        "websocket"
+    }
+
+    fn batch(&self, scopes: &Scopes, batch: &Batch, after: &Cursor, out: &mut Vec<u8>) {
+        frames::batch(&scopes[0], batch, after, |json| websocket::text(json, out));
+    }
+
+    fn beat(&self, scopes: &Scopes, cursor: &Cursor, out: &mut Vec<u8>) {
+        let json = encode(|json| wire::sync::beat([(&*scopes[0], cursor)], json));
+        websocket::text(&json, out);
+    }
+
+    fn gap(&self, scopes: &Scopes, gap: &Gap<'_>, out: &mut Vec<u8>) {
+        let frame = wire::sync::Gap {
+            scope: &scopes[0],
+            reason: gap.reason,
+            cursor: Some(gap.cursor),
+            delay_ms: gap.delay_ms,
+            catch_up: gap.catch_up,
+        };
+        websocket::text(&encode(|json| frame.encode_into(json)), out);
+    }
+
+    fn snapshot(&self, scope: &str, snapshot: &Snapshot, out: &mut Vec<u8>) {
+        let json = encode(|json| frames::typed(snapshot.kind, scope, &snapshot.data, json));
+        websocket::text(&json, out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use source::Item;
+
+    use super::*;
+
+    const CHANGES: [Kind; 2] = [Kind::Change("publish"), Kind::Change("append")];
+
+    fn encoded(format: &dyn Format, kinds: &[Kind]) -> String {
+        let mut batch = Batch::default();
+        for (seq, &kind) in (1..).zip(kinds) {
+            batch.push(Item {
+                kind,
+                cursor: format!("e:{seq}").parse().unwrap(),
+                data: format!("{{\"n\":{seq}}}").into(),
+                scope: 0,
+            });
+        }
+        let after = "e:9".parse().unwrap();
+        let bytes = encode(|out| format.batch(&["doc:/".into()], &batch, &after, out));
+        String::from_utf8_lossy(&bytes).into_owned()
+    }
+
+    #[test]
+    fn streams_have_one_record_per_change() {
+        assert_eq!(
+            encoded(&Records::Sse, &CHANGES),
+            "event: publish\nid: e-1\ndata: {\"n\":1,\"scope\":\"doc:/\"}\n\n\
+             event: append\nid: e-2\ndata: {\"n\":2,\"scope\":\"doc:/\"}\n\n"
+        );
+        assert_eq!(
+            encoded(&Records::Ndjson, &CHANGES),
+            "{\"n\":1,\"scope\":\"doc:/\"}\n{\"n\":2,\"scope\":\"doc:/\"}\n"
+        );
+    }
+
+    #[test]
+    fn websockets_have_one_frame_per_run_of_one_kind() {
+        assert_eq!(
+            encoded(&SyncFrames, &CHANGES).trim_start_matches(|c| c != '{'),
+            r#"{"t":"changes","scope":"doc:/","cursor":"e:9","changes":[{"n":1},{"n":2}]}"#
+        );
+        let (event, presence) = (Kind::Event, Kind::Frame("presence"));
+        let frames = encoded(&SyncFrames, &[event, presence, event, event]);
+        let expected = [
+            r#"{"t":"events","scope":"doc:/","cursor":"e:1","events":[{"n":1}]}"#,
+            r#"{"t":"presence","n":2,"scope":"doc:/"}"#,
+            r#"{"t":"events","scope":"doc:/","cursor":"e:9","events":[{"n":3},{"n":4}]}"#,
+        ];
+        assert!(expected.map(|it| frames.find(it).expect(it)).is_sorted());
+    }
+}

@@ -1,0 +1,29 @@
+//! The state that all workers of a listener share.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tidings_http::Context;
+use tokio::sync::watch;
+
+use crate::metrics::StreamMetrics;
+
+/// Connection checks are grouped at this interval: a wake-up for each would cost more than it does.
+const CHECK_GRANULARITY: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) context: Arc<Context>,
+    pub(crate) metrics: StreamMetrics,
+    /// The application's current build.
+    pub(crate) build: watch::Sender<Option<Arc<str>>>,
+}
+
+impl Shared {
+    /// The time of a connection's next check, at most `interval` from now.
+    pub(crate) fn next_check(&self, interval: Duration) -> Instant {
+        let at = Instant::now() + self.context.jittered(interval);
+        let step = CHECK_GRANULARITY.min(interval / 8).as_nanos().max(1);
+        at - Duration::from_nanos(((at - self.context.started).as_nanos() % step) as u64)
+    }
+}

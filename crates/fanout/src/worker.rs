@@ -1,0 +1,225 @@
+//! The event loop of one delivery task.
+//!
+//! Events are handled in order of urgency: changes of the grants and drains first, then timers, so
+//! that a revocation takes effect on time under any load.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Instant;
+
+use gate::{Alarm, Key};
+use source::Batch;
+use tidings_http::Signal;
+use tokio::sync::mpsc;
+use tokio::time::sleep_until;
+
+use crate::arrival::{Arrival, Protocol};
+use crate::broadcast::Broadcaster;
+use crate::client::{Client, Scratch, check_interval};
+use crate::connection::Connection;
+use crate::connections::{Connections, Peer};
+use crate::format::{Format, SyncFrames};
+use crate::lifetime::Lifetime;
+use crate::metrics::End;
+use crate::shared::Shared;
+use crate::subscriber::Tables;
+use crate::watches::{Owner, Watches};
+use crate::websocket;
+
+/// New connections per turn.
+const ARRIVALS_PER_TURN: usize = 256;
+
+const READ_BYTES: usize = 16 << 10;
+
+pub(crate) struct Worker {
+    tables: Tables,
+    broadcaster: Broadcaster,
+    scratch: Scratch,
+}
+
+impl Worker {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self {
+            tables: Tables {
+                shared,
+                connections: Connections::default(),
+                watches: Watches::new(),
+            },
+            broadcaster: Broadcaster::new(),
+            scratch: Scratch {
+                batch: Batch::default(),
+                input: vec![0; READ_BYTES].into(),
+            },
+        }
+    }
+
+    /// Serves until the listener stops. Dropping the future drops its connections.
+    pub(crate) async fn run(mut self, mut arrivals: mpsc::Receiver<Arrival>) {
+        let shared = self.tables.shared.clone();
+        let (wakes, outlet) = (
+            self.tables.connections.wakes.clone(),
+            self.tables.watches.outlet.clone(),
+        );
+        let (mut signal, mut build) = (shared.context.signal.subscribe(), shared.build.subscribe());
+        let mut seen = *signal.borrow_and_update();
+        let mut stopping = pin!(shared.context.stopping.cancelled());
+        let mut timer = pin!(sleep_until(Instant::now().into()));
+        let (mut tokens, mut woken, mut arrived) = (Vec::new(), Vec::new(), Vec::new());
+        loop {
+            let (connections, watches) = (&self.tables.connections, &self.tables.watches);
+            let has_deferred = !connections.deferred.is_empty() || !watches.deferred.is_empty();
+            let deadlines = [connections.timers.next(), watches.timers.next()];
+            let deadline = deadlines.into_iter().flatten().min().map(Into::into);
+            if let Some(deadline) = deadline.filter(|at| *at != timer.deadline()) {
+                timer.as_mut().reset(deadline);
+            }
+            tokio::select! {
+                biased;
+                () = &mut stopping => return,
+                _ = signal.changed() => {
+                    let previous = std::mem::replace(&mut seen, *signal.borrow_and_update());
+                    self.handle_signal(seen, previous);
+                }
+                _ = build.changed() => self.drive_all(|client| {
+                    client.with_websocket(|socket, io| socket.session.handle_build(io));
+                }),
+                () = &mut timer, if deadline.is_some() => self.handle_timers().await,
+                () = wakes.named(&outlet, &mut tokens, &mut woken) => {}
+                count = arrivals.recv_many(&mut arrived, ARRIVALS_PER_TURN) => match count {
+                    0 => return,
+                    _ => arrived.drain(..).for_each(|arrival| self.accept(arrival)),
+                },
+                () = tokio::task::yield_now(), if has_deferred => self.run_deferred().await,
+            }
+            for token in tokens.drain(..) {
+                match self.tables.watches.owners.get(&token).copied() {
+                    Some(Owner::Cohort(key)) => {
+                        self.broadcaster.deliver(key, &mut self.tables).await
+                    }
+                    Some(Owner::Connection(key)) => woken.push(key),
+                    None => {}
+                }
+            }
+            woken.append(&mut self.broadcaster.unsettled);
+            woken.drain(..).for_each(|key| self.drive(key, |_| {}));
+        }
+    }
+
+    fn accept(&mut self, arrival: Arrival) {
+        let (shared, connections) = (&self.tables.shared, &mut self.tables.connections);
+        let (credential, stream, websocket) = match arrival.protocol {
+            Protocol::Stream(mut stream) => (stream.credential.take(), Some(stream), None),
+            Protocol::WebSocket(socket, credential) => (credential, None, Some(socket)),
+        };
+        let (transport, deadline) = match &stream {
+            Some(stream) => (stream.format.name(), stream.deadline),
+            None => (SyncFrames.name(), None),
+        };
+        let mut lifetime = Lifetime::new(&shared.context, deadline);
+        lifetime.observe(&shared.context, shared.context.phase());
+        let peer = Peer {
+            transport,
+            watches: Vec::new(),
+            next_check: shared.next_check(check_interval(shared, websocket.is_some())),
+            websocket,
+            credential: credential.map(Box::new),
+            revalidations: Vec::new(),
+            lifetime,
+            checks_since_revalidation: 0,
+            is_deferred: false,
+            alarm: Alarm::default(),
+            _permits: arrival.permits,
+        };
+        shared.metrics.opened(transport);
+        let connect = |key| Connection::new(arrival.io, connections.wakes.waker(key), peer);
+        let key = connections.slab.insert_with(connect);
+        self.drive(key, |client| {
+            client.0.connection.queue(|out| *out = arrival.output);
+            if let Some(stream) = stream {
+                client.start_stream(*stream);
+            }
+            // The grants may have changed since the request was authorised.
+            client.check_permissions(false);
+            client.with_websocket(|socket, io| websocket::receive(socket, &arrival.input, io));
+        });
+    }
+
+    fn handle_signal(&mut self, signal: Signal, previous: Signal) {
+        self.drive_all(|client| {
+            let lifetime = &mut client.0.connection.state_mut().lifetime;
+            lifetime.observe(&client.0.shared.context, signal.phase);
+            if signal.grants != previous.grants {
+                client.check_permissions(true);
+            }
+        });
+    }
+
+    async fn handle_timers(&mut self) {
+        let (now, stall) = (
+            Instant::now(),
+            self.tables.shared.context.limits.write_stall,
+        );
+        while let Some(key) = self.tables.connections.timers.pop(now) {
+            let connection = &mut self.tables.connections.slab[key];
+            connection.state_mut().alarm = Alarm::default();
+            match connection.timeout(stall) {
+                Some((at, end)) if at <= now => self.remove(key, end),
+                _ => self.drive(key, |client| client.handle_timer(now)),
+            }
+        }
+        while let Some(key) = self.tables.watches.timers.pop(now) {
+            self.tables.watches.cohorts[key].alarm = Alarm::default();
+            self.broadcaster.handle_timer(key, &mut self.tables).await;
+        }
+    }
+
+    async fn run_deferred(&mut self) {
+        for key in std::mem::take(&mut self.tables.watches.deferred) {
+            if let Some(cohort) = self.tables.watches.cohorts.get_mut(key) {
+                cohort.is_deferred = false;
+                self.broadcaster.deliver(key, &mut self.tables).await;
+            }
+        }
+        for key in std::mem::take(&mut self.tables.connections.deferred) {
+            self.drive(key, |it| it.0.connection.state_mut().is_deferred = false);
+        }
+    }
+
+    /// Applies `event` to a connection, polls it, and then schedules or removes it.
+    fn drive(&mut self, key: Key, event: impl FnOnce(&mut Client<'_>)) {
+        let Some(mut client) = self.tables.subscriber(key).map(Client) else {
+            return;
+        };
+        event(&mut client);
+        match client.poll(&mut self.scratch) {
+            Ok(true) => self.tables.connections.defer(key),
+            Ok(false) => {}
+            Err(end) => return self.remove(key, end),
+        }
+        let stall = self.tables.shared.context.limits.write_stall;
+        self.tables.connections.set_timer(key, stall);
+    }
+
+    fn drive_all(&mut self, event: impl Fn(&mut Client<'_>)) {
+        for key in self.tables.connections.slab.keys().collect::<Vec<_>>() {
+            self.drive(key, &event);
+        }
+    }
+
+    fn remove(&mut self, key: Key, end: End) {
+        if let Some(mut subscriber) = self.tables.subscriber(key) {
+            for watch in std::mem::take(&mut subscriber.connection.state_mut().watches) {
+                subscriber.remove(watch);
+            }
+        }
+        let (connections, metrics) = (&mut self.tables.connections, &self.tables.shared.metrics);
+        if let Some(mut connection) = connections.slab.remove(key) {
+            if end == End::Stalled && connection.is_closing() {
+                metrics.unsent_closings.inc();
+            }
+            let peer = connection.state_mut();
+            connections.timers.clear(key, &mut peer.alarm);
+            metrics.closed(peer.transport, end);
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The listener in front of back ends.
+//!
+//! A request is passed on as it came, but for what only a proxy may say. What the answer's head
+//! instructs is taken out of it whatever becomes of it, and so are such fields in early hints and
+//! trailers, where they instruct nothing. An answer that can't be had is a refusal
+//! like those of the API, as a stream that ends and asks to come back where a stream was wanted:
+//! an EventSource would give up for ever on a 502 (T10).
+
+use std::sync::Arc;
+
+use holds::{Hold, Instruction, Mode};
+use hyper::body::Incoming;
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
+use hyper::http::response::Parts;
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
+use proxy::{Interim, Tunnel};
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer, Body};
+use tidings_http::call::Peer;
+use tidings_http::held::{Held, Link, response_head};
+use tidings_http::router::{error_response, wants_sse};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+use crate::config::{Front, SignedUrls};
+use crate::state::HoldProxy;
+use crate::upstream::{Asked, collect, reply, told};
+use crate::{present, response, session, signed, socket, stream, trust};
+
+/// Responds to a request on the proxy listener. Never returns if it takes the socket.
+pub async fn serve(
+    state: Arc<HoldProxy>,
+    peer: Peer,
+    link: Arc<Link>,
+    mut request: Request<Incoming>,
+) -> Response<Body> {
+    let (front, wants_sse) = (&state.front, wants_sse(request.headers()));
+    let has_it = |urls: &&SignedUrls| urls.has(request.uri().path());
+    let signed = front.signed_urls.as_ref().filter(has_it);
+    let (answered, common) = match signed {
+        Some(urls) => {
+            // Elsewhere a back end says which pages may see its answers.
+            let cors = state.context.origins.fields(request.headers());
+            let asked = Asked::new(peer, &link, &mut request);
+            (signed::open(&state, urls, &asked, &cors).await, cors)
+        }
+        None => (
+            pass_on(&state, front, peer, &link, request).await,
+            HeaderMap::new(),
+        ),
+    };
+    let status = answered
+        .as_ref()
+        .map_or_else(|fault| fault.code.status(), Answer::status);
+    state.context.metrics.answered("front", status.as_u16());
+    let answer = answered.unwrap_or_else(|fault| error_response(&state.context, &fault, wants_sse));
+    answer.finish(&link, common).await
+}
+
+async fn pass_on(
+    state: &Arc<HoldProxy>,
+    front: &Front,
+    peer: Peer,
+    link: &Link,
+    mut request: Request<Incoming>,
+) -> Result<Answer, Fault> {
+    if trust::is_internal(request.uri().path()) {
+        return Err(Code::NotFound.into());
+    }
+    trust::vouch(front, request.headers_mut(), state.context.now());
+    let asked = Asked::new(peer, link, &mut request);
+    if socket::is_over_http(front, &asked) {
+        return socket::open_over_http(state, &asked).await;
+    }
+    if let Some(aside) = asked.aside.clone() {
+        let tell = Interim::new(move |status, headers| {
+            let mut headers = headers.clone();
+            Instruction::strip(&mut headers);
+            aside.say(status, &headers);
+        });
+        request.extensions_mut().insert(tell);
+    }
+    let forwarded = front
+        .proxy
+        .forward(request, &asked.client)
+        .await
+        .map_err(|failure| told(&failure))?;
+    let (mut head, body) = forwarded.response.into_parts();
+    let refused = |fault: holds::Fault| {
+        let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
+        warn!(back_end, path, %fault, "invalid hold instruction from the backend");
+        Fault::detailed(Code::BadInstruction, fault.to_string())
+    };
+    let instruction = Instruction::take(head.status, &mut head.headers).map_err(refused)?;
+    if let Some(tunnel) = forwarded.upgrade {
+        return splice(state, &asked, head, tunnel);
+    }
+    let (hold, body) = match instruction {
+        Instruction::Pass => return Ok(asked.pass(head, body)),
+        Instruction::Void(fault) => {
+            let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
+            warn!(back_end, path, %fault, "hold instruction ignored; forwarding the response");
+            return Ok(asked.pass(head, body));
+        }
+        Instruction::InBody if asked.method == Method::HEAD => {
+            // Its head is that of the instruction.
+            head.headers.remove(CONTENT_TYPE);
+            head.headers.remove(CONTENT_LENGTH);
+            return Ok(reply(head, answer::nothing()));
+        }
+        Instruction::InBody => {
+            let json = collect(body).await?;
+            let (hold, carried) = Hold::from_body(&json).map_err(refused)?;
+            head.status = carried.status.code;
+            present::reason(&mut head, carried.status.reason.as_deref());
+            head.headers = carried.headers;
+            // What is said there of the connection is not known there.
+            proxy::strip_hops(&mut head.headers);
+            head.headers.remove(CONTENT_LENGTH);
+            match hold {
+                Some(hold) => (hold, stream::Words::Whole(carried.body)),
+                None => return Ok(reply(head, answer::whole(carried.body))),
+            }
+        }
+        Instruction::Hold(hold) => (*hold, stream::Words::Coming(body)),
+    };
+    keep(state, &asked, head, body, hold).await
+}
+
+/// Holds what `hold` says, or answers where nothing is to be held.
+async fn keep(
+    state: &Arc<HoldProxy>,
+    asked: &Asked,
+    mut head: Parts,
+    body: stream::Words,
+    hold: Hold,
+) -> Result<Answer, Fault> {
+    present::dress(&mut head, &hold);
+    let is_stream = matches!(hold.mode, Mode::Link | Mode::Stream);
+    if asked.method == Method::HEAD || is_stream && !present::has_body(head.status) {
+        return Ok(reply(head, answer::nothing()));
+    }
+    match hold.mode {
+        Mode::Link if hold.next.is_none() => Ok(reply(head, body.into_body())),
+        Mode::Response => response::hold(state, asked, head, body, hold).await,
+        Mode::Stream if hold.is_plain() => stream::hold(state, asked, head, body, hold).await,
+        Mode::Link | Mode::Stream => session::hold(state, asked, head, body, hold).await,
+        Mode::Socket => socket::hold(state, asked, &head.headers, hold),
+    }
+}
+
+/// Joins the client's connection with that of a back end which switched protocols.
+fn splice(
+    state: &Arc<HoldProxy>,
+    asked: &Asked,
+    head: Parts,
+    tunnel: Tunnel,
+) -> Result<Answer, Fault> {
+    let tracker = state.context.connections.clone();
+    let stopping = state.context.stopping.clone();
+    if asked.can_be_held {
+        return Ok(Answer::Hold(Box::new(move |held: Held| {
+            tracker.spawn(async move {
+                let Held {
+                    mut io,
+                    read_buf,
+                    place,
+                    seat,
+                    ..
+                } = held;
+                let words = response_head(head.status, &head.headers);
+                let mut tunnel = tunnel;
+                let is_begun =
+                    io.write_all(&words).await.is_ok() && tunnel.write_all(&read_buf).await.is_ok();
+                if is_begun {
+                    join(tunnel, io, &stopping).await;
+                }
+                drop((place, seat));
+            });
+        })));
+    }
+    let Some(upgrade) = asked.upgrade.clone() else {
+        return Err(Fault::detailed(
+            Code::BackEndBroken,
+            "unexpected 101 Switching Protocols",
+        ));
+    };
+    tracker.spawn(async move {
+        match upgrade.await {
+            Ok(upgraded) => join(tunnel, TokioIo::new(upgraded), &stopping).await,
+            Err(error) => debug!(%error, "connection upgrade failed"),
+        }
+    });
+    Ok(reply(head, answer::nothing()))
+}
+
+/// Carries both directions of a tunnel until it is over or the server stops.
+async fn join(
+    tunnel: Tunnel,
+    client: impl AsyncRead + AsyncWrite + Unpin,
+    stopping: &CancellationToken,
+) {
+    tokio::select! {
+        spliced = tunnel.splice(client) => {
+            if let Err(error) = spliced {
+                debug!(%error, "proxy tunnel failed");
+            }
+        }
+        () = stopping.cancelled() => {}
+    }
+}

@@ -1,0 +1,139 @@
+//! Requests that are held until there is an answer for them.
+//!
+//! [`holds::Waiting`] decides. Each answer but the back end's own carries the position after it in
+//! `Tidings-Cursor`: a client that sends it back as `Last-Event-ID` or `?since=` misses nothing
+//! between two requests. `Tidings-Gap` says why something may be missing all the same.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fanout::Lifetime;
+use feed::Outlet;
+use holds::{Answered, Dialect, Hold, Instruction, Reply, Terms, Waiting};
+use hyper::header::{
+    CONTENT_ENCODING, CONTENT_LENGTH, ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED,
+};
+use hyper::http::response;
+use hyper::{Response, StatusCode};
+use source::Fault;
+use tidings_http::answer::{self, Answer};
+use tokio::time::{sleep, sleep_until};
+use wire::GapReason;
+
+use crate::present;
+use crate::state::{HoldProxy, due};
+use crate::stream::{Words, is_sse, presented};
+use crate::upstream::Asked;
+
+const CURSOR: HeaderName = HeaderName::from_static("tidings-cursor");
+const GAP: HeaderName = HeaderName::from_static("tidings-gap");
+
+/// Holds a request until it is answered. Dropping the future ends the hold.
+pub(super) async fn hold(
+    state: &Arc<HoldProxy>,
+    asked: &Asked,
+    head: response::Parts,
+    words: Words,
+    hold: Hold,
+) -> Result<Answer, Fault> {
+    let mut admitted = state.context.admit_stream()?;
+    let own = words.collect().await?;
+    let hub = state.hub()?;
+    let outlet = Outlet::new();
+    let terms = Terms {
+        dialect: Dialect::Grip,
+        is_sse: is_sse(&head.headers),
+        keep_alive: None,
+        session: hold.session.clone(),
+    };
+    let since = presented(asked, Dialect::Grip);
+    let exposed = hold.exposed.clone();
+    let now = state.context.started.elapsed();
+    let mut waiting = Waiting::begin(&hub, hold, terms, &(&since).into(), &outlet, now);
+    admitted.begin();
+    let answered = wait(state, &mut waiting, &outlet).await;
+    let cursor = answered.as_ref().map(|answered| answered.cursor.event_id());
+    let (mut reply, gap) = reply(head, own, answered);
+    let headers = reply.headers_mut();
+    if let Some(exposed) = exposed {
+        present::expose(&exposed, headers);
+    }
+    if let Some(Ok(cursor)) = cursor.map(HeaderValue::try_from) {
+        headers.insert(CURSOR, cursor);
+    }
+    if let Some(gap) = gap.or_else(|| waiting.gap()) {
+        headers.insert(GAP, HeaderValue::from_static(gap.as_str()));
+    }
+    Ok(reply.into())
+}
+
+/// The answer, or nothing if a drain ends the wait.
+async fn wait(state: &HoldProxy, waiting: &mut Waiting, outlet: &Outlet) -> Option<Answered> {
+    let mut signal = state.context.signal.subscribe();
+    let mut lifetime = Lifetime::new(&state.context, None);
+    loop {
+        let phase = signal.borrow_and_update().phase;
+        lifetime.observe(&state.context, phase);
+        let now = state.context.started.elapsed();
+        if let Some(answered) = waiting.step(now) {
+            return Some(answered);
+        }
+        if lifetime.expired(&state.context).is_some() {
+            return None;
+        }
+        tokio::select! {
+            _ = signal.changed() => {}
+            () = sleep_until(lifetime.deadline().into()) => {}
+            () = sleep(waiting.until().saturating_sub(now)) => {}
+            () = due(outlet) => {}
+        }
+    }
+}
+
+/// The response, and the gap to report with it.
+fn reply(
+    head: response::Parts,
+    own: Bytes,
+    answered: Option<Answered>,
+) -> (Response<answer::Body>, Option<GapReason>) {
+    let Some(Answered { reply, .. }) = answered else {
+        return (present::whole(head, own), None);
+    };
+    let (head, body, missed) = match reply {
+        Reply::Own { missed } => (head, own, missed),
+        Reply::Events(events) => (other(head, StatusCode::OK), events, None),
+        Reply::Response(response) => match response.body_over(&own) {
+            Some(body) => {
+                let status = StatusCode::from_u16(response.code).unwrap_or(StatusCode::OK);
+                let mut head = other(head, status);
+                present::reason(&mut head, response.reason.as_deref());
+                replace(&mut head.headers, &response.headers);
+                (head, body, None)
+            }
+            // The client asks again, and its back end knows how things are.
+            None => (head, own, Some(GapReason::Schema)),
+        },
+    };
+    (present::whole(head, body), missed)
+}
+
+/// The head of the request's own answer for another one: what it says of its body is void.
+fn other(mut head: response::Parts, status: StatusCode) -> response::Parts {
+    for name in [CONTENT_LENGTH, CONTENT_ENCODING, ETAG, LAST_MODIFIED] {
+        head.headers.remove(name);
+    }
+    present::reason(&mut head, None);
+    head.status = status;
+    head
+}
+
+fn replace(headers: &mut HeaderMap, fields: &[(Box<str>, Box<str>)]) {
+    let named = |(name, value): &(Box<str>, Box<str>)| {
+        let name = HeaderName::try_from(&**name).ok()?;
+        Some((name, HeaderValue::try_from(&**value).ok()?))
+    };
+    let mut published: HeaderMap = fields.iter().filter_map(named).collect();
+    Instruction::strip(&mut published);
+    proxy::strip_hops(&mut published);
+    headers.extend(published);
+}

@@ -1,0 +1,54 @@
+//! The state that all requests of the proxy listener share.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+
+use fanout::{Fanout, FrameKind};
+use feed::Outlet;
+use holds::{Hub, Tally};
+use source::{Code, Fault};
+use tidings_http::Context;
+
+use crate::config::Front;
+use crate::format::TRANSPORT;
+use crate::link::Links;
+
+/// The proxy listener.
+#[derive(Debug)]
+pub struct HoldProxy {
+    pub(crate) context: Arc<Context>,
+    pub(crate) fanout: Arc<Fanout>,
+    pub(crate) front: Front,
+    pub(crate) links: Arc<Links>,
+    hub: Option<Hub>,
+}
+
+impl HoldProxy {
+    /// Without `hub`, requests are forwarded but cannot be held on hold channels.
+    pub fn new(front: Front, hub: Option<Hub>, context: Arc<Context>, fanout: Arc<Fanout>) -> Self {
+        Self {
+            links: Arc::new(Links::new(context.clone(), front.clone())),
+            context,
+            fanout,
+            front,
+            hub,
+        }
+    }
+
+    pub(crate) fn hub(&self) -> Result<Hub, Fault> {
+        Ok(self.hub.clone().ok_or(Code::Internal)?)
+    }
+
+    /// Records what a hold with its own task has sent.
+    pub(crate) fn count(&self, tally: &Tally) {
+        let metrics = self.fanout.metrics();
+        metrics.sent(TRANSPORT, FrameKind::Changes, tally.changes);
+        metrics.sent(TRANSPORT, FrameKind::Beat, tally.beats);
+        tally.gaps.iter().for_each(|reason| metrics.gap(*reason));
+    }
+}
+
+/// Waits until a reader of `outlet` has something to read. Cancel-safe.
+pub(crate) async fn due(outlet: &Outlet) {
+    poll_fn(|cx| outlet.poll_ready(cx)).await;
+}

@@ -1,0 +1,97 @@
+//! One request as a handler sees it: routed, decoded, and with its caller known.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use auth::Operation;
+use gate::Network;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::HeaderMap;
+use hyper::http::request::Parts;
+use hyper::{Method, Version};
+use source::{Code, Fault, Principal, RETRY_SOON};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+use wire::DocPath;
+
+use crate::admission::Admitted;
+use crate::context::Context;
+use crate::limits::Limit;
+use crate::query::Query;
+
+/// Who is at the other end.
+#[derive(Clone, Copy, Debug)]
+pub struct Peer {
+    /// The remote address.
+    pub addr: SocketAddr,
+    /// The address as limits count it.
+    pub network: Network,
+    /// The connection is a plain socket, so that it can be taken out of HTTP.
+    pub is_plain: bool,
+}
+
+/// A request on its way to a handler.
+#[derive(Debug)]
+pub struct Call<S> {
+    /// The application's state.
+    pub app: Arc<S>,
+    /// The server's shared state.
+    pub context: Arc<Context>,
+    /// The remote end.
+    pub peer: Peer,
+    /// The authenticated caller.
+    pub principal: Principal,
+    /// The stream's admission, on routes that have `admit`.
+    pub admitted: Option<Admitted>,
+    /// The method, URI and headers.
+    pub head: Parts,
+    pub(crate) body: Incoming,
+    /// The decoded query string.
+    pub query: Query,
+    /// What stands at the names of the route's template.
+    pub params: Vec<(&'static str, String)>,
+}
+
+impl<S> Call<S> {
+    /// The request headers.
+    pub fn headers(&self) -> &HeaderMap {
+        &self.head.headers
+    }
+
+    /// What stands at `name` in the path; the empty text for a name that the template lacks.
+    pub fn param(&self, name: &str) -> &str {
+        let found = self.params.iter().find(|(own, _)| *own == name);
+        found.map_or("", |(_, value)| value)
+    }
+
+    /// True if the handler may answer [`Hold`](crate::answer::Answer::Hold): the connection is
+    /// plain HTTP/1 and nothing of the request is outstanding.
+    pub fn can_be_held(&self) -> bool {
+        self.peer.is_plain
+            && self.head.version == Version::HTTP_11
+            && self.head.method == Method::GET
+            && self.body.is_end_stream()
+    }
+
+    /// Asks for a right against the grants of this moment.
+    pub fn check(&self, operation: Operation, path: &DocPath) -> Result<(), Fault> {
+        let grants = self.context.authority.current();
+        grants
+            .check(&self.principal.caller, operation, path, self.context.now())
+            .map_err(Fault::from)
+    }
+
+    /// Waits for a turn among the requests that are worked on.
+    ///
+    /// Cancel-safe.
+    pub async fn turn(&self) -> Result<OwnedSemaphorePermit, Fault> {
+        let turn = self.context.requests.clone().acquire_owned();
+        match timeout(self.context.limits.request_timeout, turn).await {
+            Ok(Ok(turn)) => Ok(turn),
+            _ => {
+                self.context.metrics.refused(Limit::Requests);
+                Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
+            }
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! The state that the HTTP listeners of one server share.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use auth::Authority;
+use auth::jwt::Verifier;
+use gate::{Buckets, Memory, Network, Phase, Rate, Window, spread};
+use jiff::Timestamp;
+use prometheus_client::registry::Registry;
+use source::{Access, Client, Code, Fault, Principal, RETRY_SOON};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::admission::{Admission, Admitted};
+use crate::limits::{Limit, Limits};
+use crate::metrics::Metrics;
+use crate::origin::Origins;
+
+/// Retries after an overload are spread over this time, since many clients are rejected at once.
+pub(crate) const OVERLOAD_SPREAD: Duration = Duration::from_secs(4);
+
+/// How JSON web tokens are checked.
+#[derive(Clone, Debug)]
+pub struct WebTokens {
+    /// Knows the keys.
+    pub verifier: Arc<Verifier>,
+    /// Told when a token was signed with an unknown key, so that whoever fetches keys may look
+    /// again.
+    pub unknown_key: Arc<Notify>,
+}
+
+/// The accepted ways to present a token, besides a capability token in `Authorization`.
+#[derive(Debug)]
+pub struct TokenSettings {
+    /// JWT verification.
+    pub web_tokens: Option<WebTokens>,
+    /// The name of a cookie that holds a token.
+    pub cookie: Option<String>,
+    /// `?token=` on streams.
+    pub in_query: bool,
+}
+
+/// Changes that long-lived connections react to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Signal {
+    /// The revision of the grants.
+    pub grants: u64,
+    /// The progress of a shutdown.
+    pub phase: Phase,
+}
+
+/// Limits, permissions, metrics and shutdown state.
+#[derive(Debug)]
+pub struct Context {
+    /// Bytes of responses that may wait for their readers.
+    pub answers: Arc<Semaphore>,
+    /// Tokens and protected paths.
+    pub authority: Authority,
+    /// HTTP connections. A drain waits for them last.
+    pub connections: TaskTracker,
+    /// Long-lived responses. A drain waits for them first.
+    pub held: TaskTracker,
+    /// The configured limits.
+    pub limits: Limits,
+    /// The `tidings_web_*` metrics.
+    pub metrics: Metrics,
+    /// The origins that CORS allows.
+    pub origins: Origins,
+    /// Publishes each new [`Signal`].
+    pub signal: watch::Sender<Signal>,
+    /// When the server started.
+    pub started: Instant,
+    /// Cancelled at [`Phase::Stopping`]. Idle connections wait on this alone.
+    pub stopping: CancellationToken,
+    pub(crate) memory: Memory,
+    pub(crate) requests: Arc<Semaphore>,
+    pub(crate) tokens: TokenSettings,
+    pub(crate) uploads: Arc<Semaphore>,
+    streams: Admission,
+    rates: Mutex<Buckets>,
+    tickets: AtomicU64,
+    started_unix_ms: i64,
+    clients: AtomicU64,
+}
+
+impl Context {
+    /// Registers the metrics and subscribes to changes of the grants.
+    pub fn new(
+        limits: Limits,
+        origins: Origins,
+        authority: Authority,
+        tokens: TokenSettings,
+        memory: Memory,
+        registry: &mut Registry,
+    ) -> Arc<Self> {
+        let now = Instant::now();
+        let rate = Rate {
+            per_second: limits.rate_per_second,
+            burst: limits.rate_burst,
+        };
+        let (grants, phase) = (authority.revision(), Phase::Serving);
+        let context = Arc::new(Self {
+            answers: Arc::new(Semaphore::new(limits.answer_bytes)),
+            authority,
+            connections: TaskTracker::new(),
+            held: TaskTracker::new(),
+            metrics: Metrics::register(registry),
+            origins,
+            signal: watch::Sender::new(Signal { grants, phase }),
+            started: now,
+            stopping: CancellationToken::new(),
+            memory,
+            requests: Arc::new(Semaphore::new(limits.requests)),
+            tokens,
+            uploads: Arc::new(Semaphore::new(limits.uploads)),
+            streams: Admission::new(&limits.streams, now),
+            rates: Mutex::new(Buckets::new(rate, limits.rate_addresses, now)),
+            tickets: AtomicU64::new(0),
+            started_unix_ms: Timestamp::now().as_millisecond(),
+            clients: AtomicU64::new(0),
+            limits,
+        });
+        // The authority outlives the listeners and must not keep them alive.
+        let weak = Arc::downgrade(&context);
+        context.authority.on_change(move || {
+            if let Some(context) = weak.upgrade() {
+                let grants = context.authority.revision();
+                context.signal.send_modify(|signal| signal.grants = grants);
+            }
+        });
+        context
+    }
+
+    /// Admits a long-lived response, unless the server is draining or overloaded.
+    pub fn admit_stream(&self) -> Result<Admitted, Fault> {
+        if let Phase::Closing(window) = self.phase() {
+            self.metrics.refused(Limit::Draining);
+            let after = window.returns_after(self.ticket());
+            return Err(Fault::new(Code::Draining).retry_after(after));
+        }
+        let admitted = match self.memory.is_over() {
+            true => Err(Limit::Memory),
+            false => self.streams.admit(Instant::now()),
+        };
+        admitted.map_err(|limit| {
+            self.metrics.refused(limit);
+            Fault::new(Code::Busy).retry_after(RETRY_SOON + spread(self.ticket(), OVERLOAD_SPREAD))
+        })
+    }
+
+    /// Counts a request against the rate limit of `network`. Returns false if it is exceeded.
+    pub(crate) fn take_rate(&self, network: Network, now: Instant) -> bool {
+        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
+        rates.take(network, now)
+    }
+
+    /// A client with a new id.
+    pub fn client(&self, principal: Principal) -> Client {
+        let number = self.clients.fetch_add(1, Ordering::Relaxed);
+        Client::new(&format!("{:x}-{number}", self.started_unix_ms), principal)
+    }
+
+    /// The current grants and time.
+    pub fn access(&self) -> Access {
+        let (grants, now) = (self.authority.current(), self.now());
+        Access { grants, now }
+    }
+
+    /// The time that expiries are compared with.
+    pub fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+
+    /// The progress of a shutdown.
+    pub fn phase(&self) -> Phase {
+        self.signal.borrow().phase
+    }
+
+    /// Advances a shutdown to `phase`.
+    pub fn enter(&self, phase: Phase) {
+        self.signal.send_modify(|signal| signal.phase = phase);
+        if phase == Phase::Stopping {
+            self.stopping.cancel();
+        }
+    }
+
+    /// The window of a drain that starts at `now`.
+    pub fn window(&self, now: Instant) -> Window {
+        let (step, max) = (self.limits.closing_step, self.limits.closing_window_max);
+        Window::new(now, self.held.len(), step, max)
+    }
+
+    /// The next input for [`spread`].
+    pub fn ticket(&self) -> u64 {
+        self.tickets.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// `duration`, shortened by up to a fifth.
+    pub fn jittered(&self, duration: Duration) -> Duration {
+        gate::jittered(self.ticket(), duration)
+    }
+
+    /// How long a client should wait before it reconnects after an ordinary disconnect.
+    pub fn reconnect_delay(&self) -> Duration {
+        RETRY_SOON + spread(self.ticket(), RETRY_SOON)
+    }
+}

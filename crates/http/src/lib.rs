@@ -1,0 +1,29 @@
+//! HTTP serving that knows no source: connections, routing, errors, authentication and CORS.
+//!
+//! From the outside in: [`connection`] speaks HTTP/1 and HTTP/2, [`router`] validates a request and
+//! finds its [`route`], and the route's handler turns a [`call`] into an [`answer`]. A long-lived
+//! response can take its socket out of HTTP ([`held`]). Listeners share one [`Context`].
+
+pub mod admission;
+pub mod answer;
+pub mod blocking;
+pub mod call;
+pub mod connection;
+pub mod cookie;
+pub mod held;
+pub mod limits;
+pub mod metrics;
+pub mod origin;
+pub mod principal;
+pub mod query;
+pub mod route;
+pub mod router;
+pub mod upload;
+pub mod websocket;
+
+mod context;
+mod grammar;
+mod guard;
+mod pipe;
+
+pub use context::{Context, Signal, TokenSettings, WebTokens};

@@ -1,0 +1,131 @@
+//! Authenticates a request by a capability token or a JWT.
+//!
+//! An invalid token is rejected even where anonymous access is allowed, so that its owner notices.
+//! Browsers attach cookies to any page's requests, so a cookie counts only for reads from an
+//! allowed origin.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::jwt::{self, TokenError};
+use auth::{Caller, Claims};
+use hyper::Method;
+use hyper::header::{AUTHORIZATION, HeaderMap};
+use hyper::http::request::Parts;
+use source::{Code, Fault, Principal, RETRY_SOON};
+
+use crate::context::{Context, WebTokens};
+use crate::{cookie, origin};
+
+/// Retry delays while signing keys are fetched. In total, what a healthy provider needs.
+const KEY_WAITS_MS: [u64; 5] = [50, 100, 200, 400, 800];
+
+/// Authenticates by the query's token, `Authorization` or the cookie, in that order. Cancel-safe.
+pub(crate) async fn from_request(
+    context: &Context,
+    head: &Parts,
+    in_query: Option<&str>,
+) -> Result<Principal, Fault> {
+    let token = match in_query {
+        Some(_) if !context.tokens.in_query => {
+            let detail =
+                "`token` in the URL is disabled; use Authorization or set `serve.query_tokens`";
+            return Err(Fault::detailed(Code::BadParameter, detail));
+        }
+        Some(token) => Some(token),
+        None if head.headers.contains_key(AUTHORIZATION) => bearer(&head.headers)?,
+        None => in_cookie(context, head)?,
+    };
+    let Some(token) = token else {
+        return Ok(Principal::anonymous());
+    };
+    for wait_ms in KEY_WAITS_MS {
+        match from_token(context, token) {
+            Err(fault) if fault.code == Code::KeysUnavailable => {}
+            result => return result,
+        }
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+    }
+    from_token(context, token)
+}
+
+/// Verifies a token of either kind.
+pub fn from_token(context: &Context, token: &str) -> Result<Principal, Fault> {
+    let (caller, claims) = match &context.tokens.web_tokens {
+        Some(keys) if jwt::is_token_shaped(token) => {
+            (Caller::anonymous(), verify_jwt(keys, token, context)?)
+        }
+        _ => by_capability(context, token)?,
+    };
+    Ok(Principal {
+        caller,
+        claims: Arc::new(claims),
+        token: Some(token.into()),
+    })
+}
+
+fn verify_jwt(keys: &WebTokens, token: &str, context: &Context) -> Result<Claims, Fault> {
+    keys.verifier.verify(token, context.now()).map_err(|error| {
+        if error == TokenError::UnknownKey {
+            let is_pending = keys.verifier.is_key_pending(token);
+            keys.unknown_key.notify_one();
+            if is_pending {
+                return Fault::new(Code::KeysUnavailable).retry_after(RETRY_SOON);
+            }
+        }
+        Fault::detailed(Code::Unauthorized, format!("token rejected: {error}"))
+    })
+}
+
+fn by_capability(context: &Context, token: &str) -> Result<(Caller, Claims), Fault> {
+    let caller = Caller::with_token(token);
+    let grants = context.authority.current();
+    match grants.label(&caller, context.now()) {
+        Some(label) => Ok((caller, Claims::of_token(label))),
+        None if grants.is_dev() => Ok((caller, Claims::anonymous())),
+        None => {
+            let detail = "the token is unknown or has expired";
+            Err(Fault::detailed(Code::Unauthorized, detail))
+        }
+    }
+}
+
+/// The bearer token that was sent, if one was.
+fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Fault> {
+    const SCHEME: &str = "bearer ";
+    let mut fields = headers.get_all(AUTHORIZATION).iter();
+    let Some(field) = fields.next() else {
+        return Ok(None);
+    };
+    if fields.next().is_some() {
+        let detail = "the request has more than one Authorization header";
+        return Err(Fault::detailed(Code::Unauthorized, detail));
+    }
+    let token = field.to_str().ok().and_then(|text| {
+        let (scheme, token) = text.split_at_checked(SCHEME.len())?;
+        let token = token.trim();
+        (scheme.eq_ignore_ascii_case(SCHEME) && !token.is_empty()).then_some(token)
+    });
+    let bad = || Fault::detailed(Code::Unauthorized, "Authorization must be `Bearer TOKEN`");
+    token.map(Some).ok_or_else(bad)
+}
+
+/// The token in the cookie, if the request is one that a cookie may speak for.
+fn in_cookie<'a>(context: &'a Context, head: &'a Parts) -> Result<Option<&'a str>, Fault> {
+    let Some(name) = &context.tokens.cookie else {
+        return Ok(None);
+    };
+    let is_reading = matches!(head.method, Method::GET | Method::HEAD);
+    let host = origin::host(head)?;
+    if !is_reading || !origin::is_trusted(host.as_ref(), &head.headers, &context.origins) {
+        return Ok(None);
+    }
+    let mut tokens = cookie::values(&head.headers, name).filter(|token| !token.is_empty());
+    let token = tokens.next();
+    // Another host of the same site may have set one of them.
+    if tokens.any(|other| Some(other) != token) {
+        let detail = format!("the cookie `{name}` has conflicting values");
+        return Err(Fault::detailed(Code::Unauthorized, detail));
+    }
+    Ok(token)
+}

@@ -1,0 +1,197 @@
+//! From a request to the handler of its route, and back to an answer.
+//!
+//! The order of checks: the size of the head, the host and the page it comes from, the route, the
+//! method, the parameters, the rate, the caller. Rights are the handler's. So nothing of what is
+//! there shows before the path was read in its one spelling, and a preflight needs no token.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use gate::spread;
+use hyper::body::Incoming;
+use hyper::header::{
+    ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue,
+    TRANSFER_ENCODING,
+};
+use hyper::http::request::Parts;
+use hyper::{Method, Request, Response, StatusCode};
+use source::{Code, Fault, RETRY_SOON};
+use wire::sse;
+
+use crate::answer::{self, Answer, Body};
+use crate::call::{Call, Peer};
+use crate::context::{Context, OVERLOAD_SPREAD};
+use crate::held::Link;
+use crate::limits::Limit;
+use crate::query::{self, Query};
+use crate::route::Route;
+use crate::{origin, principal};
+
+/// The metrics label of requests that match no route.
+const NO_ROUTE: &str = "none";
+
+/// An application that is served by a table of routes.
+pub trait Routed: Sized + 'static {
+    /// The server's shared state.
+    fn context(&self) -> &Arc<Context>;
+
+    /// The routes, in order of precedence.
+    fn routes(&self) -> &[&'static Route<Self>];
+}
+
+/// Routes a request and responds to it.
+pub async fn serve<S: Routed>(
+    app: Arc<S>,
+    peer: Peer,
+    link: Arc<Link>,
+    request: Request<Incoming>,
+) -> Response<Body> {
+    let context = app.context();
+    let mut common = context.origins.fields(request.headers());
+    common.insert(answer::NOSNIFF.0, answer::NOSNIFF.1);
+    let mut route = NO_ROUTE;
+    let (head, body) = request.into_parts();
+    let wants_sse = wants_sse(&head.headers);
+    let result = answer(&app, peer, head, body, &common, &mut route).await;
+    let answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
+    context.metrics.answered(route, answer.status().as_u16());
+    answer.finish(&link, common).await
+}
+
+/// True if the client accepts server-sent events.
+pub fn wants_sse(headers: &HeaderMap) -> bool {
+    let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
+    accept.is_some_and(|accept| accept.contains("text/event-stream"))
+}
+
+/// Renders `fault`. An EventSource never reconnects after an error status, so it receives a
+/// temporary error as a short stream with a retry delay.
+pub fn error_response(context: &Context, fault: &Fault, wants_sse: bool) -> Answer {
+    if !wants_sse || !fault.is_temporary() {
+        return answer::refusal(fault).into();
+    }
+    let after = fault.retry_after.unwrap_or(RETRY_SOON) + spread(context.ticket(), OVERLOAD_SPREAD);
+    let (error, mut body) = (fault.clone().retry_after(after).body(), Vec::new());
+    sse::retry(after, &mut body);
+    sse::event("error", None, &error.to_string(), &mut body);
+    let mut response = Response::new(answer::whole(body));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    response.into()
+}
+
+async fn answer<S: Routed>(
+    app: &Arc<S>,
+    peer: Peer,
+    head: Parts,
+    body: Incoming,
+    common: &HeaderMap,
+    counted: &mut &'static str,
+) -> Result<Answer, Fault> {
+    let context = app.context().clone();
+    admit(&context, &head)?;
+    let path = query::decode(head.uri.path())?;
+    let fit = |route: &&'static Route<S>| Some((*route, route.fit(&path)?));
+    let fits: Vec<_> = app.routes().iter().filter_map(fit).collect();
+    if fits.is_empty() {
+        return Err(Code::NotFound.into());
+    }
+    if head.method == Method::OPTIONS {
+        return Ok(options(&context, &fits, &head.headers, common).into());
+    }
+    let wanted = |route: &Route<S>| {
+        route.method == head.method || head.method == Method::HEAD && route.method == Method::GET
+    };
+    let Some((route, params)) = fits.iter().find(|(route, _)| wanted(route)) else {
+        let fault = Fault::new(Code::MethodNotAllowed);
+        return Err(fault.header(ALLOW, methods(&fits)));
+    };
+    *counted = route.id;
+    let query = Query::parse(head.uri.query().unwrap_or_default())?;
+    if let Some(name) = query.names().find(|name| !route.takes(name)) {
+        return Err(Fault::detailed(Code::UnknownParameter, name));
+    }
+    // Streams have a budget of their own, in which a herd behind one proxy finds room.
+    let is_rated = route.admit.is_none();
+    if is_rated && !context.take_rate(peer.network, Instant::now()) {
+        context.metrics.refused(Limit::Rate);
+        return Err(Fault::new(Code::RateLimited).retry_after(RETRY_SOON));
+    }
+    // Before it is looked at who asks, so that a flood of strangers is cheap (T26).
+    let admitted = match route.admit {
+        Some(admit) => admit(&context, &head)?,
+        None => None,
+    };
+    let in_query = query.one("token")?.filter(|_| route.admit.is_some());
+    let principal = principal::from_request(&context, &head, in_query).await?;
+    let call = Call {
+        admitted,
+        params: params.clone(),
+        context,
+        peer,
+        principal,
+        app: app.clone(),
+        head,
+        body,
+        query,
+    };
+    (route.handler)(call).await
+}
+
+/// What is refused whatever it asks for.
+fn admit(context: &Context, head: &Parts) -> Result<(), Fault> {
+    if head.headers.len() > context.limits.head_fields {
+        context.metrics.refused(Limit::HeadFields);
+        return Err(Code::HeadTooLarge.into());
+    }
+    let host = origin::host(head)?;
+    context.authority.refresh();
+    if context.authority.current().is_dev() {
+        origin::guard_dev(host.as_ref(), &head.headers, &context.origins)
+            .inspect_err(|_| _ = context.metrics.foreign.inc())?;
+        if origin::is_forwarded(&head.headers) && !context.authority.is_explicit_dev() {
+            context.metrics.foreign.inc();
+            return Err(Code::ForwardedRequest.into());
+        }
+    }
+    let encoding = head.headers.get(CONTENT_ENCODING);
+    if encoding.is_some_and(|encoding| encoding != "identity") {
+        return Err(Code::Encoded.into());
+    }
+    let mut transfers = head.headers.get_all(TRANSFER_ENCODING).iter();
+    if transfers.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+        let detail = "only `Transfer-Encoding: chunked` is supported";
+        return Err(Fault::detailed(Code::Encoded, detail));
+    }
+    Ok(())
+}
+
+type Fit<S> = (&'static Route<S>, Vec<(&'static str, String)>);
+
+/// The methods that a path takes, as `Allow` lists them.
+fn methods<S>(fits: &[Fit<S>]) -> HeaderValue {
+    let mut names: Vec<&str> = vec!["OPTIONS"];
+    for (route, _) in fits {
+        names.push(route.method.as_str());
+        if route.method == Method::GET {
+            names.push("HEAD");
+        }
+    }
+    names.sort_unstable();
+    names.dedup();
+    // Names of methods are legal in a header.
+    HeaderValue::try_from(names.join(", ")).unwrap_or(HeaderValue::from_static(""))
+}
+
+fn options<S>(
+    context: &Context,
+    fits: &[Fit<S>],
+    request: &HeaderMap,
+    common: &HeaderMap,
+) -> Response<Body> {
+    let methods = methods(fits);
+    let mut headers = context.origins.preflight(request, methods.clone(), common);
+    headers.insert(ALLOW, methods);
+    answer::bare(StatusCode::NO_CONTENT, headers)
+}

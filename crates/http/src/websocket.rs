@@ -1,0 +1,48 @@
+//! The server side of the WebSocket handshake (RFC 6455, section 4.2).
+
+use hyper::header::{
+    CONNECTION, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
+    SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use source::{Code, Fault};
+use wire::websocket;
+
+const VERSION: HeaderValue = HeaderValue::from_static("13");
+
+/// Validates the headers of a handshake request and returns those of the response.
+pub fn accept(headers: &HeaderMap) -> Result<HeaderMap, Fault> {
+    let has = |name: HeaderName, word: &str| {
+        let fields = headers
+            .get_all(name)
+            .iter()
+            .filter_map(|field| field.to_str().ok());
+        fields
+            .flat_map(|field| field.split(','))
+            .any(|it| it.trim().eq_ignore_ascii_case(word))
+    };
+    let is_handshake = has(CONNECTION, "upgrade")
+        && has(UPGRADE, "websocket")
+        && headers.get(SEC_WEBSOCKET_VERSION) == Some(&VERSION);
+    if !is_handshake {
+        return Err(upgrade_required());
+    }
+    let key = headers
+        .get(SEC_WEBSOCKET_KEY)
+        .and_then(|key| key.to_str().ok());
+    let accept = key.and_then(websocket::accept_key);
+    let accept = accept.and_then(|accept| HeaderValue::try_from(accept).ok());
+    let accept =
+        accept.ok_or_else(|| Fault::detailed(Code::BadRequest, "invalid Sec-WebSocket-Key"))?;
+    let mut answer = HeaderMap::new();
+    answer.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    answer.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    answer.insert(SEC_WEBSOCKET_ACCEPT, accept);
+    Ok(answer)
+}
+
+/// The error for a request that is not a handshake.
+pub fn upgrade_required() -> Fault {
+    Fault::new(Code::UpgradeRequired)
+        .header(UPGRADE, HeaderValue::from_static("websocket"))
+        .header(SEC_WEBSOCKET_VERSION, VERSION)
+}

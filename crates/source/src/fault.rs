@@ -1,0 +1,376 @@
+//! The errors that clients see: one table of codes, each with its HTTP status, message and fix.
+//!
+//! Sources and transports share the codes, and `docs/errors.md` lists them. `detail` adds what is
+//! specific to one request, and never anything internal.
+
+use std::time::Duration;
+
+use auth::Denied;
+use http::StatusCode;
+use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+use wire::ScopeError;
+
+/// The retry delay after a temporary failure.
+pub const RETRY_SOON: Duration = Duration::from_secs(1);
+
+macro_rules! codes {
+    ($($name:ident $text:literal $status:ident $message:literal $fix:literal;)*) => {
+        /// A stable name for what is wrong.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+        pub enum Code { $(#[doc = $message] $name,)* }
+
+        impl Code {
+            /// Every code in the order of the table.
+            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
+
+            /// The name in answers and in `docs/errors.md`.
+            pub const fn as_str(self) -> &'static str {
+                match self { $(Self::$name => $text,)* }
+            }
+
+            /// The status that it has over HTTP.
+            pub const fn status(self) -> StatusCode {
+                match self { $(Self::$name => StatusCode::$status,)* }
+            }
+
+            /// What is wrong.
+            pub const fn message(self) -> &'static str {
+                match self { $(Self::$name => $message,)* }
+            }
+
+            /// What to do about it.
+            pub const fn fix(self) -> &'static str {
+                match self { $(Self::$name => $fix,)* }
+            }
+        }
+    };
+}
+
+codes! {
+    Archived "archived" CONFLICT
+        "the document is archived"
+        "unarchive it first with POST ?unarchive, or read a version with ?version=";
+    BackEndBroken "back-end-broken" BAD_GATEWAY
+        "the backend connection failed before the response was complete"
+        "check the backend's log and retry";
+    BackEndSilent "back-end-silent" GATEWAY_TIMEOUT
+        "the backend response timed out"
+        "check the backend, or raise `proxy.head_timeout_ms`";
+    BackEndUnreachable "back-end-unreachable" BAD_GATEWAY
+        "cannot connect to the backend"
+        "start the backend, or correct its address in `proxy.to`";
+    BadBody "bad-body" BAD_REQUEST
+        "invalid request body"
+        "see /v1/docs for the body that this route accepts";
+    BadDocument "bad-document" UNPROCESSABLE_ENTITY
+        "invalid document"
+        "correct the problem described in `detail`";
+    BadFrame "bad-frame" BAD_REQUEST
+        "invalid frame"
+        "send one JSON object per frame; see docs/protocol/sync.md";
+    BadHost "bad-host" BAD_REQUEST
+        "the Host header is missing, repeated or invalid"
+        "send exactly one valid Host header";
+    BadIdempotencyKey "bad-idempotency-key" BAD_REQUEST
+        "invalid Idempotency-Key header"
+        "send one header of 1 to 255 printable ASCII characters";
+    BadInstruction "bad-instruction" BAD_GATEWAY
+        "the backend sent an invalid hold instruction"
+        "correct the backend's response as described in `detail`";
+    BadParameter "bad-parameter" BAD_REQUEST
+        "invalid parameter"
+        "correct the parameter named in `detail`";
+    BadPath "bad-path" BAD_REQUEST
+        "invalid path"
+        "percent-encode the path once, as UTF-8";
+    BadRequest "bad-request" BAD_REQUEST
+        "malformed HTTP request"
+        "check the client and any proxy that rewrites its requests";
+    BadScope "bad-scope" BAD_REQUEST
+        "invalid scope"
+        "use the form `doc:/notes/` or `channel:room?id=42`";
+    Busy "busy" SERVICE_UNAVAILABLE
+        "the server is at capacity"
+        "retry after the delay in Retry-After";
+    Collision "collision" CONFLICT
+        "the path conflicts with an existing document or directory"
+        "choose a path that is not above or below a document";
+    ConditionFailed "condition-failed" PRECONDITION_FAILED
+        "the document is not at the expected version"
+        "read the current version and reapply the change";
+    Draining "draining" SERVICE_UNAVAILABLE
+        "the server is shutting down"
+        "retry after the delay in Retry-After";
+    Encoded "encoded-body" UNSUPPORTED_MEDIA_TYPE
+        "compressed request bodies are not supported"
+        "send the body uncompressed, without Content-Encoding";
+    ForeignHost "foreign-host" MISDIRECTED_REQUEST
+        "a development server accepts only local host names"
+        "use localhost or 127.0.0.1, or run with tokens instead of --dev";
+    ForeignOrigin "foreign-origin" FORBIDDEN
+        "requests from this origin are not allowed"
+        "add the page's origin to `serve.origins`";
+    ForwardedRequest "forwarded-request" FORBIDDEN
+        "a server without access control does not accept requests from a proxy"
+        "run `tidings token add`, or start with --dev to give the proxy's clients full access";
+    GrantExpired "grant-expired" UNAUTHORIZED
+        "the signed URL has expired"
+        "request a new URL from the application";
+    GrantInvalid "grant-invalid" UNAUTHORIZED
+        "invalid signed URL"
+        "use the URL unmodified, in the browser that it was issued to";
+    HeadTooLarge "head-too-large" REQUEST_HEADER_FIELDS_TOO_LARGE
+        "the request headers exceed the size or count limit"
+        "send fewer or shorter headers, or raise `limits.web.head_bytes` or \
+         `limits.web.head_fields`";
+    HelloRequired "hello-required" BAD_REQUEST
+        "the first frame must be `hello`"
+        "send {\"t\":\"hello\",\"v\":1} before anything else";
+    IdempotencyKeyInProgress "idempotency-key-in-progress" CONFLICT
+        "a request with this Idempotency-Key is still in progress"
+        "retry after that request completes";
+    IdempotencyKeyReused "idempotency-key-reused" CONFLICT
+        "this Idempotency-Key was already used for a different request"
+        "use a new key for each distinct request";
+    Internal "internal" INTERNAL_SERVER_ERROR
+        "internal server error"
+        "check the server log";
+    KeysUnavailable "keys-unavailable" SERVICE_UNAVAILABLE
+        "the token's signing key has not been fetched from the identity provider yet"
+        "retry after the time in Retry-After; if it persists, check /readyz/issuer";
+    ManyFeeds "many-feeds" BAD_REQUEST
+        "one stream cannot watch scopes from different feeds"
+        "open one stream per feed, or use the WebSocket at /v1/socket";
+    MethodNotAllowed "method-not-allowed" METHOD_NOT_ALLOWED
+        "method not allowed on this route"
+        "use a method listed in the Allow header";
+    NoTokens "no-tokens" FORBIDDEN
+        "writes are disabled because no tokens are configured"
+        "create a token with `tidings token add`";
+    NobodyListens "nobody-listens" CONFLICT
+        "the channel has no subscribers and `must_reach` is set"
+        "retry later, or publish without `must_reach`";
+    NotFound "not-found" NOT_FOUND
+        "not found"
+        "check the path and that you have permission to read it";
+    NotPermitted "not-permitted" FORBIDDEN
+        "permission denied"
+        "send a token with the required permission; GET /v1/whoami shows your permissions";
+    OutcomeUnknown "outcome-unknown" CONFLICT
+        "the server stopped during the first request with this key, so its outcome is unknown"
+        "read the document, and retry with a new key if the write was not applied";
+    PolicyUndecided "policy-undecided" SERVICE_UNAVAILABLE
+        "the channel's authorisation policy could not be evaluated"
+        "retry; if it persists, check the server log";
+    RateLimited "rate-limited" TOO_MANY_REQUESTS
+        "rate limit exceeded"
+        "retry later, or raise `limits.web.rate_per_second` (HTTP) or \
+         `limits.web.frames_per_second` (WebSocket)";
+    SlowBody "slow-body" REQUEST_TIMEOUT
+        "timed out reading the request body"
+        "retry, or raise `limits.web.request_timeout_ms`";
+    StorageFull "storage-full" INSUFFICIENT_STORAGE
+        "the server's storage is full"
+        "ask the operator to free disk space";
+    SubscriptionLimit "subscription-limit" TOO_MANY_REQUESTS
+        "subscription limit reached"
+        "unsubscribe from unused scopes; the limits per connection are \
+         `limits.web.watches_per_socket` and `limits.channels.topics_per_socket`";
+    SubscriptionTaken "subscription-taken" CONFLICT
+        "a subscription to this scope is already pending"
+        "wait for the response to the first request";
+    TooLarge "too-large" PAYLOAD_TOO_LARGE
+        "the body is too large"
+        "reduce it to the limit given in `detail`";
+    Unauthorized "unauthorized" UNAUTHORIZED
+        "authentication required"
+        "send a valid token as `Authorization: Bearer TOKEN`";
+    UndeclaredEvent "undeclared-event" BAD_REQUEST
+        "the channel does not declare this event"
+        "add the event to `channels.NAME.events`";
+    UnknownFrame "unknown-frame" BAD_REQUEST
+        "unknown frame type"
+        "see docs/protocol/sync.md for the frame types";
+    UnknownParameter "unknown-parameter" BAD_REQUEST
+        "unknown parameter"
+        "remove it; /v1/docs lists the parameters of each route";
+    UnknownVersion "unknown-version" BAD_REQUEST
+        "unsupported sync protocol version"
+        "use version 1";
+    Unready "unready" SERVICE_UNAVAILABLE
+        "writes are disabled until the server restarts"
+        "ask the operator to check the server log and restart the server";
+    UpgradeRequired "upgrade-required" UPGRADE_REQUIRED
+        "this route requires a WebSocket upgrade"
+        "connect with a WebSocket client";
+    UriTooLong "uri-too-long" URI_TOO_LONG
+        "the request URI is too long"
+        "shorten the path or the query string";
+}
+
+/// A refusal of one request.
+#[derive(Clone, Debug)]
+pub struct Fault {
+    /// The kind of error.
+    pub code: Code,
+    /// More of this request, in a form that may be shown to whoever sent it.
+    pub detail: Option<String>,
+    /// When to come back.
+    pub retry_after: Option<Duration>,
+    /// Header fields of the answer beyond the usual ones, such as `Allow`.
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+/// The body of an error response.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Error")]
+pub struct ErrorBody<'a> {
+    error: ErrorObject<'a>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
+struct ErrorObject<'a> {
+    /// A stable error code, listed in docs/errors.md.
+    code: &'a str,
+    message: &'a str,
+    fix: &'a str,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    detail: Option<&'a str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "u64")]
+    retry_after_ms: Option<u64>,
+}
+
+/// The longest detail. Whatever a client sent may stand in one, so it is cut.
+const DETAIL_LEN_MAX: usize = 512;
+
+impl Fault {
+    /// An error without details.
+    pub fn new(code: Code) -> Self {
+        let bearer = || (WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        let is_unknown = code.status() == StatusCode::UNAUTHORIZED;
+        Self {
+            code,
+            detail: None,
+            retry_after: None,
+            headers: is_unknown.then(bearer).into_iter().collect(),
+        }
+    }
+
+    /// An error with a detail, which is truncated if it is long.
+    pub fn detailed(code: Code, detail: impl Into<String>) -> Self {
+        let mut detail = detail.into();
+        detail.truncate(detail.floor_char_boundary(DETAIL_LEN_MAX));
+        Self {
+            detail: Some(detail),
+            ..Self::new(code)
+        }
+    }
+
+    /// The same with a time to come back. It is rounded up to whole seconds in the header; the
+    /// body has the milliseconds.
+    pub fn retry_after(mut self, after: Duration) -> Self {
+        self.retry_after = Some(after);
+        self
+    }
+
+    /// Adds a response header.
+    pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.push((name, value));
+        self
+    }
+
+    /// True if the same request may succeed later.
+    pub fn is_temporary(&self) -> bool {
+        let status = self.code.status();
+        status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+    }
+
+    /// What is wrong, in one line.
+    pub fn text(&self) -> String {
+        match &self.detail {
+            Some(detail) => format!("{}: {detail}", self.code.message()),
+            None => self.code.message().to_owned(),
+        }
+    }
+
+    /// The body of the answer.
+    pub fn body(&self) -> serde_json::Value {
+        let millis = |after: Duration| u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+        let error = ErrorObject {
+            code: self.code.as_str(),
+            message: self.code.message(),
+            fix: self.code.fix(),
+            detail: self.detail.as_deref(),
+            retry_after_ms: self.retry_after.map(millis),
+        };
+        json!(ErrorBody { error })
+    }
+
+    /// The header fields of the answer, `Retry-After` among them.
+    pub fn fields(&self) -> HeaderMap {
+        let mut headers: HeaderMap = self.headers.iter().cloned().collect();
+        if let Some(after) = self.retry_after {
+            let seconds = after.as_millis().div_ceil(1_000).max(1);
+            if let Ok(value) = HeaderValue::try_from(seconds.to_string()) {
+                headers.insert(RETRY_AFTER, value);
+            }
+        }
+        headers
+    }
+}
+
+impl From<Code> for Fault {
+    fn from(code: Code) -> Self {
+        Self::new(code)
+    }
+}
+
+impl From<Denied> for Fault {
+    fn from(denied: Denied) -> Self {
+        Self::new(match denied {
+            Denied::NotPermitted => Code::NotPermitted,
+            Denied::NoTokens => Code::NoTokens,
+            Denied::Unauthorized => Code::Unauthorized,
+        })
+    }
+}
+
+impl From<ScopeError> for Fault {
+    fn from(error: ScopeError) -> Self {
+        Self::detailed(Code::BadScope, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn every_code_has_its_row_in_the_documents() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/errors.md");
+        let documented = fs::read_to_string(path).unwrap();
+        for code in Code::ALL {
+            let (name, status) = (code.as_str(), code.status().as_u16());
+            let (message, fix) = (code.message(), code.fix());
+            let row = format!("| `{name}` | {status} | {message} | {fix} |");
+            assert!(documented.contains(&row), "docs/errors.md lacks\n{row}");
+        }
+    }
+
+    // T67
+    #[test]
+    fn a_detail_is_cut_where_a_character_begins() {
+        let fault = Fault::detailed(Code::NotFound, "é".repeat(DETAIL_LEN_MAX));
+        let detail = fault.detail.unwrap();
+        assert_eq!(detail.len(), DETAIL_LEN_MAX);
+    }
+}

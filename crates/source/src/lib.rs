@@ -1,0 +1,27 @@
+//! The interface between sources of changes and the transports that deliver them.
+//!
+//! A [`Source`] authorises a request and returns a [`Subscription`], which opens [`Reader`]s. A
+//! reader fills a [`Batch`], and the transport encodes it once for all subscriptions with the same
+//! [`ShareKey`]. Sources name no transport and transports name no source.
+//!
+//! Nothing here blocks or needs a runtime. `docs/architecture.md` explains how to add a source.
+
+mod batch;
+mod fault;
+mod principal;
+mod reader;
+mod replay;
+mod share_key;
+mod source;
+mod subscription;
+
+pub use batch::{Batch, Item, Kind};
+pub use fault::{Code, ErrorBody, Fault, RETRY_SOON};
+pub use principal::{Access, Client, Credential, Principal};
+pub use reader::{Opened, ReadStatus, Reader, Since, Snapshot, Start, open_feed};
+pub use replay::{Entry, Replay, Step};
+pub use share_key::{Scopes, ShareKey};
+pub use source::{
+    Decision, Publication, Source, SourceStatus, Sources, SubscribeOptions, feed_gaps, ready,
+};
+pub use subscription::{BoxFuture, Recheck, Replacement, Subscription};

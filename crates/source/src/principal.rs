@@ -1,0 +1,104 @@
+//! The identity of a subscriber, and the permissions it is checked against.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::{Arc, LazyLock};
+
+use auth::{Caller, Claims, Grants};
+use jiff::Timestamp;
+
+/// The grants and the time for one authorisation decision.
+#[derive(Clone, Debug)]
+pub struct Access {
+    /// The current tokens and protected paths.
+    pub grants: Arc<Grants>,
+    /// The time that expiries are compared with.
+    pub now: Timestamp,
+}
+
+/// An authenticated or anonymous caller.
+#[derive(Clone)]
+pub struct Principal {
+    /// The identity for path permissions. A JWT has none.
+    pub caller: Caller,
+    /// The input to policies.
+    pub claims: Arc<Claims>,
+    /// The raw token, for authorisation endpoints. Never logged.
+    pub token: Option<Arc<str>>,
+}
+
+impl Principal {
+    /// A caller without a token.
+    pub fn anonymous() -> Self {
+        static NO_CLAIMS: LazyLock<Arc<Claims>> = LazyLock::new(Arc::default);
+        Self {
+            caller: Caller::anonymous(),
+            claims: NO_CLAIMS.clone(),
+            token: None,
+        }
+    }
+
+    /// The token's validity, if there is a token.
+    pub fn credential(&self) -> Option<Credential> {
+        let (caller, expires) = (self.caller.clone(), self.claims.expires());
+        self.token
+            .is_some()
+            .then_some(Credential { caller, expires })
+    }
+}
+
+impl fmt::Debug for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Principal({:?})", self.caller)
+    }
+}
+
+/// What a connection keeps of its token in order to detect expiry and revocation.
+#[derive(Clone, Debug)]
+pub struct Credential {
+    caller: Caller,
+    /// When a JWT expires.
+    pub expires: Option<Timestamp>,
+}
+
+impl Credential {
+    /// True unless the token has expired or was revoked.
+    pub fn is_valid(&self, Access { grants, now }: &Access) -> bool {
+        let is_known =
+            self.caller.is_anonymous() || grants.is_dev() || grants.knows(&self.caller, *now);
+        is_known && self.expires.is_none_or(|expires| *now < expires)
+    }
+}
+
+/// One connection, as sources see it.
+#[derive(Debug)]
+pub struct Client {
+    /// Unique on this node, also across restarts.
+    pub id: Box<str>,
+    /// The current caller.
+    pub principal: Principal,
+    state: Vec<Arc<dyn Any + Send + Sync>>,
+}
+
+impl Client {
+    /// A connection without subscriptions.
+    pub fn new(id: &str, principal: Principal) -> Self {
+        Self {
+            id: id.into(),
+            principal,
+            state: Vec::new(),
+        }
+    }
+
+    /// Returns the state of type `T` that a source keeps for this connection, creating it if
+    /// needed.
+    pub fn state<T: Any + Send + Sync>(&mut self, create: impl FnOnce(&Self) -> T) -> Arc<T> {
+        let found = self.state.iter().find_map(|it| it.clone().downcast().ok());
+        found.unwrap_or_else(|| {
+            let state = Arc::new(create(self));
+            self.state.reserve_exact(1);
+            self.state.push(state.clone());
+            state
+        })
+    }
+}

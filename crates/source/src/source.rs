@@ -1,0 +1,161 @@
+//! Sources, registered by the kind of scope that they serve.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::Value;
+use wire::{Cursor, Scope, ScopeError};
+
+use crate::fault::{Code, Fault};
+use crate::principal::{Access, Client, Principal};
+use crate::subscription::{BoxFuture, Subscription};
+
+/// A result that may need I/O. Errors that are known at once are returned without a future.
+pub type Decision<T> = Result<BoxFuture<Result<T, Fault>>, Fault>;
+
+/// A decision that is already made.
+pub fn ready<T: Send + 'static>(value: T) -> Decision<T> {
+    Ok(Box::pin(std::future::ready(Ok(value))))
+}
+
+/// An ordered stream of changes that clients subscribe to by scope.
+pub trait Source: Debug + Send + Sync {
+    /// Validates `scope` and returns the spelling that identifies it in frames. Runs before
+    /// authorisation, so an error must not reveal whether the scope exists.
+    fn canonical(&self, scope: &str) -> Result<String, Fault>;
+
+    /// Authorises one subscription to `scopes`, which are valid, distinct and at least one.
+    fn authorize(
+        &self,
+        scopes: &[&str],
+        options: SubscribeOptions<'_>,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Arc<dyn Subscription>>;
+
+    /// Counters for the status page.
+    fn status(&self) -> SourceStatus;
+
+    /// Authorises and publishes a client's event. Returns its cursor, if it can be replayed.
+    fn publish(&self, _event: Publication<'_>, _principal: &Principal) -> Decision<Option<Cursor>> {
+        Err(Code::NotPermitted.into())
+    }
+}
+
+/// Options of a subscription. A source ignores those that it does not support.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SubscribeOptions<'a> {
+    /// The minimum time between two deliveries.
+    pub min_gap: Duration,
+    /// JSON that describes the subscriber to other subscribers.
+    pub meta: Option<&'a str>,
+}
+
+/// An event that a client publishes.
+#[derive(Clone, Copy, Debug)]
+pub struct Publication<'a> {
+    /// The scope, without its kind.
+    pub target: &'a str,
+    /// The event name.
+    pub name: &'a str,
+    /// The JSON payload.
+    pub data: &'a str,
+}
+
+/// A source's row on the status page.
+#[derive(Clone, Debug, Serialize)]
+pub struct SourceStatus {
+    /// The display name.
+    pub name: &'static str,
+    /// The newest position.
+    pub cursor: Cursor,
+    /// Changes published since start-up.
+    pub changes: u64,
+    /// Gaps reported since start-up.
+    pub gaps: u64,
+    /// A JSON object of further figures.
+    #[serde(flatten)]
+    pub details: Value,
+}
+
+/// The gaps that a feed has reported, while reading or when subscribing.
+pub const fn feed_gaps(stats: &feed::Stats) -> u64 {
+    let reading = stats.gaps_epoch + stats.gaps_hole + stats.gaps_lapped;
+    reading + stats.refused_ahead + stats.refused_epoch + stats.refused_too_old
+}
+
+/// The sources of a server, by scope kind: the text before the first colon.
+#[derive(Clone, Debug, Default)]
+pub struct Sources {
+    enabled: Vec<(&'static str, Arc<dyn Source>)>,
+    disabled: Vec<(&'static str, Fault)>,
+}
+
+impl Sources {
+    /// Serves scopes of `kind` from `source`.
+    pub fn register(&mut self, kind: &'static str, source: Arc<dyn Source>) {
+        self.enabled.push((kind, source));
+    }
+
+    /// Rejects scopes of `kind`, whose source is not configured, with `fault`.
+    pub fn disable(&mut self, kind: &'static str, fault: Fault) {
+        self.disabled.push((kind, fault));
+    }
+
+    /// The kind of `scope`. A bare path is short for `doc:PATH`.
+    pub fn kind(scope: &str) -> &str {
+        match scope.starts_with('/') {
+            true => "doc",
+            false => scope.split_once(':').map_or("", |(kind, _)| kind),
+        }
+    }
+
+    /// The source for `kind`.
+    pub fn get(&self, kind: &str) -> Result<&dyn Source, Fault> {
+        if let Some((_, source)) = self.enabled.iter().find(|(own, _)| *own == kind) {
+            return Ok(&**source);
+        }
+        let disabled = self.disabled.iter().find(|(own, _)| *own == kind);
+        Err(disabled.map_or_else(|| ScopeError::Kind.into(), |(_, fault)| fault.clone()))
+    }
+
+    /// The canonical spelling of `scope`, even if its source is disabled.
+    pub fn canonical(&self, scope: &str) -> Result<String, Fault> {
+        match self.get(Self::kind(scope)) {
+            Ok(source) => source.canonical(scope),
+            Err(_) => Ok(scope.parse::<Scope>()?.to_string()),
+        }
+    }
+
+    /// Authorises one subscription to `scopes`, which must be of one kind. Duplicates are ignored.
+    pub fn authorize(
+        &self,
+        scopes: &[&str],
+        options: SubscribeOptions<'_>,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Arc<dyn Subscription>> {
+        let kind = Self::kind(scopes.first().ok_or(Code::BadScope)?);
+        let (mut distinct, mut seen) = (Vec::new(), Vec::new());
+        for scope in scopes {
+            if Self::kind(scope) != kind {
+                let detail = format!("`{scope}` cannot share a stream with `{kind}:` scopes");
+                return Err(Fault::detailed(Code::ManyFeeds, detail));
+            }
+            let canonical = self.canonical(scope)?;
+            if !seen.contains(&canonical) {
+                seen.push(canonical);
+                distinct.push(*scope);
+            }
+        }
+        self.get(kind)?
+            .authorize(&distinct, options, client, access)
+    }
+
+    /// The status of each source, in the order of registration.
+    pub fn status(&self) -> Vec<SourceStatus> {
+        self.enabled.iter().map(|(_, it)| it.status()).collect()
+    }
+}

@@ -1,0 +1,422 @@
+//! The state of one client: its principal, subscriptions, pending requests and timeouts.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use gate::{Bucket, Key, Rate};
+use source::{
+    BoxFuture, Client, Code, Fault, Principal, Publication, RETRY_SOON, Since, Sources,
+    SubscribeOptions, Subscription,
+};
+use wire::Cursor;
+use wire::sync::{self, Ack, ClientFrame, ErrorFrame, FrameError, Hello, Reconnect};
+
+use crate::frames::{encode, millis};
+use crate::transport::{Close, Exceeded, Transport};
+
+const SERVER: &str = concat!("tidings/", env!("CARGO_PKG_VERSION"));
+
+/// The settings that all sessions of a listener share.
+#[derive(Debug)]
+pub struct Config {
+    /// What clients can subscribe to.
+    pub sources: Sources,
+    /// The rate limit on a client's frames.
+    pub frames: Rate,
+    /// The longest interval between two calls of [`Session::handle_heartbeat`].
+    pub heartbeat: Duration,
+    /// The time allowed for `hello`.
+    pub hello_timeout: Duration,
+    /// A client that is silent for this long is disconnected.
+    pub idle_timeout: Duration,
+    /// The upper bound for `min_gap_ms`.
+    pub min_gap_max: Duration,
+    /// Subscriptions per session, including those that are being authorised.
+    pub subscriptions: usize,
+}
+
+/// One client of the sync protocol.
+///
+/// The transport calls the `handle_*` methods for input and timers,
+/// [`poll_pending`](Self::poll_pending) when its waker fires, and
+/// [`handle_timeout`](Self::handle_timeout) no later than [`deadline`](Self::deadline).
+pub struct Session {
+    config: Arc<Config>,
+    client: Client,
+    /// The application build that the client runs.
+    build: Option<Box<str>>,
+    announced_build: Option<Arc<str>>,
+    /// By canonical scope.
+    active: HashMap<Box<str>, Key>,
+    subscribing: Vec<PendingSubscribe>,
+    publishing: Vec<PendingPublish>,
+    budget: Bucket,
+    last_frame: Instant,
+    /// `None` after `hello`.
+    hello_deadline: Option<Instant>,
+}
+
+struct PendingSubscribe {
+    id: String,
+    /// As the client spelled it.
+    scope: String,
+    canonical: String,
+    since: Since,
+    decision: BoxFuture<Result<Arc<dyn Subscription>, Fault>>,
+}
+
+struct PendingPublish {
+    id: String,
+    decision: BoxFuture<Result<Option<Cursor>, Fault>>,
+}
+
+/// What an error frame refers to.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    Connection,
+    Request(&'a str),
+    Subscribe(&'a str, &'a str),
+    Ended(&'a str),
+}
+
+impl Session {
+    /// A session that waits for `hello`.
+    pub fn new(config: Arc<Config>, client: Client, build: Option<&str>, now: Instant) -> Self {
+        Self {
+            client,
+            build: build.map(Box::from),
+            announced_build: None,
+            active: HashMap::new(),
+            subscribing: Vec::new(),
+            publishing: Vec::new(),
+            budget: Bucket::new(config.frames, now),
+            last_frame: now,
+            hello_deadline: Some(now + config.hello_timeout),
+            config,
+        }
+    }
+
+    /// Counts a frame of the transport, such as a ping. Returns false if it exceeds the rate limit,
+    /// in which case it is not a sign of life.
+    pub fn handle_activity(&mut self, now: Instant) -> bool {
+        let is_allowed = self.budget.take(self.config.frames, now);
+        if is_allowed {
+            self.last_frame = now;
+        }
+        is_allowed
+    }
+
+    /// Processes a JSON frame. Returns false if it exceeds the rate limit.
+    pub fn handle_frame(&mut self, text: &str, now: Instant, io: &mut impl Transport) -> bool {
+        if !self.handle_activity(now) {
+            io.count_exceeded(Exceeded::Frames);
+            send_error(&Code::RateLimited.into(), Subject::Connection, io);
+            return false;
+        }
+        match ClientFrame::parse(text) {
+            Ok(frame) => self.dispatch(frame, io),
+            Err((error, id)) => {
+                let code = match error {
+                    FrameError::UnknownKind => Code::UnknownFrame,
+                    FrameError::Version => Code::UnknownVersion,
+                    _ => Code::BadFrame,
+                };
+                let subject = id.as_deref().map_or(Subject::Connection, Subject::Request);
+                send_error(&Fault::detailed(code, error.to_string()), subject, io);
+            }
+        }
+        // Decisions that need no I/O are acknowledged before the next frame is read.
+        self.poll_pending(io);
+        true
+    }
+
+    /// Closes the connection if [`deadline`](Self::deadline) has passed.
+    pub fn handle_timeout(&self, now: Instant, io: &mut impl Transport) {
+        match self.hello_deadline {
+            _ if now < self.deadline() => {}
+            Some(_) => io.close(Close::Policy, "no hello"),
+            None => io.close(Close::Idle, "idle"),
+        }
+    }
+
+    /// Sends a `beat` if no subscription does, and pings a silent client.
+    pub fn handle_heartbeat(&self, now: Instant, io: &mut impl Transport) {
+        if self.hello_deadline.is_none() && self.active.is_empty() {
+            io.send(&encode(|out| sync::beat([], out)));
+        }
+        let silence = now.saturating_duration_since(self.last_frame);
+        if silence >= self.config.idle_timeout / 2
+            || silence >= self.config.heartbeat / 2 && io.has_leases()
+        {
+            io.ping();
+        }
+    }
+
+    /// Announces the current build, once, if the client runs another.
+    pub fn handle_build(&mut self, io: &mut impl Transport) {
+        if let (Some(current), Some(own), None) = (io.build(), &self.build, self.hello_deadline)
+            && **own != *current
+            && self.announced_build.as_ref() != Some(&current)
+        {
+            io.send(&encode(|out| sync::update_available(&current, out)));
+            self.announced_build = Some(current);
+        }
+    }
+
+    /// Reports a subscription that the transport has dropped.
+    pub fn handle_ended(&mut self, watch: Key, code: Code, io: &mut impl Transport) {
+        for (scope, _) in self.active.extract_if(|_, own| *own == watch) {
+            send_error(&code.into(), Subject::Ended(&scope), io);
+        }
+    }
+
+    /// Reports a token error and closes the connection.
+    pub fn reject_token(fault: &Fault, io: &mut impl Transport) {
+        send_error(fault, Subject::Connection, io);
+        let close = if fault.is_temporary() {
+            Close::TryLater
+        } else {
+            Close::Policy
+        };
+        io.close(close, fault.code.as_str());
+    }
+
+    /// Sends `reconnect` with the position of each subscription, and closes the connection.
+    pub fn disconnect(&self, reason: &str, retry_after: Duration, io: &mut impl Transport) {
+        let cursors = self
+            .active
+            .iter()
+            .map(|(scope, watch)| (&**scope, io.position(*watch)));
+        let frame = Reconnect {
+            delay_ms: millis(retry_after),
+            reason,
+            cursors: cursors.collect::<BTreeMap<_, _>>(),
+        };
+        io.send(&encode(|out| frame.encode_into(out)));
+        io.close(Close::Reconnect, reason);
+    }
+
+    /// Completes the requests whose decision is ready.
+    pub fn poll_pending(&mut self, io: &mut impl Transport) {
+        let waker = io.waker();
+        let mut cx = Context::from_waker(&waker);
+        for mut request in std::mem::take(&mut self.subscribing) {
+            match request.decision.as_mut().poll(&mut cx) {
+                Poll::Pending => self.subscribing.push(request),
+                Poll::Ready(Ok(subscription)) => {
+                    let (watch, start) = io.open(subscription, &request.since);
+                    let scope = request.canonical;
+                    send_subscribed(&request.id, &scope, &start.cursor, start.is_resumed, io);
+                    io.start(watch, start);
+                    self.active.insert(scope.into(), watch);
+                }
+                Poll::Ready(Err(fault)) => {
+                    send_error(&fault, Subject::Subscribe(&request.id, &request.scope), io)
+                }
+            }
+        }
+        for mut request in std::mem::take(&mut self.publishing) {
+            match request.decision.as_mut().poll(&mut cx) {
+                Poll::Pending => self.publishing.push(request),
+                Poll::Ready(Ok(cursor)) => {
+                    let ack = Ack {
+                        id: &request.id,
+                        cursor: cursor.as_ref(),
+                        ..Ack::default()
+                    };
+                    io.send(&encode(|out| ack.encode_into(out)));
+                }
+                Poll::Ready(Err(fault)) => send_error(&fault, Subject::Request(&request.id), io),
+            }
+        }
+    }
+
+    /// When the session times out unless the client sends something.
+    pub fn deadline(&self) -> Instant {
+        self.hello_deadline
+            .unwrap_or_else(|| self.last_frame + self.config.idle_timeout)
+    }
+
+    fn dispatch(&mut self, frame: ClientFrame<'_>, io: &mut impl Transport) {
+        match frame {
+            ClientFrame::Hello { build, token } => {
+                self.hello(build.as_deref(), token.as_deref(), io)
+            }
+            ClientFrame::Beat | ClientFrame::Ignored => {}
+            ClientFrame::Token { token } => match io.authenticate(&token) {
+                Ok(principal) => self.change_principal(principal, io),
+                // The client reconnects with its new token before the old one expires.
+                Err(fault) if fault.code == Code::KeysUnavailable => Self::reject_token(&fault, io),
+                Err(fault) => send_error(&fault, Subject::Connection, io),
+            },
+            ClientFrame::Publish { id, .. }
+            | ClientFrame::Subscribe { id, .. }
+            | ClientFrame::Unsubscribe { id, .. }
+                if self.hello_deadline.is_some() =>
+            {
+                send_error(&Code::HelloRequired.into(), Subject::Request(&id), io);
+            }
+            ClientFrame::Publish {
+                id,
+                channel,
+                event,
+                data,
+            } => {
+                let event = Publication {
+                    target: &channel,
+                    name: &event,
+                    data: data.map_or("null", |json| json.get()),
+                };
+                let (id, source) = (id.to_string(), self.config.sources.get("channel"));
+                match source.and_then(|source| source.publish(event, &self.client.principal)) {
+                    Ok(decision) => self.publishing.push(PendingPublish { id, decision }),
+                    Err(fault) => send_error(&fault, Subject::Request(&id), io),
+                }
+            }
+            ClientFrame::Subscribe {
+                id,
+                scope,
+                since,
+                min_gap_ms,
+                meta,
+            } => {
+                let since = since.as_deref().map_or(Since::Head, Since::parse);
+                let min_gap = Duration::from_millis(min_gap_ms.unwrap_or(0));
+                let options = SubscribeOptions {
+                    min_gap: min_gap.min(self.config.min_gap_max),
+                    meta: meta.map(|json| json.get()),
+                };
+                if let Err(fault) = self.subscribe(&id, &scope, since, options, io) {
+                    send_error(&fault, Subject::Subscribe(&id, &scope), io);
+                }
+            }
+            ClientFrame::Unsubscribe { id, scope } => self.unsubscribe(&id, &scope, io),
+        }
+    }
+
+    fn hello(&mut self, build: Option<&str>, token: Option<&str>, io: &mut impl Transport) {
+        match token.map(|token| io.authenticate(token)) {
+            Some(Ok(principal)) => self.change_principal(principal, io),
+            Some(Err(fault)) => return Self::reject_token(&fault, io),
+            None => {}
+        }
+        self.hello_deadline = None;
+        if let Some(build) = build {
+            self.build = Some(build.into());
+        }
+        let current = io.build();
+        let hello = Hello {
+            session: &self.client.id,
+            heartbeat_ms: millis(self.config.heartbeat),
+            server: SERVER,
+            build: current.as_deref(),
+        };
+        io.send(&encode(|out| hello.encode_into(out)));
+        self.handle_build(io);
+    }
+
+    fn change_principal(&mut self, principal: Principal, io: &mut impl Transport) {
+        // A decision about the previous token must not apply to this one.
+        for request in std::mem::take(&mut self.subscribing) {
+            let fault = Fault::detailed(Code::PolicyUndecided, "the token changed meanwhile");
+            let subject = Subject::Subscribe(&request.id, &request.scope);
+            send_error(&fault.retry_after(RETRY_SOON), subject, io);
+        }
+        for (watch, code) in io.change_principal(&principal) {
+            self.handle_ended(watch, code, io);
+        }
+        self.client.principal = principal;
+    }
+
+    fn subscribe(
+        &mut self,
+        id: &str,
+        scope: &str,
+        since: Since,
+        options: SubscribeOptions<'_>,
+        io: &mut impl Transport,
+    ) -> Result<(), Fault> {
+        let (sources, max) = (&self.config.sources, self.config.subscriptions);
+        let canonical = sources.canonical(scope)?;
+        if let Some(watch) = self.active.get(&*canonical) {
+            send_subscribed(id, &canonical, &io.position(*watch), true, io);
+            return Ok(());
+        }
+        if self.subscribing.iter().any(|it| it.canonical == canonical) {
+            return Err(Code::SubscriptionTaken.into());
+        }
+        if self.active.len() + self.subscribing.len() >= max {
+            io.count_exceeded(Exceeded::Subscriptions);
+            let detail = format!("at most {max} per connection (`limits.web.watches_per_socket`)");
+            return Err(Fault::detailed(Code::SubscriptionLimit, detail));
+        }
+        self.subscribing.push(PendingSubscribe {
+            decision: sources.authorize(&[scope], options, &mut self.client, &io.access())?,
+            id: id.to_owned(),
+            scope: scope.to_owned(),
+            canonical,
+            since,
+        });
+        Ok(())
+    }
+
+    /// Acknowledges even a scope that was not subscribed to.
+    fn unsubscribe(&mut self, id: &str, scope: &str, io: &mut impl Transport) {
+        let canonical = self.config.sources.canonical(scope);
+        let scope = canonical.as_deref().unwrap_or(scope);
+        self.subscribing
+            .retain(|request| request.canonical != scope);
+        if let Some(watch) = self.active.remove(scope) {
+            io.cancel(watch);
+        }
+        let ack = Ack {
+            id,
+            scope: Some(scope),
+            ended: Some(true),
+            ..Ack::default()
+        };
+        io.send(&encode(|out| ack.encode_into(out)));
+    }
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Session({})", self.client.id)
+    }
+}
+
+fn send_subscribed(id: &str, scope: &str, cursor: &Cursor, resumed: bool, io: &mut impl Transport) {
+    let ack = Ack {
+        id,
+        scope: Some(scope),
+        cursor: Some(cursor),
+        resumed: Some(resumed),
+        ended: None,
+    };
+    io.send(&encode(|out| ack.encode_into(out)));
+}
+
+fn send_error(fault: &Fault, subject: Subject<'_>, io: &mut impl Transport) {
+    let (id, scope, ended) = match subject {
+        Subject::Connection => (None, None, None),
+        Subject::Request(id) => (Some(id), None, None),
+        Subject::Subscribe(id, scope) => (Some(id), Some(scope), None),
+        Subject::Ended(scope) => (None, Some(scope), Some(true)),
+    };
+    let error = ErrorFrame {
+        id,
+        scope,
+        code: fault.code.as_str(),
+        message: fault.code.message(),
+        fix: fault.code.fix(),
+        detail: fault.detail.as_deref(),
+        retry: fault.is_temporary(),
+        retry_after_ms: fault.retry_after.map(millis),
+        ended,
+    };
+    io.count_error(fault.code);
+    io.send(&encode(|out| error.encode_into(out)));
+}

@@ -1,0 +1,273 @@
+//! Asks an application's back end who may join a channel or publish to it.
+//!
+//! The question is a POST with the caller's token, the right, the channel and its params. An
+//! answer of 2xx is a yes, 401, 403 and 404 are a no, and everything else says that it could not
+//! be decided: another status, no connection, no answer in time, or too many questions at once.
+//!
+//! An answer is remembered for a moment, so that a herd of the same asks once. It counts only under
+//! the grants that it was asked under, also if they changed while it was on its way. One that could
+//! not be decided isn't remembered. The log has it once until the back end answers again, or
+//! strangers could fill it.
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use channels::{Environment, Now, Question, Right, Verdict};
+use http_body_util::Full;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use hyper::http::uri::Authority;
+use hyper::{Request, StatusCode, Uri};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use serde_json::json;
+use source::{BoxFuture, Principal};
+use thiserror::Error;
+use tidings_http::Context;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+/// A back end that is slower than this leaves its clients waiting for no reason.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Questions under way to all back ends together.
+const QUESTIONS_MAX: usize = 256;
+
+/// Questions under way to one back end: what a small one answers at once. It is a part of all, so
+/// that one that hangs leaves turns to the others.
+const BACK_END_QUESTIONS_MAX: usize = 64;
+
+/// How long an answer is remembered.
+const MEMORY: Duration = Duration::from_secs(5);
+
+/// Answers that are remembered; beyond it all are forgotten.
+const ANSWERS_MAX: usize = 10_000;
+
+/// The server's clock and authorisation client, for the channels.
+#[derive(Debug)]
+pub(crate) struct ChannelEnvironment {
+    context: Arc<Context>,
+    client: Arc<AuthClient>,
+}
+
+impl ChannelEnvironment {
+    pub(crate) fn new(context: Arc<Context>) -> Self {
+        let client = Arc::default();
+        Self { context, client }
+    }
+}
+
+impl Environment for ChannelEnvironment {
+    fn now(&self) -> Now {
+        Now {
+            elapsed: self.context.started.elapsed(),
+            unix_ms: self.context.now().as_millisecond().try_into().unwrap_or(0),
+        }
+    }
+
+    fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Verdict> {
+        let (client, grants) = (self.client.clone(), self.context.authority.revision());
+        // A task, so that a cancelled request still counts against the back end's limit.
+        let task = tokio::spawn(async move { client.ask(&question, &principal, grants).await });
+        Box::pin(async { task.await.unwrap_or(Verdict::Undecided) })
+    }
+}
+
+/// Asks back ends.
+struct AuthClient {
+    /// Made when it is first needed: the roots of the system are read for it.
+    client: OnceLock<Client<HttpsConnector<HttpConnector>, Full<Bytes>>>,
+    turns: Semaphore,
+    /// The turns of each back end, by its host and port; declarations bound their number.
+    own_turns: Mutex<HashMap<String, Arc<Semaphore>>>,
+    answers: Mutex<HashMap<Asked, (Verdict, Instant)>>,
+    /// The URLs that did not decide when they were asked last; declarations bound their number.
+    troubled: Mutex<HashSet<String>>,
+}
+
+/// Why a question was not decided.
+#[derive(Debug, Error)]
+enum Undecided {
+    #[error("timed out after {} s", ANSWER_TIMEOUT.as_secs())]
+    Late,
+    #[error("the token is not a valid header value")]
+    Token,
+    #[error("unexpected status {0}; expected 2xx to allow, or 401, 403 or 404 to deny")]
+    Status(StatusCode),
+    #[error("{}", chain(.0))]
+    Unreachable(#[from] hyper_util::client::legacy::Error),
+    #[error("invalid URL: {0}")]
+    Url(hyper::http::Error),
+}
+
+/// An error with its causes: the library's own text leaves them out.
+fn chain(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
+}
+
+/// What an answer is about.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Asked {
+    topic: String,
+    right: Right,
+    /// Whose question it was, by the token.
+    token: Option<Arc<str>>,
+    /// The revision of the grants when it was asked.
+    grants: u64,
+}
+
+impl Default for AuthClient {
+    fn default() -> Self {
+        Self {
+            client: OnceLock::new(),
+            turns: Semaphore::new(QUESTIONS_MAX),
+            own_turns: Mutex::default(),
+            answers: Mutex::default(),
+            troubled: Mutex::default(),
+        }
+    }
+}
+
+impl AuthClient {
+    /// Asks, or remembers what was answered under the same revision of the grants. Cancel-safe.
+    async fn ask(&self, question: &Question, principal: &Principal, grants: u64) -> Verdict {
+        let asked = Asked {
+            topic: question.topic().as_str().to_owned(),
+            right: question.right(),
+            token: principal.token.clone(),
+            grants,
+        };
+        if let Some(verdict) = self.remembered(&asked) {
+            return verdict;
+        }
+        let answer = timeout(ANSWER_TIMEOUT, self.send(question, principal)).await;
+        let answer = answer.unwrap_or(Err(Undecided::Late));
+        self.note(question.url(), answer.as_ref().err());
+        let Ok(verdict) = answer else {
+            return Verdict::Undecided;
+        };
+        let mut answers = self.answers();
+        if answers.len() >= ANSWERS_MAX {
+            answers.clear();
+        }
+        answers.insert(asked, (verdict, Instant::now()));
+        verdict
+    }
+
+    /// Logs when a back end begins to fail, and when it decides again. True if either is news.
+    fn note(&self, url: &str, trouble: Option<&Undecided>) -> bool {
+        let mut troubled = self.troubled.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_news = match trouble {
+            Some(_) => troubled.insert(url.to_owned()),
+            None => troubled.remove(url),
+        };
+        match trouble {
+            Some(cause) if is_news => warn!(url, %cause, "authorisation endpoint failed"),
+            None if is_news => info!(url, "authorisation endpoint recovered"),
+            _ => {}
+        }
+        is_news
+    }
+
+    fn remembered(&self, asked: &Asked) -> Option<Verdict> {
+        let answers = self.answers();
+        let (verdict, at) = answers.get(asked)?;
+        (at.elapsed() < MEMORY).then_some(*verdict)
+    }
+
+    async fn send(&self, question: &Question, principal: &Principal) -> Result<Verdict, Undecided> {
+        let topic = question.topic();
+        let body = json!({
+            "right": question.right().as_str(),
+            "channel": topic.declaration().name(),
+            "params": topic.params(),
+            "scope": topic.as_str(),
+        });
+        let mut request = Request::post(question.url())
+            .header(CONTENT_TYPE, "application/json")
+            .body(Full::from(body.to_string()))
+            .map_err(Undecided::Url)?;
+        if let Some(token) = &principal.token {
+            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            let mut value = value.map_err(|_| Undecided::Token)?;
+            value.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, value);
+        }
+        // Its own turn first: who waits for that holds none of the others'. Neither is ever closed.
+        let own_turns = self.turns_of(request.uri());
+        let _own_turn = own_turns.acquire().await.ok();
+        let _turn = self.turns.acquire().await.ok();
+        let status = self.client().request(request).await?.status();
+        match status {
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
+                Ok(Verdict::Denied)
+            }
+            status if status.is_success() => Ok(Verdict::Allowed),
+            status => Err(Undecided::Status(status)),
+        }
+    }
+
+    fn turns_of(&self, url: &Uri) -> Arc<Semaphore> {
+        let back_end = url.authority().map_or("", Authority::as_str);
+        let mut turns = self
+            .own_turns
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let of_new = || Arc::new(Semaphore::new(BACK_END_QUESTIONS_MAX));
+        turns
+            .entry(back_end.to_owned())
+            .or_insert_with(of_new)
+            .clone()
+    }
+
+    fn client(&self) -> &Client<HttpsConnector<HttpConnector>, Full<Bytes>> {
+        self.client.get_or_init(|| {
+            let connector = HttpsConnectorBuilder::new()
+                .with_tls_config(proxy::system_tls())
+                .https_or_http()
+                .enable_http1()
+                .build();
+            Client::builder(TokioExecutor::new()).build(connector)
+        })
+    }
+
+    fn answers(&self) -> MutexGuard<'_, HashMap<Asked, (Verdict, Instant)>> {
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for AuthClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AuthClient").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_back_end_that_fails_is_logged_with_its_cause_and_once() {
+        let client = AuthClient::default();
+        let (one, other) = ("http://one/may", "http://other/may");
+        let trouble = Undecided::Status(StatusCode::MOVED_PERMANENTLY);
+        assert!(trouble.to_string().contains("301"), "{trouble}");
+        assert!(!client.note(one, None));
+        for (url, trouble, is_news) in [
+            (one, Some(&trouble), true),
+            (one, Some(&trouble), false),
+            (other, Some(&trouble), true),
+            (one, None, true),
+            (one, None, false),
+            (one, Some(&Undecided::Late), true),
+        ] {
+            assert_eq!(client.note(url, trouble), is_news, "{url} {trouble:?}");
+        }
+    }
+}
