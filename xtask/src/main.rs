@@ -36,7 +36,7 @@ enum Command {
     },
     /// Only the tests that bring clients: the TypeScript one, a browser, and those of others.
     Clients,
-    /// Run every fuzz target for a while. Needs cargo-fuzz and a nightly toolchain.
+    /// Run every fuzz target for a while. Needs cargo-fuzz.
     Fuzz {
         /// Seconds for each target.
         #[arg(long, default_value_t = 60)]

@@ -95,8 +95,12 @@ pub(crate) fn soak(minutes: u64) -> anyhow::Result<()> {
 pub(crate) fn fuzz(seconds: u64) -> anyhow::Result<()> {
     let limit = format!("-max_total_time={seconds}");
     for target in fuzz_targets()? {
+        let [corpus, seeds] = ["corpus", "seeds"].map(|it| format!("fuzz/{it}/{target}"));
+        std::fs::create_dir_all(root().join(&corpus))?;
         // Sanitizers need a nightly compiler that a developer may lack; panics show without them.
-        cargo(&["fuzz", "run", "--sanitizer", "none", &target, "--", &limit])?;
+        let mut arguments = vec!["fuzz", "run", "--sanitizer", "none", &target, &corpus];
+        arguments.extend(root().join(&seeds).exists().then_some(&*seeds));
+        cargo(&[&arguments[..], &["--", &limit]].concat())?;
     }
     Ok(())
 }

@@ -114,7 +114,7 @@ pub(crate) fn herd(
     }
     for node in &nodes {
         // A write that was cut short is set aside at the next start.
-        node.assert_quiet(&["set aside"]);
+        node.assert_quiet(&["quarantined"]);
     }
     Ok(section(each * usize::from(NODES), ready, &back, sums))
 }

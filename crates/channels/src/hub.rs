@@ -42,6 +42,8 @@ struct Shared {
     counters: Counters,
     is_draining: AtomicBool,
     sockets: AtomicU64,
+    /// The head at the time when a watch last lost events, plus one.
+    lost_before: AtomicU64,
 }
 
 /// What was published.
@@ -69,6 +71,7 @@ impl Hub {
                 counters: Counters::default(),
                 is_draining: AtomicBool::new(false),
                 sockets: AtomicU64::new(0),
+                lost_before: AtomicU64::new(0),
             }),
         }
     }
@@ -250,6 +253,16 @@ impl Hub {
             .rooms
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn record_loss(&self) {
+        let next = self.head().seq.next().get();
+        self.shared.lost_before.fetch_max(next, Ordering::Relaxed);
+    }
+
+    /// True if any watch has lost events at or after `cursor`.
+    pub(crate) fn has_loss_since(&self, cursor: &Cursor) -> bool {
+        cursor.seq.get() < self.shared.lost_before.load(Ordering::Relaxed)
     }
 
     pub(crate) fn timeline(&self) -> &Timeline {

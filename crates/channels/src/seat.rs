@@ -1,6 +1,6 @@
 //! What a socket and its watch of one topic share: whether the watch may tell anything.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use crate::payload::Payload;
 
@@ -15,6 +15,8 @@ pub(crate) struct Seat {
     is_suspended: AtomicBool,
     /// There was a suspension whose gap was not told. It may have been lifted already.
     owes_gap: AtomicBool,
+    /// Authorisation requests that were started since the last verdict.
+    pub(crate) unanswered: AtomicU32,
 }
 
 impl Seat {

@@ -1,6 +1,7 @@
 //! Channels as a source: `channel:` scopes.
 
 use std::fmt::Debug;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use feed::Outlet;
@@ -22,6 +23,10 @@ use crate::seat::Seat;
 use crate::socket::{Reserved, Socket, Start};
 use crate::topic::Topic;
 use crate::watch::Watch;
+
+/// Each token change restarts a membership's authorisation request. After this many without a
+/// verdict it is suspended, so that a client cannot postpone a denial.
+const UNANSWERED_MAX: u32 = 8;
 
 /// The clock and the network, which this crate does not access itself.
 pub trait Environment: Debug + Send + Sync {
@@ -187,8 +192,8 @@ impl Subscription for Membership {
     fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
         let hub = &self.connection.source.hub;
         let mut watch = Watch::resume(hub, &self.topic, self.state.clone(), after, outlet);
-        // The frame that it missed may have held a roster, which is not in the feed.
-        watch.needs_roster = true;
+        // After a loss the cohort's reader sends a roster, which cannot be replayed from the feed.
+        watch.needs_roster = hub.has_loss_since(after);
         let start = source::Start::new(&Since::Head, after.clone(), None);
         (Box::new(watch), start)
     }
@@ -209,8 +214,11 @@ impl Subscription for Membership {
     }
 
     fn revalidate(&self) -> Option<BoxFuture<()>> {
-        let connection = self.connection.clone();
+        let (connection, state) = (self.connection.clone(), self.state.clone());
         let question = connection.socket.recheck_topic(&self.topic).err()?;
+        if state.unanswered.fetch_add(1, Ordering::Relaxed) >= UNANSWERED_MAX {
+            connection.socket.settle(&question, Verdict::Undecided);
+        }
         let principal = self.connection.principal.lock();
         let principal = principal.unwrap_or_else(PoisonError::into_inner).clone();
         let verdict = connection
@@ -219,6 +227,7 @@ impl Subscription for Membership {
             .ask(question.clone(), principal);
         Some(Box::pin(async move {
             connection.socket.settle(&question, verdict.await);
+            state.unanswered.store(0, Ordering::Relaxed);
         }))
     }
 

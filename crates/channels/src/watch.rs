@@ -141,6 +141,7 @@ impl Watch {
                 Step::Recovered => self.hub.counters().recovered.add(1),
             }
             self.needs_roster = true;
+            self.hub.record_loss();
         }
     }
 
@@ -150,6 +151,7 @@ impl Watch {
 
     fn gap(&mut self, reason: GapReason, cursor: Cursor) -> Next {
         (self.suspended_at, self.needs_roster) = (None, true);
+        self.hub.record_loss();
         self.hub.counters().gaps.add(1);
         Next::Gap { reason, cursor }
     }

@@ -321,7 +321,7 @@ pub(crate) fn set_aside(storage: &dyn Storage, place: &Place, number: u64) -> io
         Hidden::Aside,
     )?;
     let from = place.version(number);
-    tracing::warn!(from = %from.display(), to = %to.display(), "stray file set aside");
+    tracing::warn!(from = %from.display(), to = %to.display(), "stray file quarantined");
     Ok(to)
 }
 

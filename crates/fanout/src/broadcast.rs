@@ -70,6 +70,11 @@ impl Broadcaster {
                 &mut frame,
             );
             self.send_batch(key, &frame.into(), &before, tables).await;
+            // A backlog of several batches counts as one delivery.
+            if status != ReadStatus::More && self.batch.span().is_some() {
+                let cohort = &mut tables.watches.cohorts[key];
+                cohort.last_batch = cohort.last_sent;
+            }
             match status {
                 ReadStatus::Idle => return,
                 ReadStatus::More => {}
@@ -114,8 +119,7 @@ impl Broadcaster {
         self.send(key, frame, FrameKind::Changes, is_due, tables)
             .await;
         let has_part = |member: &&Member| (first..last).contains(&member.joined_at);
-        let cohort = &mut tables.watches.cohorts[key];
-        cohort.last_batch = cohort.last_sent;
+        let cohort = &tables.watches.cohorts[key];
         self.behind.extend(cohort.members.iter().filter(has_part));
         for member in self.behind.drain(..) {
             if let Some(mut subscriber) = tables.subscriber(member.connection) {

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use gate::{Key, spread};
 use source::{Batch, Code, Fault, ReadStatus, Subscription};
 use sync::Session;
+use sync::frames::millis;
 
 use crate::arrival::{Stream, WebSocket};
 use crate::connection::Sent;
 use crate::format::Gap;
 use crate::lifetime::Disconnect;
 use crate::metrics::{End, FrameKind};
-use crate::shared::Shared;
 use crate::subscriber::Subscriber;
 use crate::watches::State;
 use crate::websocket;
@@ -24,19 +24,12 @@ const READS_PER_TURN: usize = 16;
 /// Clients with a gap of their own are rarely alone, so their refetches are spread over this time.
 const REFETCH_SPREAD: Duration = Duration::from_secs(1);
 
-/// A stream's client cannot send signs of life, so its leases are renewed this often.
+/// A stream's client cannot send signs of life, so its leases are renewed this often. It has no
+/// jitter, because a source may ignore a renewal that comes sooner.
 const LEASE_RENEWAL: Duration = Duration::from_secs(10);
 
 /// The interval of permission checks that need I/O.
-const REVALIDATION: Duration = Duration::from_secs(60);
-
-/// The interval at which a connection's permissions are checked.
-pub(crate) fn check_interval(shared: &Shared, is_websocket: bool) -> Duration {
-    match shared.context.limits.streams.heartbeat {
-        heartbeat if is_websocket => heartbeat,
-        heartbeat => heartbeat.min(LEASE_RENEWAL),
-    }
-}
+const REVALIDATION_MS: u64 = 60_000;
 
 /// Buffers that all connections of a worker share.
 pub(crate) struct Scratch {
@@ -80,14 +73,23 @@ impl<'a> Client<'a> {
             return self.disconnect(disconnect);
         }
         if now >= peer.next_check {
-            let interval = check_interval(shared, peer.websocket.is_some());
-            peer.next_check = shared.next_check(interval);
-            peer.checks_since_revalidation += 1;
-            let revalidate = interval * peer.checks_since_revalidation >= REVALIDATION;
+            let revalidate = peer.unvalidated_ms >= REVALIDATION_MS;
             self.check_permissions(revalidate);
             self.keep_alive(now);
+            self.schedule_check();
         }
         self.with_websocket(|socket, io| socket.session.handle_timeout(now, io));
+    }
+
+    /// Sets the time of the next permission check and keep-alive.
+    pub(crate) fn schedule_check(&mut self) {
+        let (has_leases, now) = (self.0.leases().next().is_some(), Instant::now());
+        let peer = self.0.connection.state_mut();
+        peer.next_check = self.0.shared.next_check(now);
+        if has_leases && peer.websocket.is_none() {
+            peer.next_check = peer.next_check.min(now + LEASE_RENEWAL);
+        }
+        peer.unvalidated_ms += millis(peer.next_check - now);
     }
 
     /// Reauthorises every watch, and closes the connection if its token is no longer valid.
@@ -98,9 +100,12 @@ impl<'a> Client<'a> {
         );
         let is_valid = peer.credential.iter().all(|it| it.is_valid(&access));
         if revalidate {
-            peer.checks_since_revalidation = 0;
+            peer.unvalidated_ms = 0;
         }
         for watch in self.0.watch_keys() {
+            if is_valid && revalidate {
+                self.0.revalidate(watch);
+            }
             match self.0.reauthorize(watch, &access) {
                 Err(code) => self.revoke(watch, code),
                 // On a WebSocket the subscription stays wanted: the client resumes it after it
@@ -108,7 +113,7 @@ impl<'a> Client<'a> {
                 Ok(()) if !is_valid && self.0.connection.state().websocket.is_none() => {
                     self.revoke(watch, Code::Unauthorized)
                 }
-                Ok(()) if is_valid && revalidate => self.0.revalidate(watch),
+
                 Ok(()) => {}
             }
         }
@@ -189,10 +194,8 @@ impl<'a> Client<'a> {
             io.leases().for_each(Subscription::renew_lease);
         }
         for watch in io.watch_keys() {
-            if let State::CatchingUp(reader) = &io.watches.slab[watch].state
-                && !io.connection.is_blocked()
-            {
-                let (encoder, cursor) = (io.watches.encoder(watch), reader.position());
+            if !io.connection.is_blocked() && !io.watches.is_in_step(watch) {
+                let (encoder, cursor) = (io.watches.encoder(watch), io.watches.position(watch));
                 io.connection
                     .queue(|out| encoder.format.beat(&encoder.key.scopes, &cursor, out));
             }

@@ -22,7 +22,8 @@ pub(crate) struct Peer {
     pub(crate) revalidations: Vec<(Key, BoxFuture<()>)>,
     pub(crate) lifetime: Lifetime,
     pub(crate) next_check: Instant,
-    pub(crate) checks_since_revalidation: u32,
+    /// The time from the last revalidation to `next_check`.
+    pub(crate) unvalidated_ms: u64,
     pub(crate) is_deferred: bool,
     pub(crate) alarm: Alarm,
     pub(crate) _permits: Permits,

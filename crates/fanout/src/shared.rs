@@ -20,9 +20,10 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// The time of a connection's next check, at most `interval` from now.
-    pub(crate) fn next_check(&self, interval: Duration) -> Instant {
-        let at = Instant::now() + self.context.jittered(interval);
+    /// The time of a connection's next check, at most one heartbeat from `now`.
+    pub(crate) fn next_check(&self, now: Instant) -> Instant {
+        let interval = self.context.limits.streams.heartbeat;
+        let at = now + self.context.jittered(interval);
         let step = CHECK_GRANULARITY.min(interval / 8).as_nanos().max(1);
         at - Duration::from_nanos(((at - self.context.started).as_nanos() % step) as u64)
     }

@@ -215,6 +215,18 @@ impl Watches {
         }
     }
 
+    /// True if a watch is at its cohort's position, and so receives the cohort's heartbeats.
+    pub(crate) fn is_in_step(&self, key: Key) -> bool {
+        let watch = &self.slab[key];
+        let cohort = &self.cohorts[watch.cohort];
+        match watch.state {
+            State::CatchingUp(_) => false,
+            // Only a cohort that holds changes back stays behind its members.
+            State::Live(_) if cohort.encoder.key.min_gap.is_zero() => true,
+            State::Live(index) => cohort.members[index].joined_at <= cohort.reader.position().seq,
+        }
+    }
+
     pub(crate) fn encoder(&self, watch: Key) -> &Encoder {
         &self.cohorts[self.slab[watch].cohort].encoder
     }

@@ -1,7 +1,8 @@
 //! The event loop of one delivery task.
 //!
 //! Events are handled in order of urgency: changes of the grants and drains first, then timers, so
-//! that a revocation takes effect on time under any load.
+//! that a revocation takes effect on time under any load. Every turn also serves new connections
+//! and deferred work, so that a busy cohort cannot starve them.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use tokio::time::sleep_until;
 
 use crate::arrival::{Arrival, Protocol};
 use crate::broadcast::Broadcaster;
-use crate::client::{Client, Scratch, check_interval};
+use crate::client::{Client, Scratch};
 use crate::connection::Connection;
 use crate::connections::{Connections, Peer};
 use crate::format::{Format, SyncFrames};
@@ -28,6 +29,9 @@ use crate::websocket;
 
 /// New connections per turn.
 const ARRIVALS_PER_TURN: usize = 256;
+
+/// A worker that is never idle lets other tasks run after this many turns.
+const TURNS_PER_YIELD: u64 = 64;
 
 const READ_BYTES: usize = 16 << 10;
 
@@ -64,8 +68,11 @@ impl Worker {
         let mut seen = *signal.borrow_and_update();
         let mut stopping = pin!(shared.context.stopping.cancelled());
         let mut timer = pin!(sleep_until(Instant::now().into()));
-        let (mut tokens, mut woken, mut arrived) = (Vec::new(), Vec::new(), Vec::new());
-        loop {
+        let (mut tokens, mut woken) = (Vec::new(), Vec::new());
+        for turn in 1.. {
+            if turn % TURNS_PER_YIELD == 0 {
+                tokio::task::yield_now().await;
+            }
             let (connections, watches) = (&self.tables.connections, &self.tables.watches);
             let has_deferred = !connections.deferred.is_empty() || !watches.deferred.is_empty();
             let deadlines = [connections.timers.next(), watches.timers.next()];
@@ -85,12 +92,13 @@ impl Worker {
                 }),
                 () = &mut timer, if deadline.is_some() => self.handle_timers().await,
                 () = wakes.named(&outlet, &mut tokens, &mut woken) => {}
-                count = arrivals.recv_many(&mut arrived, ARRIVALS_PER_TURN) => match count {
-                    0 => return,
-                    _ => arrived.drain(..).for_each(|arrival| self.accept(arrival)),
+                arrival = arrivals.recv() => match arrival {
+                    Some(arrival) => self.accept(arrival),
+                    None => return,
                 },
-                () = tokio::task::yield_now(), if has_deferred => self.run_deferred().await,
+                () = tokio::task::yield_now(), if has_deferred => {}
             }
+            self.run_deferred().await;
             for token in tokens.drain(..) {
                 match self.tables.watches.owners.get(&token).copied() {
                     Some(Owner::Cohort(key)) => {
@@ -102,6 +110,10 @@ impl Worker {
             }
             woken.append(&mut self.broadcaster.unsettled);
             woken.drain(..).for_each(|key| self.drive(key, |_| {}));
+            let arrived = std::iter::from_fn(|| arrivals.try_recv().ok());
+            arrived
+                .take(ARRIVALS_PER_TURN)
+                .for_each(|it| self.accept(it));
         }
     }
 
@@ -120,12 +132,12 @@ impl Worker {
         let peer = Peer {
             transport,
             watches: Vec::new(),
-            next_check: shared.next_check(check_interval(shared, websocket.is_some())),
+            next_check: Instant::now(),
             websocket,
             credential: credential.map(Box::new),
             revalidations: Vec::new(),
             lifetime,
-            checks_since_revalidation: 0,
+            unvalidated_ms: 0,
             is_deferred: false,
             alarm: Alarm::default(),
             _permits: arrival.permits,
@@ -140,6 +152,7 @@ impl Worker {
             }
             // The grants may have changed since the request was authorised.
             client.check_permissions(false);
+            client.schedule_check();
             client.with_websocket(|socket, io| websocket::receive(socket, &arrival.input, io));
         });
     }
@@ -220,6 +233,11 @@ impl Worker {
             let peer = connection.state_mut();
             connections.timers.clear(key, &mut peer.alarm);
             metrics.closed(peer.transport, end);
+            if let Some(socket) = peer.websocket.take() {
+                for publish in socket.session.finish() {
+                    tokio::spawn(publish);
+                }
+            }
         }
     }
 }

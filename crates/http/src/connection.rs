@@ -2,7 +2,7 @@
 //!
 //! On a plain connection the first bytes tell the two versions apart, on TLS the protocol that was
 //! negotiated. Each step has a deadline: the handshake, the first bytes, every head; a client that
-//! reads nothing ends by the stall limit of [`Pipe`]. A drain tells HTTP/2 to go away and ends
+//! reads nothing ends by the stall limit of `Pipe`. A drain tells HTTP/2 to go away and ends
 //! HTTP/1 after the answer under way.
 
 use std::convert::Infallible;

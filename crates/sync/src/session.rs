@@ -234,6 +234,12 @@ impl Session {
         }
     }
 
+    /// Ends the session. Returns its pending publications, which the transport must complete: a
+    /// page may publish and close at once.
+    pub fn finish(self) -> impl Iterator<Item = BoxFuture<Result<Option<Cursor>, Fault>>> {
+        self.publishing.into_iter().map(|request| request.decision)
+    }
+
     /// When the session times out unless the client sends something.
     pub fn deadline(&self) -> Instant {
         self.hello_deadline

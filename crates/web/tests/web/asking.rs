@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use crate::listener::Socket;
+use crate::listener::{Socket, masked};
 use crate::world::{World, limits, token, within};
 use auth::{Authority, Files};
 use channels::{Declaration, Declarations, Hub, Rule};
@@ -243,4 +243,32 @@ async fn an_answer_does_not_outlive_the_grants_that_it_was_asked_under() {
         "once under each grants"
     );
     world.stop().await;
+}
+
+#[tokio::test]
+async fn a_publish_completes_after_its_connection_has_closed() {
+    let world = world(&BackEnd::start().await).await;
+    let (mut member, mut leaving) = (greet(&world).await, greet(&world).await);
+    member.subscribe("1", "channel:room?id=1", None).await;
+    let publish = json!({"t": "publish", "id": "p", "channel": "room?id=1", "event": "message"});
+    let frames = [
+        masked(0x81, publish.to_string().as_bytes()),
+        masked(0x88, b""),
+    ];
+    leaving.send_bytes(&frames.concat()).await;
+    drop(leaving);
+    assert_eq!(member.frame().await["t"], "events");
+}
+
+#[tokio::test]
+async fn token_changes_without_a_verdict_suspend_delivery_and_end_in_a_gap() {
+    let world = world(&BackEnd::start().await).await;
+    let mut socket = greet(&world).await;
+    socket.subscribe("1", "channel:room?id=1", None).await;
+    let change = masked(0x81, br#"{"t":"token","token":"tea"}"#);
+    socket.send_bytes(&change.repeat(20)).await;
+    assert_eq!(socket.frame().await["reason"], "revoked");
+    let publish = json!({"t": "publish", "id": "p", "channel": "room?id=1", "event": "message"});
+    greet(&world).await.send(&publish).await;
+    assert_eq!(socket.frame().await["t"], "events");
 }

@@ -457,3 +457,31 @@ async fn a_gap_that_many_are_told_sends_them_to_read_at_different_moments() {
     assert!(delays.len() > 30, "{delays:?}");
     world.stop().await;
 }
+
+#[tokio::test]
+async fn a_subscriber_ahead_of_a_throttled_cohort_receives_heartbeats() {
+    let mut limits = limits();
+    limits.streams.heartbeat = Duration::from_millis(20);
+    let world = World::with(limits, Origins::default()).await;
+    let _first = Stream::follow(world.addr, "/&min_gap_ms=60000").await;
+    let head = tell(&world.store, "/a", 1);
+    let (mut second, _) = Stream::follow(world.addr, "/&min_gap_ms=60000").await;
+    let beat = second.next().await.unwrap();
+    assert_eq!((&*beat.event, seq(&beat)), ("beat", head));
+}
+
+#[tokio::test]
+async fn a_throttled_watch_receives_its_whole_backlog_at_once() {
+    let mut limits = limits();
+    limits.streams.heartbeat = Duration::from_millis(20);
+    let world = World::with(limits, Origins::default()).await;
+    let (mut stream, _) = Stream::follow(world.addr, "/&min_gap_ms=300").await;
+    for version in 2..=900 {
+        tell(&world.store, "/a", version);
+    }
+    let mut event = stream.next_told().await;
+    while event.data["version"] != 900 {
+        event = stream.next().await.unwrap();
+        assert_eq!(event.event, "publish");
+    }
+}

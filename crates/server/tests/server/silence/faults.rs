@@ -37,7 +37,7 @@ async fn kills_under_load_lose_nothing_untold() {
     assert!(report.owed > 200, "{report:?}");
     assert_eq!(report.gaps.values().sum::<usize>(), 0, "{report:?}");
     // An opening after a kill says what it found and mended.
-    world.server.assert_quiet(&["set aside"]);
+    world.server.assert_quiet(&["quarantined"]);
 }
 
 // T19, P13: a drain says goodbye, and a watcher comes back to exactly where it was.
