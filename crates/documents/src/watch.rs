@@ -134,7 +134,7 @@ impl Subscription for Watch {
     }
 
     /// A JWT grants nothing on documents, so its expiry does not end a stream.
-    fn checks_token(&self) -> bool {
+    fn reader_authorizes(&self) -> bool {
         true
     }
 }

@@ -83,11 +83,17 @@ impl<'a> Client<'a> {
 
     /// Sets the time of the next permission check and keep-alive.
     pub(crate) fn schedule_check(&mut self) {
-        let (has_leases, now) = (self.0.leases().next().is_some(), Instant::now());
-        let peer = self.0.connection.state_mut();
+        let (peer, now) = (self.0.connection.state_mut(), Instant::now());
         peer.next_check = self.0.shared.next_check(now);
-        if has_leases && peer.websocket.is_none() {
-            peer.next_check = peer.next_check.min(now + LEASE_RENEWAL);
+        if let (None, &[watch]) = (&peer.websocket, &peer.watches[..]) {
+            let subscription = &self.0.watches.slab[watch].subscription;
+            let is_throttled = !self.0.watches.encoder(watch).key.min_gap.is_zero();
+            if subscription.has_lease() {
+                peer.next_check = peer.next_check.min(now + LEASE_RENEWAL);
+            } else if subscription.reader_authorizes() && !is_throttled {
+                // The cohort's heartbeat does both.
+                peer.next_check = peer.lifetime.deadline();
+            }
         }
         peer.unvalidated_ms += millis(peer.next_check - now);
     }
@@ -243,6 +249,10 @@ impl<'a> Client<'a> {
             shared.metrics.sent(transport, FrameKind::Changes, copies);
             if status == ReadStatus::Idle {
                 watches.go_live(key, &cohort_position);
+                if !watches.is_in_step(key) {
+                    let at = &mut connection.state_mut().next_check;
+                    *at = shared.next_check(Instant::now()).min(*at);
+                }
                 index += 1;
             } else {
                 self.handle_status(key, &status, REFETCH_SPREAD);

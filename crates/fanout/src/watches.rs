@@ -62,6 +62,15 @@ pub(crate) struct Cohort {
     watches: usize,
 }
 
+impl Cohort {
+    fn set_watches(&mut self, count: usize) {
+        self.watches = count;
+        self.subscription
+            .iter()
+            .for_each(|it| it.set_watches(count));
+    }
+}
+
 /// A cohort's identity: what it reads and how that is encoded.
 #[derive(Debug)]
 pub(crate) struct Encoder {
@@ -137,7 +146,7 @@ impl Watches {
         self.register(&*reader, Owner::Connection(connection));
         let key = self.cohort_for(&subscription, format, shared);
         let cohort = &mut self.cohorts[key];
-        cohort.watches += 1;
+        cohort.set_watches(cohort.watches + 1);
         Watch {
             connection,
             cohort: key,
@@ -150,8 +159,9 @@ impl Watches {
     /// Forgets a watch that was taken out of the slab, and its cohort if it was the last.
     pub(crate) fn release(&mut self, watch: &Watch) {
         self.leave(watch.cohort, &watch.state);
-        self.cohorts[watch.cohort].watches -= 1;
-        if self.cohorts[watch.cohort].watches == 0
+        let cohort = &mut self.cohorts[watch.cohort];
+        cohort.set_watches(cohort.watches - 1);
+        if cohort.watches == 0
             && let Some(mut cohort) = self.cohorts.remove(watch.cohort)
         {
             self.timers.clear(watch.cohort, &mut cohort.alarm);

@@ -1,6 +1,6 @@
 //! Hold channels as a source: `hold:` scopes, and the streams that a back end holds.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use auth::Caller;
 use feed::{Outlet, Token};
@@ -94,8 +94,8 @@ struct HoldSubscription {
     hub: Hub,
     channels: Arc<[Channel]>,
     audience: Audience,
-    /// Counts it as a receiver, but only once a publication would reach it.
-    receiver: OnceLock<Receiver>,
+    /// One for each open watch, so that publishers can count them.
+    receivers: Mutex<Vec<Receiver>>,
 }
 
 impl HoldSubscription {
@@ -104,13 +104,11 @@ impl HoldSubscription {
             hub: hub.clone(),
             channels,
             audience,
-            receiver: OnceLock::new(),
+            receivers: Mutex::default(),
         })
     }
 
     fn opened(&self, following: Following, since: &Since) -> Opened {
-        self.receiver
-            .get_or_init(|| self.hub.receiver(self.channels.clone()));
         let (watch, audience) = (following.watch, self.audience.clone());
         let start = Start::new(since, following.cursor, following.missed);
         (Box::new(HoldReader { watch, audience }), start)
@@ -133,6 +131,22 @@ impl Subscription for HoldSubscription {
 
     fn reauthorize(&self, access: &Access) -> Recheck {
         self.audience.check(access).into()
+    }
+
+    fn is_stateless(&self) -> bool {
+        true
+    }
+
+    fn set_watches(&self, count: usize) {
+        let mut receivers = self
+            .receivers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        receivers.resize_with(count, || self.hub.receiver(self.channels.clone()));
+    }
+
+    fn reader_authorizes(&self) -> bool {
+        true
     }
 
     fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {

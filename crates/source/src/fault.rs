@@ -186,7 +186,7 @@ codes! {
         "the body is too large"
         "reduce it to the limit given in `detail`";
     Unauthorized "unauthorized" UNAUTHORIZED
-        "authentication required"
+        "the token is missing or invalid"
         "send a valid token as `Authorization: Bearer TOKEN`";
     UndeclaredEvent "undeclared-event" BAD_REQUEST
         "the channel does not declare this event"

@@ -75,8 +75,12 @@ pub trait Subscription: Debug + Send + Sync {
         false
     }
 
-    /// True if `reauthorize` decides whether a stream outlives its token. By default it does not.
-    fn checks_token(&self) -> bool {
+    /// Reports how many watches share this stateless subscription.
+    fn set_watches(&self, _count: usize) {}
+
+    /// True if its readers check the permission and the token on every read. A stream then needs no
+    /// periodic check of its own.
+    fn reader_authorizes(&self) -> bool {
         false
     }
 }

@@ -90,7 +90,7 @@ async fn subscribe(call: &Call, format: Records) -> Result<Stream, Fault> {
     let mut client = context.client(call.principal.clone());
     let decision = sources.authorize(&scopes, options, &mut client, &context.access())?;
     let mut stream = Stream::new(decision.await?, Arc::new(format), since);
-    if !stream.subscription.checks_token() {
+    if !stream.subscription.reader_authorizes() {
         stream.credential = call.principal.credential();
         // A stream cannot renew its token, so it asks the client to reconnect at the expiry.
         stream.deadline = call.principal.claims.expires().and_then(|expires| {
