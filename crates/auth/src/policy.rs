@@ -96,7 +96,7 @@ pub enum ExpressionFault {
     #[error("invalid number")]
     Number,
     /// A character that belongs to nothing.
-    #[error("unexpected character")]
+    #[error("unexpected character; the logical operators are `and`, `or` and `not`")]
     Character,
     /// Something follows the end of the expression.
     #[error("expected `and`, `or`, a comparison or the end of the expression")]

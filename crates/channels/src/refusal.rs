@@ -16,7 +16,7 @@ pub enum Refusal {
     NodeTopics,
     /// The channel is not declared, its params are wrong, or the policy said no. It is one
     /// refusal, so that nobody learns from it what is declared (C18, C19).
-    #[error("unknown channel, invalid params or permission denied")]
+    #[error("the channel is unknown, its params are invalid, or its policy denies access")]
     NotPermitted,
     /// This socket follows, awaits or was denied as many topics as it may.
     #[error("subscription limit reached for this connection")]

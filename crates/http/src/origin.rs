@@ -52,7 +52,7 @@ pub enum OriginsError {
     #[error("`*` cannot be combined with other origins")]
     AnyBesideOthers,
     /// Not the form in which browsers send an origin.
-    #[error("invalid origin `{0}`: use scheme://host or scheme://host:port in lower case")]
+    #[error("invalid origin `{0}`: use scheme://host[:port] in lower case, with no trailing slash")]
     Origin(String),
 }
 

@@ -27,15 +27,14 @@ const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
 
 const NAME: Parameter = Parameter::path("name", "The channel name.");
 
-const ABOUT: &str = "Pass the channel's parameters in the query string.";
-
 pub(crate) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         template: "/v1/channels/{name}",
         id: "publishEvent",
         summary: "Publish an event on a channel",
-        about: ABOUT,
+        about: "Pass the channel's parameters in the query string. The body is \
+                `{\"event\": NAME, \"data\": JSON}`.",
         parameters: &[NAME],
         open_query: true,
         body: Some(Content::of::<Event>()),
@@ -59,7 +58,7 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/v1/channels/{name}/presence",
         id: "readRoster",
         summary: "List a channel's members",
-        about: ABOUT,
+        about: "Pass the channel's parameters in the query string.",
         parameters: &[NAME],
         open_query: true,
         answers: &[Reply {

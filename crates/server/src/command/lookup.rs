@@ -13,7 +13,7 @@ use super::source::parse_path;
 /// Arguments of `tidings lookup`.
 #[derive(Args, Debug)]
 pub(crate) struct LookupArgs {
-    /// Title words or exact tags to search for [default: all documents].
+    /// Title words or exact tags to search for; `*` matches all documents.
     #[arg(default_value = "*")]
     text: String,
     /// Only documents with this tag; may be repeated.

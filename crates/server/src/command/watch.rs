@@ -82,7 +82,8 @@ fn warn_of_silence(scope: &Scope) {
         && !scope.path.name().ends_with(".md")
     {
         let path = &scope.path;
-        say!("tidings: {path} is not a document name; to watch a directory, use {path}/");
+        let dir = path.as_str().trim_end_matches(['*', '/']);
+        say!("tidings: {path} is not a document name; to watch a directory, use {dir}/");
     }
 }
 

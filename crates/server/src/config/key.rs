@@ -62,7 +62,7 @@ const OFF: &str = "off";
 /// Stands for the system's roots.
 const SYSTEM: &str = "system";
 
-const ADDRESS: &str = "an IP address and port such as 127.0.0.1:6309";
+const ADDRESS: &str = "an IP address and port, as in 127.0.0.1:PORT";
 
 pub(super) const fn key(
     section: &'static str,

@@ -76,6 +76,6 @@ pub(super) async fn serve_until(
         .await
         .context("close the document store")?
         .context("close the document store")?;
-    tracing::info!("left");
+    tracing::info!("shutdown complete");
     Ok(())
 }
