@@ -25,6 +25,7 @@ pub(crate) fn compare(
         ("WebSocket", Tongue::Socket, false),
         ("held stream", Tongue::Held, false),
         ("SSE over TLS", Tongue::Sse, true),
+        ("WebSocket over TLS", Tongue::Socket, true),
     ] {
         progress(name);
         let mut results = [Vec::new(), Vec::new()];
