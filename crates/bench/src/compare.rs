@@ -9,8 +9,8 @@ use crate::report::{Figure, Section};
 use crate::tongue::Tongue;
 use crate::web::Ours;
 
-/// Each round starts both servers afresh, in alternating order. The median is reported.
-const ROUNDS: usize = 5;
+/// Each round starts both servers afresh, in alternating order. The mean is reported.
+const ROUNDS: usize = 4;
 
 const TOLERANCE: f64 = 1.05;
 
@@ -19,6 +19,12 @@ pub(crate) fn compare(
     shape: Shape,
     progress: &dyn Fn(&str),
 ) -> anyhow::Result<Section> {
+    // Ten events a round vary by more than the tolerance, even between copies of one build.
+    let per_second = shape.per_second * 4;
+    let shape = Shape {
+        per_second,
+        ..shape
+    };
     let mut figures = Vec::new();
     for (name, protocol, is_tls) in [
         ("SSE", Tongue::Sse, false),
@@ -40,10 +46,8 @@ pub(crate) fn compare(
             }
         }
         let mut add = |measure: &str, unit, value: fn(&Pushed) -> f64| {
-            let [ours, baseline] = results.each_mut().map(|rounds| {
-                rounds.sort_by(|a, b| value(a).total_cmp(&value(b)));
-                value(&rounds[ROUNDS / 2])
-            });
+            let total = |rounds: &Vec<Pushed>| rounds.iter().map(value).sum::<f64>();
+            let [ours, baseline] = results.each_ref().map(|it| total(it) / ROUNDS as f64);
             let figure = Figure::new(format!("{name}, {measure}"), unit, ours);
             figures.push(figure.floor(baseline).aim(baseline * TOLERANCE));
         };
