@@ -17,6 +17,11 @@ const LAYERS: &[&str] = &[
     "tidings-documents",
     "tidings-channels",
     "tidings-holds",
+    "tidings-database",
+    "tidings-sql",
+    "tidings-rows",
+    "tidings-sqlite",
+    "tidings-postgres",
     "tidings-gate",
     "tidings-volley",
     "tidings-proxy",
@@ -44,6 +49,8 @@ const PURE: &[&str] = &[
     "tidings-holds",
     "tidings-source",
     "tidings-sync",
+    "tidings-database",
+    "tidings-sql",
 ];
 
 /// What a crate of the core must not name.

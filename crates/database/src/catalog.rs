@@ -1,0 +1,89 @@
+//! The tables, views and functions of a database.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::value::Type;
+
+/// The index of a table in [`Catalog::tables`].
+pub type TableId = usize;
+
+/// The SQL dialect of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Parameters are `?1`, and names ignore ASCII case.
+    Sqlite,
+    /// Parameters are `$1`, and unquoted names are folded to lower case.
+    Postgres,
+}
+
+/// The application's schema, without system tables and those of Tidings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Catalog {
+    /// The dialect.
+    pub dialect: Dialect,
+    /// Tables and views.
+    pub tables: Vec<Arc<Table>>,
+    /// Lower-case names of the functions that are volatile or may read tables.
+    pub volatile_functions: BTreeSet<String>,
+}
+
+/// A table or a view.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Table {
+    /// Its schema, or `main` in SQLite.
+    pub schema: String,
+    /// Its name.
+    pub name: String,
+    /// True if the name without a schema refers to this table.
+    pub is_visible: bool,
+    /// The columns of `SELECT *`.
+    pub columns: Vec<Column>,
+    /// The columns of the primary key. Empty if changes do not identify rows by it; the table's
+    /// changes are then reported in [`Commit::invalidated`](crate::Commit::invalidated).
+    pub key: Vec<usize>,
+    /// For a view, its `SELECT` or `CREATE VIEW` statement.
+    pub view: Option<String>,
+    /// Why its changes cannot be captured, and the fix.
+    pub problem: Option<String>,
+    /// Differs after any schema change that can affect results.
+    pub revision: String,
+}
+
+impl Table {
+    /// The quoted and qualified name.
+    pub fn sql_name(&self) -> String {
+        format!("{}.{}", quote(&self.schema), quote(&self.name))
+    }
+}
+
+/// A column of a table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    /// Its name.
+    pub name: String,
+    /// Its type, or the base type of a domain.
+    pub kind: Type,
+    /// False if it is declared NOT NULL.
+    pub is_nullable: bool,
+    /// False if changes lack its value, as for a generated column in Postgres.
+    pub is_captured: bool,
+    /// How far the database's comparison agrees with that of [`Value`](crate::Value).
+    pub comparison: Comparison,
+}
+
+/// The comparisons that give the same result outside the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Comparison {
+    /// None, as for `numeric`, `real` or a case-insensitive collation.
+    None,
+    /// Equality, as for an enum or a deterministic locale collation.
+    Equality,
+    /// Equality and order. This includes [`Type::Time`], whose years are compared as numbers.
+    Order,
+}
+
+/// Quotes an identifier.
+pub fn quote(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}

@@ -1,0 +1,159 @@
+//! The operations of a database engine.
+
+use std::fmt::{self, Debug};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use serde::Serialize;
+
+use crate::catalog::Catalog;
+use crate::error::Error;
+use crate::stream::{Capture, Sink, Visibility};
+use crate::value::{Row, Type, Value};
+
+/// How long an idempotency key prevents a second write.
+pub const RECEIPT_RETENTION: Duration = Duration::from_hours(7 * 24);
+
+/// A SQL database. Every future can be dropped, and all but `follow` complete in bounded time.
+#[async_trait]
+pub trait Database: Debug + Send + Sync {
+    /// Reads the schema, with the tables in a stable order.
+    async fn catalog(&self) -> Result<Catalog, Error>;
+
+    /// Validates a statement without running it.
+    async fn describe(&self, sql: &str) -> Result<Description, Error>;
+
+    /// Lists what would prevent [`follow`](Self::follow), each with its fix. Changes nothing.
+    async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error>;
+
+    /// Installs what `capture` needs and streams changes until an error occurs. It never
+    /// reconnects or skips a change: the caller starts a new stream and reads its results again.
+    async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error;
+
+    /// Waits until the sink has received every commit that was visible before the call, and
+    /// returns a position at or after them. Fails if no stream is running.
+    async fn sync(&self) -> Result<u64, Error>;
+
+    /// Runs `statements` in one read-only snapshot. Fails if no stream is running.
+    ///
+    /// The snapshot includes every commit that was passed to the sink before the call. On return,
+    /// the sink has received every commit that the snapshot includes.
+    async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error>;
+
+    /// Runs a write in one transaction. Of concurrent writes with one key, only one is applied.
+    async fn write(&self, write: Write) -> Result<Written, Error>;
+
+    /// Looks up the receipt of an earlier write.
+    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error>;
+
+    /// Runs an operator's SQL script and returns the number of rows that it changed.
+    async fn execute(&self, script: &str) -> Result<u64, Error>;
+
+    /// Removes everything that Tidings installed, and returns a description of each object.
+    async fn uninstall(&self) -> Result<Vec<String>, Error>;
+
+    /// The state of the stream when it was last sampled.
+    fn health(&self) -> Health;
+}
+
+/// Limits that protect the database and the server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// The most concurrent reads and, separately, concurrent writes.
+    pub connections: usize,
+    /// The time allowed for a statement, including waits for locks.
+    pub timeout: Duration,
+    /// The largest result of one statement, by [`Value::bytes`].
+    pub result_bytes: usize,
+    /// The memory for the changes of one commit. Beyond it, their tables are invalidated.
+    pub transaction_bytes: usize,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            connections: 4,
+            timeout: Duration::from_secs(10),
+            result_bytes: 16 << 20,
+            transaction_bytes: 16 << 20,
+        }
+    }
+}
+
+/// The parameters and result columns of a statement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Description {
+    /// The type of each parameter.
+    pub params: Vec<Type>,
+    /// The name and type of each column.
+    pub columns: Vec<(String, Type)>,
+}
+
+/// SQL and the values of its numbered parameters. Postgres receives them as text.
+#[derive(Clone, Debug)]
+pub struct Statement {
+    /// One statement that uses every parameter.
+    pub sql: Arc<str>,
+    /// The values.
+    pub params: Vec<Value>,
+}
+
+/// The result of a read.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    /// The rows of each statement.
+    pub results: Vec<Vec<Row>>,
+    /// The commits that they include.
+    pub visibility: Visibility,
+}
+
+/// Builds a write's response from the rows that each statement returned and the transaction ID.
+pub type Render = Box<dyn Fn(Vec<Vec<Row>>, u64) -> String + Send + Sync>;
+
+/// One transaction.
+pub struct Write {
+    /// An idempotency key and a digest of the request, committed together with the response.
+    pub key: Option<(String, String)>,
+    /// Runs after the key is checked, and denies the write unless it returns a row.
+    pub guard: Option<Statement>,
+    /// The statements, possibly none.
+    pub statements: Vec<Statement>,
+    /// Called before the commit.
+    pub render: Render,
+}
+
+impl Debug for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Write").finish_non_exhaustive()
+    }
+}
+
+/// The outcome of a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Written {
+    /// It was committed, with this response.
+    Applied(String),
+    /// Nothing was written, because the key was used before.
+    Repeated(Receipt),
+    /// Nothing was written, because the guard returned no row.
+    Denied,
+}
+
+/// What is stored under an idempotency key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// The digest of the request.
+    pub digest: String,
+    /// The response.
+    pub response: String,
+}
+
+/// The state of a stream.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Health {
+    /// The write-ahead log that Postgres keeps for the replication slot.
+    pub retained_wal_bytes: u64,
+    /// What the start of the stream is waiting for.
+    pub waiting_for: Option<String>,
+}

@@ -1,0 +1,38 @@
+//! Database errors, classified by what the caller can do about them.
+
+/// A failed database operation. Messages never contain a password or row values.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A retry may succeed: the connection failed, or the database is locked.
+    #[error("{0}")]
+    Unavailable(String),
+    /// A setting or permission is missing. The message names the fix.
+    #[error("{0}")]
+    Setup(String),
+    /// The database rejected the statement, or failed to evaluate it.
+    #[error("{0}")]
+    Sql(String),
+    /// The parameter with this index, from zero, is not valid for its type.
+    #[error("{message}")]
+    Parameter {
+        /// The index of the statement.
+        statement: usize,
+        /// The index of the parameter in the statement.
+        index: usize,
+        /// The reason, which clients see.
+        message: String,
+    },
+    /// A write violates a constraint, or a trigger rejected it. Clients see the message.
+    #[error("{0}")]
+    Constraint(String),
+    /// The statement ran for longer than [`Options::timeout`](crate::Options::timeout).
+    #[error("the statement timed out; add an index or raise `database.timeout_ms`")]
+    Timeout,
+    /// The result exceeds [`Options::result_bytes`](crate::Options::result_bytes).
+    #[error("the result is too large; add a LIMIT or raise `limits.queries.result_bytes`")]
+    TooLarge,
+    /// The catalog of a stream is out of date.
+    #[error("the database schema changed")]
+    SchemaChanged,
+}

@@ -1,0 +1,22 @@
+//! The interface between live queries and a SQL database.
+//!
+//! An engine implements [`Database`]: it describes its [`Catalog`], reads [`Snapshot`]s, runs
+//! [`Write`]s, and streams each [`Commit`] to a [`Sink`]. It knows nothing about queries,
+//! policies or subscribers.
+
+mod catalog;
+mod engine;
+mod error;
+mod resume;
+mod stream;
+mod value;
+
+pub use catalog::{Catalog, Column, Comparison, Dialect, Table, TableId, quote};
+pub use engine::{
+    Database, Description, Health, Options, RECEIPT_RETENTION, Receipt, Render, Snapshot,
+    Statement, Write, Written,
+};
+pub use error::Error;
+pub use resume::{ResumeId, ResumeStore, Saved};
+pub use stream::{Capture, Change, Commit, Sink, Visibility};
+pub use value::{Row, Type, Value};

@@ -1,0 +1,119 @@
+//! The stream of committed changes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::catalog::{Catalog, Table, TableId};
+use crate::value::{Row, Value};
+
+/// What a stream must cover.
+#[derive(Clone, Debug)]
+pub struct Capture {
+    /// The schema that table IDs and rows refer to.
+    pub catalog: Arc<Catalog>,
+    /// The tables whose changes are needed. None is a view or has a problem.
+    pub tables: BTreeSet<TableId>,
+    /// The unqualified names, in ASCII lower case, of all tables and views that the configuration
+    /// uses, including those that do not exist.
+    pub names: BTreeSet<String>,
+    /// True if writes need the table of receipts.
+    pub needs_receipts: bool,
+}
+
+impl Capture {
+    /// True if `current` agrees with the catalog about every name in use.
+    pub fn is_current(&self, current: &Catalog) -> bool {
+        let is_used = |table: &&Arc<Table>| self.names.contains(&table.name.to_ascii_lowercase());
+        let planned = self.catalog.tables.iter().filter(is_used);
+        planned.eq(current.tables.iter().filter(is_used))
+    }
+}
+
+/// Receives a stream. Calls come one at a time, from any thread, and do no I/O.
+pub trait Sink: Send + Sync {
+    /// Called first. Every commit after `seq` will follow, and every snapshot from now on includes
+    /// the earlier ones.
+    ///
+    /// `history` identifies the database and its timeline. Within one history, `seq` is positive
+    /// and greater than every position of an earlier stream.
+    fn start(&self, history: &str, seq: u64);
+
+    /// Delivers the next commit. An empty one only advances the position.
+    fn commit(&self, commit: Commit);
+}
+
+/// One transaction or, in SQLite, the net effect of consecutive transactions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Commit {
+    /// The position after it, which is greater than the previous one.
+    pub seq: u64,
+    /// The Postgres transaction ID.
+    pub xid: u32,
+    /// Row changes, in order.
+    pub changes: Vec<Change>,
+    /// Tables with further changes that are not listed, as after TRUNCATE or above
+    /// [`Options::transaction_bytes`](crate::Options::transaction_bytes).
+    pub invalidated: BTreeSet<TableId>,
+}
+
+/// Removes the row with `old_key`, if there is one, and then adds `row`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// The table.
+    pub table: TableId,
+    /// The previous primary key, even if it is the same. `None` only for a certain insert.
+    pub old_key: Option<Row>,
+    /// Every column of the table, or `None` for a delete. A key column is never
+    /// [`Value::Unchanged`].
+    pub row: Option<Row>,
+}
+
+impl Change {
+    /// The approximate memory that it uses.
+    pub fn bytes(&self) -> usize {
+        let rows = self.old_key.iter().chain(&self.row);
+        size_of::<Self>() + rows.map(|row| Value::bytes(row)).sum::<usize>()
+    }
+}
+
+/// The commits that a snapshot includes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Visibility {
+    /// Exactly those up to this position.
+    UpTo(u64),
+    /// Postgres makes transactions visible in an order that can differ from that of its log.
+    Transactions {
+        /// The first transaction ID that had not completed, without its epoch.
+        xmax: u32,
+        /// Earlier IDs that were in progress.
+        in_progress: Vec<u32>,
+    },
+}
+
+impl Visibility {
+    /// True if the snapshot includes all of the commit at `seq` with the ID `xid`.
+    pub fn includes(&self, seq: u64, xid: u32) -> bool {
+        match self {
+            Self::UpTo(last) => seq <= *last,
+            Self::Transactions { xmax, in_progress } => {
+                xid.wrapping_sub(*xmax).cast_signed() < 0 && !in_progress.contains(&xid)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transaction_ids_wrap_around() {
+        for xmax in [4, 1 << 31, u32::MAX] {
+            let in_progress = vec![xmax.wrapping_sub(6)];
+            let snapshot = Visibility::Transactions { xmax, in_progress };
+            let seen =
+                [-7, -6, -1, 0, 5].map(|it| snapshot.includes(0, xmax.wrapping_add_signed(it)));
+            assert_eq!(seen, [true, false, true, false, false]);
+        }
+    }
+}

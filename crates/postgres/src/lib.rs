@@ -1,0 +1,1 @@
+//! PostgreSQL as the database of live queries.

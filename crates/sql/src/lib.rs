@@ -1,0 +1,1 @@
+//! Plans declared SQL: parameters, policies, predicates and dependencies.
