@@ -1,1 +1,23 @@
 //! SQLite as the database of live queries.
+//!
+//! The application writes from its own process. Triggers append the keys of changed rows to a log
+//! table, and a thread reads each batch of keys together with the current rows. The triggers use no
+//! column outside the primary key, so they cannot prevent a migration.
+//!
+//! [`ResumeFile`] is independent of that database, and is also used with Postgres.
+
+mod catalog;
+mod changes;
+mod connection;
+mod engine;
+mod error;
+mod follower;
+mod install;
+mod log;
+mod resume;
+mod statement;
+mod stream;
+mod write;
+
+pub use engine::Sqlite;
+pub use resume::ResumeFile;

@@ -1,0 +1,171 @@
+//! Reading the schema. Callers hold a transaction.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::{Catalog, Column, Comparison, Dialect, Error, Table, quote};
+use rusqlite::Connection;
+
+use crate::error::{Failure, Result};
+use crate::log::KEY_COLUMNS_MAX;
+use crate::statement::{describe, integer, select};
+
+const VOLATILE_FUNCTIONS: [&str; 9] = [
+    "changes",
+    "current_date",
+    "current_time",
+    "current_timestamp",
+    "last_insert_rowid",
+    "load_extension",
+    "random",
+    "randomblob",
+    "total_changes",
+];
+
+pub(crate) fn read(db: &Connection) -> Result<Catalog> {
+    let sql = "SELECT name, list.type, sql
+        FROM pragma_table_list list JOIN sqlite_schema object USING (name)
+        WHERE schema = 'main' AND list.type != 'shadow' AND object.type != 'trigger'
+            AND name NOT GLOB 'sqlite_*' AND name NOT GLOB '_tidings_*'
+        ORDER BY name";
+    let mut tables = Vec::new();
+    for (name, kind, definition) in select::<(String, String, String)>(db, sql, [])? {
+        let mut table = Table {
+            schema: "main".into(),
+            name,
+            is_visible: true,
+            view: (kind == "view").then(|| definition.clone()),
+            revision: definition,
+            ..Table::default()
+        };
+        table.problem = match inspect(db, &mut table) {
+            _ if kind == "virtual" => Some(format!(
+                "`{}` is a virtual table, which cannot have triggers; query an ordinary table",
+                table.name
+            )),
+            Ok(()) => None,
+            Err(Failure(Error::Sql(cause))) => Some(format!(
+                "`{}` cannot be read ({cause}); define it with existing tables and SQLite's \
+                 built-in functions and collations",
+                table.name
+            )),
+            Err(other) => return Err(other),
+        };
+        tables.push(Arc::new(table));
+    }
+    Ok(Catalog {
+        dialect: Dialect::Sqlite,
+        tables,
+        volatile_functions: VOLATILE_FUNCTIONS.map(String::from).into(),
+    })
+}
+
+/// Fills in the columns and the key, and adds the unique indexes to the revision.
+fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
+    for (name, kind) in describe(db, &format!("SELECT * FROM {}", table.sql_name()))?.columns {
+        table.columns.push(Column {
+            name,
+            kind,
+            is_nullable: true,
+            is_captured: true,
+            comparison: Comparison::None,
+        });
+    }
+    if table.view.is_some() {
+        return Ok(());
+    }
+    let name = table.name.as_str();
+    let is_utf8 = integer(db, "SELECT encoding = 'UTF-8' FROM pragma_encoding")? == 1;
+    let is_keyed_by_rowid = key_collations(db, name)?.is_empty();
+    for column in &mut table.columns {
+        let (_, collation, is_not_null, is_key, _) =
+            db.column_metadata(Some("main"), name, column.name.as_str())?;
+        column.is_nullable = !(is_not_null || is_key && is_keyed_by_rowid);
+        if is_utf8 && collation.is_none_or(|it| it.to_bytes().eq_ignore_ascii_case(b"BINARY")) {
+            column.comparison = Comparison::Order;
+        }
+    }
+    let sql = "SELECT sql FROM pragma_index_list(?1) JOIN sqlite_schema USING (name)
+        WHERE [unique] AND origin = 'c' ORDER BY name";
+    for (index,) in select::<(String,)>(db, sql, [name])? {
+        table.revision += &format!(";{index}");
+    }
+    let sql = "SELECT cid FROM pragma_table_xinfo(?1) WHERE pk AND NOT hidden ORDER BY pk";
+    let key = select::<(usize,)>(db, sql, [name])?;
+    if (1..=KEY_COLUMNS_MAX).contains(&key.len()) && key.iter().all(|it| it.0 < table.columns.len())
+    {
+        table.key = key.into_iter().map(|(at,)| at).collect();
+        describe(db, &lookup_sql(db, table)?)?;
+    }
+    Ok(())
+}
+
+/// The collations of the primary key's index, which can differ from those of its columns.
+fn key_collations(db: &Connection, table: &str) -> Result<Vec<(String,)>> {
+    let sql = "SELECT coll FROM pragma_index_list(?1) list, pragma_index_xinfo(list.name)
+        WHERE origin = 'pk' AND key ORDER BY seqno";
+    select(db, sql, [table])
+}
+
+/// A query for the row whose key is exactly the parameters, even under NOCASE.
+pub(crate) fn lookup_sql(db: &Connection, table: &Table) -> Result<String> {
+    let collations = key_collations(db, &table.name)?;
+    let mut terms = Vec::new();
+    for (at, column) in table.key.iter().enumerate() {
+        let equals = format!("{} = ?{}", quote(&table.columns[*column].name), at + 1);
+        terms.push(format!("{equals} COLLATE BINARY"));
+        // Only a comparison in the index's collation can use the index.
+        terms.extend(
+            collations
+                .get(at)
+                .map(|(it,)| format!("{equals} COLLATE {}", quote(it))),
+        );
+    }
+    Ok(format!(
+        "SELECT * FROM {} WHERE {}",
+        table.sql_name(),
+        terms.join(" AND ")
+    ))
+}
+
+/// The columns through which a row can conflict with, and so replace, one with a different key.
+pub(crate) fn conflict_columns(db: &Connection, table: &Table) -> Result<BTreeSet<String>> {
+    if table.key.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let sql = "SELECT CASE WHEN NOT partial AND NOT hidden THEN part.name END
+        FROM pragma_index_list(?1) list, pragma_index_xinfo(list.name) part
+            LEFT JOIN pragma_table_xinfo(?1) USING (cid)
+        WHERE [unique] AND key AND (origin != 'pk' OR upper(coll) != 'BINARY')";
+    let parts = select::<(Option<String>,)>(db, sql, [&table.name])?;
+    let plain: Option<_> = parts.into_iter().map(|(name,)| name).collect();
+    // A predicate, an expression or a generated column can depend on any column.
+    Ok(plain.unwrap_or_else(|| table.columns.iter().map(|it| it.name.clone()).collect()))
+}
+
+/// The definitions of all objects at one `schema_version`.
+pub(crate) struct Schema {
+    pub version: i64,
+    objects: BTreeSet<(String,)>,
+}
+
+impl Schema {
+    pub(crate) fn read(db: &Connection) -> Result<Self> {
+        let objects = select(
+            db,
+            "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL",
+            [],
+        )?;
+        Ok(Self {
+            version: integer(db, "PRAGMA schema_version")?,
+            objects: objects.into_iter().collect(),
+        })
+    }
+
+    /// True if new objects account for every version since `earlier`. Otherwise a trigger may have
+    /// been dropped and created again, with unlogged writes in between.
+    pub(crate) fn only_extends(&self, earlier: &Self) -> bool {
+        self.objects.is_superset(&earlier.objects)
+            && self.version - earlier.version == (self.objects.len() - earlier.objects.len()) as i64
+    }
+}

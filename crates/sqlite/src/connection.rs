@@ -1,0 +1,119 @@
+//! Opening and pooling connections.
+
+use std::fmt::Display;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use database::Error;
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OpenFlags};
+use tokio::sync::Semaphore;
+
+use crate::error::Result;
+
+/// The device and inode, which change when a file is replaced.
+pub(crate) type FileId = (u64, u64);
+
+/// Never opens the file: closing any descriptor would release SQLite's POSIX locks.
+pub(crate) fn file_id(path: &Path) -> Result<FileId, Error> {
+    let metadata = path.metadata().map_err(|error| cannot_open(path, error))?;
+    Ok((metadata.dev(), metadata.ino()))
+}
+
+pub(crate) fn cannot_open(path: &Path, cause: impl Display) -> Error {
+    let path = path.display();
+    Error::Setup(format!(
+        "cannot open the SQLite database {path}: {cause}; check `database.url`"
+    ))
+}
+
+pub(crate) fn connect(path: &Path, timeout: Duration) -> Result<Connection> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let db = Connection::open_with_flags(path, flags)?;
+    db.busy_timeout(timeout.min(Duration::from_hours(24)))?;
+    db.set_prepared_statement_cache_capacity(256);
+    db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
+    db.execute_batch("PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL")?;
+    Ok(db)
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Write,
+    /// A script can change any setting, so its connection is not reused.
+    Script,
+}
+
+/// A bounded set of connections that are opened on demand.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    path: PathBuf,
+    access: Access,
+    timeout: Duration,
+    permits: Arc<Semaphore>,
+    idle: Mutex<Vec<(FileId, Connection)>>,
+}
+
+impl Pool {
+    pub(crate) fn new(path: &Path, access: Access, size: usize, timeout: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            path: path.to_owned(),
+            access,
+            timeout,
+            permits: Arc::new(Semaphore::new(size.max(1))),
+            idle: Mutex::default(),
+        })
+    }
+
+    /// Runs `job` on a blocking thread, and interrupts it after the timeout.
+    pub(crate) async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&mut Connection) -> Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let acquire = Arc::clone(&self.permits).acquire_owned();
+        let Ok(Ok(permit)) = tokio::time::timeout(self.timeout, acquire).await else {
+            let message = "no SQLite connection became free within `database.timeout_ms`";
+            return Err(Error::Unavailable(message.into()));
+        };
+        let pool = Arc::clone(self);
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let (id, mut db) = pool.check_out()?;
+            let result = job(&mut db);
+            if db.is_autocommit() && pool.access != Access::Script {
+                lock(&pool.idle).push((id, db));
+            }
+            result
+        });
+        Ok(task
+            .await
+            .map_err(|error| Error::Unavailable(format!("SQLite: {error}")))??)
+    }
+
+    pub(crate) fn close_idle(&self) {
+        let idle = std::mem::take(&mut *lock(&self.idle));
+        tokio::task::spawn_blocking(move || drop(idle));
+    }
+
+    fn check_out(&self) -> Result<(FileId, Connection)> {
+        let id = file_id(&self.path)?;
+        let idle = lock(&self.idle).pop();
+        let mut db = if let Some((_, db)) = idle.filter(|(opened, _)| *opened == id) {
+            db
+        } else {
+            let db = connect(&self.path, self.timeout)?;
+            db.pragma_update(None, "query_only", self.access == Access::Read)?;
+            db
+        };
+        let (started, timeout) = (Instant::now(), self.timeout);
+        db.progress_handler(1000, Some(move || started.elapsed() > timeout))?;
+        Ok((id, db))
+    }
+}

@@ -1,0 +1,149 @@
+//! The objects that Tidings adds to the application's database.
+//!
+//! The application's own SQLite library parses and runs them, so they avoid recent syntax.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use database::{Capture, Error, Table, quote};
+use rusqlite::{Connection, TransactionBehavior};
+
+use crate::error::Result;
+use crate::log::{self, Continuity, Position};
+use crate::statement::{has_table, select};
+use crate::{catalog, write};
+
+const FORMAT_VERSION: i64 = 1;
+
+/// Lists what prevents an installation.
+pub(crate) fn diagnose(db: &Connection) -> Result<Vec<String>> {
+    let mut problems = Vec::new();
+    let path = db.path().unwrap_or_default();
+    if db.is_readonly("main")? {
+        problems.push(format!(
+            "{path} is read-only; give Tidings write access to the file and its directory"
+        ));
+    }
+    if has_table(db, "_tidings_meta")?
+        && let Some((version,)) =
+            select::<(i64,)>(db, "SELECT version FROM _tidings_meta", [])?.pop()
+        && version != FORMAT_VERSION
+    {
+        problems.push(format!(
+            "the change log in {path} has format version {version}, but this server supports \
+             version {FORMAT_VERSION}; upgrade Tidings"
+        ));
+    }
+    Ok(problems)
+}
+
+pub(crate) fn enable_wal(db: &Connection) -> Result<()> {
+    let is_wal = |sql| db.query_row(sql, [], |row| Ok(row.get::<_, String>(0)? == "wal"));
+    if is_wal("PRAGMA journal_mode")? {
+        return Ok(());
+    }
+    let path = db.path().unwrap_or_default();
+    if !is_wal("PRAGMA journal_mode = WAL")? {
+        let message = format!("cannot switch {path} to WAL mode; move it to a local file system");
+        return Err(Error::Setup(message).into());
+    }
+    tracing::info!(
+        path,
+        "switched the SQLite database to WAL mode, so reads do not block writes"
+    );
+    Ok(())
+}
+
+/// Installs or repairs what `capture` needs, in the caller's transaction. `previous` is the last
+/// position that this server has read.
+pub(crate) fn install(db: &Connection, capture: &Capture, previous: &Position) -> Result<()> {
+    log::create(db)?;
+    db.execute_batch("CREATE TABLE IF NOT EXISTS _tidings_meta (version INTEGER, history TEXT)")?;
+    if previous.continuity(db)? == Continuity::Diverged {
+        db.execute(
+            "DELETE FROM _tidings_meta WHERE history = ?1",
+            [&previous.history],
+        )?;
+    }
+    let sql = "INSERT INTO _tidings_meta SELECT ?1, lower(hex(randomblob(8)))
+        WHERE NOT EXISTS (SELECT 1 FROM _tidings_meta)";
+    db.execute(sql, [FORMAT_VERSION])?;
+    if capture.needs_receipts {
+        write::create_receipts(db)?;
+    }
+    repair_triggers(db, capture)?;
+    log::append_marker(db)
+}
+
+/// Leaves correct triggers alone, including those on tables that only another server captures.
+fn repair_triggers(db: &Connection, capture: &Capture) -> Result<()> {
+    let (mut missing, mut captured) = (BTreeMap::new(), BTreeSet::new());
+    for table in capture.tables.iter().map(|id| &capture.catalog.tables[*id]) {
+        missing.extend(triggers(table, &catalog::conflict_columns(db, table)?));
+        captured.insert(&table.name);
+    }
+    let sql = "SELECT name, tbl_name, sql FROM sqlite_schema
+        WHERE type = 'trigger' AND name GLOB '_tidings_*_*'";
+    for (name, table, definition) in select::<(String, String, String)>(db, sql, [])? {
+        let was_renamed = name.splitn(4, '_').last() != Some(&table);
+        if missing.get(&name) == Some(&definition) {
+            missing.remove(&name);
+        } else if was_renamed || captured.contains(&table) {
+            db.execute_batch(&format!("DROP TRIGGER {}", quote(&name)))?;
+        }
+    }
+    Ok(missing.values().try_for_each(|sql| db.execute_batch(sql))?)
+}
+
+/// The names and definitions of a table's triggers.
+fn triggers(table: &Table, conflict_columns: &BTreeSet<String>) -> Vec<(String, String)> {
+    let key = || table.key.iter().map(|at| quote(&table.columns[*at].name));
+    let source = table.name.replace('\'', "''");
+    let targets: String = (1..=table.key.len()).map(|at| format!(", k{at}")).collect();
+    let log = |row: &str, delta: &str| {
+        let values: String = key().map(|column| format!(", {row}.{column}")).collect();
+        format!(
+            "INSERT INTO _tidings_changes (source, delta{targets}) \
+            SELECT '{source}', {delta}{values}"
+        )
+    };
+    let trigger = |kind: &str, event: &str, body: &str| {
+        let name = format!("_tidings_{kind}_{}", table.name);
+        let (quoted, table) = (quote(&name), quote(&table.name));
+        (
+            name,
+            format!("CREATE TRIGGER {quoted} AFTER {event} ON {table} BEGIN {body}; END"),
+        )
+    };
+    let mut update = log("old", "0");
+    let differs: Vec<_> = key()
+        .map(|it| format!("old.{it} IS NOT new.{it} COLLATE BINARY"))
+        .collect();
+    if !differs.is_empty() {
+        update += &format!("; {} WHERE {}", log("new", "0"), differs.join(" OR "));
+    }
+    let mut triggers = vec![
+        trigger("insert", "INSERT", &log("new", "1")),
+        trigger("update", "UPDATE", &update),
+        trigger("delete", "DELETE", &log("old", "-1")),
+    ];
+    if !conflict_columns.is_empty() {
+        // SQLite ignores unknown names in UPDATE OF, so these columns can still be dropped.
+        let columns: Vec<_> = conflict_columns.iter().map(|it| quote(it)).collect();
+        let event = format!("UPDATE OF {}", columns.join(", "));
+        triggers.push(trigger("unique", &event, &log("new", "NULL")));
+    }
+    triggers
+}
+
+pub(crate) fn uninstall(db: &mut Connection) -> Result<Vec<String>> {
+    let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    let sql = "SELECT type, name FROM sqlite_schema
+        WHERE type IN ('trigger', 'table') AND name GLOB '_tidings_*' ORDER BY type DESC, name";
+    let mut removed = Vec::new();
+    for (kind, name) in select::<(String, String)>(&db, sql, [])? {
+        db.execute_batch(&format!("DROP {kind} {}", quote(&name)))?;
+        removed.push(format!("{kind} {name}"));
+    }
+    db.commit()?;
+    Ok(removed)
+}

@@ -1,0 +1,175 @@
+//! A [`ResumeStore`] in a private SQLite file.
+
+use std::fmt::Display;
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use database::{Error, ResumeId, ResumeStore, Saved};
+use rusqlite::{Connection, ErrorCode, OptionalExtension};
+
+use crate::connection::lock;
+
+const FORMAT_VERSION: i64 = 1;
+
+/// `closed` orders the closed entries, and is NULL for an open one. `state.bytes` is the size of
+/// all data, plus 64 bytes of overhead for each entry.
+const SCHEMA: &str = "
+CREATE TABLE state (watermark INTEGER, bytes INTEGER);
+INSERT INTO state VALUES (0, 0);
+CREATE TABLE entries (id BLOB PRIMARY KEY, until INTEGER, closed INTEGER, data BLOB);
+CREATE INDEX entries_closed ON entries (closed);
+CREATE TRIGGER added AFTER INSERT ON entries
+BEGIN UPDATE state SET bytes = bytes + length(new.data) + 64; END;
+CREATE TRIGGER removed AFTER DELETE ON entries
+BEGIN UPDATE state SET bytes = bytes - length(old.data) - 64; END;";
+
+const CLOSE_ALL: &str = "UPDATE entries
+    SET until = max(until, (SELECT watermark FROM state)),
+        closed = (SELECT coalesce(max(closed), 0) + 1 FROM entries)
+    WHERE closed IS NULL";
+
+const INSERT: &str = "INSERT INTO entries VALUES
+    (?1, ?2, CASE WHEN NOT ?3 THEN (SELECT coalesce(max(closed), 0) + 1 FROM entries) END, ?4)";
+
+/// Open entries are evicted only when no closed ones remain.
+const EVICT_ONE: &str = "DELETE FROM entries WHERE (SELECT bytes FROM state) > ?1
+    AND rowid = coalesce(
+        (SELECT rowid FROM entries WHERE closed > 0 ORDER BY closed LIMIT 1),
+        (SELECT min(rowid) FROM entries))";
+
+/// The file that lets subscribers resume after a restart.
+#[derive(Debug)]
+pub struct ResumeFile {
+    path: PathBuf,
+    bytes_max: i64,
+    db: Mutex<Option<Connection>>,
+}
+
+impl ResumeFile {
+    /// Opens or creates a store for `bytes_max` of entries. A file that is corrupt, or has an
+    /// unknown format version, is replaced.
+    pub fn open(path: &Path, bytes_max: u64) -> Result<Self, Error> {
+        let file = Self {
+            path: path.to_owned(),
+            bytes_max: bytes_max.try_into().unwrap_or(i64::MAX),
+            db: Mutex::default(),
+        };
+        file.with_connection(|_| Ok(()))?;
+        Ok(file)
+    }
+
+    /// Runs `job`. Any access can be the first to find corruption, and then retries on a new file.
+    fn with_connection<T>(
+        &self,
+        job: impl Fn(&mut Connection) -> rusqlite::Result<T>,
+    ) -> Result<T, Error> {
+        let attempt = |slot: &mut Option<Connection>| match slot {
+            Some(db) => job(db),
+            None => job(slot.insert(connect(&self.path)?)),
+        };
+        let mut slot = lock(&self.db);
+        if slot.is_none() {
+            self.create()?;
+        }
+        let mut result = attempt(&mut slot);
+        if let Err(error) = &result
+            && let Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase | ErrorCode::Unknown) =
+                error.sqlite_error_code()
+        {
+            tracing::warn!(
+                path = %self.path.display(), %error,
+                "replacing the unreadable resume file; resuming subscribers will get snapshots"
+            );
+            *slot = None;
+            // SQLite discards the WAL of an empty database.
+            fs::remove_file(&self.path).map_err(|error| self.error(error))?;
+            self.create()?;
+            result = attempt(&mut slot);
+        }
+        result.map_err(|error| self.error(error))
+    }
+
+    /// SQLite gives the WAL the same permissions as this file.
+    fn create(&self) -> Result<(), Error> {
+        match File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&self.path)
+        {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(self.error(error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn error(&self, cause: impl Display) -> Error {
+        Error::Unavailable(format!(
+            "cannot use the resume file {}: {cause}",
+            self.path.display()
+        ))
+    }
+}
+
+fn connect(path: &Path) -> rusqlite::Result<Connection> {
+    let mut db = Connection::open(path)?;
+    db.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL")?;
+    db.pragma_update(None, "journal_size_limit", 8 << 20)?;
+    let transaction = db.transaction()?;
+    match transaction.query_row("PRAGMA user_version", [], |row| row.get(0))? {
+        0 => {
+            transaction.execute_batch(SCHEMA)?;
+            transaction.pragma_update(None, "user_version", FORMAT_VERSION)?;
+        }
+        FORMAT_VERSION => transaction.execute_batch(CLOSE_ALL)?,
+        version => {
+            let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_NOTADB);
+            let message = format!("unknown format version {version}");
+            return Err(rusqlite::Error::SqliteFailure(code, Some(message)));
+        }
+    }
+    transaction.commit()?;
+    Ok(db)
+}
+
+impl ResumeStore for ResumeFile {
+    fn save(&self, entries: &[(ResumeId, Option<Saved>)], watermark: u64) -> Result<(), Error> {
+        self.with_connection(|db| {
+            let db = db.transaction()?;
+            db.prepare_cached("UPDATE state SET watermark = ?1")?
+                .execute([watermark])?;
+            for (id, saved) in entries {
+                db.prepare_cached("DELETE FROM entries WHERE id = ?1")?
+                    .execute([id])?;
+                if let Some(Saved {
+                    data,
+                    until,
+                    is_open,
+                }) = saved
+                {
+                    db.prepare_cached(INSERT)?
+                        .execute((id, until, is_open, data))?;
+                }
+            }
+            while db.prepare_cached(EVICT_ONE)?.execute([self.bytes_max])? > 0 {}
+            db.commit()
+        })
+    }
+
+    fn load(&self, id: &ResumeId) -> Result<Option<Saved>, Error> {
+        self.with_connection(|db| {
+            let sql = "SELECT data, until, closed IS NULL FROM entries WHERE id = ?1";
+            let found = db
+                .prepare_cached(sql)?
+                .query_row([id], |row| row.try_into())
+                .optional()?;
+            Ok(found.map(|(data, until, is_open)| Saved {
+                data,
+                until,
+                is_open,
+            }))
+        })
+    }
+}

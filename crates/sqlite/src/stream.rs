@@ -1,0 +1,134 @@
+//! The thread that polls a [`Follower`] and delivers its commits.
+
+use std::sync::{Arc, Mutex};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use database::{Error, Sink};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::connection::lock;
+use crate::error::Result;
+use crate::follower::Follower;
+use crate::log::Position;
+
+const ACTIVE_INTERVAL: Duration = Duration::from_millis(2);
+const IDLE_INTERVAL: Duration = Duration::from_millis(10);
+const IDLE_AFTER: Duration = Duration::from_millis(500);
+const SYNC_QUEUE: usize = 1024;
+
+/// A handle to one stream, which may have ended.
+#[derive(Clone, Debug)]
+pub(crate) struct Stream {
+    thread: Thread,
+    requests: mpsc::Sender<oneshot::Sender<Result<u64, Error>>>,
+}
+
+impl Stream {
+    pub(crate) fn wake(&self) {
+        self.thread.unpark();
+    }
+
+    /// Waits for a poll that starts after this call.
+    pub(crate) async fn sync(&self, timeout: Duration) -> Result<u64, Error> {
+        let request = async {
+            let (reply, position) = oneshot::channel();
+            self.requests.send(reply).await.map_err(|_| stopped())?;
+            self.wake();
+            position.await.map_err(|_| stopped())?
+        };
+        tokio::time::timeout(timeout, request).await.map_err(|_| {
+            let message = "the change stream did not catch up within `database.timeout_ms`";
+            Error::Unavailable(message.into())
+        })?
+    }
+}
+
+/// Removes the sink when `follow` is dropped, so that no call reaches it afterwards.
+struct SinkGuard(Arc<Mutex<Option<Arc<dyn Sink>>>>);
+
+impl Drop for SinkGuard {
+    fn drop(&mut self) {
+        lock(&self.0).take();
+    }
+}
+
+/// The state that is shared by successive streams.
+#[derive(Debug, Default)]
+pub(crate) struct Streams {
+    current: Mutex<Option<Stream>>,
+    position: Mutex<Position>,
+}
+
+impl Streams {
+    pub(crate) fn current(&self) -> Result<Stream, Error> {
+        let stream = lock(&self.current).clone();
+        stream
+            .filter(|it| !it.requests.is_closed())
+            .ok_or_else(stopped)
+    }
+
+    /// Runs a stream until it fails. `start` receives the last position of the previous one.
+    pub(crate) async fn follow(
+        self: Arc<Self>,
+        start: impl FnOnce(&Position) -> Result<Follower> + Send + 'static,
+        sink: Arc<dyn Sink>,
+    ) -> Error {
+        let sink = Arc::new(Mutex::new(Some(sink)));
+        let _guard = SinkGuard(Arc::clone(&sink));
+        let (report, ended) = oneshot::channel();
+        let spawned = thread::Builder::new()
+            .name("sqlite-changes".into())
+            .spawn(move || {
+                let previous = lock(&self.position).clone();
+                let error = start(&previous).map_or_else(Error::from, |it| self.run(it, &sink));
+                let _ = report.send(error);
+            });
+        match spawned {
+            Ok(_) => ended.await.unwrap_or_else(|_| stopped()),
+            Err(error) => Error::Unavailable(format!("cannot start a thread: {error}")),
+        }
+    }
+
+    fn run(&self, mut follower: Follower, sink: &Mutex<Option<Arc<dyn Sink>>>) -> Error {
+        let (requests, mut queue) = mpsc::channel(SYNC_QUEUE);
+        if let Some(sink) = &*lock(sink) {
+            *lock(&self.current) = Some(Stream {
+                thread: thread::current(),
+                requests,
+            });
+            lock(&self.position).clone_from(&follower.position);
+            sink.start(&follower.position.history, follower.position.id);
+        }
+        let mut last_commit = Instant::now();
+        loop {
+            let waiting: Vec<_> = std::iter::from_fn(|| queue.try_recv().ok()).collect();
+            let result = follower.poll().map_err(Error::from).and_then(|commit| {
+                let sink = lock(sink);
+                let sink = sink.as_ref().ok_or_else(stopped)?;
+                if let Some(commit) = commit {
+                    lock(&self.position).clone_from(&follower.position);
+                    sink.commit(commit);
+                    last_commit = Instant::now();
+                }
+                Ok(follower.position.id)
+            });
+            for reply in waiting {
+                let _ = reply.send(result.clone());
+            }
+            if let Err(error) = result {
+                return error;
+            }
+            let is_idle = last_commit.elapsed() > IDLE_AFTER;
+            thread::park_timeout(if is_idle {
+                IDLE_INTERVAL
+            } else {
+                ACTIVE_INTERVAL
+            });
+        }
+    }
+}
+
+fn stopped() -> Error {
+    Error::Unavailable("the SQLite change stream is not running".into())
+}

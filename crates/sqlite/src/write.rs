@@ -1,0 +1,56 @@
+//! Write transactions and their receipts.
+
+use database::{RECEIPT_RETENTION, Receipt, Write, Written};
+use rusqlite::{Connection, TransactionBehavior};
+
+use crate::error::Result;
+use crate::log;
+use crate::statement::{has_table, run, select};
+
+pub(crate) fn create_receipts(db: &Connection) -> Result<()> {
+    Ok(db.execute_batch(
+        "CREATE TABLE IF NOT EXISTS _tidings_mutations \
+            (key TEXT PRIMARY KEY, digest TEXT, response TEXT, expires_at INTEGER);
+        CREATE INDEX IF NOT EXISTS _tidings_mutations_expiry ON _tidings_mutations (expires_at)",
+    )?)
+}
+
+pub(crate) fn receipt(db: &Connection, key: &str) -> Result<Option<Receipt>> {
+    if !has_table(db, "_tidings_mutations")? {
+        return Ok(None);
+    }
+    let sql = "SELECT digest, response FROM _tidings_mutations
+        WHERE key = ?1 AND expires_at > unixepoch()";
+    Ok(select(db, sql, [key])?
+        .pop()
+        .map(|(digest, response)| Receipt { digest, response }))
+}
+
+pub(crate) fn apply(db: &mut Connection, write: &Write, bytes_max: usize) -> Result<Written> {
+    let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    if let Some((key, _)) = &write.key
+        && let Some(receipt) = receipt(&db, key)?
+    {
+        return Ok(Written::Repeated(receipt));
+    }
+    if let Some(guard) = &write.guard
+        && run(&db, guard, bytes_max)?.is_empty()
+    {
+        return Ok(Written::Denied);
+    }
+    let results = write.statements.iter().map(|it| run(&db, it, bytes_max));
+    let results = results.collect::<Result<_>>()?;
+    let has_log = has_table(&db, "_tidings_changes")?;
+    let response = (write.render)(results, if has_log { log::last_id(&db)? } else { 0 });
+    if let Some((key, digest)) = &write.key {
+        create_receipts(&db)?;
+        let expire = "DELETE FROM _tidings_mutations WHERE rowid IN
+            (SELECT rowid FROM _tidings_mutations WHERE expires_at <= unixepoch() LIMIT 64)";
+        db.prepare_cached(expire)?.execute([])?;
+        let store = "REPLACE INTO _tidings_mutations VALUES (?1, ?2, ?3, unixepoch() + ?4)";
+        db.prepare_cached(store)?
+            .execute((key, digest, &response, RECEIPT_RETENTION.as_secs()))?;
+    }
+    db.commit()?;
+    Ok(Written::Applied(response))
+}
