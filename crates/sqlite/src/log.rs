@@ -8,7 +8,7 @@
 //! | `delta` | the change in its row count, or NULL if a unique column was assigned |
 //! | `k1` to `k8` | the key, in columns without affinity so that values are stored exactly |
 //!
-//! A statement's conflict clause overrides those in triggers, so no insert can violate a constraint.
+//! No column has a constraint, because a statement's conflict clause overrides those in triggers.
 
 use std::time::UNIX_EPOCH;
 

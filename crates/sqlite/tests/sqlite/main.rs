@@ -1,0 +1,8 @@
+//! Tests against real files, with a second connection as the application.
+#![allow(clippy::unwrap_used)]
+
+mod oracle;
+mod resume;
+mod statements;
+mod stream;
+mod support;
