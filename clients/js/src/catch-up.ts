@@ -19,28 +19,28 @@ export const HELD_MAX = 1_000;
 export type Read<T> = (gap: GapNotice, signal: AbortSignal) => Promise<T>;
 
 /** What a catch-up is made of. */
-export interface CatchUpConfig<T> {
+export interface CatchUpConfig<T, N> {
   readonly read: Read<T>;
   readonly clock: Clock;
   readonly random: Random;
   /** The read is done: here is its result, and what was held meanwhile. */
-  readonly onDone: (data: T, gap: GapNotice, held: Notice[]) => void;
+  readonly onDone: (data: T, gap: GapNotice, held: N[]) => void;
   /** A read has failed and will be tried again. */
   readonly onFailed: (error: unknown) => void;
 }
 
 /** See the module. */
-export class CatchUp<T> {
-  readonly #config: CatchUpConfig<T>;
+export class CatchUp<T, N = Notice> {
+  readonly #config: CatchUpConfig<T, N>;
   #gap: GapNotice | undefined;
-  #held: Notice[] = [];
+  #held: N[] = [];
   #isReading = false;
   #again = false;
   #failures = 0;
   #cancelTimer: (() => void) | undefined;
   readonly #closed = new AbortController();
 
-  constructor(config: CatchUpConfig<T>) {
+  constructor(config: CatchUpConfig<T, N>) {
     this.#config = config;
   }
 
@@ -58,7 +58,7 @@ export class CatchUp<T> {
   }
 
   /** Keeps `notices` until the read is done. */
-  hold(notices: readonly Notice[]): void {
+  hold(notices: readonly N[]): void {
     this.#held.push(...notices);
     if (this.#held.length <= HELD_MAX) return;
     this.#held = [];

@@ -77,6 +77,9 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #state: WatchState = "pending";
   #error: TidingsError | undefined;
   #missed: GapNotice | undefined;
+  /** True once an event has had a cursor, which shows that missed events can be replayed. */
+  #hasHistory = false;
+  #catchUpUrl: string | undefined;
   readonly #opening = new Opening();
 
   constructor(
@@ -194,6 +197,8 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   /** What the consumer is told of a notice; a channel has no changes of documents. */
   #translate(notice: Notice): ChannelNotice<T>[] {
     if (notice.kind === "change") return [];
+    if (notice.kind === "event" && notice.cursor) this.#hasHistory = true;
+    if (notice.kind === "gap") this.#catchUpUrl ??= notice.catchUp;
     if (notice.kind === "presence") this.#roster = notice.roster;
     if (notice.kind !== "state") return [notice];
     this.#error = notice.error;
@@ -210,7 +215,10 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #offer(notices: ChannelNotice<T>[]): boolean {
     if (notices.length === 0 || this.#delivery.offer(notices)) return true;
     if (this.#state === "closed") return false;
-    this.#missed = missedIn(this.#follower, notices) ?? this.#missed;
+    const cursor = this.#hasHistory ? this.#follower.cursor : undefined;
+    const missed = missedIn({ ...this.#follower, cursor }, notices);
+    const catchUp = this.#catchUpUrl;
+    if (missed) this.#missed = { ...(catchUp && { catchUp }), ...missed };
     this.#link = "behind";
     this.#tellState();
     return false;

@@ -9,17 +9,18 @@
 import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } from "./channel.js";
 import type { Phase } from "./connection.js";
 import { TidingsError } from "./errors.js";
-import { Link, type LinkOptions } from "./link.js";
+import { Link, links, type LinkOptions } from "./link.js";
 import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
+import type { Store } from "./store.js";
 import type { TokenSource } from "./token.js";
 import { Watch, type WatchOptions } from "./watch.js";
 
 /** How to reach a server, and what to be told of the connection. */
 export interface ConnectOptions extends LinkOptions {}
 
-/** Makes a client. Nothing is opened before it is used. */
-export function connect(options: ConnectOptions = {}): Client {
+/** Makes a client. Nothing is opened before it is used. Given a store, it shares its connection. */
+export function connect(options: ConnectOptions | Store = {}): Client {
   return new Client(options);
 }
 
@@ -30,8 +31,8 @@ export class Client {
   readonly #open = new Set<{ close(): void }>();
   #isClosed = false;
 
-  constructor(options: ConnectOptions) {
-    const link = new Link(options);
+  constructor(options: ConnectOptions | Store) {
+    const link = links.get(options) ?? new Link(options as ConnectOptions);
     this.#link = link;
     this.#host = {
       clock: link.clock,

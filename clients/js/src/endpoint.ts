@@ -23,6 +23,9 @@ export interface EndpointOptions {
 /** What is written as an address: one of a server, or a path on the page's own. */
 const ADDRESS = /^(https?:\/\/|wss?:\/\/|\/)/i;
 
+/** Catch-up paths that Tidings serves itself. */
+const SERVER_PATH = /^\/v1\/(queries\/|channels\/[^/]+\/records\b)/;
+
 /** See the module. Making one looks at nothing that only a page has. */
 export class Endpoint {
   readonly #options: EndpointOptions;
@@ -73,7 +76,9 @@ export class Endpoint {
    */
   async readJson(text: string, token: string | undefined, signal: AbortSignal): Promise<unknown> {
     const { base } = this;
-    const url = new URL(text, pageOrigin() ?? base);
+    const url = SERVER_PATH.test(text)
+      ? new URL(`..${text}`, base)
+      : new URL(text, pageOrigin() ?? base);
     // The URL may lead anywhere; the token is for its own server only.
     const isOwn = url.origin === base.origin && token !== undefined;
     const authorization = isOwn && { Authorization: `Bearer ${token}` };
@@ -85,6 +90,15 @@ export class Endpoint {
       throw new TidingsError("bad-answer", message, { fix });
     }
     return await answer.json();
+  }
+
+  /** Sends a request to a path under `/v1/`. */
+  request(path: string, init: RequestInit, token: string | undefined): Promise<Response> {
+    const headers = new Headers(init.headers);
+    if (token !== undefined) headers.set("Authorization", `Bearer ${token}`);
+    // Called as a plain function: a browser's fetch rejects any other `this`.
+    const fetch = this.#fetch;
+    return fetch(new URL(path, this.base), { ...init, headers, cache: "no-store" });
   }
 
   get #Socket(): SocketConstructor | undefined {

@@ -29,6 +29,11 @@ export class EventStreamParser {
   #length = 0;
   #id = "";
   #blockId: string | undefined;
+  readonly #lengthMax: number;
+
+  constructor(lengthMax = EVENT_LENGTH_MAX) {
+    this.#lengthMax = lengthMax;
+  }
 
   /** Takes text and returns the blocks it completes. Throws `RangeError` on one too long. */
   push(text: string): StreamEvent[] {
@@ -87,8 +92,8 @@ export class EventStreamParser {
   }
 
   #checkLength(): void {
-    if (this.#length + this.#rest.length > EVENT_LENGTH_MAX) {
-      throw new RangeError(`server-sent event exceeds ${EVENT_LENGTH_MAX} characters`);
+    if (this.#length + this.#rest.length > this.#lengthMax) {
+      throw new RangeError(`server-sent event exceeds ${this.#lengthMax} characters`);
     }
   }
 }

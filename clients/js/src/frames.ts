@@ -11,6 +11,9 @@ import { parse as parseCursor, type Cursor } from "./cursor.js";
 /** The version of the protocol this client speaks. */
 export const PROTOCOL_VERSION = 1;
 
+/** The ID of a repeated `subscribe`, which only requests the current position. */
+export const POSITION_ID = "position";
+
 /** What a client sends. */
 export type ClientFrame =
   | { t: "hello"; v: number; build?: string; token?: string }
@@ -103,6 +106,16 @@ export interface GapFrame {
   catchUp?: string;
 }
 
+/** A frame with database rows. The store validates `body`, so other users do not bundle that code. */
+export interface RowsFrame {
+  t: "rows";
+  kind: "snapshot" | "patch" | "records";
+  scope: string;
+  /** The query's position after this frame. Records do not move their channel's position. */
+  cursor?: Cursor;
+  body: Fields;
+}
+
 /** What a server sends, as far as this client knows it. */
 export type ServerFrame =
   | { t: "hello"; v: number; session?: string; heartbeatMs?: number; build?: string }
@@ -111,6 +124,7 @@ export type ServerFrame =
   | { t: "events"; scope: string; cursor?: Cursor; events: ChannelEvent[] }
   | { t: "presence"; scope: string; kind: PresenceKind; members: Member[]; total?: number }
   | GapFrame
+  | RowsFrame
   | { t: "malformed" } // produced locally, for a message that cannot be parsed
   | { t: "beat"; cursors: Map<string, Cursor> }
   | { t: "reconnect"; delayMs?: number; cursors: Map<string, Cursor> }
@@ -206,7 +220,18 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
     return build === undefined ? undefined : { t: "update-available", build };
   },
   error: (fields) => readError(fields),
+  snapshot: (fields) => readRows("snapshot", fields),
+  patch: (fields) => readRows("patch", fields),
+  records: (fields) => readRows("records", fields),
 };
+
+function readRows(kind: RowsFrame["kind"], body: Fields): RowsFrame | undefined {
+  const scope = string(body["scope"]);
+  const cursor = parseCursor(body["cursor"]);
+  if (scope === undefined) return undefined;
+  if (kind === "records") return { t: "rows", kind, scope, body };
+  return cursor ? { t: "rows", kind, scope, body, cursor } : undefined;
+}
 
 /** Reads an error, of a frame or of an HTTP answer. */
 export function readError(fields: Fields): ErrorFrame {

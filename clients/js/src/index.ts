@@ -21,6 +21,7 @@ export type {
   WatchState,
 } from "./notice.js";
 export type { Published } from "./publishes.js";
+export type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
 export { Roster } from "./roster.js";
 export type { Params } from "./scope.js";
 export type { TokenSource } from "./token.js";

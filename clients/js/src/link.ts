@@ -50,8 +50,20 @@ const TOKEN_CODES = ["unauthorized", "token-expired", "token-invalid"];
 /** Errors of this library that no other token mends. */
 const FINAL_CODES = ["bad-request", "signed-out"];
 
+/** The connection events that the store needs. */
+export interface LinkObserver {
+  onPhase(phase: Phase, error: TidingsError | undefined): void;
+  onUserChange(): void;
+  onClose(): void;
+}
+
+/** Each store's link, for `connect(store)`. It is kept out of the store's public interface. */
+export const links = new WeakMap<object, Link>();
+
 /** See the module. */
 export class Link {
+  observer: LinkObserver | undefined;
+  readonly keepMs: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly #options: LinkOptions;
@@ -80,12 +92,13 @@ export class Link {
     this.random = options.random ?? Math.random;
     this.#endpoint = new Endpoint(options, this.clock);
     this.#connection = new Connection(this.#endpoint.preference, this.random);
-    const keepMs = checked("keepMs", options.keepMs ?? KEEP_MS);
-    this.#subscriptions = new Subscriptions(keepMs, this.random, () => this.#nextId());
+    this.keepMs = checked("keepMs", options.keepMs ?? KEEP_MS);
+    this.#subscriptions = new Subscriptions(this.keepMs, this.random, () => this.#nextId());
     this.#session = new Session(options.token, this.clock, this.random, {
       onRenewed: (token) => this.#handleRenewed(token),
       onSignedOut: () => this.#handleSignedOut(),
-      onError: (error) => this.#report(error),
+      onUserChange: () => this.observer?.onUserChange(),
+      onError: (error) => this.report(error),
     });
   }
 
@@ -119,7 +132,20 @@ export class Link {
     return answer;
   }
 
-  readJson(url: string, signal: AbortSignal): Promise<unknown> {
+  /** Sends an authenticated request, unless it is aborted while the token is being obtained. */
+  async request(path: string, init: RequestInit): Promise<Response> {
+    if (this.#isClosed) throw new TidingsError("closed", "the client was closed");
+    await this.#session.obtain();
+    init.signal?.throwIfAborted();
+    return this.#endpoint.request(path, init, this.#session.token);
+  }
+
+  requestPosition(scope: string): void {
+    this.#subscriptions.requestPosition(scope);
+  }
+
+  async readJson(url: string, signal: AbortSignal): Promise<unknown> {
+    await this.#session.obtain();
     return this.#endpoint.readJson(url, this.#session.token, signal);
   }
 
@@ -140,6 +166,7 @@ export class Link {
     this.#isClosed = true;
     this.#publishes.rejectAll(new TidingsError("closed", "the client was closed"));
     this.#session.close();
+    this.observer?.onClose();
     this.#unlisten?.();
     this.#act(() => this.#connection.release());
   }
@@ -208,7 +235,7 @@ export class Link {
     } catch (cause) {
       if (cause instanceof TidingsError && cause.code === "bad-request") return this.#end(cause);
       const details = { cause, retry: true };
-      this.#report(new TidingsError("dial-failed", "could not start connecting", details));
+      this.report(new TidingsError("dial-failed", "could not start connecting", details));
       this.#act((now) => this.#connection.handleClosed(generation, CLOSE_ABNORMAL, now));
     }
   }
@@ -276,7 +303,7 @@ export class Link {
     if (frame.id !== undefined || frame.scope !== undefined) return;
     this.#lastError = errorOf(frame);
     if (this.#connection.isLive && TOKEN_CODES.includes(frame.code)) this.#session.renew();
-    this.#report(this.#lastError);
+    this.report(this.#lastError);
   }
 
   #handleUpdate(build: string): void {
@@ -344,6 +371,7 @@ export class Link {
     if (phase === this.#toldPhase || (phase === "failed" && !this.#isOver)) return;
     this.#toldPhase = phase;
     const error = phase === "failed" ? this.#failure() : undefined;
+    this.observer?.onPhase(phase, error);
     this.#call(() => this.#options.onPhase?.(phase, error));
   }
 
@@ -392,7 +420,8 @@ export class Link {
     return String(this.#idCount);
   }
 
-  #report(error: TidingsError): void {
+  /** Passes an error to the application's `onError`. */
+  report(error: TidingsError): void {
     this.#call(() => this.#options.onError?.(error));
   }
 

@@ -1,6 +1,7 @@
 /** Scopes as text: the one spelling this client asks with, and which scopes share a feed. */
 
 import { TidingsError } from "./errors.js";
+import { jsonOf } from "./limits.js";
 
 /** Parameters of a channel; numbers and booleans are sent as their text. */
 export type Params = Readonly<Record<string, string | number | boolean>>;
@@ -25,20 +26,39 @@ export function canonical(text: string): string {
   if (scope.length > SCOPE_LENGTH_MAX) {
     throw new TidingsError("bad-request", `scope exceeds ${SCOPE_LENGTH_MAX} characters`);
   }
-  return kind === "channel" ? sortedParams(scope) : scope;
+  return kind === "channel" || kind === "query" ? sortedParams(scope) : scope;
 }
 
 /** The scope of a declared channel with its parameters, in the order of their names. */
 export function ofChannel(name: string, params: Params = {}): string {
   const entries = Object.entries(params);
-  if (name === "" || /[?#/:\s]/.test(name)) {
-    throw new TidingsError("bad-request", `invalid channel name: ${JSON.stringify(name)}`);
-  }
   if (entries.length > PARAMS_MAX) {
     throw new TidingsError("bad-request", `a channel accepts at most ${PARAMS_MAX} parameters`);
   }
+  return named("channel", name, entries);
+}
+
+/** The scope of a declared query. Lists are sent as JSON; null and undefined are omitted. */
+export function ofQuery(name: string, params: object = {}): string {
+  const entries = Object.entries(params).flatMap(([key, given]): [string, unknown][] => {
+    const value: unknown = given?.toJSON?.() ?? given;
+    if (value === null || value === undefined) return [];
+    return [[key, typeof value === "object" ? jsonOf(key, value) : value]];
+  });
+  return named("query", name, entries);
+}
+
+/** True for the scope of a live query. */
+export function isQuery(scope: string): boolean {
+  return scope.startsWith("query:");
+}
+
+function named(kind: string, name: string, entries: [string, unknown][]): string {
+  if (name === "" || /[?#/:\s]/.test(name)) {
+    throw new TidingsError("bad-request", `invalid ${kind} name: ${JSON.stringify(name)}`);
+  }
   const query = entries.map(([key, value]) => `${encode(key)}=${encode(String(value))}`).join("&");
-  return canonical(query === "" ? `channel:${name}` : `channel:${name}?${query}`);
+  return canonical(`${kind}:${name}?${query}`);
 }
 
 /** The channel's name with its query, as an HTTP path under `/v1/channels/` takes it. */
@@ -48,11 +68,11 @@ export function channelPart(scope: string): string {
 
 /**
  * Names the feed a scope belongs to. One SSE stream has one id, so it carries scopes of one feed.
- * Channels and events are given a stream per scope: a client can't see which of them share one.
+ * Channels, events and queries get a stream per scope: a client can't see which of them share one.
  */
 export function feedOf(scope: string): string {
   const kind = scope.slice(0, scope.indexOf(":"));
-  if (kind === "channel" || kind === "events") return scope;
+  if (kind === "channel" || kind === "events" || kind === "query") return scope;
   if (kind !== "doc" || !scope.startsWith("doc://")) return kind;
   return scope.slice(0, scope.indexOf("/", "doc://".length) + 1) || scope;
 }
@@ -87,6 +107,6 @@ function encode(text: string): string {
   try {
     return encodeURIComponent(text);
   } catch (cause) {
-    throw new TidingsError("bad-request", "channel parameter contains a lone surrogate", { cause });
+    throw new TidingsError("bad-request", "a parameter contains a lone surrogate", { cause });
   }
 }

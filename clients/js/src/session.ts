@@ -10,7 +10,7 @@
 import { delayAfter, type Random } from "./backoff.js";
 import type { Clock } from "./clock.js";
 import { TidingsError } from "./errors.js";
-import { obtain, renewAfterMs, type TokenSource } from "./token.js";
+import { obtain, principalOf, renewAfterMs, type TokenSource } from "./token.js";
 
 /** What a session calls. */
 export interface SessionHooks {
@@ -18,6 +18,8 @@ export interface SessionHooks {
   onRenewed(token: string | undefined): void;
   /** There is none any more, or it was refused for good. */
   onSignedOut(): void;
+  /** The token may now belong to another user. */
+  onUserChange(): void;
   onError(error: TidingsError): void;
 }
 
@@ -29,6 +31,9 @@ export class Session {
   readonly #hooks: SessionHooks;
   #token: string | undefined;
   #hasToken = false;
+  #principal: string | undefined;
+  /** The running call of the source, which concurrent requests share. */
+  #request: Promise<string | undefined> | undefined;
   #obtainedAt = 0;
   /** True since a renewal that the server has not accepted yet. */
   #isOnTrial = false;
@@ -61,8 +66,9 @@ export class Session {
     const isOld = after !== undefined && this.#clock.now() - this.#obtainedAt >= after;
     if (this.#hasToken && !(isOld && typeof this.#source === "function")) return;
     const generation = this.#generation;
-    const token = await obtain(this.#source);
+    const token = await this.#callSource();
     if (generation === this.#generation) this.#keep(token);
+    else await this.obtain();
   }
 
   /** The server has taken the token: from here its renewal is planned. */
@@ -84,7 +90,11 @@ export class Session {
     this.#isOnTrial = false;
     this.#isRenewing = false;
     this.#failures = 0;
+    this.#request = undefined;
     void this.#fetch();
+    if (typeof source === "string" && principalOf(source) === this.#principal) return;
+    this.#principal = undefined;
+    this.#hooks.onUserChange();
   }
 
   /** Gets another token now. */
@@ -106,12 +116,19 @@ export class Session {
     this.#cancelTimer?.();
   }
 
+  #callSource(): Promise<string | undefined> {
+    const generation = this.#generation;
+    return (this.#request ??= obtain(this.#source).finally(() => {
+      if (generation === this.#generation) this.#request = undefined;
+    }));
+  }
+
   async #fetch(): Promise<void> {
     const generation = this.#generation;
     const before = this.#token;
     this.#isRenewing = true;
     try {
-      const token = await obtain(this.#source);
+      const token = await this.#callSource();
       if (generation !== this.#generation) return;
       this.#isRenewing = false;
       this.#handleFetched(before, token);
@@ -140,6 +157,9 @@ export class Session {
     this.#token = token;
     this.#hasToken = true;
     this.#obtainedAt = this.#clock.now();
+    const previous = this.#principal;
+    this.#principal = principalOf(token);
+    if (previous !== undefined && previous !== this.#principal) this.#hooks.onUserChange();
   }
 
   #plan(): void {

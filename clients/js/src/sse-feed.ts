@@ -181,7 +181,7 @@ function frameOf(
     if (one === undefined) return malformedGap(scope);
     return { t: "events", scope, events: [one], ...(one.cursor && { cursor: one.cursor }) };
   }
-  if (event === "gap" || event === "presence") {
+  if (["gap", "presence", "snapshot", "patch", "records"].includes(event)) {
     const fields = isFields(value) ? value : {};
     const frame = { ...(id && { cursor: id }), ...fields, t: event, scope };
     return decode(JSON.stringify(frame), malformedGap(scope));

@@ -15,7 +15,7 @@
 import type { Clock } from "./clock.js";
 import { parse as parseCursor } from "./cursor.js";
 import { EventStreamParser, type StreamEvent } from "./event-stream.js";
-import { isFields, PROTOCOL_VERSION, readError } from "./frames.js";
+import { isFields, POSITION_ID, PROTOCOL_VERSION, readError } from "./frames.js";
 import type { ClientFrame, ErrorFrame } from "./frames.js";
 import * as scopes from "./scope.js";
 import { Feed, type Place } from "./sse-feed.js";
@@ -71,6 +71,8 @@ class StreamTransport implements Transport {
         for (const feed of this.#feeds) void this.#read(feed);
         break;
       case "subscribe":
+        // A stream reports its position only with events and heartbeats.
+        if (frame.id === POSITION_ID) break;
         this.#feedFor(frame).add(frame.scope, {
           id: frame.id,
           cursor: frame.since,
@@ -194,7 +196,8 @@ class StreamTransport implements Transport {
   }
 
   async #readBody(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
-    const parser = new EventStreamParser();
+    // A snapshot is one event, and the server limits its size.
+    const parser = new EventStreamParser(scopes.isQuery(feed.name) ? Infinity : undefined);
     const decoder = new TextDecoder();
     const reader = answer.body!.getReader();
     for (;;) {
@@ -222,22 +225,28 @@ class StreamTransport implements Transport {
       this.#emit(error);
       return !this.#isOver;
     }
-    this.#end(CLOSE_ABNORMAL, error.retryAfterMs ?? parser.retryMs);
+    const cause = fields["reason"] === "failed" ? { code: "query-failed" } : fields["error"];
+    if (scopes.isQuery(feed.name) && isFields(cause)) this.#endFeed(feed, readError(cause), true);
+    else this.#end(CLOSE_ABNORMAL, error.retryAfterMs ?? parser.retryMs);
     return false;
   }
 
   async #handleRefusal(feed: Feed, answer: Response): Promise<void> {
     const error = await readRefusal(answer);
     if (answer.status === 401) return this.#refuseAll(error);
-    if (!FINAL_STATUSES.includes(answer.status)) {
-      return this.#end(CLOSE_ABNORMAL, error.retryAfterMs);
-    }
+    const retry = !FINAL_STATUSES.includes(answer.status);
+    if (retry && !scopes.isQuery(feed.name)) return this.#end(CLOSE_ABNORMAL, error.retryAfterMs);
+    this.#endFeed(feed, error, retry);
+  }
+
+  /** Ends one stream's subscriptions without interrupting the other streams. */
+  #endFeed(feed: Feed, error: ErrorFrame, retry: boolean): void {
     const places = [...feed.places];
     feed.stop();
     this.#feeds.delete(feed);
     if (places.length > 1) return this.#isolate(feed.name, places);
     for (const [scope, { id }] of places) {
-      this.#emit({ ...error, id, scope, retry: false, ended: true });
+      this.#emit({ ...error, id, scope, retry, ended: true });
     }
   }
 
@@ -256,7 +265,8 @@ function isStream(answer: Response): boolean {
   return answer.status === 200 && answer.body !== null && type.startsWith("text/event-stream");
 }
 
-async function readRefusal(answer: Response): Promise<ErrorFrame> {
+/** Reads the error in an HTTP response. */
+export async function readRefusal(answer: Response): Promise<ErrorFrame> {
   const body: unknown = await answer.json().catch(() => undefined);
   const fields = isFields(body) && isFields(body["error"]) ? body["error"] : {};
   const code = answer.status === 401 ? "unauthorized" : "refused";
@@ -264,7 +274,7 @@ async function readRefusal(answer: Response): Promise<ErrorFrame> {
   return readError({
     code,
     message: `the server returned HTTP ${answer.status}`,
-    retry: answer.status === 429 || answer.status === 503,
+    retry: [429, 502, 503, 504].includes(answer.status),
     retry_after_ms: seconds * 1_000,
     ...fields,
   });

@@ -22,11 +22,13 @@ import type {
   GapFrame,
   Member,
   PresenceKind,
+  RowsFrame,
   ServerFrame,
 } from "./frames.js";
 import { malformedGap } from "./frames.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
 import { Roster } from "./roster.js";
+import { isQuery } from "./scope.js";
 
 /** One consumer of one scope. */
 export interface Follower {
@@ -39,6 +41,8 @@ export interface Follower {
   readonly meta?: string | undefined;
   /** Takes all of `notices`, or none and returns false: it is then no follower any more. */
   take(notices: readonly Notice[]): boolean;
+  /** Receives database rows. Without a cursor, such a follower first gets a snapshot or a gap. */
+  takeRows?(frame: RowsFrame): void;
 }
 
 /** Where the subscription stands with the server. */
@@ -64,6 +68,9 @@ export class Subscription {
   #isReasking = false;
   /** The server has said that it could not resume and its gap is on the way. */
   #isGapDue = false;
+  #needsSnapshot = false;
+  /** The channel's catch-up URL, once a gap has named it. */
+  #catchUp: string | undefined;
   #failures = 0;
   #error: TidingsError | undefined;
   #roster: Roster | undefined;
@@ -96,6 +103,11 @@ export class Subscription {
   add(follower: Follower): void {
     this.lingerUntil = undefined;
     this.#followers.add(follower);
+    if (follower.takeRows && follower.cursor === undefined) {
+      const [scope, catchUp] = [this.scope, this.#catchUp];
+      this.#needsSnapshot = isQuery(scope);
+      if (catchUp) this.#tell(follower, [{ kind: "gap", scope, reason: "hole", catchUp }]);
+    }
     this.#tell(follower, [this.#state()]);
     if (this.#phase !== "live") return;
     // A position beyond the feed's is vouched for by nobody: rather some changes twice than none.
@@ -118,6 +130,7 @@ export class Subscription {
    * to be told of to others in other words.
    */
   get needsReask(): boolean {
+    if (this.#phase === "live" && this.#needsSnapshot) return true;
     if (this.#phase !== "live" || this.#isGapDue) return false;
     if (this.isFollowed && this.#meta() !== this.#askedMeta) return true;
     for (const { cursor, minGapMs } of this.#followers) {
@@ -133,7 +146,9 @@ export class Subscription {
     this.#phase = "asked";
     this.#id = id;
     this.#isGapDue = false;
-    this.#askedSince = this.#oldest();
+    if (this.#needsSnapshot) this.#moveTo(undefined);
+    this.#needsSnapshot = false;
+    this.#askedSince = this.#since();
     this.#askedGapMs = this.#smallestGapMs();
     this.#askedMeta = this.#meta();
     return {
@@ -149,7 +164,7 @@ export class Subscription {
   /** The connection is gone. */
   handleLost(): void {
     if (this.#phase === "refused") return;
-    const wasLive = this.#phase === "live";
+    const wasLive = this.#phase === "live" || this.#isReasking;
     this.#phase = "waiting";
     this.#id = undefined;
     this.askAt = 0;
@@ -169,7 +184,8 @@ export class Subscription {
   handleAck(frame: Extract<ServerFrame, { t: "ack" }>): void {
     const wasReasked = this.#isReasking;
     this.#phase = "live";
-    this.#failures = 0;
+    // A query can be acknowledged and then fail, so only its rows reset the backoff.
+    if (!isQuery(this.scope)) this.#failures = 0;
     this.answeredAs = frame.scope ?? this.scope;
     const wasResumed = this.#askedSince !== undefined && frame.resumed;
     // The head must not be taken for our position while a replay is still to come.
@@ -189,6 +205,16 @@ export class Subscription {
     const { scope } = this;
     const last = frame.cursor ?? frame.events.at(-1)?.cursor;
     this.#deliver(frame.events, last, (event) => ({ kind: "event", scope, ...event }));
+  }
+
+  /** Rows are not deduplicated by cursor: a snapshot or patch may repeat the current position. */
+  handleRows(frame: RowsFrame): void {
+    if (frame.cursor !== undefined) {
+      this.#failures = 0;
+      this.#isGapDue = false;
+      this.#moveTo(frame.cursor);
+    }
+    for (const follower of [...this.#followers]) follower.takeRows?.(frame);
   }
 
   /** While resubscribing, delivers what the previous subscription sent and no replay repeats. */
@@ -214,6 +240,7 @@ export class Subscription {
 
   handleGap(gap: GapFrame): void {
     const cursor = gap.cursor ?? this.cursor;
+    this.#catchUp = gap.catchUp ?? this.#catchUp;
     const notice = { ...withoutKind(gap), kind: "gap", scope: this.scope } as const;
     // Only a replay that failed for lack of history leaves up-to-date followers unaffected.
     const isExpired = gap.cursor !== undefined && ["too-old", "lapped"].includes(gap.reason);
@@ -223,7 +250,7 @@ export class Subscription {
     this.cursor = cursor;
     for (const follower of this.#followers) {
       const isPast = follower.cursor && cursor && isCovered(cursor, follower.cursor);
-      if (isPast && !isForAll) continue;
+      if (isPast && !isForAll && !follower.takeRows) continue;
       if (this.#tell(follower, [notice])) follower.cursor = cursor;
     }
   }
@@ -262,6 +289,8 @@ export class Subscription {
   /** It is over until `retry`. */
   refuse(error: TidingsError): void {
     this.#phase = "refused";
+    // The store discards the rows of a refused query, so it cannot resume.
+    this.#needsSnapshot = isQuery(this.scope);
     this.#error = error;
     this.#tellAll(() => [this.#state()]);
   }
@@ -294,8 +323,12 @@ export class Subscription {
   #noticeEpoch(cursor: Cursor): void {
     if (this.cursor === undefined || epochOf(this.cursor) === epochOf(cursor)) return;
     this.handleGap({ t: "gap", scope: this.scope, reason: "epoch" });
-    this.cursor = undefined;
-    for (const follower of this.#followers) follower.cursor = undefined;
+    this.#moveTo(undefined);
+  }
+
+  #moveTo(cursor: Cursor | undefined): void {
+    this.cursor = cursor;
+    for (const follower of this.#followers) follower.cursor = cursor;
   }
 
   /** Brings a follower's own position in line with a live subscription. */
@@ -310,13 +343,18 @@ export class Subscription {
     if (this.#tell(follower, [notice])) follower.cursor = cursor;
   }
 
-  #oldest(): Cursor | undefined {
-    let oldest: Cursor | undefined;
+  /**
+   * The oldest cursor of the followers. The first request uses the newest instead, because only
+   * the server can detect that it is ahead of the feed; the others then get a replay.
+   */
+  #since(): Cursor | undefined {
+    const order = this.cursor === undefined ? "after" : "before";
+    let since: Cursor | undefined;
     for (const { cursor } of this.#followers) {
       if (cursor === undefined) continue;
-      if (oldest === undefined || compare(cursor, oldest) === "before") oldest = cursor;
+      if (since === undefined || compare(cursor, since) === order) since = cursor;
     }
-    return oldest ?? this.cursor;
+    return since ?? this.cursor;
   }
 
   /** One connection is one member, so one follower speaks for all. */

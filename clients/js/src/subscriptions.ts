@@ -10,7 +10,9 @@
 
 import type { Random } from "./backoff.js";
 import type { TidingsError } from "./errors.js";
-import { malformedGap, type ClientFrame, type ErrorFrame, type ServerFrame } from "./frames.js";
+import { malformedGap, POSITION_ID } from "./frames.js";
+import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
+import { isQuery } from "./scope.js";
 import { Subscription, type Follower } from "./subscription.js";
 
 /** Subscribes without an answer yet; the server's budget is a burst of 256 frames. */
@@ -56,6 +58,8 @@ export class Subscriptions {
     if (subscription === undefined) return;
     subscription.remove(follower);
     this.#letGoIfIdle(subscription, now);
+    // Another follower's presence metadata may apply now.
+    if (follower.takeRows) this.#flush(now);
   }
 
   /** Asks again for what was refused; all, or one scope. */
@@ -64,6 +68,12 @@ export class Subscriptions {
       if (scope === undefined || subscription.scope === scope) subscription.retry();
     }
     this.#flush(now);
+  }
+
+  /** Requests the position of a live query. */
+  requestPosition(scope: string): void {
+    if (this.#byScope.get(scope)?.phase !== "live") return;
+    this.#send?.({ t: "subscribe", id: POSITION_ID, scope });
   }
 
   /** Everything is refused: the connection itself was. */
@@ -102,6 +112,8 @@ export class Subscriptions {
         return this.#eachLive(frame.scope, (subscription) => subscription.handleEvents(frame));
       case "presence":
         return this.#eachLive(frame.scope, (subscription) => subscription.handlePresence(frame));
+      case "rows":
+        return this.#eachLive(frame.scope, (subscription) => subscription.handleRows(frame));
       case "malformed":
         for (const each of [...this.#byScope.values()]) {
           if (each.phase === "live") each.handleGap(malformedGap(each.scope));
@@ -143,6 +155,10 @@ export class Subscriptions {
   }
 
   #handleAck(frame: Extract<ServerFrame, { t: "ack" }>, now: number): boolean {
+    const { scope, cursor } = frame;
+    if (frame.id === POSITION_ID && scope && cursor) {
+      return this.#eachLive(scope, (subscription) => subscription.handlePosition(cursor));
+    }
     const subscription = this.#byId(frame.id);
     if (subscription === undefined) return false;
     subscription.handleAck(frame);
@@ -156,7 +172,11 @@ export class Subscriptions {
     if (frame.id !== undefined && named === undefined) return false;
     const concerned = named ? [named] : this.#answeredAs(frame.scope);
     if (frame.id !== undefined) this.#asked.delete(frame.id);
-    for (const subscription of concerned) subscription.handleError(frame, now, this.#random);
+    for (const subscription of concerned) {
+      // A position request that crossed this frame has started a new subscription on the server.
+      if (frame.ended && isQuery(subscription.scope)) this.#unsubscribe(subscription);
+      subscription.handleError(frame, now, this.#random);
+    }
     if (concerned.length > 0) this.#flush(now);
     return concerned.length > 0;
   }

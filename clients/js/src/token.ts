@@ -39,6 +39,12 @@ export function renewAfterMs(token: string): number | undefined {
   return Math.min(Math.max(after, RENEW_AFTER_MIN_MS), TIMER_MAX_MS);
 }
 
+/** Identifies a token's user: a JWT's issuer and subject, or else the token itself. */
+export function principalOf(token = ""): string {
+  const claims = claimsOf(token);
+  return claims?.["sub"] ? JSON.stringify([claims["iss"], claims["sub"]]) : token;
+}
+
 function claimsOf(token: string): Readonly<Record<string, unknown>> | undefined {
   const part = token.split(".")[1];
   if (part === undefined) return undefined;

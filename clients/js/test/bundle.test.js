@@ -56,3 +56,20 @@ test("nothing is needed at run time, and the lock names no registry", async () =
   for (const version of Object.values(manifest.devDependencies)) assert.match(version, /^(npm:.+@)?\d/);
   assert.doesNotMatch(await read("package-lock.json"), /"resolved"/);
 });
+
+for (const binding of ["react", "solid"]) {
+  test(`the store, its transports and the ${binding} binding fit in 20 KB gzipped`, async (t) => {
+    const { outputFiles } = await build({
+      entryPoints: [new URL(`../dist/${binding}.js`, import.meta.url).pathname],
+      bundle: true,
+      format: "esm",
+      packages: "external",
+      minify: true,
+      write: false,
+    });
+    assert.match(outputFiles[0].text, /\bcreateStore\b/);
+    const { length } = gzipSync(outputFiles[0].contents);
+    t.diagnostic(`${length} bytes`);
+    assert.ok(length <= 20_000, String(length));
+  });
+}

@@ -185,3 +185,34 @@ test("a watch that overflows before its first cursor reports a gap", async () =>
   assert.deepEqual(gaps(received), ["overflow"]);
   assert.equal(received.of("state").at(-1).state, "live");
 });
+
+test("a cursor ahead of the feed gets a gap, even beside a watch with an older cursor", async () => {
+  const network = new Network();
+  network.onFrame = (socket, { id, since }) => {
+    if (since !== "e:9") return false;
+    socket.say({ t: "ack", id, scope: SCOPE, cursor: "e:5", resumed: false });
+    socket.say({ t: "gap", scope: SCOPE, cursor: "e:5", reason: "ahead" });
+    return true;
+  };
+  const client = network.connect();
+  const received = recorder();
+  client.watch(SCOPE, { since: "e:5" }, () => {});
+  await client.watch(SCOPE, { since: "e:9" }, received).open();
+  network.last.say(changes(SCOPE, 6));
+  assert.deepEqual([gaps(received), received.cursors()], [["ahead"], ["e:6"]]);
+});
+
+test("a slow consumer of a channel without history catches up on what it missed", async () => {
+  const network = new Network();
+  network.heads.set(ROOM, "e:0");
+  const client = network.connect({ fetch: async () => Response.json({}) });
+  const room = client.channel("room", {}, { queueLengthMax: 3 });
+  await room.open();
+  network.last.say({ t: "gap", scope: ROOM, cursor: "e:0", reason: "hole", catch_up: "/state" });
+  await network.clock.advance(1);
+  network.last.say({ t: "presence", scope: ROOM, kind: "sync", members: [] });
+  assert.equal(room.state, "behind");
+  network.last.say(TYPING);
+  const { reason, catchUp } = (await drain(room)).of("gap").at(-1);
+  assert.deepEqual([reason, catchUp], ["overflow", "/state"]);
+});

@@ -67,9 +67,9 @@ export class Network {
   errors = [];
   #dead = new Set();
 
-  connect(options = {}) {
+  connect(options = {}, create = connect) {
     const network = this;
-    return connect({
+    return create({
       url: "http://server.test/",
       transport: "socket",
       WebSocket: function (url) {

@@ -1,12 +1,13 @@
 /** A real server: the one at `TIDINGS_HTTP`, or one that is started from `TIDINGS_BIN`. */
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { promisify } from "node:util";
 
 import { until } from "./clock.js";
 import { skipUnless } from "./skip.js";
@@ -54,12 +55,14 @@ export class Tidings {
     return process.env.TIDINGS_BIN !== undefined;
   }
 
-  async start() {
+  /** Runs `schema`, if given, on the configured database first. */
+  async start(schema) {
     if (!this.isOwn) return this;
     this.#folder = await mkdtemp(join(tmpdir(), "tidings-js-"));
     this.#port = await freePort();
     this.url = `http://127.0.0.1:${this.#port}`;
     await writeFile(join(this.#folder, "tidings.toml"), this.#config);
+    if (schema) await this.sql(schema, "--create");
     await this.restart();
     return this;
   }
@@ -98,6 +101,11 @@ export class Tidings {
     if (!this.isOwn) return;
     await this.kill();
     await rm(this.#folder, { recursive: true, force: true });
+  }
+
+  /** Runs SQL directly on the database, from another process. */
+  sql(...args) {
+    return promisify(execFile)(resolve(process.env.TIDINGS_BIN), ["sql", ...args], { cwd: this.#folder });
   }
 
   /** Publishes a document and returns its version's position. */

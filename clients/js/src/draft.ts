@@ -1,0 +1,187 @@
+/** Optimistic edits: recording them from a `local` function and layering them over synced rows. */
+
+import { isFields } from "./frames.js";
+import { type ChannelRef, nameOf, type QueryRef } from "./refs.js";
+import { assign, equal, idOf, type Key, patch, type Row, type Rows } from "./rows.js";
+import { ofChannel, ofQuery, type Params } from "./scope.js";
+
+/** A query's result, or a channel's records of one type. */
+export interface List {
+  readonly scope: string;
+  type: string;
+  /** The rows that the server sent. Replaced, never modified. */
+  synced: Rows;
+  /** The sequence number of the last commit that `synced` includes. */
+  seq: number;
+  /** Only on one-off results: when each column of each row was last updated from elsewhere. */
+  readonly versions?: Map<string, number> | undefined;
+}
+
+/** New column values, or a function that computes them from the current row. */
+export type Changes<R> = Partial<R> | ((row: R) => Partial<R>);
+
+/** What a `local` function can read and change. Updating a missing row does nothing. */
+export interface Transaction {
+  get<R = Row>(type: string, key: Key): R | undefined;
+  /** Changes a record in every list that has it. */
+  update<R = Row>(type: string, key: Key, changes: Changes<NoInfer<R>>): void;
+  /** Removes a record from every list. */
+  delete(type: string, key: Key): void;
+  /** Selects the open results of a query whose parameters include `params`. */
+  list<R = Row, P = object>(
+    query: string | QueryRef<P, R>,
+    params?: Partial<NoInfer<P>>,
+  ): ListEditor<R>;
+  /** Selects the records of one type in the open channels whose parameters include `params`. */
+  channel<R = Row>(
+    channel: string | ChannelRef<unknown>,
+    type: string,
+    params?: Params,
+  ): ListEditor<R>;
+}
+
+/** Edits the selected lists only. */
+export interface ListEditor<R> {
+  /** Adds or moves a row: to an index, to its place under a comparator, or by default to the end. */
+  insert(key: Key, row: R, at?: number | ((a: R, b: R) => number)): void;
+  update(key: Key, changes: Changes<R>): void;
+  remove(key: Key): void;
+}
+
+/** What to show when a row changes on the server while an update to it is pending. */
+export type Conflict =
+  "server-wins" | { lastWriteWins: string } | ((local: Row, server: Row, base: Row) => Row);
+
+/** One recorded change. It holds values rather than functions, so applying it twice is harmless. */
+export interface Edit {
+  readonly selects: (list: List) => boolean;
+  readonly key: Key;
+  /** The new values; absent in a removal. */
+  readonly row?: Row;
+  /** In an update, the row that it was computed from. */
+  readonly base?: Row;
+  /** In an insertion, the position and the keys that the lists had before. */
+  readonly insert?: { at: number | ((a: Row, b: Row) => number); known: Set<string> };
+}
+
+/** Every list with the edits applied so far. */
+export class Draft {
+  /** Ordered by position, so that later lists have newer values. */
+  readonly lists: Map<List, Rows>;
+
+  constructor(lists: Iterable<List>) {
+    const sorted = [...lists].sort((a, b) => a.seq - b.seq);
+    this.lists = new Map(sorted.map((list) => [list, list.synced]));
+  }
+
+  /** Combines the columns that the selected lists have for `key`. */
+  get(selects: Edit["selects"], key: Key): Row | undefined {
+    const id = idOf(key);
+    let record: Row | undefined;
+    for (const [list, rows] of this.lists) {
+      const row = selects(list) && rows.get(id);
+      if (row) record = record ? { ...record, ...row } : row;
+    }
+    return record;
+  }
+
+  /**
+   * Applies edits. Those of a write confirmed at `seq` apply only to live lists that are behind it,
+   * and the result is false once they make no difference.
+   */
+  replay(edits: Edit[], conflict?: Conflict, seq?: number): boolean {
+    const before = [...this.lists];
+    for (const edit of edits) {
+      const changes = resolve(edit, this.get(edit.selects, edit.key), conflict);
+      for (const [list, rows] of this.lists) {
+        const isBehind = seq === undefined || (list.seq < seq && !list.versions);
+        if (isBehind && edit.selects(list)) this.lists.set(list, applyEdit(rows, edit, changes));
+      }
+    }
+    const differs = ([list, rows]: [List, Rows]) =>
+      !equal([...rows], [...(this.lists.get(list) ?? [])]);
+    return seq === undefined || before.some(differs);
+  }
+
+  /** Runs `local`, applies its edits and returns them. */
+  record(local: (tx: Transaction) => void, conflict?: Conflict): Edit[] {
+    const edits: Edit[] = [];
+    const add = (edit: Edit) => {
+      edits.push(edit);
+      this.replay([edit], conflict);
+    };
+    const update = (selects: Edit["selects"], key: Key, changes: Changes<Row>) => {
+      const base = this.get(selects, key);
+      if (base)
+        add({ selects, key, base, row: typeof changes === "function" ? changes(base) : changes });
+    };
+    const editor = (scope: string, type?: string): ListEditor<Row> => {
+      const selects = (list: List) => includes(list.scope, scope) && (!type || list.type === type);
+      const selected = () => [...this.lists].filter(([list]) => selects(list));
+      return {
+        insert(key, row, at = Infinity) {
+          const known = new Set(selected().flatMap(([, rows]) => [...rows.keys()]));
+          add({ selects, key, row, insert: { at, known } });
+        },
+        update(key, changes) {
+          // Aggregates have different rows under the same key, so each list is computed alone.
+          for (const [list] of selected()) update((other) => other === list, key, changes);
+        },
+        remove: (key) => add({ selects, key }),
+      };
+    };
+    local({
+      get: (type, key) => this.get(ofType(type), key),
+      update: (type, key, changes) => update(ofType(type), key, changes as Changes<Row>),
+      delete: (type, key) => add({ selects: ofType(type), key }),
+      list: (query, params) => editor(ofQuery(nameOf(query), params)),
+      channel: (channel, type, params) => editor(ofChannel(nameOf(channel), params), type),
+    } as Transaction);
+    return edits;
+  }
+}
+
+/** Selects the lists of one record type. */
+export function ofType(type: string): Edit["selects"] {
+  return (list) => list.type === type;
+}
+
+/** True if `scope` has the name and every parameter of `pattern`. */
+function includes(scope: string, pattern: string): boolean {
+  const parts = scope.split(/[?&]/);
+  return pattern.split(/[?&]/).every((part) => parts.includes(part));
+}
+
+/** Returns the values that an edit shows over the `server` row. */
+function resolve({ row, base }: Edit, server?: Row, conflict?: Conflict): Row | undefined {
+  if (!row || !base || !server) return row;
+  if (typeof conflict === "object") {
+    const column = conflict.lastWriteWins;
+    if (!(column in row && column in server)) throw new Error(`missing clock column ${column}`);
+    return (server[column] as number) > (row[column] as number) ? {} : row;
+  }
+  if (typeof conflict !== "function" || equal(base, server) || assign(server, row) === server) {
+    return row;
+  }
+  const merged = conflict({ ...base, ...row }, server, base);
+  if (!isFields(merged)) throw new Error("the conflict function must return a row");
+  return merged;
+}
+
+function applyEdit(rows: Rows, { key, insert }: Edit, row: Row | undefined): Rows {
+  const id = idOf(key);
+  const old = rows.get(id);
+  if (!row) return old ? patch(rows, [], [key]) : rows;
+  if (!insert) return old ? new Map(rows).set(id, assign(old, row)) : rows;
+
+  const { at, known } = insert;
+  const others = [...rows].filter(([other]) => other !== id);
+  // If the database generates the key, the real row replaces the placeholder with equal values.
+  const values = Object.fromEntries(Object.entries(row).filter(([, value]) => value !== key));
+  const isReal = ([other, real]: [string, Row]) =>
+    !known.has(other) && assign(real, values) === real;
+  if (!old && others.some(isReal)) return rows;
+  const index = typeof at === "number" ? at : others.findIndex(([, other]) => at(row, other) < 0);
+  others.splice(index < 0 ? Infinity : index, 0, [id, old ? assign(old, row) : row]);
+  return new Map(others);
+}

@@ -1,0 +1,124 @@
+/** Sends mutations one at a time, and shows their optimistic edits until the lists include them. */
+
+import type { Cursor } from "./cursor.js";
+import type { Conflict, Transaction } from "./draft.js";
+import { TidingsError } from "./errors.js";
+import { request } from "./http.js";
+import { jsonOf } from "./limits.js";
+import type { ChangedRecords, Write } from "./records.js";
+import type { Host } from "./resource.js";
+
+export interface MutationOptions<P> {
+  /** Predicts the mutation's effect. It may run many times, so it must be pure and synchronous. */
+  local?: (tx: Transaction, params: P) => void;
+  conflict?: Conflict;
+}
+
+export interface MutationResult {
+  /** A position at or after the commit; null if the server's change stream is down. */
+  readonly cursor: Cursor | null;
+  readonly records: ChangedRecords;
+  /** The response of an HTTP action. */
+  readonly result?: unknown;
+}
+
+/** How long a confirmed write stays on a list that has not reached its position. */
+const CONFIRM_MS = 10_000;
+/** Together these allow 40 position requests per second; the server's default limit is 64. */
+const POLL_MS = 200;
+const POLL_LISTS_MAX = 8;
+
+export class Mutations {
+  /** Mutations without a response yet. */
+  pending = 0;
+  readonly #host: Host;
+  readonly #deadlines = new Map<Write, number>();
+  #last: Promise<unknown> = Promise.resolve();
+  #controller = new AbortController();
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(host: Host) {
+    this.#host = host;
+  }
+
+  async run<P>(
+    name: string,
+    params: P,
+    { local, conflict }: MutationOptions<P> = {},
+  ): Promise<MutationResult> {
+    if (typeof conflict === "string" && conflict !== "server-wins") {
+      const message = 'conflict must be "server-wins", { lastWriteWins: COLUMN } or a function';
+      throw new TidingsError("bad-request", message);
+    }
+    const body = jsonOf("params", params) ?? "{}";
+    const write: Write = { local: (tx) => local?.(tx, params), conflict, edits: [] };
+    const { signal } = this.#controller;
+    const send = () => this.#send(name, body, write, signal);
+    const result = this.#last.then(send, send);
+    this.#last = result;
+    this.pending += 1;
+    this.#host.records.writes.add(write);
+    this.#host.commit();
+    // A merge function takes the place of replaying, and needs the row that the user saw.
+    if (typeof conflict === "function") write.local = undefined;
+    return result;
+  }
+
+  /** Rolls back and rejects every pending mutation. */
+  abort(error: TidingsError): void {
+    this.#controller.abort(error);
+    this.#controller = new AbortController();
+    this.#host.records.writes.clear();
+  }
+
+  async #send(
+    name: string,
+    body: string,
+    write: Write,
+    signal: AbortSignal,
+  ): Promise<MutationResult> {
+    const { link, records } = this.#host;
+    // From now on any frame may include this write, and running `local` again would double it.
+    write.local = undefined;
+    try {
+      // Unlike `randomUUID`, this also works on pages served over plain HTTP.
+      const key = crypto.getRandomValues(new Uint32Array(4)).join("-");
+      const headers = { "Content-Type": "application/json", "Idempotency-Key": key };
+      const path = `mutations/${encodeURIComponent(name)}`;
+      const result = await request<MutationResult>(link, path, signal, {
+        method: "POST",
+        headers,
+        body,
+      });
+      signal.throwIfAborted();
+      records.confirm(write, result.cursor, result.records);
+      this.#deadlines.set(write, link.clock.now() + CONFIRM_MS);
+      this.#cancelTimer ??= link.clock.schedule(0, () => this.#poll());
+      return result;
+    } catch (error) {
+      records.writes.delete(write);
+      throw error;
+    } finally {
+      this.pending -= 1;
+      this.#host.commit();
+    }
+  }
+
+  /** A list that a write did not change gets no patch, so its position has to be requested. */
+  #poll(): void {
+    const { link, records } = this.#host;
+    for (const [write, deadline] of this.#deadlines) {
+      if (link.clock.now() >= deadline && records.writes.delete(write)) {
+        this.#host.commit();
+        link.report(
+          new TidingsError("timeout", "a committed write did not reach its lists in 10 s"),
+        );
+      }
+      if (!records.writes.has(write)) this.#deadlines.delete(write);
+    }
+    this.#cancelTimer = undefined;
+    if (this.#deadlines.size === 0) return;
+    this.#cancelTimer = link.clock.schedule(POLL_MS, () => this.#poll());
+    for (const { scope } of records.lagging().slice(0, POLL_LISTS_MAX)) link.requestPosition(scope);
+  }
+}

@@ -1,0 +1,107 @@
+/** React hooks over the store. */
+
+"use client";
+
+import {
+  createContext,
+  createElement,
+  type ReactNode,
+  useCallback,
+  useContext,
+  useInsertionEffect,
+  useMemo,
+  useRef,
+  useState,
+  useSyncExternalStore,
+} from "react";
+import { type MutationState, provided, track } from "./binding.js";
+import type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
+import type { Params } from "./scope.js";
+import type {
+  ChannelResult,
+  ConnectionState,
+  JoinOptions,
+  Key,
+  MutationOptions,
+  MutationResult,
+  Observable,
+  QueryOptions,
+  QueryResult,
+  Row,
+  Store,
+} from "./store.js";
+
+export * from "./store.js";
+
+const Context = createContext<Store | undefined>(undefined);
+
+/** Provides the store to the hooks below it. */
+export function TidingsProvider(props: { store: Store; children?: ReactNode }): ReactNode {
+  return createElement(Context.Provider, { value: props.store }, props.children);
+}
+
+/** The result of a declared query, live by default. */
+export function useQuery<R = Row, P = object>(
+  query: string | QueryRef<P, R>,
+  params?: NoInfer<P>,
+  options?: QueryOptions,
+): QueryResult<R> {
+  return useObservable((store) => store.query(query, params, options));
+}
+
+/** A record that an open query or channel holds. */
+export function useRecord<R = Row>(type: string, key: Key): R | undefined {
+  return useObservable((store) => store.record<R>(type, key));
+}
+
+/** The records, members and events of a declared channel. */
+export function useChannel<P = Params>(
+  channel: string | ChannelRef<P>,
+  params?: NoInfer<P>,
+  options?: JoinOptions,
+): ChannelResult {
+  const latest = useLatest(options);
+  return useObservable((store) =>
+    store.channel(channel, params, {
+      ...options,
+      onEvent: (event) => latest.current?.onEvent?.(event),
+    }),
+  );
+}
+
+/** The state of the connection. */
+export function useConnection(): ConnectionState {
+  return useObservable((store) => store.connection());
+}
+
+/** A declared mutation. The function keeps its identity across renders. */
+export function useMutation<P = Row>(
+  mutation: string | MutationRef<P>,
+  options?: MutationOptions<P>,
+): MutationState & { mutate(params: P): Promise<MutationResult> } {
+  const store = useStore();
+  const [state, setState] = useState<MutationState>({ pending: 0 });
+  const latest = useLatest((params: P) => store.mutate(mutation, params, options));
+  const mutate = useCallback((params: P) => track(latest.current(params), setState), [latest]);
+  return { ...state, mutate };
+}
+
+function useStore(): Store {
+  return provided(useContext(Context));
+}
+
+function useObservable<T>(select: (store: Store) => Observable<T>): T {
+  const store = useStore();
+  const next = select(store);
+  // biome-ignore lint/correctness/useExhaustiveDependencies: the ID identifies the observable
+  const { subscribe, get, initial } = useMemo(() => next, [store, next.id]);
+  return useSyncExternalStore(subscribe, get, () => initial);
+}
+
+function useLatest<T>(value: T): { current: T } {
+  const ref = useRef(value);
+  useInsertionEffect(() => {
+    ref.current = value;
+  });
+  return ref;
+}

@@ -1,0 +1,284 @@
+/** Live queries, records and mutations without a framework. Start with {@link createStore}. */
+
+import type { ConnectOptions } from "./client.js";
+import type { Phase } from "./connection.js";
+import { reportListenerError, TidingsError } from "./errors.js";
+import { jsonOf } from "./limits.js";
+import { Link, links } from "./link.js";
+import { type MutationOptions, type MutationResult, Mutations } from "./mutations.js";
+import type { EventNotice } from "./notice.js";
+import type { Published } from "./publishes.js";
+import { Query, QueryGroup, type QueryState } from "./queries.js";
+import { Records } from "./records.js";
+import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./refs.js";
+import type { Host, Resource } from "./resource.js";
+import { idOf, type Key, type Row, reuse } from "./rows.js";
+import { ofChannel, ofQuery, type Params } from "./scope.js";
+import type { TokenSource } from "./token.js";
+import { type ChannelState, PENDING_CHANNEL, Topic } from "./topic.js";
+
+export type { Conflict, ListEditor, Transaction } from "./draft.js";
+export type { Key, MutationOptions, MutationResult, Row, Store };
+
+/** A changing value. Creating or reading one has no side effects; subscribing loads it. */
+export interface Observable<T> {
+  /** Equal for observables of the same thing. */
+  readonly id: string;
+  /** The value for server rendering and hydration. */
+  readonly initial: T;
+  /** Returns the same object until the value changes. */
+  get(): T;
+  /** Calls `listener` after each change. Returns a function that unsubscribes. */
+  subscribe(listener: (value: T) => void): () => void;
+}
+
+export interface QueryOptions {
+  /** False reads the result once over HTTP. */
+  live?: boolean;
+  /** False leaves the query `pending`, and sends nothing. */
+  enabled?: boolean;
+  /** When only this parameter changes, the previous rows stay until the new ones arrive. */
+  limitParam?: string;
+}
+
+export interface QueryResult<R = Row> extends QueryState<R> {
+  /** Reads the result again, also after a failure. */
+  refetch(): void;
+}
+
+export interface JoinOptions {
+  /** JSON shown to other members. The first subscriber that has any provides it. */
+  meta?: unknown;
+  onEvent?: ((event: EventNotice) => void) | undefined;
+}
+
+export interface ChannelResult extends ChannelState {
+  publish(event: string, data?: unknown): Promise<Published>;
+}
+
+export interface ConnectionState {
+  readonly phase: Phase;
+  /** Why the phase is `failed`. */
+  readonly error: TidingsError | undefined;
+  /** The number of mutations that await a response. */
+  readonly pending: number;
+  reconnect(): void;
+}
+
+/** An open resource and its reference count. */
+interface Lease {
+  resource: Resource<unknown>;
+  readonly create: () => Resource<unknown>;
+  /** Equal for queries that differ only in their limit. */
+  readonly family: string | undefined;
+  count: number;
+  cancelTimer?: () => void;
+}
+
+/** Creates a page's store. It connects when something is subscribed to, and not before. */
+export function createStore(options: ConnectOptions = {}): Store {
+  return new Store(new Link(options));
+}
+
+class Store {
+  readonly #host: Host;
+  readonly #group: QueryGroup;
+  readonly #mutations: Mutations;
+  readonly #leases = new Map<string, Lease>();
+  readonly #listeners = new Set<() => void>();
+  readonly #eventListeners = new Set<(id: string, event: EventNotice) => void>();
+  #error: TidingsError | undefined;
+
+  constructor(link: Link) {
+    links.set(this, link);
+    this.#host = { link, records: new Records(), commit: () => this.#commit() };
+    this.#group = new QueryGroup(this.#host);
+    this.#mutations = new Mutations(this.#host);
+    link.observer = {
+      onPhase: (_phase, error) => {
+        this.#error = error;
+        this.#commit();
+      },
+      onUserChange: () => this.#reset(),
+      onClose: () => this.#clear(new TidingsError("closed", "the client was closed")),
+    };
+  }
+
+  /** The result of a declared query. */
+  query<R = Row, P = object>(
+    query: string | QueryRef<P, R>,
+    params?: NoInfer<P>,
+    { live = true, enabled = true, limitParam }: QueryOptions = {},
+  ): Observable<QueryResult<R>> {
+    const scope = ofQuery(nameOf(query), { ...params });
+    const id = [scope, live, enabled].join();
+    const family = limitParam && ofQuery(nameOf(query), { ...params, [limitParam]: null });
+    const previous = () =>
+      [...this.#leases.values()].findLast((lease) => family && lease.family === family)?.resource as
+        | Query
+        | undefined;
+    const current = () => this.#leases.get(id)?.resource as Query | undefined;
+    const refetch = () => current()?.load();
+    const initial: QueryResult<R> = { status: "pending", rows: [], error: undefined, refetch };
+    if (!enabled) return this.#observe(id, initial, () => initial);
+    const read = () =>
+      ({
+        ...initial,
+        ...(current()?.state() ?? { rows: previous()?.state().rows ?? [] }),
+      }) as QueryResult<R>;
+    const create = () => new Query(this.#host, this.#group, scope, live, previous()?.list);
+    return this.#observe(id, initial, read, () => this.#acquire(id, create, family));
+  }
+
+  /** A record that an open query or channel holds. This loads nothing. */
+  record<R = Row>(type: string, key: Key): Observable<R | undefined> {
+    return this.#observe(type + idOf(key), undefined, () => this.#host.records.get(type, key) as R);
+  }
+
+  /** The records, members and events of a declared channel. */
+  channel<P = Params>(
+    channel: string | ChannelRef<P>,
+    params?: NoInfer<P>,
+    options: JoinOptions = {},
+  ): Observable<ChannelResult> {
+    const scope = ofChannel(nameOf(channel), params as Params);
+    const meta = jsonOf("meta", options.meta);
+    const id = [scope, meta].join();
+    const initial: ChannelResult = {
+      ...PENDING_CHANNEL,
+      publish: (event, data) => this.#host.link.publish(scope, event, data),
+    };
+    const read = () => ({ ...initial, ...(this.#leases.get(id)?.resource.state() as object) });
+    const create = () =>
+      new Topic(this.#host, scope, meta, (event) => emit(this.#eventListeners, id, event));
+    return this.#observe(id, initial, read, () => {
+      const listener = (from: string, event: EventNotice) =>
+        from === id && options.onEvent?.(event);
+      this.#eventListeners.add(listener);
+      const release = this.#acquire(id, create);
+      return () => {
+        this.#eventListeners.delete(listener);
+        release();
+      };
+    });
+  }
+
+  /** The state of the connection. Observing it does not open one. */
+  connection(): Observable<ConnectionState> {
+    const { link } = this.#host;
+    const reconnect = () => link.reconnectNow();
+    const initial: ConnectionState = { phase: "idle", error: undefined, pending: 0, reconnect };
+    const read = () => ({
+      phase: link.phase,
+      error: this.#error,
+      pending: this.#mutations.pending,
+      reconnect,
+    });
+    return this.#observe("", initial, read);
+  }
+
+  /** Runs a declared mutation after all earlier ones. Resolves when it has committed. */
+  mutate<P = Row>(
+    mutation: string | MutationRef<P>,
+    params?: NoInfer<P>,
+    options?: MutationOptions<P>,
+  ): Promise<MutationResult> {
+    return this.#mutations.run(nameOf(mutation), params as P, options);
+  }
+
+  /** Calls `listener` once after each update of the store. Returns a function that unsubscribes. */
+  subscribe(listener: () => void): () => boolean {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /** Replaces the token. Unless it is a JWT of the same user, all rows and writes are discarded. */
+  setToken(token: TokenSource | undefined): void {
+    this.#host.link.setToken(token);
+  }
+
+  /** Closes the connection and rejects pending mutations. The store cannot be used again. */
+  close(): void {
+    this.#host.link.close();
+  }
+
+  #observe<T>(id: string, initial: T, read: () => T, acquire?: () => () => void): Observable<T> {
+    let value = initial;
+    const get = () => {
+      value = reuse(value, read());
+      return value;
+    };
+    const subscribe = (listener: (value: T) => void) => {
+      let seen = get();
+      const unsubscribe = this.subscribe(() => {
+        if (seen === get()) return;
+        seen = value;
+        listener(value);
+      });
+      const release = acquire?.();
+      return () => {
+        if (unsubscribe()) release?.();
+      };
+    };
+    return { id, initial, get, subscribe };
+  }
+
+  /** Opens or shares a resource. It outlives its last subscriber by `keepMs`, to survive remounts. */
+  #acquire(id: string, create: Lease["create"], family?: string): () => void {
+    const { link } = this.#host;
+    const existing = this.#leases.get(id);
+    const lease: Lease = existing ?? { resource: create(), create, family, count: 0 };
+    this.#leases.set(id, lease);
+    lease.count += 1;
+    lease.cancelTimer?.();
+    if (!existing) {
+      this.#commit();
+      lease.resource.load();
+    }
+    return () => {
+      lease.count -= 1;
+      if (lease.count > 0) return;
+      lease.cancelTimer = link.clock.schedule(link.keepMs, () => {
+        this.#leases.delete(id);
+        lease.resource.close();
+        this.#commit();
+      });
+    };
+  }
+
+  #clear(error: TidingsError): void {
+    const leases = [...this.#leases.values()];
+    this.#leases.clear();
+    this.#mutations.abort(error);
+    this.#host.records.lists.clear();
+    for (const { resource } of leases) resource.close();
+  }
+
+  /** Discards the previous user's rows and writes, and the connection with its frames in transit. */
+  #reset(): void {
+    const leases = [...this.#leases];
+    this.#clear(new TidingsError("signed-out", "the user changed before the response arrived"));
+    for (const [id, lease] of leases) {
+      lease.resource = lease.create();
+      this.#leases.set(id, lease);
+    }
+    this.#host.link.reconnectNow();
+    for (const [, { resource }] of leases) resource.load();
+    this.#commit();
+  }
+
+  #commit(): void {
+    for (const error of this.#host.records.rebase()) this.#host.link.report(error);
+    emit(this.#listeners);
+  }
+}
+
+function emit<A extends unknown[]>(listeners: Set<(...args: A) => void>, ...args: A): void {
+  for (const listener of listeners) {
+    try {
+      listener(...args);
+    } catch (error) {
+      reportListenerError(error);
+    }
+  }
+}

@@ -1,0 +1,178 @@
+/** A channel in the store: its records, members and events, with a catch-up read after each gap. */
+
+import { CatchUp } from "./catch-up.js";
+import type { List } from "./draft.js";
+import { TidingsError } from "./errors.js";
+import { isFields, type Member, type RowsFrame } from "./frames.js";
+import type { EventNotice, GapNotice, Notice, WatchState } from "./notice.js";
+import type { Host, Resource } from "./resource.js";
+import { NO_ROWS, patch, type Row, type Rows } from "./rows.js";
+import type { Follower } from "./subscription.js";
+
+export interface ChannelState {
+  readonly status: WatchState;
+  /** Records by type, in no particular order. */
+  readonly records: Readonly<Record<string, readonly Row[]>>;
+  /** Truncated in a large channel; `total` is exact. */
+  readonly members: readonly Member[];
+  readonly total: number;
+  /** The response of the last catch-up read. */
+  readonly data: unknown;
+  readonly error: TidingsError | undefined;
+}
+
+export const PENDING_CHANNEL: ChannelState = {
+  status: "pending",
+  records: {},
+  members: [],
+  total: 0,
+  data: undefined,
+  error: undefined,
+};
+
+/** A response from the records endpoint or from a query. An application's own may be neither. */
+interface CatchUpBody {
+  records?: Row;
+  versions?: Record<string, number>;
+  type?: string;
+  rows?: unknown;
+  cursor?: string;
+}
+
+export class Topic implements Resource<ChannelState> {
+  readonly #host: Host;
+  readonly #follower: Follower;
+  readonly #onEvent: (event: EventNotice) => void;
+  readonly #lists = new Map<string, List>();
+  /** By type, the position of the last catch-up read, which includes all earlier frames. */
+  readonly #readSeqs = new Map<string, number>();
+  #catchUp: CatchUp<unknown, Notice | RowsFrame> | undefined;
+  #gap: GapNotice | undefined;
+  #state = { ...PENDING_CHANNEL };
+
+  constructor(
+    host: Host,
+    scope: string,
+    meta: string | undefined,
+    onEvent: (event: EventNotice) => void,
+  ) {
+    this.#host = host;
+    this.#onEvent = onEvent;
+    this.#follower = {
+      scope,
+      cursor: undefined,
+      minGapMs: 0,
+      meta,
+      take: (notices) => this.#take(notices),
+      takeRows: (frame) => this.#take([frame]),
+    };
+  }
+
+  state(): ChannelState {
+    const { status } = this.#state;
+    const lists = [...this.#lists].map(([type, list]) => [type, this.#host.records.rows(list)]);
+    return {
+      ...this.#state,
+      status: status === "live" && this.#catchUp?.isRunning ? "catching-up" : status,
+      records: Object.fromEntries(lists),
+    };
+  }
+
+  load(): void {
+    this.#host.link.join(this.#follower);
+  }
+
+  close(): void {
+    this.#clear();
+    this.#host.link.leave(this.#follower);
+  }
+
+  #clear(): void {
+    this.#catchUp?.close();
+    this.#catchUp = undefined;
+    for (const list of this.#lists.values()) this.#host.records.lists.delete(list);
+    this.#lists.clear();
+    this.#state = { ...PENDING_CHANNEL };
+  }
+
+  #take(items: readonly (Notice | RowsFrame)[]): boolean {
+    for (const item of items) {
+      if (item.kind === "state") {
+        if (item.state === "refused") this.#clear();
+        this.#state.status = item.state;
+        this.#state.error = item.error;
+      } else if (item.kind === "presence") {
+        this.#state.members = [...item.roster.members.values()];
+        this.#state.total = item.roster.total;
+      } else if (item.kind === "gap") {
+        if (item.catchUp) this.#gap = item;
+        this.#beginCatchUp();
+      } else if (this.#catchUp?.isRunning) this.#catchUp.hold([item]);
+      else if (item.kind === "event") this.#onEvent(item);
+      else if (item.kind === "records") this.#handleRecords(item.body);
+    }
+    this.#host.commit();
+    return true;
+  }
+
+  #handleRecords(body: Row): void {
+    const [type, seq] = [String(body.type), Number(body.version)];
+    // A reset always applies, because sequence numbers may have restarted.
+    if (body.reset) this.#readSeqs.delete(type);
+    if (seq <= (this.#readSeqs.get(type) ?? -1)) return;
+    const rows = (!body.reset && this.#lists.get(type)?.synced) || NO_ROWS;
+    try {
+      this.#sync(type, patch(rows, body.adopt, body.remove), seq);
+    } catch {
+      this.#beginCatchUp();
+    }
+  }
+
+  #beginCatchUp(): void {
+    if (!this.#gap) return;
+    const { link } = this.#host;
+    this.#catchUp ??= new CatchUp({
+      read: (gap, signal) => link.readJson(gap.catchUp ?? "", signal),
+      clock: link.clock,
+      random: link.random,
+      onDone: (data, _gap, held) => {
+        if (isFields(data)) this.#replace(data);
+        this.#state.data = data;
+        this.#state.error = undefined;
+        this.#take(held);
+      },
+      onFailed: (cause) => {
+        const details = { cause, retry: true };
+        this.#state.error = new TidingsError(
+          "catch-up-failed",
+          "catch-up read failed; retrying",
+          details,
+        );
+        this.#host.commit();
+      },
+    });
+    this.#catchUp.begin(this.#gap);
+  }
+
+  #replace({ records, versions, type, rows, cursor }: CatchUpBody): void {
+    const replace = (name: string, entries: unknown, seq: number) => {
+      this.#sync(name, patch(NO_ROWS, entries), seq);
+      this.#readSeqs.set(name, seq);
+    };
+    if (type && rows && cursor) replace(type, rows, this.#host.records.position(cursor));
+    if (!records) return;
+    for (const [name, seq] of Object.entries(versions ?? {})) replace(name, records[name], seq);
+  }
+
+  #sync(type: string, rows: Rows, seq: number): void {
+    const list = this.#lists.get(type) ?? {
+      scope: this.#follower.scope,
+      type,
+      synced: NO_ROWS,
+      seq,
+    };
+    this.#lists.set(type, list);
+    this.#host.records.lists.add(list);
+    this.#host.records.sync(list, rows, seq);
+  }
+}

@@ -1,0 +1,188 @@
+/** The store against a model server, with frames, responses and failures in a seeded order. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+
+import { entry, observe, Page } from "./support/store.js";
+
+/** Only the page changes this row, and only by increments that succeed. */
+const COUNTER = 0;
+
+const QUERIES = {
+  all: (rows) => rows.toSorted((a, b) => a.id - b.id),
+  top: (rows) =>
+    rows
+      .toSorted((a, b) => b.rank - a.rank || a.id - b.id)
+      .slice(0, 3)
+      .map(({ id, rank }) => ({ id, rank })),
+  even: (rows) =>
+    QUERIES.all(rows)
+      .filter(({ rank }) => rank % 2 === 0)
+      .map(({ id, likes }) => ({ id, likes })),
+};
+
+/** The predictions are deliberately imprecise: the lists must converge all the same. */
+const MUTATIONS = {
+  like: {
+    run: (row) => row && { ...row, likes: row.likes + 1 },
+    local: (tx, { id }) => tx.update("task", id, ({ likes }) => ({ likes: likes + 1 })),
+  },
+  put: {
+    run: (_, { id, rank }) => ({ id, rank, likes: 0 }),
+    local: (tx, row) => {
+      tx.list("top").insert(row.id, row, 0);
+      tx.list("even").remove(row.id);
+    },
+  },
+  remove: { run: () => undefined, local: (tx, { id }) => tx.delete("task", id) },
+};
+
+class Model {
+  rows = [{ id: COUNTER, rank: 0, likes: 0 }];
+  seq = 1;
+  /** Frames in transit. */
+  frames = [];
+  /** The rows last sent, by subscribed scope. */
+  sent = new Map();
+  #past = new Map([[1, this.rows]]);
+  #responses = new Map();
+
+  constructor(pick) {
+    this.pick = pick;
+  }
+
+  write(name, params) {
+    const row = MUTATIONS[name].run(
+      this.rows.find(({ id }) => id === params.id),
+      params,
+    );
+    this.rows = this.rows.filter(({ id }) => id !== params.id).concat(row ?? []);
+    this.#past.set(++this.seq, this.rows);
+    for (const scope of this.sent.keys()) this.#patch(scope);
+    return { task: [{ key: [String(params.id)], row: row ?? null }] };
+  }
+
+  /** Runs a request once per idempotency key. Returns false if it is rejected. */
+  execute({ url, headers, body }) {
+    const [key, params] = [headers.get("Idempotency-Key"), JSON.parse(body)];
+    if (!this.#responses.has(key)) {
+      const isAccepted = params.id === COUNTER || this.pick(4) > 0;
+      this.#responses.set(key, isAccepted && this.write(url.pathname.split("/").at(-1), params));
+    }
+    return this.#responses.get(key);
+  }
+
+  subscribe({ id, scope, since }) {
+    const cursor = `h.r:${this.seq}`;
+    if (this.sent.has(scope)) return this.frames.push({ t: "ack", id, scope, cursor });
+    const past = this.pick(2) && this.#past.get(Number(since?.split(":")[1]));
+    this.frames.push({ t: "ack", id, scope, resumed: !!past, cursor: past ? since : "h.r:0" });
+    this.sent.set(scope, QUERIES[scope.slice(6)](past || this.rows));
+    if (past) return this.#patch(scope);
+    if (since) this.frames.push({ t: "gap", scope, reason: "too-old", cursor: "h.r:0" });
+    const rows = this.sent.get(scope).map((row) => entry(row));
+    this.frames.push({ t: "snapshot", scope, cursor, type: "task", plan: "incremental", rows });
+  }
+
+  #patch(scope) {
+    const [before, after] = [this.sent.get(scope), QUERIES[scope.slice(6)](this.rows)];
+    if (isDeepStrictEqual(before, after)) return;
+    this.sent.set(scope, after);
+    const drop = before
+      .filter((old) => !after.some(({ id }) => id === old.id))
+      .map((row) => entry(row).key);
+    const set = after.map((row, at) => {
+      const old = before.find(({ id }) => id === row.id);
+      const changed = Object.entries(row).filter(([column, value]) => old?.[column] !== value);
+      return { ...entry(row, at), row: Object.fromEntries(changed) };
+    });
+    this.frames.push({
+      t: "patch",
+      scope,
+      cursor: `h.r:${this.seq}`,
+      set,
+      drop,
+      grouped: !this.pick(2),
+    });
+  }
+}
+
+async function simulate(seed) {
+  let state = seed;
+  const pick = (count) => {
+    state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
+    return Math.floor((state / 2 ** 32) * count);
+  };
+  const [page, model] = [new Page(), new Model(pick)];
+  page.onFrame = (_, frame) => {
+    if (frame.t === "subscribe") model.subscribe(frame);
+    if (frame.t === "unsubscribe") model.sent.delete(frame.scope);
+    return frame.t === "subscribe";
+  };
+  const lists = Object.keys(QUERIES).map((name) => [name, observe(page.store.query(name))]);
+  const deliver = (count) => model.frames.splice(0, count).map((frame) => page.last.say(frame));
+  const respond = () => {
+    const request = page.requests.shift();
+    const records = request && model.execute(request);
+    if (records) request.respond({ cursor: `h:${model.seq}`, records });
+    else request?.respond({ error: { code: "mutation-rejected" } }, 409);
+  };
+  await page.clock.advance(1);
+  deliver(Infinity);
+
+  let likes = 0;
+  const wrong = [];
+  const stopChecking = page.store.subscribe(() => {
+    const shown = lists[0][1].get().rows[0].likes;
+    if (shown !== likes) wrong.push({ shown, likes });
+  });
+  const mutate = (name, params) =>
+    page.store
+      .mutate(name, params, MUTATIONS[name])
+      .catch(({ code }) => assert.equal(code, "mutation-rejected"));
+  const anyWrite = () => [Object.keys(MUTATIONS)[pick(3)], { id: 1 + pick(5), rank: pick(9) }];
+  const steps = [
+    () => mutate(...anyWrite()),
+    () => mutate("like", { id: COUNTER, count: ++likes }),
+    () => model.write(...anyWrite()),
+    () => deliver(1),
+    () => deliver(pick(9)),
+    () => page.requests[0] && model.execute(page.requests[0]),
+    respond,
+    respond,
+    () => pick(4) || page.requests.shift()?.fail(new Error("response lost")),
+    () => {
+      if (pick(4)) return;
+      model.frames = [];
+      model.sent.clear();
+      page.store.connection().get().reconnect();
+    },
+  ];
+  for (let step = 0; step < 150; step++) {
+    steps[pick(steps.length)]();
+    await page.clock.advance(pick(60));
+  }
+  for (let quiet = 0; quiet < 3; quiet += page.store.connection().get().pending ? 0 : 1) {
+    respond();
+    deliver(Infinity);
+    await page.clock.advance(250);
+  }
+
+  assert.deepEqual([wrong, page.errors], [[], []]);
+  assert.equal(QUERIES.all(model.rows)[0].likes, likes);
+  for (const [name, list] of lists) {
+    assert.deepEqual([list.get().status, list.get().rows], ["ready", QUERIES[name](model.rows)]);
+  }
+  for (const row of model.rows) assert.deepEqual(page.store.record("task", row.id).get(), row);
+  stopChecking();
+  for (const [, list] of lists) list.stop();
+  await page.clock.advance(1);
+  assert.equal(page.clock.pending, 0);
+}
+
+test("lists converge, and an increment is never shown twice or undone", async () => {
+  for (let seed = 1; seed <= Number(process.env.TIDINGS_MODEL_RUNS ?? 60); seed++) {
+    await simulate(seed).catch((error) => assert.fail(`seed ${seed}: ${error.stack}`));
+  }
+});

@@ -1,0 +1,189 @@
+/** Orders of events that a real server cannot be made to produce on demand. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { connect } from "@tidings/client";
+import { settle } from "./support/clock.js";
+import { entry, observe, Page } from "./support/store.js";
+
+const [A, B] = [
+  { id: 1, title: "a" },
+  { id: 2, title: "b" },
+];
+const REJECTED = [{ error: { code: "mutation-rejected" } }, 409];
+const titles = (list) => list.seen.map(({ rows }) => rows.map(({ title }) => title).join());
+const edit = (changes) => ({ local: (tx) => tx.update("task", 1, changes) });
+const jwt = (claims) => `h.${Buffer.from(JSON.stringify(claims)).toString("base64url")}.s`;
+
+test("equal rows are one object, across lists, patches and snapshots", async () => {
+  const page = new Page();
+  const [one, two] = [await page.open("one", [A, B]), await page.open("two", [A])];
+  const before = one.get();
+  assert.equal(two.get().rows[0], before.rows[0]);
+  page.snapshot("one", 2, [A, B]);
+  assert.equal(one.get(), before);
+  page.patch("one", 2, { set: [entry({ id: 2, title: null }, 0)] });
+  assert.equal(one.get().rows[0].title, null);
+  assert.equal(one.get().rows[1], before.rows[0]);
+});
+
+test("a transaction is one update, or is shown after 100 ms", async () => {
+  const page = new Page();
+  const lists = [await page.open("one", [A]), await page.open("two", [])];
+  const updates = [];
+  page.store.subscribe(() => updates.push(lists.map((list) => list.get().rows.length).join()));
+  page.patch("one", 2, { drop: [["1"]], grouped: true });
+  page.patch("two", 2, { set: [entry(A)], grouped: true });
+  page.patch("two", 3, { set: [entry(B)], grouped: true });
+  assert.deepEqual(updates, ["0,1"]);
+  await page.clock.advance(100);
+  assert.deepEqual(updates, ["0,1", "0,2"]);
+});
+
+test("a rejected or throwing write is removed, and later ones are replayed", async () => {
+  const page = new Page();
+  const list = await page.open("one", [A]);
+  const rejected = assert.rejects(
+    page.store.mutate("m", {}, edit({ title: "b" })),
+    REJECTED[0].error,
+  );
+  const local = (tx) => {
+    tx.delete("task", 1);
+    throw new Error("bug");
+  };
+  page.store.mutate("m", {}, { local });
+  page.store.mutate(
+    "m",
+    {},
+    edit(({ title }) => ({ title: `${title}!` })),
+  );
+  await page.respond(...REJECTED);
+  await rejected;
+  assert.deepEqual(titles(list), ["a", "b", "b!", "a!"]);
+  assert.deepEqual(
+    page.errors.map(({ code }) => code),
+    ["local-failed"],
+  );
+});
+
+test("a row with a generated key replaces its placeholder in one update", async () => {
+  const page = new Page();
+  const list = await page.open("one", [A]);
+  page.store.mutate("m", {}, { local: (tx) => tx.list("one").insert(-1, { id: -1, title: "a" }) });
+  await settle();
+  page.patch("one", 2, { set: [entry({ id: 2, title: "a" })] });
+  assert.deepEqual(
+    list.seen.map(({ rows }) => rows.map(({ id }) => id).join()),
+    ["1", "1,-1", "1,2"],
+  );
+});
+
+for (const [name, conflict, at, shown] of [
+  ["server-wins", "server-wins", 9, "mine"],
+  ["last-write-wins, older", { lastWriteWins: "at" }, 3, "mine"],
+  ["last-write-wins, newer", { lastWriteWins: "at" }, 9, "theirs"],
+  ["merge", (...rows) => ({ title: rows.map(({ title }) => title).join() }), 9, "mine,theirs,a"],
+]) {
+  test(`conflict: ${name}`, async () => {
+    const page = new Page();
+    const [list, other] = [await page.open("one", [{ ...A, at: 1 }]), await page.open("two", [A])];
+    page.store.mutate("m", {}, { ...edit({ title: "mine", at: 5 }), conflict });
+    await settle();
+    page.patch("one", 2, { set: [entry({ id: 1, title: "theirs", at })] });
+    assert.equal(titles(list).at(-1), shown);
+    page.patch("two", 2, { drop: [["1"]] });
+    assert.deepEqual(other.get().rows, []);
+    await page.respond({ cursor: "h:2", records: {} });
+    assert.equal(titles(list).at(-1), "theirs");
+  });
+}
+
+test("retries are bounded and keep their idempotency key", async () => {
+  const page = new Page();
+  const rejected = assert.rejects(page.store.mutate("m"), { code: "connection-lost" });
+  await page.clock.advance(600_000);
+  await rejected;
+  const keys = page.requests.map(({ headers }) => headers.get("Idempotency-Key"));
+  assert.deepEqual([keys.length, new Set(keys).size, page.clock.pending], [7, 1, 0]);
+});
+
+test("a confirmed write waits at most 10 s for a list", async () => {
+  const page = new Page();
+  const list = await page.open("one", [A]);
+  page.store.mutate("m", {}, edit({ title: "b" }));
+  await page.respond({ cursor: "h:2", records: { task: [entry({ id: 1, title: "B" })] } });
+  await page.clock.advance(9_999);
+  assert.deepEqual(titles(list), ["a", "b", "B"]);
+  await page.clock.advance(1);
+  assert.deepEqual([titles(list).at(-1), page.errors[0].code], ["a", "timeout"]);
+});
+
+test("a late one-off result keeps newer values, column by column", async () => {
+  const page = new Page();
+  await page.open("one", [A]);
+  const once = observe(page.store.query("detail", {}, { live: false }));
+  page.patch("one", 3, { set: [entry({ id: 1, title: "new" })] });
+  await page.respond({ cursor: "h.d:2", type: "task", rows: [entry({ ...A, body: "x" })] });
+  page.patch("one", 4, { drop: [["1"]] });
+  assert.deepEqual(
+    once.seen.map(({ rows }) => rows),
+    [[{ id: 1, title: "new", body: "x" }]],
+  );
+});
+
+test("an invalid patch is not applied, and a snapshot is requested", async () => {
+  const page = new Page({ keepMs: 5_000 });
+  const list = await page.open("one", [A]);
+  page.patch("one", 2, { set: [entry(B), { row: 7 }] });
+  assert.deepEqual([list.get().status, list.get().rows], ["stale", [A]]);
+  await page.clock.advance(1_000);
+  assert.deepEqual(
+    page.last.of("subscribe").map(({ since }) => since),
+    [undefined, undefined],
+  );
+  page.snapshot("one", 2, [B]);
+  assert.deepEqual([list.get().status, list.get().rows], ["ready", [B]]);
+});
+
+test("a renewed token keeps rows and writes only if it is the same user's", async () => {
+  const users = ["one", "one", "two"];
+  const page = new Page({ token: () => jwt({ sub: users.shift(), iat: 0, exp: 10 }) });
+  const list = await page.open("one", [A]);
+  const writes = Promise.allSettled([page.store.mutate("m"), page.store.mutate("m")]);
+  await page.clock.advance(5_000);
+  assert.deepEqual([users.length, titles(list)], [1, ["a"]]);
+  await page.clock.advance(5_000);
+  page.sockets[0].say({ t: "snapshot", scope: "query:one", cursor: "h.r:2", rows: [entry(A)] });
+  assert.deepEqual(titles(list), ["a", ""]);
+  assert.deepEqual(
+    (await writes).map(({ reason }) => reason.code),
+    ["signed-out", "signed-out"],
+  );
+  assert.equal(page.requests.length, 1);
+  assert.equal(page.sockets[1].of("subscribe")[0].since, undefined);
+});
+
+test("a channel catches up through a second gap and a failed read, on a shared socket", async () => {
+  const page = new Page();
+  const scope = "channel:board";
+  const gap = { t: "gap", scope, reason: "hole", catch_up: "/v1/channels/board/records" };
+  await connect(page.store).watch(scope).open();
+  page.last.say(gap);
+  const board = observe(page.store.channel("board"));
+  await page.clock.advance(1);
+  page.last.say(gap);
+  await page.respond({ records: { task: [] }, versions: { task: 1 } });
+  await page.clock.advance(1);
+  await page.respond({}, 503);
+  assert.deepEqual(
+    [board.get().status, board.get().error.code],
+    ["catching-up", "catch-up-failed"],
+  );
+  await page.clock.advance(500);
+  page.last.say({ t: "records", scope, type: "task", version: 3, remove: [["1"]] });
+  page.last.say({ t: "records", scope, type: "task", version: 5, remove: [["2"]] });
+  await page.respond({ records: { task: [entry(A), entry(B)] }, versions: { task: 4 } });
+  assert.deepEqual([board.get().status, board.get().records], ["live", { task: [A] }]);
+  assert.equal(page.sockets.length, 1);
+});

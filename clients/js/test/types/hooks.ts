@@ -1,0 +1,34 @@
+/** Generated references infer parameters and rows; plain names accept any. */
+
+import { type ChannelRef, connect, type MutationRef, type QueryRef } from "@tidings/client";
+import * as react from "@tidings/client/react";
+import * as solid from "@tidings/client/solid";
+
+interface Task {
+  id: number;
+  title: string;
+}
+
+const tasks = { name: "tasks" } as QueryRef<{ team: number }, Task>;
+const add = { name: "add" } as MutationRef<Task>;
+const board = { name: "board" } as ChannelRef<{ team: number }>;
+
+export function useEverything(): void {
+  connect(react.createStore());
+  react.useQuery(tasks, { team: 1 }).rows satisfies readonly Task[];
+  react.useQuery<Task>("tasks", { any: true }).rows satisfies readonly Task[];
+  solid.useQuery(tasks, () => ({ team: 1 }))().rows satisfies readonly Task[];
+  react.useChannel(board, { team: 1 });
+  react.useMutation("add").mutate({ any: true });
+  const { mutate } = react.useMutation(add, {
+    local: (tx, task) => tx.list(tasks).insert(task.id, task),
+  });
+  // @ts-expect-error: the title is missing
+  mutate({ id: 1 });
+  // @ts-expect-error: the team is a number
+  react.useQuery(tasks, { team: "1" });
+  // @ts-expect-error: the team is a number
+  solid.useChannel(board, { team: "1" });
+  // @ts-expect-error: a mutation is not a query
+  react.useQuery(add);
+}
