@@ -1,0 +1,17 @@
+import { createStore, TidingsProvider } from "@tidings/client/react";
+import { StrictMode } from "react";
+import { createRoot } from "react-dom/client";
+import { Board } from "./board";
+
+/** Defined by the bundler. */
+declare const TIDINGS_URL: string;
+
+const store = createStore({ url: TIDINGS_URL });
+
+createRoot(document.getElementById("root") as HTMLElement).render(
+  <StrictMode>
+    <TidingsProvider store={store}>
+      <Board />
+    </TidingsProvider>
+  </StrictMode>,
+);
