@@ -1,7 +1,9 @@
 //! What the tests share: crashing storage, a lossy network, server processes, the silence checker.
 
+mod debian;
 pub mod disk;
 pub mod link;
+pub mod postgres;
 pub mod process;
 pub mod silence;
 pub mod usage;
