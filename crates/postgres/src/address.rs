@@ -1,0 +1,262 @@
+//! Parses libpq connection strings, both URLs and `key=value` lists.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Debug};
+
+use percent_encoding::percent_decode_str;
+
+/// The supported parameters, and the environment variables that supply their defaults.
+const PARAMETERS: &[(&str, &str)] = &[
+    ("host", "PGHOST"),
+    ("hostaddr", "PGHOSTADDR"),
+    ("port", "PGPORT"),
+    ("user", "PGUSER"),
+    ("user", "USER"),
+    ("password", "PGPASSWORD"),
+    ("dbname", "PGDATABASE"),
+    ("options", "PGOPTIONS"),
+    ("application_name", "PGAPPNAME"),
+    ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("channel_binding", "PGCHANNELBINDING"),
+    ("gssencmode", "PGGSSENCMODE"),
+    ("sslmode", "PGSSLMODE"),
+    ("sslnegotiation", "PGSSLNEGOTIATION"),
+    ("sslrootcert", "PGSSLROOTCERT"),
+    ("sslcert", "PGSSLCERT"),
+    ("sslkey", "PGSSLKEY"),
+];
+
+/// Parameters of libpq, other drivers and hosting providers that are safe to ignore.
+const IGNORED: &str = "client_encoding connection_limit fallback_application_name keepalives \
+    keepalives_count keepalives_idle keepalives_interval load_balance_hosts pgbouncer pool_timeout \
+    replication schema sslcompression sslsni supa target_session_attrs tcp_user_timeout";
+
+const CHOICES: &[(&str, &str)] = &[
+    (
+        "sslmode",
+        "disable, allow, prefer, require, verify-ca, verify-full",
+    ),
+    ("sslnegotiation", "postgres, direct"),
+    ("channel_binding", "disable, prefer, require"),
+    ("gssencmode", "disable, prefer"),
+];
+
+type Parameters = BTreeMap<String, String>;
+
+/// Where and how to connect.
+#[derive(Clone)]
+pub(crate) struct Address {
+    pub(crate) hosts: Vec<Host>,
+    parameters: Parameters,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Host {
+    /// A host name, the directory of a Unix socket, or empty for the default socket.
+    pub(crate) name: String,
+    /// The value of `hostaddr`, or else the name.
+    pub(crate) target: String,
+    pub(crate) port: u16,
+}
+
+impl Debug for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.hosts.fmt(f)
+    }
+}
+
+impl Address {
+    /// Errors quote no values, because a badly escaped password can end up in any of them.
+    pub(crate) fn parse(
+        text: &str,
+        environment: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, String> {
+        let mut parameters = match text.split_once("://") {
+            Some(("postgres" | "postgresql", rest)) => parse_url(rest)?,
+            _ => {
+                parse_pairs(text).ok_or("expected postgres://USER@HOST/NAME or key=value pairs")?
+            }
+        };
+        parameters
+            .retain(|key, value| !value.is_empty() && !IGNORED.split(' ').any(|it| it == key));
+        if let Some(key) = parameters
+            .keys()
+            .find(|key| PARAMETERS.iter().all(|it| it.0 != *key))
+        {
+            return Err(format!("the parameter {key:?} is not supported; remove it"));
+        }
+        for &(key, variable) in PARAMETERS {
+            if let Some(value) = environment(variable).filter(|it| !it.is_empty()) {
+                parameters.entry(key.to_owned()).or_insert(value);
+            }
+        }
+        let address = Self {
+            hosts: hosts(&parameters)?,
+            parameters,
+        };
+        for (key, choices) in CHOICES {
+            if address
+                .get(key)
+                .is_some_and(|value| choices.split(", ").all(|it| it != value))
+            {
+                return Err(format!("`{key}` must be one of {choices}"));
+            }
+        }
+        if address
+            .get("connect_timeout")
+            .is_some_and(|it| it.parse::<i32>().is_err())
+        {
+            return Err("`connect_timeout` must be a number of seconds".into());
+        }
+        Ok(address)
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.parameters.get(key).map(String::as_str)
+    }
+
+    pub(crate) fn user(&self) -> &str {
+        self.get("user").unwrap_or("postgres")
+    }
+
+    pub(crate) fn sslmode(&self) -> &str {
+        match (self.get("sslmode"), self.get("sslrootcert")) {
+            (Some(mode), _) => mode,
+            (None, Some("system")) => "verify-full",
+            (None, _) => "prefer",
+        }
+    }
+}
+
+fn hosts(parameters: &Parameters) -> Result<Vec<Host>, &'static str> {
+    let [names, targets, ports] = ["host", "hostaddr", "port"]
+        .map(|key| Vec::from_iter(parameters.get(key).map_or("", String::as_str).split(',')));
+    let host = |index: usize| {
+        let [name, target] =
+            [&names, &targets].map(|list| list.get(index).copied().filter(|it| !it.is_empty()));
+        let port = match *ports.get(if ports.len() == 1 { 0 } else { index })? {
+            "" => 5432,
+            port => port.parse().ok()?,
+        };
+        Some(Host {
+            name: name.or(target).unwrap_or_default().to_owned(),
+            target: target.or(name).unwrap_or_default().to_owned(),
+            port,
+        })
+    };
+    let hosts: Option<_> = (0..names.len().max(targets.len())).map(host).collect();
+    hosts.ok_or("each host needs a port number up to 65535")
+}
+
+fn parse_url(text: &str) -> Result<Parameters, &'static str> {
+    const ESCAPE: &str = "the URL is malformed; percent-encode special characters in the password";
+    let split = |text, separator| str::split_once(text, separator).unwrap_or((text, ""));
+    let (credentials, rest) = match split(text, '/').0.rfind('@') {
+        Some(at) => (&text[..at], &text[at + 1..]),
+        None => ("", text),
+    };
+    let (user, password) = split(credentials, ':');
+    let (rest, query) = split(rest, '?');
+    let (hosts, name) = split(rest, '/');
+    if name.contains('@') {
+        return Err(ESCAPE);
+    }
+    let host_and_port = |host| match str::strip_prefix(host, '[').map(|it| split(it, ']')) {
+        Some((host, port)) => (host, port.trim_start_matches(':')),
+        None => split(host, ':'),
+    };
+    let (hosts, ports): (Vec<_>, Vec<_>) = hosts.split(',').map(host_and_port).unzip();
+    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let mut pairs = vec![("user", user), ("password", password), ("dbname", name)];
+    pairs.extend([("host", &*hosts), ("port", &*ports)]);
+    for pair in query.split('&').filter(|it| !it.is_empty()) {
+        let pair = if pair == "ssl=true" {
+            "sslmode=require"
+        } else {
+            pair
+        };
+        pairs.push(
+            pair.split_once('=')
+                .filter(|it| is_key(it.0))
+                .ok_or(ESCAPE)?,
+        );
+    }
+    let decode = |(key, value): (&str, &str)| {
+        let value = percent_decode_str(value)
+            .decode_utf8()
+            .map_err(|_| ESCAPE)?;
+        Ok((key.to_owned(), value.into_owned()))
+    };
+    pairs.into_iter().map(decode).collect()
+}
+
+fn parse_pairs(mut text: &str) -> Option<Parameters> {
+    let mut parameters = Parameters::new();
+    loop {
+        let (key, rest) = text.split_once('=').filter(|it| is_key(it.0.trim()))?;
+        let rest = rest.trim_start();
+        let quoted = rest.strip_prefix('\'');
+        let mut chars = quoted.unwrap_or(rest).chars();
+        let mut value = String::new();
+        loop {
+            match chars.next() {
+                Some('\\') => value.push(chars.next()?),
+                Some('\'') if quoted.is_some() => break,
+                next if quoted.is_none() && next.is_none_or(char::is_whitespace) => break,
+                next => value.push(next?),
+            }
+        }
+        parameters.insert(key.trim().to_owned(), value);
+        text = chars.as_str().trim_start();
+        if text.is_empty() {
+            return Some(parameters);
+        }
+    }
+}
+
+fn is_key(text: &str) -> bool {
+    text.bytes()
+        .all(|it| it.is_ascii_alphabetic() || it == b'_')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_pairs_and_the_environment_agree() {
+        for text in [
+            "postgresql://u:a%20'%40@[::1]:1,%2Frun/d?ssl=true&pgbouncer=true",
+            "postgres:///d?host=::1,/run&port=1,&user=u&sslmode=require",
+            r"host=::1,/run port = 1,5432 user=u password='a \'@' dbname=d sslmode=require",
+        ] {
+            let default = if text.contains('\'') { "other" } else { "a '@" };
+            let environment = |name: &str| (name == "PGPASSWORD").then(|| default.to_owned());
+            let address = Address::parse(text, environment).unwrap();
+            let hosts = Vec::from_iter(address.hosts.iter().map(|it| (&*it.target, it.port)));
+            assert_eq!(hosts, [("::1", 1), ("/run", 5432)]);
+            let values = ["user", "password", "dbname", "sslmode"].map(|it| address.get(it));
+            assert_eq!(values, ["u", "a '@", "d", "require"].map(Some));
+        }
+    }
+
+    #[test]
+    fn errors_do_not_contain_the_password() {
+        for text in [
+            "postgres://u:1/secret@h/d",
+            "postgres://u:secret",
+            "postgres://u:1/?secret@h/d?a=b",
+            "postgres://u:secret@h?sslmode=on",
+            "postgres://u:secret@h?sslmod=require",
+            "mysql://u:secret@h?a=b",
+            "password='secret",
+            "password=a secret host=h",
+        ] {
+            assert!(
+                !Address::parse(text, |_| None)
+                    .unwrap_err()
+                    .contains("secret")
+            );
+        }
+    }
+}

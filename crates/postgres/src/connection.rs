@@ -1,0 +1,289 @@
+//! One connection, for SQL or replication: message framing and pipelined statements.
+
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use database::{Error, Row, Statement, Value};
+use postgres_protocol::IsNull;
+use postgres_protocol::message::frontend;
+use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::time::timeout;
+
+use crate::failure::Failure;
+use crate::reader::{Malformed, Reader};
+use crate::text;
+use crate::tls::Transport;
+
+const READ_BYTES: usize = 64 << 10;
+
+/// Messages up to this size are never truncated. It covers the description of any table.
+const MESSAGE_BYTES: usize = 256 << 10;
+
+pub(crate) struct Message {
+    pub(crate) tag: u8,
+    pub(crate) body: BytesMut,
+    pub(crate) is_truncated: bool,
+}
+
+/// The server's response to one round trip.
+#[derive(Default)]
+pub(crate) struct Response {
+    /// The rows of each statement.
+    pub(crate) results: Vec<Vec<Row>>,
+    /// The type OIDs of the last statement's parameters, if it was only described.
+    pub(crate) params: Vec<u32>,
+    /// The names and type OIDs of the last statement's columns.
+    pub(crate) columns: Vec<(String, u32)>,
+    pub(crate) changed_rows: u64,
+}
+
+impl Response {
+    /// Removes the last result.
+    pub(crate) fn pop(&mut self) -> Vec<Row> {
+        self.results.pop().unwrap_or_default()
+    }
+
+    /// Removes the last result and returns its only row.
+    pub(crate) fn pop_row(&mut self) -> Result<Row, Malformed> {
+        self.pop().pop().ok_or(Malformed)
+    }
+}
+
+pub(crate) struct Connection {
+    socket: Box<dyn Transport>,
+    input: BytesMut,
+    /// Sent while waiting for input, so that a long pipeline cannot deadlock.
+    pub(crate) output: BytesMut,
+    /// The rest of a truncated message.
+    discard: usize,
+    /// How long the server may be silent while a response is due.
+    pub(crate) timeout: Duration,
+    /// True if no response is outstanding and no transaction is open.
+    pub(crate) is_idle: bool,
+}
+
+pub(crate) fn statement(sql: &str, params: &[Value]) -> Statement {
+    Statement {
+        sql: sql.into(),
+        params: params.to_vec(),
+    }
+}
+
+impl Connection {
+    pub(crate) fn new(socket: Box<dyn Transport>) -> Self {
+        Self {
+            socket,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            discard: 0,
+            timeout: Duration::MAX,
+            is_idle: true,
+        }
+    }
+
+    /// False if the server closed an idle connection or announced that it will.
+    pub(crate) fn is_open(&mut self) -> bool {
+        self.input.is_empty()
+            && self
+                .poll_fill(&mut Context::from_waker(Waker::noop()))
+                .is_pending()
+    }
+
+    /// Sends pending output and waits for more input. Cancel safe.
+    pub(crate) async fn fill(&mut self) -> Result<(), Failure> {
+        let filled = timeout(self.timeout, poll_fn(|cx| self.poll_fill(cx))).await;
+        Ok(filled.map_err(io::Error::from)??)
+    }
+
+    fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.output.is_empty() {
+            match Pin::new(&mut self.socket).poll_write(cx, &self.output)? {
+                Poll::Ready(0) => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
+                Poll::Ready(count) => self.output.advance(count),
+                Poll::Pending => break,
+            }
+        }
+        let _ = Pin::new(&mut self.socket).poll_flush(cx)?;
+        self.input.reserve(READ_BYTES);
+        Poll::Ready(
+            match ready!(pin!(self.socket.read_buf(&mut self.input)).poll(cx))? {
+                0 => Err(io::Error::other("the server closed the connection")),
+                _ => Ok(()),
+            },
+        )
+    }
+
+    /// Takes a message from the input. Of one above `limit`, it keeps only the start.
+    pub(crate) fn buffered(&mut self, limit: usize) -> Result<Option<Message>, Malformed> {
+        let discarded = self.discard.min(self.input.len());
+        self.input.advance(discarded);
+        self.discard -= discarded;
+        let mut header = Reader(&self.input);
+        let (Ok(tag), Ok(length)) = (header.u8(), header.u32()) else {
+            return Ok(None);
+        };
+        let length = length.checked_sub(4).ok_or(Malformed)? as usize;
+        let is_truncated = length > limit.max(MESSAGE_BYTES);
+        let kept = if is_truncated { READ_BYTES } else { length };
+        if header.0.len() < kept {
+            return Ok(None);
+        }
+        self.input.advance(5);
+        self.discard = length - kept;
+        Ok(Some(Message {
+            tag,
+            body: self.input.split_to(kept),
+            is_truncated,
+        }))
+    }
+
+    pub(crate) async fn receive(&mut self, limit: usize) -> Result<Message, Failure> {
+        loop {
+            match self.buffered(limit)? {
+                Some(message) => return Ok(message),
+                None => self.fill().await?,
+            }
+        }
+    }
+
+    /// Runs a script or a replication command by the simple query protocol.
+    pub(crate) async fn script(&mut self, sql: &str, limit: usize) -> Result<Response, Failure> {
+        self.is_idle = false;
+        frontend::query(sql, &mut self.output).map_err(unencodable)?;
+        self.response(limit).await
+    }
+
+    pub(crate) async fn rollback(&mut self) -> Result<(), Failure> {
+        self.script("rollback", 0).await.map(drop)
+    }
+
+    /// Queues statements for the next [`run`](Self::run).
+    pub(crate) fn queue(&mut self, statements: &[Statement]) -> Result<(), Failure> {
+        self.is_idle = false;
+        let encode = |value: &Value, output: &mut BytesMut| {
+            let written = text::encode(value).map(|it| output.extend_from_slice(it.as_bytes()));
+            Ok(written.map_or(IsNull::Yes, |()| IsNull::No))
+        };
+        let output = &mut self.output;
+        for Statement { sql, params } in statements {
+            frontend::parse("", sql, [], output).map_err(unencodable)?;
+            frontend::bind("", "", [], params, encode, [], output).map_err(unencodable)?;
+            frontend::describe(b'P', "", output)?;
+            frontend::execute("", 0, output)?;
+        }
+        Ok(())
+    }
+
+    /// Queues a request for the parameters and columns of `sql`.
+    pub(crate) fn queue_describe(&mut self, sql: &str) -> Result<(), Failure> {
+        self.is_idle = false;
+        frontend::parse("", sql, [], &mut self.output).map_err(unencodable)?;
+        Ok(frontend::describe(b'S', "", &mut self.output)?)
+    }
+
+    /// Runs the queued statements in one round trip. An error ends the transaction.
+    pub(crate) async fn run(&mut self, limit: usize) -> Result<Response, Failure> {
+        frontend::sync(&mut self.output);
+        let response = self.response(limit).await;
+        if response.as_ref().is_err_and(|it| !it.code.is_empty()) && !self.is_idle {
+            // If this fails, the connection is not idle and will not be reused.
+            let _ = self.rollback().await;
+        }
+        response
+    }
+
+    /// Runs the queued statements and one of our own, and returns the rows of the latter.
+    pub(crate) async fn query(&mut self, sql: &str, params: &[Value]) -> Result<Vec<Row>, Failure> {
+        self.queue(&[statement(sql, params)])?;
+        Ok(self.run(usize::MAX).await?.pop())
+    }
+
+    async fn response(&mut self, limit: usize) -> Result<Response, Failure> {
+        let mut response = Response::default();
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let (mut failure, mut is_binding) = (None, false);
+        loop {
+            let message = match self.receive(limit).await {
+                Ok(message) => message,
+                Err(lost) => return Err(failure.unwrap_or(lost)),
+            };
+            let mut body = Reader(&message.body);
+            match message.tag {
+                // ParseComplete and BindComplete.
+                b'1' | b'2' => is_binding = message.tag == b'1',
+                b't' => response.params = (0..body.u16()?).flat_map(|_| body.u32()).collect(),
+                b'T' => response.columns = columns(body)?,
+                b'n' => response.columns.clear(),
+                b'D' if message.is_truncated => return Err(Error::TooLarge.into()),
+                b'D' => {
+                    let row = row(body, &response.columns)?;
+                    bytes += Value::bytes(&row).max(1);
+                    if bytes > limit {
+                        return Err(Error::TooLarge.into());
+                    }
+                    rows.push(row);
+                }
+                // CommandComplete and EmptyQueryResponse.
+                b'C' | b'I' => {
+                    response.changed_rows += changed_rows(body).unwrap_or(0);
+                    response.results.push(std::mem::take(&mut rows));
+                    bytes = 0;
+                }
+                b'E' => failure = Some(Failure::parse(body.0, response.results.len(), is_binding)),
+                b'G' => return Err(Error::Sql("COPY FROM STDIN requires psql".into()).into()),
+                // ReadyForQuery, or CopyBothResponse at the start of replication.
+                b'Z' | b'W' => {
+                    self.is_idle = body.0 == b"I";
+                    return failure.map_or(Ok(response), Err);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Drop for Connection {
+    /// Sends Terminate if that does not block, so that the server logs no lost connection.
+    fn drop(&mut self) {
+        if self.output.is_empty() {
+            frontend::terminate(&mut self.output);
+            let _ = self.poll_fill(&mut Context::from_waker(Waker::noop()));
+        }
+    }
+}
+
+fn unencodable<E>(_: E) -> Error {
+    Error::Sql("the statement contains a NUL character or has too many parameters".into())
+}
+
+fn columns(mut body: Reader<'_>) -> Result<Vec<(String, u32)>, Malformed> {
+    let mut columns = Vec::new();
+    for _ in 0..body.u16()? {
+        let (name, _origin, oid, _format) =
+            (body.string()?, body.take(6)?, body.u32()?, body.take(8)?);
+        columns.push((name, oid));
+    }
+    Ok(columns)
+}
+
+fn row(mut body: Reader<'_>, columns: &[(String, u32)]) -> Result<Row, Malformed> {
+    let mut row = Vec::with_capacity(body.u16()?.into());
+    for &(_, oid) in columns {
+        row.push(match body.u32()? {
+            u32::MAX => Value::Null,
+            length => text::decode(text::result_type(oid), body.take(length as usize)?)?,
+        });
+    }
+    Ok(row.into())
+}
+
+fn changed_rows(mut body: Reader<'_>) -> Option<u64> {
+    let tag = body.string().ok()?;
+    let mut words = tag.split(' ');
+    let is_write = matches!(words.next()?, "INSERT" | "UPDATE" | "DELETE" | "MERGE");
+    words.next_back().filter(|_| is_write)?.parse().ok()
+}

@@ -1,0 +1,206 @@
+//! The implementation of [`Database`].
+
+use std::convert::Infallible;
+use std::fmt::{self, Debug};
+use std::sync::{Arc, Mutex};
+
+use async_trait::async_trait;
+use database::{
+    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Sink, Snapshot,
+    Statement, Write, Written,
+};
+use tokio::sync::watch;
+
+use crate::address::Address;
+use crate::monitor::Monitor;
+use crate::pool::{Pool, lock};
+use crate::publication::Coverage;
+use crate::replication::{Replication, Stream};
+use crate::schema::{self, Schema};
+use crate::snapshot::{Progress, not_running};
+use crate::{receipts, setup, text, write};
+
+/// A Postgres database.
+pub struct Postgres {
+    replication: Address,
+    reads: Pool,
+    writes: Pool,
+    /// For our own statements, which must not wait behind the application's.
+    control: Pool,
+    progress: Mutex<Option<Arc<Progress>>>,
+    health: Mutex<Health>,
+}
+
+impl Debug for Postgres {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Postgres").field(&self.replication).finish()
+    }
+}
+
+impl Postgres {
+    /// Parses a libpq connection string. Connections are opened when they are needed.
+    pub fn new(url: &str, options: Options) -> Result<Self, Error> {
+        let address = parse("database.url", url)?;
+        let timeout = options.timeout.max(Options::default().timeout);
+        let control = Options {
+            connections: 2,
+            timeout,
+            ..options
+        };
+        Ok(Self {
+            // The stream ignores row-level security, so a read that it would filter must fail.
+            reads: Pool::new(&address, options, &[("row_security", "off")]),
+            writes: Pool::new(&address, options, &[]),
+            control: Pool::new(&address, control, &[]),
+            replication: address,
+            progress: Mutex::default(),
+            health: Mutex::default(),
+        })
+    }
+
+    /// Sets a direct address for the change stream, for use when the main one is a pooler.
+    pub fn with_replication_url(mut self, url: &str) -> Result<Self, Error> {
+        self.replication = parse("database.replication_url", url)?;
+        Ok(self)
+    }
+
+    fn progress(&self) -> Result<Arc<Progress>, Error> {
+        lock(&self.progress)
+            .clone()
+            .filter(|it| it.is_running())
+            .ok_or_else(not_running)
+    }
+
+    async fn check_server(&self) -> Result<(), Error> {
+        let problems = setup::server_problems(&self.control).await?;
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Setup(problems.join("\n")))
+        }
+    }
+
+    async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
+        let schema = Schema::load(&self.control, Some(&capture.names)).await?;
+        let coverage = Coverage::new(capture, &schema)?;
+        Ok(Monitor {
+            publication: setup::install(&self.control, &coverage, capture.needs_receipts).await?,
+            pool: &self.control,
+            health: &self.health,
+            coverage,
+            names: text::array(&capture.names),
+            schema: schema.fingerprint,
+            must_withdraw: false.into(),
+        })
+    }
+
+    async fn stream(&self, capture: &Capture, sink: &dyn Sink) -> Result<Infallible, Error> {
+        self.check_server().await?;
+        let mut replication = Replication::connect(&self.replication).await?;
+        let monitor = self.install(capture).await?;
+        let random = getrandom::u64().map_err(|error| Error::Unavailable(error.to_string()))?;
+        let slot = format!("tidings_{random:016x}");
+        let start = tokio::select! {
+            start = replication.create_slot(&slot) => start?,
+            failed = monitor.report_blockers(&slot) => return failed,
+        };
+        monitor.wait_for_writers().await?;
+        let history = replication.history.clone();
+        let connection = replication.start(&slot).await?;
+        let (position, receiver) = watch::channel(0);
+        let relations = text::array(monitor.coverage.targets.keys());
+        let progress = Arc::new(Progress::new(slot, relations, receiver));
+        // Verifies that both addresses lead to the same database.
+        progress.sample(&self.control, &[]).await?;
+        *lock(&self.progress) = Some(progress.clone());
+        sink.start(&history, start);
+        position.send_replace(start);
+        let stream = Stream {
+            connection,
+            sink,
+            progress: &progress,
+            position,
+        };
+        tokio::select! {
+            failed = stream.run(&monitor, self.reads.options.transaction_bytes) => failed,
+            failed = monitor.run(&progress) => failed,
+            never = receipts::expire(&self.writes), if capture.needs_receipts => Ok(never),
+        }
+    }
+}
+
+fn parse(key: &str, url: &str) -> Result<Address, Error> {
+    Address::parse(url, |name| std::env::var(name).ok())
+        .map_err(|reason| Error::Setup(format!("invalid `{key}`: {reason}")))
+}
+
+#[async_trait]
+impl Database for Postgres {
+    async fn catalog(&self) -> Result<Catalog, Error> {
+        match Schema::load(&self.control, None).await {
+            // Older versions lack some of the catalog columns.
+            Err(error @ Error::Sql(_)) => self.check_server().await.and(Err(error)),
+            schema => Ok(schema?.catalog),
+        }
+    }
+
+    async fn describe(&self, sql: &str) -> Result<Description, Error> {
+        schema::describe(&self.reads, sql).await
+    }
+
+    async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error> {
+        let mut problems = setup::server_problems(&self.control).await?;
+        let replication = Replication::connect(&self.replication).await;
+        problems.extend(replication.err().map(|it| it.to_string()));
+        let objects = async {
+            let schema = Schema::load(&self.control, Some(&capture.names)).await?;
+            let coverage = Coverage::new(capture, &schema)?;
+            setup::check(&self.control, &coverage, capture.needs_receipts).await
+        };
+        match objects.await {
+            Err(Error::Setup(problem)) => problems.push(problem),
+            other => other?,
+        }
+        Ok(problems)
+    }
+
+    async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {
+        let Err(error) = self.stream(&capture, &*sink).await;
+        if error != Error::SchemaChanged {
+            [&self.reads, &self.writes, &self.control]
+                .into_iter()
+                .for_each(Pool::clear);
+        }
+        error
+    }
+
+    async fn sync(&self) -> Result<u64, Error> {
+        self.progress()?.sync(&self.control).await
+    }
+
+    async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
+        self.progress()?
+            .read(&self.reads, &self.control, &statements)
+            .await
+    }
+
+    async fn write(&self, write: Write) -> Result<Written, Error> {
+        write::write(&self.writes, &write).await
+    }
+
+    async fn receipt(&self, key: &str) -> Result<Option<Receipt>, Error> {
+        receipts::find(&self.writes, key).await
+    }
+
+    async fn execute(&self, script: &str) -> Result<u64, Error> {
+        write::execute(&self.writes, script).await
+    }
+
+    async fn uninstall(&self) -> Result<Vec<String>, Error> {
+        setup::uninstall(&self.control).await
+    }
+
+    fn health(&self) -> Health {
+        lock(&self.health).clone()
+    }
+}

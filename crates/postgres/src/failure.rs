@@ -1,0 +1,108 @@
+//! Classifies the errors that the server reports.
+
+use std::io;
+
+use database::Error;
+
+use crate::reader::{Malformed, Reader};
+
+/// An error, with the SQLSTATE that decides about retries.
+#[derive(Debug)]
+pub(crate) struct Failure {
+    pub(crate) error: Error,
+    /// Empty if the error does not come from the server.
+    pub(crate) code: String,
+    /// The number of statements in the same round trip that succeeded.
+    pub(crate) completed: usize,
+}
+
+impl Failure {
+    /// Parses an ErrorResponse. It omits the detail field, which quotes rows.
+    pub(crate) fn parse(body: &[u8], completed: usize, is_binding: bool) -> Self {
+        let field = |wanted: u8| {
+            let mut reader = Reader(body);
+            let mut fields = std::iter::from_fn(|| reader.u8().ok().zip(reader.string().ok()));
+            fields.find(|it| it.0 == wanted).unwrap_or_default().1
+        };
+        let [code, message, context, routine] = b"CMWR".map(field);
+        let parameter = parameter_index(&context).filter(|_| is_binding);
+        let error = match (code.get(..2).unwrap_or_default(), &*code, parameter) {
+            (_, "57014", _) => Error::Timeout,
+            ("08" | "40" | "53" | "57" | "58", ..) | (_, "55P03" | "55006" | "25006", _) => {
+                Error::Unavailable(format!("Postgres: {message}"))
+            }
+            (.., Some(index)) => Error::Parameter {
+                statement: completed,
+                index,
+                message,
+            },
+            _ if routine == "exec_stmt_raise" => Error::Constraint(message),
+            ("23" | "44", ..) => Error::Constraint(message),
+            ("22", ..) => {
+                // The offending value follows a colon or a quotation mark.
+                let reason = message.split([':', '"', '«', '»', '„', '“']).next();
+                let reason = reason.unwrap_or_default().trim();
+                Error::Constraint(format!("invalid data (SQLSTATE {code}): {reason}"))
+            }
+            ("28" | "3D", ..) | (_, "42501", _) => Error::Setup(format!("Postgres: {message}")),
+            _ => Error::Sql(message),
+        };
+        Self {
+            error,
+            code,
+            completed,
+        }
+    }
+
+    /// Numbers the statements as the caller does, without the first `count`.
+    pub(crate) const fn after(mut self, count: usize) -> Self {
+        if let Error::Parameter { statement, .. } = &mut self.error {
+            *statement = statement.saturating_sub(count);
+        }
+        self
+    }
+
+    /// True for a serialization failure or a deadlock.
+    pub(crate) fn is_conflict(&self) -> bool {
+        matches!(&*self.code, "40001" | "40P01")
+    }
+}
+
+/// Reads a context such as `unnamed portal parameter $2 = '...'`, in any language.
+fn parameter_index(context: &str) -> Option<usize> {
+    let (_, rest) = context.lines().last()?.split_once('$')?;
+    let digits = rest.split(|it: char| !it.is_ascii_digit()).next()?;
+    digits.parse::<usize>().ok()?.checked_sub(1)
+}
+
+/// Only a write reports [`Error::Constraint`], by taking the field instead.
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        match failure.error {
+            Self::Constraint(message) => Self::Sql(message),
+            error => error,
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self {
+            error,
+            code: String::new(),
+            completed: 0,
+        }
+    }
+}
+
+impl From<Malformed> for Failure {
+    fn from(malformed: Malformed) -> Self {
+        Error::from(malformed).into()
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Error::Unavailable(format!("Postgres connection failed: {error}")).into()
+    }
+}

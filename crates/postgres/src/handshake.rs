@@ -1,0 +1,249 @@
+//! Opens a connection: host selection, TLS and authentication.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use database::Error;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{self, ChannelBinding, ScramSha256};
+use postgres_protocol::message::frontend;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+
+use crate::address::{Address, Host};
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::reader::{Malformed, Reader};
+use crate::tls::Tls;
+
+/// Leaves time for a serverless database to wake up.
+const CONNECT_SECONDS: u64 = 15;
+
+const AUTH_OK: u32 = 0;
+const AUTH_CLEARTEXT: u32 = 3;
+const AUTH_MD5: u32 = 5;
+const AUTH_SASL: u32 = 10;
+
+/// Connects to the first host that is a primary, or else to a standby.
+pub(crate) async fn connect(
+    address: &Address,
+    parameters: &[(&str, &str)],
+) -> Result<Connection, Failure> {
+    let seconds = address
+        .get("connect_timeout")
+        .and_then(|it| it.parse().ok());
+    let limit = Duration::from_secs(seconds.filter(|&it| it > 0).unwrap_or(CONNECT_SECONDS));
+    let mut result = Err(Malformed.into());
+    for host in &address.hosts {
+        let mut handshake = Handshake {
+            address,
+            host,
+            parameters,
+            is_private: false,
+            is_standby: false,
+            binding: None,
+        };
+        let attempt = timeout(limit, Box::pin(handshake.negotiate())).await;
+        match attempt.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed).into())) {
+            Ok(connection) if !handshake.is_standby => return Ok(connection),
+            Ok(standby) => result = Ok(standby),
+            Err(mut failure) => {
+                if let Error::Unavailable(message) | Error::Setup(message) = &mut failure.error {
+                    *message += &format!(" (host {:?}, port {})", host.name, host.port);
+                }
+                result = result.or(Err(failure));
+            }
+        }
+    }
+    result
+}
+
+struct Handshake<'a> {
+    address: &'a Address,
+    host: &'a Host,
+    parameters: &'a [(&'a str, &'a str)],
+    /// True over TLS or a Unix socket.
+    is_private: bool,
+    is_standby: bool,
+    binding: Option<Vec<u8>>,
+}
+
+impl Handshake<'_> {
+    async fn negotiate(&mut self) -> Result<Connection, Failure> {
+        let mode = self.address.sslmode();
+        let wants_tls = !matches!(mode, "disable" | "allow");
+        match self.start(wants_tls).await {
+            // `pg_hba.conf` may accept the other kind of connection.
+            Err(first) if first.code == "28000" && matches!(mode, "allow" | "prefer") => {
+                self.start(!wants_tls).await.or(Err(first))
+            }
+            result => result,
+        }
+    }
+
+    async fn start(&mut self, wants_tls: bool) -> Result<Connection, Failure> {
+        let mut connection = self.open(wants_tls).await?;
+        let address = self.address;
+        let name = address.get("application_name").unwrap_or("tidings");
+        let mut parameters = vec![
+            ("user", address.user()),
+            ("application_name", name),
+            ("client_encoding", "UTF8"),
+        ];
+        parameters.extend(address.get("dbname").map(|it| ("database", it)));
+        parameters.extend(address.get("options").map(|it| ("options", it)));
+        parameters.extend(self.parameters);
+        frontend::startup_message(parameters, &mut connection.output)?;
+        self.authenticate(&mut connection).await?;
+        loop {
+            let message = connection.receive(0).await?;
+            match message.tag {
+                b'E' => return Err(Failure::parse(&message.body, 0, false)),
+                b'S' => self.is_standby |= *message.body == *b"in_hot_standby\0on\0",
+                b'Z' => return Ok(connection),
+                _ => {}
+            }
+        }
+    }
+
+    async fn open(&mut self, wants_tls: bool) -> Result<Connection, Failure> {
+        let Host { name, target, port } = self.host;
+        self.binding = None;
+        self.is_private = target.is_empty() || target.starts_with('/');
+        if self.is_private {
+            let open =
+                |directory: &str| UnixStream::connect(format!("{directory}/.s.PGSQL.{port}"));
+            let directory = match &**target {
+                "" if cfg!(target_os = "linux") => "/var/run/postgresql",
+                "" => "/tmp",
+                directory => directory,
+            };
+            return Ok(Connection::new(Box::new(open(directory).await?)));
+        }
+        let mut socket = TcpStream::connect((&**target, *port)).await?;
+        socket.set_nodelay(true)?;
+        if !wants_tls || !self.request_tls(&mut socket).await? {
+            return Ok(Connection::new(Box::new(socket)));
+        }
+        let (address, port) = (self.address.clone(), *port);
+        let tls = tokio::task::spawn_blocking(move || load_tls(&address, port));
+        let tls = tls.await.map_err(io::Error::from)??;
+        let secured = tls.secure(name.clone(), socket).await.map_err(|error| {
+            if error.kind() != io::ErrorKind::InvalidData {
+                return error.into();
+            }
+            setup(&format!(
+                "TLS failed: {error}; check `sslmode` and `sslrootcert`"
+            ))
+        })?;
+        let may_bind = self.address.get("channel_binding") != Some("disable");
+        self.binding = secured.binding().filter(|_| may_bind);
+        self.is_private = true;
+        Ok(Connection::new(Box::new(secured)))
+    }
+
+    async fn request_tls(&self, socket: &mut TcpStream) -> Result<bool, Failure> {
+        if self.address.get("sslnegotiation") == Some("direct") {
+            return Ok(true);
+        }
+        let mut request = BytesMut::new();
+        frontend::ssl_request(&mut request);
+        socket.write_all(&request).await?;
+        match (socket.read_u8().await?, self.address.sslmode()) {
+            (b'S', _) => Ok(true),
+            (b'N', "allow" | "prefer") => Ok(false),
+            (b'N', _) => Err(setup(
+                "the server has no TLS; set `ssl = on` or change `sslmode`",
+            )),
+            _ => Err(Malformed.into()),
+        }
+    }
+
+    async fn authenticate(&mut self, connection: &mut Connection) -> Result<(), Failure> {
+        let (method, data) = challenge(connection).await?;
+        let is_plus = |name: &[u8]| name == sasl::SCRAM_SHA_256_PLUS.as_bytes();
+        let offers_binding = method == AUTH_SASL && data.split(|&it| it == 0).any(is_plus);
+        let (mechanism, binding) = match self.binding.take() {
+            Some(hash) if offers_binding => (
+                sasl::SCRAM_SHA_256_PLUS,
+                ChannelBinding::tls_server_end_point(hash),
+            ),
+            _ if self.address.get("channel_binding") == Some("require") => {
+                return Err(setup(
+                    "`channel_binding=require` needs TLS and SCRAM authentication",
+                ));
+            }
+            Some(_) => (sasl::SCRAM_SHA_256, ChannelBinding::unrequested()),
+            None => (sasl::SCRAM_SHA_256, ChannelBinding::unsupported()),
+        };
+        let password = self.address.get("password").map(str::as_bytes);
+        let password = password
+            .ok_or_else(|| setup("a password is required; add it to the URL or set PGPASSWORD"));
+        match method {
+            AUTH_OK => {}
+            AUTH_CLEARTEXT if !self.is_private && self.address.sslmode() != "disable" => {
+                let advice = "the server asks for a clear-text password without TLS; enable TLS, \
+                    or allow this with `sslmode=disable`";
+                return Err(setup(advice));
+            }
+            AUTH_CLEARTEXT => frontend::password_message(password?, &mut connection.output)?,
+            AUTH_MD5 => {
+                let salt = Reader(&data).array()?;
+                let hash = md5_hash(self.address.user().as_bytes(), password?, salt);
+                frontend::password_message(hash.as_bytes(), &mut connection.output)?;
+            }
+            AUTH_SASL => {
+                let mut scram = ScramSha256::new(password?, binding);
+                frontend::sasl_initial_response(
+                    mechanism,
+                    scram.message(),
+                    &mut connection.output,
+                )?;
+                scram.update(&challenge(connection).await?.1)?;
+                frontend::sasl_response(scram.message(), &mut connection.output)?;
+                scram.finish(&challenge(connection).await?.1)?;
+            }
+            _ => {
+                return Err(setup(
+                    "unsupported method in pg_hba.conf; use scram-sha-256",
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Receives an authentication request and returns its kind and data.
+async fn challenge(connection: &mut Connection) -> Result<(u32, Vec<u8>), Failure> {
+    let message = connection.receive(0).await?;
+    let mut body = Reader(&message.body);
+    match message.tag {
+        b'R' => Ok((body.u32()?, body.0.to_vec())),
+        b'E' => Err(Failure::parse(body.0, 0, false)),
+        _ => Err(Malformed.into()),
+    }
+}
+
+/// Runs for each connection, so that renewed certificates take effect.
+fn load_tls(address: &Address, port: u16) -> Result<Tls, Failure> {
+    let mut tls = match address.get("sslrootcert") {
+        None if !address.sslmode().starts_with("verify") => Tls::default(),
+        None | Some("system") => Tls::with_system_roots(port),
+        Some(path) => Tls::with_roots(Path::new(path))
+            .map_err(|error| setup(&format!("cannot load `sslrootcert` {path:?}: {error}")))?,
+    };
+    tls.ignores_name = address.sslmode() != "verify-full";
+    if let Some(certificate) = address.get("sslcert") {
+        let key = address.get("sslkey").unwrap_or(certificate);
+        tls.load_identity(Path::new(certificate), Path::new(key))
+            .map_err(|error| setup(&format!("cannot load `sslcert` and `sslkey`: {error}")))?;
+    }
+    Ok(tls)
+}
+
+fn setup(message: &str) -> Failure {
+    Error::Setup(format!("cannot connect to Postgres: {message}")).into()
+}

@@ -1,0 +1,133 @@
+//! Polls for what the stream does not report: DDL, changes to the publication, and retained WAL.
+
+use std::convert::Infallible;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use database::{Error, Health, Row, Value};
+use tokio::time::{Instant, sleep};
+
+use crate::pool::{Pool, lock};
+use crate::publication::{self, Coverage};
+use crate::schema;
+use crate::snapshot::Progress;
+use crate::text::{self, Fields};
+
+const INTERVAL: Duration = Duration::from_millis(500);
+
+const STALL_MAX: Duration = Duration::from_secs(120);
+
+const SLOT_BLOCKERS: &str =
+    "select unnest(pg_blocking_pids(active_pid)) from pg_replication_slots where slot_name = $1";
+
+/// The transactions that have written, optionally only those in `$1`.
+const WRITERS: &str = "select pid, transactionid from pg_locks
+    where locktype = 'transactionid' and mode = 'ExclusiveLock' and granted
+        and ($1::xid[] is null or transactionid = any($1))";
+
+pub(crate) struct Monitor<'a> {
+    pub(crate) pool: &'a Pool,
+    pub(crate) health: &'a Mutex<Health>,
+    pub(crate) coverage: Coverage,
+    /// The names in use, as an array.
+    pub(crate) names: Value,
+    /// The fingerprints from before the slot was created.
+    pub(crate) schema: Vec<Row>,
+    pub(crate) publication: [Vec<Row>; 2],
+    /// True while a table without a replica identity cannot be unpublished.
+    pub(crate) must_withdraw: AtomicBool,
+}
+
+impl Monitor<'_> {
+    /// Fails if the schema or the publication has changed.
+    pub(crate) async fn check(&self) -> Result<(), Error> {
+        let [state, members] = self.coverage.fingerprint();
+        let relations = schema::relations(self.names.clone());
+        let queries = [publication::withdrawals(), relations, state, members];
+        let [withdrawals, schema, publication @ ..] = self.pool.read(queries).await?;
+        let mut failure = None;
+        if !withdrawals.is_empty() {
+            failure = publication::withdraw(self.pool).await.err();
+        }
+        if !self
+            .must_withdraw
+            .swap(failure.is_some(), Ordering::Relaxed)
+            && let Some(error) = failure
+        {
+            tracing::error!("{error}");
+        }
+        if schema != self.schema {
+            return Err(Error::SchemaChanged);
+        }
+        if publication != self.publication {
+            return Err(Error::Unavailable(
+                "the publication `tidings` was altered or dropped".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Runs beside the stream.
+    pub(crate) async fn run(&self, progress: &Progress) -> Result<Infallible, Error> {
+        let mut checked = None;
+        loop {
+            sleep(INTERVAL).await;
+            let sample = progress.sample(self.pool, &[]).await?;
+            lock(self.health).retained_wal_bytes = sample.retained_bytes;
+            // The catalogs can change only when a transaction completes.
+            let current = Some(sample.snapshot.visibility);
+            if checked != current || self.must_withdraw.load(Ordering::Relaxed) {
+                self.check().await?;
+                checked = current;
+            }
+        }
+    }
+
+    /// Runs while the slot is being created. Fails if that stalls although nothing blocks it.
+    pub(crate) async fn report_blockers(&self, slot: &str) -> Result<Infallible, Error> {
+        let mut last_blocked = Instant::now();
+        while last_blocked.elapsed() < STALL_MAX {
+            sleep(INTERVAL).await;
+            let blockers = self.pool.query(SLOT_BLOCKERS, &[slot.into()]).await?;
+            if !blockers.is_empty() {
+                last_blocked = Instant::now();
+            }
+            self.report(&blockers);
+            self.check().await?;
+        }
+        Err(Error::Unavailable(
+            "creating the replication slot timed out".into(),
+        ))
+    }
+
+    /// Waits for the current writers. One of them may have committed just before the slot's start,
+    /// which the stream omits, without being visible yet.
+    pub(crate) async fn wait_for_writers(&self) -> Result<(), Error> {
+        let (mut xids, mut delay) = (Value::Null, Duration::from_millis(2));
+        loop {
+            let writers = self.pool.query(WRITERS, &[xids]).await?;
+            self.report(&writers);
+            self.check().await?;
+            if writers.is_empty() {
+                return Ok(());
+            }
+            xids = text::array(writers.iter().map(|it| it.text(1)));
+            sleep(delay).await;
+            delay = INTERVAL.min(delay * 2);
+        }
+    }
+
+    fn report(&self, blockers: &[Row]) {
+        lock(self.health).waiting_for = blockers.first().map(|row| match row.int(0) {
+            0 => "a prepared transaction (see pg_prepared_xacts)".to_owned(),
+            pid => format!("the open transaction of the Postgres process with pid {pid}"),
+        });
+    }
+}
+
+impl Drop for Monitor<'_> {
+    fn drop(&mut self) {
+        *lock(self.health) = Health::default();
+    }
+}

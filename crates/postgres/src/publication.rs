@@ -1,0 +1,156 @@
+//! Maintains the publication `tidings`, which all Tidings servers of a database share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use database::{Capture, Error, Row, Statement};
+
+use crate::connection::{Connection, statement};
+use crate::pgoutput::Target;
+use crate::pool::Pool;
+use crate::schema::{HAS_IDENTITY, Schema};
+use crate::text::{self, Fields};
+
+/// For each table in `$1`: what publishes it, and an entry with a row filter or column list.
+const MEMBERSHIP: &str = "
+    select leaf, concat(nullif(bool_or(puballtables), false),
+            string_agg(concat(r.oid, s.oid), '' order by c.oid)),
+        min(c.oid::regclass::text) filter (where prqual is not null or prattrs is not null)
+    from unnest($1::oid[]) leaf
+    cross join lateral (select leaf union select pg_partition_ancestors(leaf)::oid) ancestor (oid)
+    join pg_class c on c.oid = ancestor.oid
+    left join pg_publication p on pubname = 'tidings'
+    left join pg_publication_rel r on prpubid = p.oid and prrelid = c.oid
+    left join pg_publication_namespace s on pnpubid = p.oid and pnnspid = relnamespace
+    group by leaf order by leaf";
+
+/// With `publish_via_partition_root`, Postgres would not report the TRUNCATE of a partition.
+const STATE: &str = "
+    select pubinsert and pubupdate and pubdelete and pubtruncate and not pubviaroot,
+        pg_has_role(pubowner, 'usage'), xmin
+    from pg_publication where pubname = 'tidings'";
+
+const RESET: &str = "ALTER PUBLICATION tidings SET \
+    (publish = 'insert, update, delete, truncate', publish_via_partition_root = false)";
+
+const PRIVILEGES: &str = "select has_database_privilege(current_database(), 'create'),
+    array(select oid from pg_class where oid = any($1) and pg_has_role(relowner, 'usage'))";
+
+/// A statement that setup must run.
+pub(crate) struct Step {
+    pub(crate) sql: String,
+    pub(crate) is_permitted: bool,
+}
+
+/// The relations that store the rows of the captured tables.
+pub(crate) struct Coverage {
+    pub(crate) targets: BTreeMap<u32, Vec<Target>>,
+    /// For each of them, the OID and name to add to the publication.
+    entries: BTreeMap<u32, (u32, String)>,
+}
+
+impl Coverage {
+    pub(crate) fn new(capture: &Capture, schema: &Schema) -> Result<Self, Error> {
+        if !capture.is_current(&schema.catalog) {
+            return Err(Error::SchemaChanged);
+        }
+        let (mut targets, mut entries) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        for &id in &capture.tables {
+            let table = &capture.catalog.tables[id];
+            if let Some(problem) = &table.problem {
+                return Err(Error::Setup(problem.clone()));
+            }
+            let family = schema.family(table)?;
+            let root = family[0];
+            for leaf in family.into_iter().filter(|it| !it.is_partitioned) {
+                let target = Target::new(id, table.clone(), root.type_oids.clone());
+                targets.entry(leaf.oid).or_default().push(target);
+                // Publishing the root covers future partitions, which is safe only with a key.
+                let entry = if table.key.is_empty() { leaf } else { root };
+                entries.insert(leaf.oid, (entry.oid, entry.table.sql_name()));
+            }
+        }
+        Ok(Self { targets, entries })
+    }
+
+    /// Queries whose rows change if any of the relations was unpublished, even briefly.
+    pub(crate) fn fingerprint(&self) -> [Statement; 2] {
+        [
+            statement(STATE, &[]),
+            statement(MEMBERSHIP, &[text::array(self.targets.keys())]),
+        ]
+    }
+
+    /// Returns the statements that complete the publication, and its present fingerprint.
+    pub(crate) async fn steps(
+        &self,
+        connection: &mut Connection,
+    ) -> Result<(Vec<Step>, [Vec<Row>; 2]), Error> {
+        let oids = text::array(self.entries.values().map(|it| it.0));
+        connection.queue(&self.fingerprint())?;
+        connection.queue(&[statement(PRIVILEGES, &[oids])])?;
+        let mut response = connection.run(usize::MAX).await?;
+        let (privileges, members, state) = (response.pop_row()?, response.pop(), response.pop());
+        let (may_create, owned) = (privileges.flag(0), privileges.numbers(1));
+        let may_alter = state.first().map_or(may_create, |it| it.flag(1));
+        let mut steps = Vec::new();
+        let mut add = |sql: String, is_permitted| steps.push(Step { sql, is_permitted });
+        match state.first() {
+            None => add("CREATE PUBLICATION tidings".into(), may_create),
+            Some(state) if !state.flag(0) => add(RESET.into(), may_alter),
+            Some(_) => {}
+        }
+        let mut missing = BTreeSet::new();
+        for member in &members {
+            let (sources, filtered) = (member.text(1), member.text(2));
+            if !filtered.is_empty() {
+                return Err(Error::Setup(format!(
+                    "the publication has a row filter or column list for {filtered}; run: \
+                     ALTER PUBLICATION tidings DROP TABLE ONLY {filtered};"
+                )));
+            }
+            missing.extend(
+                self.entries
+                    .get(&member.oid(0))
+                    .filter(|_| sources.is_empty()),
+            );
+        }
+        for (oid, name) in missing {
+            let sql = format!("ALTER PUBLICATION tidings ADD TABLE ONLY {name}");
+            add(sql, may_alter && owned.contains(oid));
+        }
+        Ok((steps, [state, members]))
+    }
+}
+
+/// Lists a statement for each entry that makes the application's updates fail.
+pub(crate) fn withdrawals() -> Statement {
+    let sql = format!(
+        "with recursive published (entry, oid) as (
+            select prrelid, prrelid from pg_publication_rel
+            where prpubid = (select oid from pg_publication where pubname = 'tidings')
+            union all
+            select entry, inhrelid from published join pg_inherits on inhparent = published.oid
+            join pg_class c on c.oid = inhrelid and relispartition)
+        select distinct 'ALTER PUBLICATION tidings DROP TABLE ONLY ' || entry::regclass
+        from published join pg_class c using (oid) where relkind = 'r' and not {HAS_IDENTITY}"
+    );
+    statement(&sql, &[])
+}
+
+/// Removes the tables that lost their replica identity.
+pub(crate) async fn withdraw(pool: &Pool) -> Result<(), Error> {
+    let mut connection = pool.begin_ddl().await?;
+    for row in connection.query(&withdrawals().sql, &[]).await? {
+        let sql = row.text(0);
+        connection.query(sql, &[]).await.map_err(|failure| {
+            Error::Setup(format!(
+                "a published table lost its replica identity, so its updates fail, and Tidings \
+                 cannot unpublish it ({}); run: {sql};",
+                failure.error
+            ))
+        })?;
+        tracing::warn!(sql, "unpublishing a table that lost its replica identity");
+    }
+    connection.query("commit", &[]).await?;
+    Ok(())
+}

@@ -1,0 +1,330 @@
+//! Reads the system catalogs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use database::{
+    Catalog, Column, Comparison, Description, Dialect, Error, Row, Statement, Table, Type, Value,
+};
+use sha2::{Digest, Sha256};
+
+use crate::connection::statement;
+use crate::pool::{Pool, READ};
+use crate::text::{self, Fields};
+
+/// True if UPDATE and DELETE on the table `c` keep working when it is published.
+pub(crate) const HAS_IDENTITY: &str = "exists (
+    select from (
+        select null::int2[] where c.relreplident = 'f'
+        union all
+        select (indkey::int2[])[:indnkeyatts - 1] from pg_index
+        where indrelid = c.oid and indimmediate and indisvalid
+            and case c.relreplident when 'd' then indisprimary when 'i' then indisreplident end
+    ) identity (columns)
+    where current_setting('server_version_num')::int < 180000 or not exists (
+        select from pg_attribute
+        where attrelid = c.oid and attgenerated <> '' and not attisdropped
+            and (columns is null or attnum = any(columns))))";
+
+/// The relations with the names in `$1`, or all for NULL, and their descendants.
+const SELECTED: &str = "with recursive selected (oid) as (
+    select c.oid from pg_class c join pg_namespace n on n.oid = relnamespace
+    where relkind in ('r', 'p', 'v', 'm', 'f')
+        and nspname !~ '^(pg_|information_schema$|_tidings$)'
+        and ($1::text[] is null or lower(relname::text collate \"C\") = any($1))
+    union
+    select inhrelid from pg_inherits join selected on inhparent = selected.oid)";
+
+/// Changes with the definition of `c`. The `xmin` of a column reveals even a rewrite to the same
+/// type, which is not replicated. That of `pg_class` would also change on TRUNCATE.
+const DEFINITION: &str = "encode(sha256(textsend(concat(c.oid,
+    array(select (attnum, a.xmin, array(
+            select enumlabel from pg_enum where enumtypid in (t.oid, typelem, typbasetype)
+            order by enumsortorder))
+        from pg_attribute a join pg_type t on t.oid = atttypid
+        where attrelid = c.oid and attnum > 0 order by attnum),
+    array(select xmin from pg_inherits where inhparent = c.oid order by inhrelid),
+    array(select xmin from pg_rewrite where ev_class = c.oid order by oid)))), 'hex')";
+
+/// C.UTF-8 is tested on a sample, because only recent C libraries sort it by code point.
+const COLUMNS: &str = "
+    select attrelid, attnum, attname, atttypid, proname, attnotnull and not exists (
+            select from pg_constraint where conrelid = attrelid and contype = 'n'
+                and not convalidated and attnum = any(conkey)),
+        attgenerated = '', collisdeterministic,
+        case when getdatabaseencoding() = 'UTF8' then case collprovider
+            when 'b' then true
+            when 'c' then collcollate in ('C', 'POSIX')
+            when 'd' then (
+                select datlocprovider = 'b' or datlocprovider = 'c' and (
+                    datcollate in ('C', 'POSIX') or datcollate ~* '^C[.]utf-?8$' and (
+                        select array_agg(n order by chr(n)) = array_agg(n order by n)
+                        from unnest('{1, 32, 66, 95, 97, 233, 256, 888, 2047, 2048, 20013, 57344,
+                            65535, 65536, 128512, 131072, 917505, 1114111}'::int[]) n))
+                from pg_database where datname = current_database())
+        end end
+    from selected join pg_attribute on attrelid = selected.oid
+    join pg_type t on t.oid = atttypid join pg_proc p on p.oid = typoutput
+    left join pg_collation l on l.oid = attcollation
+    where attnum > 0 and not attisdropped order by attrelid, attnum";
+
+const VIEWS: &str =
+    "select oid, pg_get_viewdef(oid) from selected join pg_class using (oid) where relkind = 'v'";
+
+/// OIDs below 16384 are built in.
+const VOLATILE_FUNCTIONS: &str = "
+    select distinct lower(proname) from pg_proc p
+    where provolatile = 'v' or provolatile = 's' and oid >= 16384 and not exists (
+        select from pg_depend
+        where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e')";
+
+/// Lists relations without locking them. Its rows also serve as a fingerprint of the schema.
+pub(crate) fn relations(names: Value) -> Statement {
+    let sql = format!(
+        "{SELECTED} select c.oid, nspname, relname, pg_table_is_visible(c.oid), relkind,
+            relpersistence = 'p', {HAS_IDENTITY}, {DEFINITION},
+            (select (indkey::int2[])[:indnkeyatts - 1] from pg_index
+             where indrelid = c.oid and indisprimary and indimmediate and indisvalid
+                and (relreplident <> 'i' or indisreplident)),
+            array(select inhrelid from pg_inherits
+                where inhparent = c.oid and not inhdetachpending order by 1),
+            has_schema_privilege(n.oid, 'usage') and has_any_column_privilege(c.oid, 'select'),
+            row_security_active(c.oid), quote_ident(current_user)
+        from selected join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
+        order by nspname, relname"
+    );
+    statement(&sql, &[names])
+}
+
+/// A relation on its own, without regard to its descendants.
+pub(crate) struct Relation {
+    pub(crate) oid: u32,
+    pub(crate) table: Table,
+    pub(crate) is_partitioned: bool,
+    pub(crate) type_oids: Vec<u32>,
+    children: Vec<u32>,
+    /// Why the role cannot read all rows. This does not affect reads through a parent.
+    access_problem: Option<String>,
+}
+
+pub(crate) struct Schema {
+    pub(crate) catalog: Catalog,
+    /// The rows of [`relations`], in the order of the catalog's tables.
+    pub(crate) fingerprint: Vec<Row>,
+    relations: BTreeMap<u32, Relation>,
+}
+
+impl Schema {
+    /// Loads the relations with these names, or all of them.
+    pub(crate) async fn load(pool: &Pool, names: Option<&BTreeSet<String>>) -> Result<Self, Error> {
+        let names = names.map_or(Value::Null, text::array);
+        let selected = |sql| statement(&format!("{SELECTED} {sql}"), std::slice::from_ref(&names));
+        let functions = statement(VOLATILE_FUNCTIONS, &[]);
+        let queries = [
+            relations(names.clone()),
+            selected(COLUMNS),
+            selected(VIEWS),
+            functions,
+        ];
+        let [fingerprint, columns, views, functions] = pool.read(queries).await?;
+        let columns = columns.chunk_by(|a, b| a.text(0) == b.text(0));
+        let columns = BTreeMap::from_iter(columns.map(|it| (it[0].oid(0), it)));
+        let views = BTreeMap::from_iter(views.iter().map(|it| (it.oid(0), it.text(1))));
+        let relations = fingerprint.iter().map(|row| {
+            let oid = row.oid(0);
+            let columns = columns.get(&oid).copied().unwrap_or_default();
+            (oid, relation(row, columns, views.get(&oid).copied()))
+        });
+        let relations = relations.collect();
+        let tables = fingerprint
+            .iter()
+            .map(|row| combine(&family(&relations, row.oid(0))));
+        let catalog = Catalog {
+            dialect: Dialect::Postgres,
+            tables: tables.map(Arc::new).collect(),
+            volatile_functions: functions.iter().map(|it| it.text(0).to_owned()).collect(),
+        };
+        Ok(Self {
+            catalog,
+            fingerprint,
+            relations,
+        })
+    }
+
+    /// The relation of `table`, followed by its descendants. Fails if the table has changed.
+    pub(crate) fn family(&self, table: &Table) -> Result<Vec<&Relation>, Error> {
+        let index = self.catalog.tables.iter().position(|it| **it == *table);
+        let oid = self.fingerprint[index.ok_or(Error::SchemaChanged)?].oid(0);
+        Ok(family(&self.relations, oid))
+    }
+}
+
+fn family(relations: &BTreeMap<u32, Relation>, oid: u32) -> Vec<&Relation> {
+    let (mut family, mut pending, mut seen) = (Vec::new(), vec![oid], BTreeSet::new());
+    while let Some(oid) = pending.pop() {
+        if let Some(relation) = relations.get(&oid).filter(|_| seen.insert(oid)) {
+            pending.extend(&relation.children);
+            family.push(relation);
+        }
+    }
+    family
+}
+
+/// Describes a table as a query sees it, with the rows of its descendants.
+fn combine(family: &[&Relation]) -> Table {
+    let root = family[0];
+    let mut table = root.table.clone();
+    // A primary key is not unique across inheritance children.
+    let is_inherited = !root.is_partitioned && family.len() > 1;
+    if is_inherited || family.iter().any(|it| it.table.key.is_empty()) {
+        table.key.clear();
+    }
+    let problem = family.iter().find_map(|it| it.table.problem.as_ref());
+    table.problem = problem.or(root.access_problem.as_ref()).cloned();
+    let revisions: String = family.iter().map(|it| &*it.table.revision).collect();
+    table.revision = text::hex(&Sha256::digest(revisions)[..16]);
+    table
+}
+
+fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
+    let captured = |number: u32| {
+        columns
+            .iter()
+            .position(|it| it.int(1) == u64::from(number) && it.flag(6))
+    };
+    let key: Option<_> = row.numbers(8).into_iter().map(captured).collect();
+    let mut table = Table {
+        schema: row.text(1).to_owned(),
+        name: row.text(2).to_owned(),
+        is_visible: row.flag(3),
+        columns: columns.iter().map(column).collect(),
+        key: key.unwrap_or_default(),
+        view: view.map(|it| it.trim().trim_end_matches(';').to_owned()),
+        problem: None,
+        revision: row.text(7).to_owned(),
+    };
+    let (kind, is_logged, has_identity) = (row.text(4), row.flag(5), row.flag(6));
+    let (may_select, has_row_security, role) = (row.flag(10), row.flag(11), row.text(12));
+    let (name, schema) = (table.sql_name(), database::quote(&table.schema));
+    table.problem = match kind {
+        "m" => Some(format!(
+            "{name} is a materialized view, which is not replicated; use a plain view"
+        )),
+        "f" => Some(format!(
+            "{name} is a foreign table, which is not replicated; use a local table"
+        )),
+        "r" if !is_logged => Some(format!(
+            "{name} is unlogged; run: ALTER TABLE {name} SET LOGGED;"
+        )),
+        "r" if !has_identity => Some(identity_problem(&table)),
+        _ => None,
+    };
+    let access_problem =
+        if may_select {
+            has_row_security.then(|| format!(
+                "{name} has row-level security, which replication ignores; restrict its rows with \
+                 a Tidings policy and run: ALTER ROLE {role} BYPASSRLS;"
+        ))
+        } else {
+            Some(format!(
+                "role {role} cannot read {name}; run: GRANT USAGE ON SCHEMA {schema} TO {role}; \
+             GRANT SELECT ON {name} TO {role};"
+            ))
+        };
+    Relation {
+        oid: row.oid(0),
+        table,
+        is_partitioned: kind == "p",
+        type_oids: columns.iter().map(|it| it.oid(3)).collect(),
+        children: row.numbers(9),
+        access_problem,
+    }
+}
+
+fn identity_problem(table: &Table) -> String {
+    let (advice, identity) = if !table.key.is_empty() {
+        ("run", "DEFAULT")
+    } else if table.columns.iter().all(|it| it.is_captured) {
+        ("add a primary key that is not deferrable, or run", "FULL")
+    } else {
+        (
+            "add a primary key that is neither deferrable nor generated, and run",
+            "DEFAULT",
+        )
+    };
+    let name = table.sql_name();
+    format!(
+        "{name} has no usable replica identity, so publishing it would make UPDATE and DELETE \
+         fail; {advice}: ALTER TABLE {name} REPLICA IDENTITY {identity};"
+    )
+}
+
+fn column(row: &Row) -> Column {
+    let (kind, comparison) = classify(row.text(4));
+    let (is_deterministic, is_byte_order) = (row.flag(7), row.flag(8));
+    let collation = match kind {
+        Type::Text if !is_deterministic => Comparison::None,
+        Type::Text if !is_byte_order => Comparison::Equality,
+        _ => Comparison::Order,
+    };
+    Column {
+        name: row.text(2).to_owned(),
+        kind,
+        is_nullable: !row.flag(5),
+        is_captured: row.flag(6),
+        comparison: comparison.min(collation),
+    }
+}
+
+/// Identifies a type by its output function, which a domain shares with its base type.
+fn classify(output: &str) -> (Type, Comparison) {
+    match output {
+        "boolout" => (Type::Bool, Comparison::Order),
+        "int2out" | "int4out" | "int8out" => (Type::Int, Comparison::Order),
+        "float4out" => (Type::Float, Comparison::None),
+        "float8out" => (Type::Float, Comparison::Order),
+        "textout" | "varcharout" => (Type::Text, Comparison::Order),
+        "bpcharout" | "nameout" | "citextout" => (Type::Text, Comparison::None),
+        "json_out" | "jsonb_out" => (Type::Json, Comparison::None),
+        "uuid_out" => (Type::Uuid, Comparison::Order),
+        "enum_out" => (Type::Enum, Comparison::Equality),
+        "date_out" | "timestamp_out" | "timestamptz_out" => (Type::Time, Comparison::Order),
+        "array_out" => (Type::Array, Comparison::None),
+        _ => (Type::Other, Comparison::None),
+    }
+}
+
+pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Error> {
+    const OUTPUTS: &str = "select t.oid, proname
+        from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)";
+    let mut connection = pool.begin(READ).await?;
+    connection.queue(&[statement("set local row_security = on", &[])])?;
+    connection.queue_describe(sql)?;
+    let response = connection.run(usize::MAX).await?;
+    let oids = text::array(
+        response
+            .columns
+            .iter()
+            .map(|it| &it.1)
+            .chain(&response.params),
+    );
+    let outputs = connection.query(OUTPUTS, &[oids]).await?;
+    connection.rollback().await?;
+    let kind = |oid| {
+        classify(
+            outputs
+                .iter()
+                .find(|it| it.oid(0) == oid)
+                .map_or("", |it| it.text(1)),
+        )
+        .0
+    };
+    Ok(Description {
+        params: response.params.into_iter().map(kind).collect(),
+        columns: response
+            .columns
+            .into_iter()
+            .map(|(name, oid)| (name, kind(oid)))
+            .collect(),
+    })
+}

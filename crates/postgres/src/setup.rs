@@ -1,0 +1,151 @@
+//! Checks the server's settings, and installs and removes our objects.
+
+use database::{Error, Row};
+
+use crate::connection::{Connection, statement};
+use crate::pool::{Pool, READ};
+use crate::publication::{Coverage, Step};
+use crate::receipts;
+use crate::text::Fields;
+
+const SERVER: &str = "
+    select current_setting('server_version_num')::int < 150000, pg_is_in_recovery(),
+        current_setting('wal_level') <> 'logical',
+        current_setting('synchronous_standby_names') like '%*%',
+        current_setting('max_replication_slots')::int, (select count(*) from pg_replication_slots),
+        current_setting('max_wal_senders')::int, (select count(*) from pg_stat_replication)";
+
+/// The problems that the first columns of [`SERVER`] stand for.
+const PROBLEMS: [&str; 4] = [
+    "live queries need Postgres 15 or later; upgrade the server",
+    "the server is a standby; set `database.url` to the primary",
+    "`wal_level` is not `logical`; restart Postgres after: ALTER SYSTEM SET wal_level = logical;",
+    "`synchronous_standby_names` contains `*`, so Postgres would count Tidings as a synchronous \
+     standby; list the standbys by name",
+];
+
+/// A temporary slot disappears with its session.
+const DROP_SLOTS: &str = "
+    select slot_name, pg_terminate_backend(active_pid, 5000) from pg_replication_slots
+    where database = current_database() and temporary and slot_name ~ '^tidings_[0-9a-f]{16}$'";
+
+const INSTALLED: &str = "
+    select 1, 'publication tidings' from pg_publication where pubname = 'tidings'
+    union select 2, 'table _tidings.receipts_v1'
+        where to_regclass('_tidings.receipts_v1') is not null
+    union select 3, 'schema _tidings' from pg_namespace where nspname = '_tidings' order by 1";
+
+/// Lists the settings that prevent replication.
+pub(crate) async fn server_problems(pool: &Pool) -> Result<Vec<String>, Error> {
+    let [row] = pool.read([statement(SERVER, &[])]).await?;
+    let row = row.concat();
+    let found = PROBLEMS.iter().enumerate().filter(|it| row.flag(it.0));
+    let mut problems = Vec::from_iter(found.map(|it| (*it.1).to_owned()));
+    for (index, setting) in [(4, "max_replication_slots"), (6, "max_wal_senders")] {
+        let (limit, used) = (row.int(index), row.int(index + 1));
+        if used >= limit {
+            problems.push(format!(
+                "`{setting}` ({limit}) is exhausted; restart Postgres after: \
+                 ALTER SYSTEM SET {setting} = {};",
+                limit + 4
+            ));
+        }
+    }
+    Ok(problems)
+}
+
+/// Fails as [`install`] would, but changes nothing.
+pub(crate) async fn check(
+    pool: &Pool,
+    coverage: &Coverage,
+    needs_receipts: bool,
+) -> Result<(), Error> {
+    let mut connection = pool.begin(READ).await?;
+    let steps = steps(&mut connection, coverage, needs_receipts).await?;
+    connection.rollback().await?;
+    check_privileges(&steps)
+}
+
+/// Installs what is missing, and returns the fingerprint of the complete publication.
+pub(crate) async fn install(
+    pool: &Pool,
+    coverage: &Coverage,
+    needs_receipts: bool,
+) -> Result<[Vec<Row>; 2], Error> {
+    let mut connection = pool.begin_ddl().await?;
+    let steps = steps(&mut connection, coverage, needs_receipts).await?;
+    apply(&mut connection, &steps).await?;
+    let (remaining, fingerprint) = coverage.steps(&mut connection).await?;
+    if !remaining.is_empty() {
+        return Err(Error::SchemaChanged);
+    }
+    connection.query("commit", &[]).await?;
+    Ok(fingerprint)
+}
+
+pub(crate) async fn install_receipts(pool: &Pool) -> Result<(), Error> {
+    let mut connection = pool.begin_ddl().await?;
+    let steps = receipts::steps(&mut connection).await?;
+    apply(&mut connection, &steps).await?;
+    connection.query("commit", &[]).await?;
+    Ok(())
+}
+
+async fn steps(
+    connection: &mut Connection,
+    coverage: &Coverage,
+    needs_receipts: bool,
+) -> Result<Vec<Step>, Error> {
+    let (mut steps, _) = coverage.steps(connection).await?;
+    if needs_receipts {
+        steps.extend(receipts::steps(connection).await?);
+    }
+    Ok(steps)
+}
+
+fn check_privileges(steps: &[Step]) -> Result<(), Error> {
+    if steps.iter().all(|it| it.is_permitted) {
+        return Ok(());
+    }
+    let script: String = steps.iter().map(|it| format!(" {};", it.sql)).collect();
+    Err(Error::Setup(format!(
+        "the Postgres role lacks CREATE on the database, or does not own the publication and its \
+         tables; as an administrator, run:{script}"
+    )))
+}
+
+async fn apply(connection: &mut Connection, steps: &[Step]) -> Result<(), Error> {
+    check_privileges(steps)?;
+    for Step { sql, .. } in steps {
+        connection
+            .query(sql, &[])
+            .await
+            .map_err(|failure| match failure.error {
+                Error::Setup(error) => {
+                    Error::Setup(format!("{error}; as an administrator, run: {sql};"))
+                }
+                error => Error::Unavailable(format!("{sql} failed: {error}")),
+            })?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn uninstall(pool: &Pool) -> Result<Vec<String>, Error> {
+    let mut connection = pool.begin_ddl().await?;
+    let objects = connection.query(INSTALLED, &[]).await?;
+    let mut removed = Vec::from_iter(objects.iter().map(|it| it.text(1).to_owned()));
+    let step = |object| Step {
+        sql: format!("drop {object}"),
+        is_permitted: true,
+    };
+    let steps = Vec::from_iter(removed.iter().map(step));
+    apply(&mut connection, &steps).await?;
+    let slots = connection.query(DROP_SLOTS, &[]).await?;
+    removed.extend(
+        slots
+            .iter()
+            .map(|it| format!("replication slot {}", it.text(0))),
+    );
+    connection.query("commit", &[]).await?;
+    Ok(removed)
+}
