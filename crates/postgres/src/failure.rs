@@ -80,6 +80,8 @@ impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure.error {
             Self::Constraint(message) => Self::Sql(message),
+            // A write in a read-only transaction, which only a mutation can retry after a failover.
+            Self::Unavailable(message) if failure.code == "25006" => Self::Sql(message),
             error => error,
         }
     }

@@ -50,6 +50,8 @@ pub(crate) struct Progress {
     unseen: Mutex<Vec<u32>>,
     /// A position that is known to be flushed. The lock coalesces flushes.
     flushed: tokio::sync::Mutex<u64>,
+    /// When `sync` last asked for the end of the log, and the result. The lock coalesces calls.
+    synced: tokio::sync::Mutex<(Instant, Result<u64, Error>)>,
 }
 
 /// A snapshot and the state of the server after it.
@@ -72,6 +74,7 @@ impl Progress {
             position,
             unseen: Mutex::default(),
             flushed: 0.into(),
+            synced: (Instant::now(), Ok(0)).into(),
         }
     }
 
@@ -157,8 +160,17 @@ impl Progress {
     }
 
     pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
-        self.reach(control, self.sample(control, &[]).await?.wal_end)
-            .await
+        let called = Instant::now();
+        let mut synced = self.synced.lock().await;
+        if synced.0 <= called {
+            *synced = (
+                Instant::now(),
+                self.sample(control, &[]).await.map(|it| it.wal_end),
+            );
+        }
+        let target = synced.1.clone()?;
+        drop(synced);
+        self.reach(control, target).await
     }
 
     /// Waits until the sink has received everything before `target`.

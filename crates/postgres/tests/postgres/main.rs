@@ -1,0 +1,11 @@
+//! Tests against real Postgres clusters.
+
+#![cfg(test)]
+
+mod catalog;
+mod connections;
+mod decoder;
+mod fixture;
+mod reads;
+mod stream;
+mod writes;
