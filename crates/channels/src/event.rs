@@ -18,6 +18,9 @@ use crate::topic::Topic;
 #[derive(Clone)]
 pub struct Event(Arc<Inner>);
 
+/// The name of a message that holds a `records` frame. No channel can declare it.
+pub(crate) const RECORDS: &str = "$records";
+
 /// One for each kind of face.
 const ENCODINGS: usize = 3;
 

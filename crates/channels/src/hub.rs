@@ -10,7 +10,7 @@ use wire::{ChannelScope, Cursor, Epoch};
 
 use crate::counters::{Counters, Stats};
 use crate::declaration::Declarations;
-use crate::event::{Content, Event, Message};
+use crate::event::{Content, Event, Message, RECORDS};
 use crate::limits::Limits;
 use crate::member::{Delta, Roster};
 use crate::moment::Now;
@@ -146,6 +146,18 @@ impl Hub {
             topic,
             cursor: keeps.then_some(cursor),
         })
+    }
+
+    /// Publishes a `records` frame, given as a JSON object without `scope` and `cursor`.
+    pub fn publish_records(&self, topic: &Topic, frame: &str) -> Cursor {
+        let message = Message {
+            name: RECORDS.into(),
+            data: Payload(frame.into()),
+            at_ms: 0,
+        };
+        let (cursor, evicted) = self.timeline().publish(topic, Content::Message(message));
+        self.counters().history_evicted.add(evicted);
+        cursor
     }
 
     /// The members of `topic` as last announced; nothing if nobody follows it or members are not

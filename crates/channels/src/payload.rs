@@ -16,7 +16,7 @@ use crate::limits::{META_LEN_MAX, PAYLOAD_DEPTH_MAX, PAYLOAD_LEN_MAX, PAYLOAD_VA
 
 /// The data of an event: a JSON value on one line. Cloning shares the text.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Payload(Arc<str>);
+pub struct Payload(pub(crate) Arc<str>);
 
 impl Payload {
     /// Takes `json` if it is a value within the bounds.

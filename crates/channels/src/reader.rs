@@ -6,7 +6,7 @@ use source::{Access, Batch, Code, Item, Kind, ReadStatus, Reader};
 use wire::Cursor;
 use wire::sync::{self, Member, PresenceKind};
 
-use crate::event::{Content, Event};
+use crate::event::{Content, Event, RECORDS};
 use crate::member::{Movement, Roster};
 use crate::watch::{Next, Watch};
 
@@ -27,6 +27,7 @@ impl Reader for Watch {
                 ),
                 Next::Event(event) => {
                     let kind = match event.content() {
+                        Content::Message(it) if &*it.name == RECORDS => Kind::Frame("records"),
                         Content::Message(_) => Kind::Event,
                         Content::Presence(_) => Kind::Frame(PRESENCE),
                     };
@@ -59,6 +60,10 @@ impl Reader for Watch {
 fn encode(event: &Event) -> Bytes {
     let mut json = Vec::new();
     match event.content() {
+        Content::Message(message) if &*message.name == RECORDS => {
+            let members = message.data.as_str().trim_start_matches('{');
+            json = format!(r#"{{"cursor":"{}",{members}"#, event.cursor()).into();
+        }
         Content::Message(message) => {
             let keeps = event.topic().declaration().history().is_some();
             let cursor = keeps.then(|| event.cursor());

@@ -1,5 +1,6 @@
 //! Live delivery: read a cohort's batch once, encode it once and send it to every member.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -37,6 +38,8 @@ pub(crate) struct Broadcaster {
     behind: Vec<Member>,
     /// Connections that the worker must poll next, because they are blocked, broken or have output.
     pub(crate) unsettled: Vec<Key>,
+    /// Connections that are due the positions of their watches, after a grouped batch.
+    pub(crate) grouped: BTreeSet<Key>,
 }
 
 impl Broadcaster {
@@ -47,6 +50,7 @@ impl Broadcaster {
             results: Vec::new(),
             behind: Vec::new(),
             unsettled: Vec::new(),
+            grouped: BTreeSet::new(),
         }
     }
 
@@ -121,6 +125,11 @@ impl Broadcaster {
         let has_part = |member: &&Member| (first..last).contains(&member.joined_at);
         let cohort = &tables.watches.cohorts[key];
         self.behind.extend(cohort.members.iter().filter(has_part));
+        if self.batch.is_grouped {
+            let has_several = |key: &Key| tables.connections.slab[*key].state().watches.len() > 1;
+            let connections = cohort.members.iter().map(|member| member.connection);
+            self.grouped.extend(connections.filter(has_several));
+        }
         for member in self.behind.drain(..) {
             if let Some(mut subscriber) = tables.subscriber(member.connection) {
                 let after = Cursor::new(before.epoch.clone(), before.seq.max(member.joined_at));

@@ -151,6 +151,13 @@ impl<'a> Client<'a> {
         }
     }
 
+    /// Sends a heartbeat with the position of every watch of a WebSocket.
+    pub(crate) fn send_positions(&mut self) {
+        if !self.0.connection.is_blocked() {
+            self.with_websocket(|socket, io| socket.session.send_positions(io));
+        }
+    }
+
     /// Runs `run` if the connection is a WebSocket that is not closing.
     pub(crate) fn with_websocket<T>(
         &mut self,
@@ -171,7 +178,14 @@ impl<'a> Client<'a> {
         }
         let ended = self.with_websocket(|socket, io| socket.session.handle_ended(watch, code, io));
         if ended.is_none() {
-            self.disconnect(Disconnect::new("revoked", None));
+            let is_failure = matches!(
+                code,
+                Code::DatabaseUnavailable | Code::QueryFailed | Code::ResultTooLarge
+            );
+            self.disconnect(match is_failure {
+                true => Disconnect::new("failed", Some(self.0.shared.context.reconnect_delay())),
+                false => Disconnect::new("revoked", None),
+            });
         }
         self.0.revoke(watch);
     }

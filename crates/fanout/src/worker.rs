@@ -108,6 +108,9 @@ impl Worker {
                     None => {}
                 }
             }
+            while let Some(key) = self.broadcaster.grouped.pop_first() {
+                self.drive(key, |client| client.send_positions());
+            }
             woken.append(&mut self.broadcaster.unsettled);
             woken.drain(..).for_each(|key| self.drive(key, |_| {}));
             let arrived = std::iter::from_fn(|| arrivals.try_recv().ok());

@@ -75,7 +75,8 @@ pub struct Context {
     pub started: Instant,
     /// Cancelled at [`Phase::Stopping`]. Idle connections wait on this alone.
     pub stopping: CancellationToken,
-    pub(crate) memory: Memory,
+    /// Whether there is room for more work.
+    pub memory: Memory,
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) tokens: TokenSettings,
     pub(crate) uploads: Arc<Semaphore>,

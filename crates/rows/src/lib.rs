@@ -1,1 +1,52 @@
 //! Live queries and mutations.
+//!
+//! A subscriber's rows equal what the database returns for the query, under that subscriber's
+//! policy, at the frame's cursor. Subscribers with equal inputs share one *result*.
+//!
+//! ```text
+//! database ── commits ──▶ matcher ──▶ instance ──▶ output ──▶ readers
+//!     ▲                      │        (window)     (history)
+//!     └─────── reads ──── service
+//! ```
+//!
+//! The matcher routes each change to the instances that it can affect. An instance updates its
+//! result from the changed row if it can. Otherwise the result becomes *stale*: its position stops,
+//! the service reads it again, and the difference is sent. A broken stream, a schema change and a
+//! restart all make every result stale, and need no recovery of their own.
+
+mod config;
+mod diff;
+mod fault;
+mod frame;
+mod history;
+mod index;
+mod instance;
+mod manifest;
+mod matcher;
+mod metrics;
+mod mutation;
+mod output;
+mod quota;
+mod record;
+mod record_channels;
+mod refresh;
+mod schema;
+mod scope;
+mod service;
+mod shared;
+mod subscribe;
+mod window;
+
+pub use config::{ChannelSpec, Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
+pub use manifest::{ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo};
+pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
+pub use record_channels::{RecordChannels, TopicRecords};
+pub use schema::{Problem, Schema};
+pub use service::Rows;
+
+/// Locks a mutex, even after a panic elsewhere.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
+}

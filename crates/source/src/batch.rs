@@ -40,6 +40,9 @@ pub struct Batch {
     bytes: usize,
     /// Changes that were skipped for lack of permission.
     pub withheld: u64,
+    /// True if an item is one part of a change to several scopes. A connection with several
+    /// subscriptions then receives their positions, so that it can apply the parts together.
+    pub is_grouped: bool,
 }
 
 impl Batch {
@@ -58,7 +61,7 @@ impl Batch {
     /// Empties the batch and keeps its capacity.
     pub fn clear(&mut self) {
         self.items.clear();
-        (self.bytes, self.withheld) = (0, 0);
+        (self.bytes, self.withheld, self.is_grouped) = (0, 0, false);
     }
 
     /// True if the reader should stop adding items.

@@ -101,6 +101,9 @@ codes! {
     ConditionFailed "condition-failed" PRECONDITION_FAILED
         "the document is not at the expected version"
         "read the current version and reapply the change";
+    DatabaseUnavailable "database-unavailable" SERVICE_UNAVAILABLE
+        "the database is unavailable"
+        "retry; if it persists, check /readyz/database";
     Draining "draining" SERVICE_UNAVAILABLE
         "the server is shutting down"
         "retry after the delay in Retry-After";
@@ -147,6 +150,12 @@ codes! {
     MethodNotAllowed "method-not-allowed" METHOD_NOT_ALLOWED
         "method not allowed on this route"
         "use a method listed in the Allow header";
+    MutationFailed "mutation-failed" INTERNAL_SERVER_ERROR
+        "the mutation failed"
+        "check the server log, and retry with the same Idempotency-Key";
+    MutationRejected "mutation-rejected" CONFLICT
+        "the database or the application rejected the mutation"
+        "correct the problem described in `detail`";
     NoTokens "no-tokens" FORBIDDEN
         "writes are disabled because no tokens are configured"
         "create a token with `tidings token add`";
@@ -165,10 +174,16 @@ codes! {
     PolicyUndecided "policy-undecided" SERVICE_UNAVAILABLE
         "the channel's authorisation policy could not be evaluated"
         "retry; if it persists, check the server log";
+    QueryFailed "query-failed" INTERNAL_SERVER_ERROR
+        "the database could not run the query"
+        "check the server log, or run `tidings check`";
     RateLimited "rate-limited" TOO_MANY_REQUESTS
         "rate limit exceeded"
         "retry later, or raise `limits.web.rate_per_second` (HTTP) or \
          `limits.web.frames_per_second` (WebSocket)";
+    ResultTooLarge "result-too-large" UNPROCESSABLE_ENTITY
+        "the query's result is too large"
+        "add a LIMIT, or raise `limits.queries.result_rows` or `limits.queries.result_bytes`";
     SlowBody "slow-body" REQUEST_TIMEOUT
         "timed out reading the request body"
         "retry, or raise `limits.web.request_timeout_ms`";

@@ -186,17 +186,20 @@ impl Session {
 
     /// Sends `reconnect` with the position of each subscription, and closes the connection.
     pub fn disconnect(&self, reason: &str, retry_after: Duration, io: &mut impl Transport) {
-        let cursors = self
-            .active
-            .iter()
-            .map(|(scope, watch)| (&**scope, io.position(*watch)));
         let frame = Reconnect {
             delay_ms: millis(retry_after),
             reason,
-            cursors: cursors.collect::<BTreeMap<_, _>>(),
+            cursors: self.positions(io),
         };
         io.send(&encode(|out| frame.encode_into(out)));
         io.close(Close::Reconnect, reason);
+    }
+
+    /// Sends a `beat` with the position of each subscription.
+    pub fn send_positions(&self, io: &mut impl Transport) {
+        let positions = self.positions(io);
+        let cursors = positions.iter().map(|(scope, cursor)| (*scope, cursor));
+        io.send(&encode(|out| sync::beat(cursors, out)));
     }
 
     /// Completes the requests whose decision is ready.
@@ -244,6 +247,13 @@ impl Session {
     pub fn deadline(&self) -> Instant {
         self.hello_deadline
             .unwrap_or_else(|| self.last_frame + self.config.idle_timeout)
+    }
+
+    fn positions(&self, io: &impl Transport) -> BTreeMap<&str, Cursor> {
+        let active = self.active.iter();
+        active
+            .map(|(scope, watch)| (&**scope, io.position(*watch)))
+            .collect()
     }
 
     fn dispatch(&mut self, frame: ClientFrame<'_>, io: &mut impl Transport) {

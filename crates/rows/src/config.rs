@@ -1,0 +1,134 @@
+//! The declarations and limits, as the configuration file has them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer};
+
+/// Everything that is declared, by name.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Config {
+    /// `[entities.NAME]`.
+    pub entities: BTreeMap<String, EntitySpec>,
+    /// `[queries.NAME]`.
+    pub queries: BTreeMap<String, QuerySpec>,
+    /// `[mutations.NAME]`.
+    pub mutations: BTreeMap<String, MutationSpec>,
+    /// Every channel.
+    pub channels: BTreeMap<String, ChannelSpec>,
+}
+
+/// Names the records of a table.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EntitySpec {
+    /// The table. By default, the one with the entity's name.
+    pub table: Option<String>,
+    /// The columns that mutations return and channels carry. By default, all.
+    pub columns: Option<Vec<String>>,
+    /// True if browsers may store the records.
+    #[serde(default)]
+    pub persist: bool,
+}
+
+/// A live query.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct QuerySpec {
+    /// One SELECT.
+    pub sql: String,
+    /// Who can read which rows. Planning fails without it.
+    pub policy: Option<String>,
+    /// The result columns that identify a row.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub key: Option<Vec<String>>,
+    /// The ceiling of `LIMIT :n`.
+    pub max_limit: Option<usize>,
+    /// True if it is usable only while the server is in development mode.
+    #[serde(skip)]
+    pub is_ad_hoc: bool,
+}
+
+/// A mutation, which has either `sql` or `action`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MutationSpec {
+    /// The statements of one transaction.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub sql: Option<Vec<String>>,
+    /// The URL to which the parameters are posted.
+    pub action: Option<String>,
+    /// Who can run it. Planning fails without it.
+    pub policy: Option<String>,
+    /// Events to publish after the commit.
+    #[serde(default)]
+    pub publish: Vec<PublishSpec>,
+}
+
+/// An event whose data is the mutation's parameters.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PublishSpec {
+    /// A channel such as `board?team_id={team}`, where `{team}` is a parameter.
+    pub channel: String,
+    /// An event that the channel declares.
+    pub event: String,
+}
+
+/// What planning needs to know about a channel.
+#[derive(Clone, Debug, Default, Deserialize)]
+pub struct ChannelSpec {
+    /// The names of its parameters.
+    pub params: Vec<String>,
+    /// Its events.
+    pub events: Vec<String>,
+    /// The entities that it carries. Each parameter is a column of each.
+    pub records: Vec<String>,
+}
+
+/// The limits of live queries.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// Rows in one result.
+    pub result_rows: usize,
+    /// Distinct results on this server.
+    pub results: usize,
+    /// Subscriptions of one `claims.sub`.
+    pub per_user: usize,
+    /// Subscriptions of one tenant.
+    pub per_tenant: usize,
+    /// The claim that names a caller's tenant.
+    pub tenant_claim: String,
+    /// How long a small result without subscribers is kept up to date.
+    pub linger: Duration,
+    /// The limits that the database engine applies.
+    pub database: database::Options,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            result_rows: 50_000,
+            results: 200_000,
+            per_user: 1_024,
+            per_tenant: 65_536,
+            tenant_claim: "tenant".to_owned(),
+            linger: Duration::from_secs(15),
+            database: database::Options::default(),
+        }
+    }
+}
+
+fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a string or a list of strings")]
+    enum Strings {
+        One(String),
+        Many(Vec<String>),
+    }
+    Ok(Some(match Strings::deserialize(from)? {
+        Strings::One(string) => vec![string],
+        Strings::Many(strings) => strings,
+    }))
+}

@@ -1,0 +1,59 @@
+//! Turns errors into what clients see. The database's own messages stay in the log.
+
+use database::Error;
+use source::{Code, Fault, RETRY_SOON};
+use sql::{BindError, Inputs, Template};
+use tracing::warn;
+
+pub(crate) fn unbound(error: BindError) -> Fault {
+    match error {
+        BindError::Param(detail) => Fault::detailed(Code::BadParameter, detail),
+        BindError::Claim(detail) => Fault::detailed(Code::NotPermitted, detail),
+    }
+}
+
+/// Only for a development server. Elsewhere an unknown name looks like a forbidden one.
+pub(crate) fn undeclared(section: &str, name: &str) -> Fault {
+    Fault::detailed(
+        Code::NotFound,
+        format!("the configuration has no [{section}.{name}]"),
+    )
+}
+
+pub(crate) fn unavailable() -> Fault {
+    Fault::new(Code::DatabaseUnavailable).retry_after(RETRY_SOON)
+}
+
+/// The fault for an error of the query or mutation `name`, which ran `templates`.
+pub(crate) fn failed(
+    error: &Error,
+    code: Code,
+    name: &str,
+    inputs: &Inputs,
+    templates: &[&Template],
+) -> Fault {
+    match error {
+        Error::Unavailable(_) | Error::SchemaChanged => unavailable(),
+        Error::TooLarge => Code::ResultTooLarge.into(),
+        Error::Constraint(detail) if code == Code::MutationFailed => {
+            Fault::detailed(Code::MutationRejected, detail)
+        }
+        Error::Parameter {
+            statement,
+            index,
+            message,
+        } => {
+            let named = templates
+                .get(*statement)
+                .and_then(|it| inputs.rejected(it, *index, message));
+            named.map_or_else(|| Fault::detailed(Code::BadParameter, message), unbound)
+        }
+        _ => {
+            warn!(name, error = error.to_string(), "{}", code.message());
+            match error {
+                Error::Timeout => Fault::detailed(code, error.to_string()),
+                _ => code.into(),
+            }
+        }
+    }
+}

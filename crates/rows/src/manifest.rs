@@ -1,0 +1,186 @@
+//! Describes the declarations to clients and tools.
+
+use std::collections::BTreeSet;
+
+use database::{TableId, Type};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sql::Inputs;
+
+use crate::schema::{Query, Schema};
+
+/// The interface that clients are written against.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Manifest {
+    /// The queries.
+    pub queries: Vec<QueryInfo>,
+    /// The mutations.
+    pub mutations: Vec<MutationInfo>,
+}
+
+/// A declared query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct QueryInfo {
+    /// Its name.
+    pub name: String,
+    /// The entity of its rows, or `query:NAME` if they are not records of one table.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// `incremental` or `re-executed`.
+    pub plan: String,
+    /// Its parameters.
+    pub params: Vec<ParamInfo>,
+    /// The columns of a row.
+    pub columns: Vec<ColumnInfo>,
+    /// The columns of a row's key.
+    pub key: Vec<String>,
+}
+
+/// A declared mutation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MutationInfo {
+    /// Its name.
+    pub name: String,
+    /// Its parameters.
+    pub params: Vec<ParamInfo>,
+    /// True for an HTTP action, which accepts further parameters.
+    pub action: bool,
+}
+
+/// A parameter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ParamInfo {
+    /// Its name.
+    pub name: String,
+    /// Its type, as for a column.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// True if it is a list of that type.
+    pub list: bool,
+    /// True if it can be omitted.
+    pub optional: bool,
+}
+
+/// A column of a result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ColumnInfo {
+    /// Its name.
+    pub name: String,
+    /// `bool`, `int`, `float`, `json` or `any`; or a string: `text`, `uuid`, `enum`, `time`,
+    /// `array` or `other`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// False if it is never NULL.
+    pub nullable: bool,
+}
+
+/// How a query is kept live.
+#[derive(Clone, Debug, Serialize)]
+pub struct Explanation {
+    /// `incremental` or `re-executed`.
+    pub plan: String,
+    /// Why it is not incremental.
+    pub reason: Option<String>,
+    /// What the database runs.
+    pub sql: String,
+    /// The tables that it depends on.
+    pub tables: Vec<String>,
+    /// The columns of a row's key.
+    pub key: Vec<String>,
+    /// The columns whose values route a change to the results that it affects.
+    pub indexed: Vec<String>,
+}
+
+impl Schema {
+    /// Describes every query and mutation that could be planned.
+    pub fn manifest(&self) -> Manifest {
+        let queries = self.queries.values().filter(|it| !it.is_channel);
+        let mutations = self.mutations.iter().map(|(name, it)| MutationInfo {
+            name: name.clone(),
+            params: params(&it.plan.inputs),
+            action: it.action.is_some(),
+        });
+        Manifest {
+            queries: queries.map(|it| QueryInfo::of(it)).collect(),
+            mutations: mutations.collect(),
+        }
+    }
+
+    /// Explains a query's plan.
+    pub fn explain(&self, name: &str) -> Option<Explanation> {
+        let query = self.queries.get(name)?;
+        let (plan, info) = (&query.plan, QueryInfo::of(query));
+        let table = |id: TableId| &query.catalog.tables[id];
+        let filters = plan
+            .dependencies
+            .iter()
+            .filter_map(|it| Some((it.table, &it.filter.as_ref()?.predicate)));
+        let indexed = plan
+            .window
+            .iter()
+            .map(|it| (it.table, &it.predicate))
+            .chain(filters)
+            .flat_map(|(id, predicate)| {
+                let name = move |column: usize| {
+                    format!("{}.{}", table(id).name, table(id).columns[column].name)
+                };
+                predicate.equalities().into_iter().map(name)
+            });
+        let limit = if plan.window.is_ok() {
+            " LIMIT …"
+        } else {
+            ""
+        };
+        Some(Explanation {
+            plan: info.plan,
+            reason: plan.window.as_ref().err().cloned(),
+            sql: format!("{}{limit}", plan.select.sql),
+            tables: Vec::from_iter(
+                plan.tables()
+                    .map(|it| table(it).name.clone())
+                    .collect::<BTreeSet<_>>(),
+            ),
+            key: info.key,
+            indexed: Vec::from_iter(indexed.collect::<BTreeSet<_>>()),
+        })
+    }
+}
+
+impl QueryInfo {
+    pub(crate) fn of(query: &Query) -> Self {
+        let plan = &query.plan;
+        let names: Vec<_> = plan
+            .columns
+            .iter()
+            .map(|it| &it.name)
+            .chain(&plan.hidden)
+            .collect();
+        let columns = plan.columns.iter().map(|it| ColumnInfo {
+            name: it.name.clone(),
+            kind: type_name(it.kind),
+            nullable: it.is_nullable,
+        });
+        Self {
+            name: query.name.clone(),
+            kind: query.kind.clone(),
+            plan: query.plan_name().to_owned(),
+            params: params(&plan.inputs),
+            columns: columns.collect(),
+            key: plan.key.iter().map(|it| names[*it].clone()).collect(),
+        }
+    }
+}
+
+fn params(inputs: &Inputs) -> Vec<ParamInfo> {
+    let params = inputs.params().map(|it| ParamInfo {
+        name: it.name.to_owned(),
+        kind: type_name(it.kind),
+        list: it.is_list,
+        optional: it.is_optional,
+    });
+    params.collect()
+}
+
+fn type_name(kind: Type) -> String {
+    format!("{kind:?}").to_lowercase()
+}

@@ -1,0 +1,369 @@
+//! All instances, the position of the stream, and the joining of reads to the stream. No I/O.
+//!
+//! A read includes every commit before it began. The commits that arrive while it runs are kept,
+//! and those that its snapshot does not include are replayed onto its result.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
+
+use database::{Change, Commit, Error, ResumeId, Row, Snapshot, Statement, Visibility};
+use sha2::{Digest, Sha256};
+use source::{Code, Fault};
+
+use crate::config::Limits;
+use crate::history::History;
+use crate::index::{Id, Index, Term};
+use crate::instance::{Effect, Instance};
+use crate::metrics::Metrics;
+use crate::output::{Loaded, Output};
+use crate::schema::{Query, Schema};
+
+/// Larger results are not kept without subscribers.
+const LINGER_BYTES_MAX: usize = 256 << 10;
+
+/// A running stream.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    pub(crate) schema: Arc<Schema>,
+    /// Identifies the database and its timeline, in hex digits.
+    pub(crate) database: String,
+}
+
+/// An instance that has become stale, and needs reads until it is not.
+#[derive(Debug)]
+pub(crate) struct Job {
+    pub(crate) id: Id,
+    pub(crate) query: Arc<Query>,
+    /// For a new instance, where its history may be stored.
+    pub(crate) restore: Option<ResumeId>,
+}
+
+/// Results whose histories must be stored, each with whether it is still live.
+pub(crate) type Unsaved = HashMap<ResumeId, (Arc<Output>, bool)>;
+
+#[derive(Debug)]
+pub(crate) struct Matcher {
+    limits: Limits,
+    metrics: Metrics,
+    stream: Option<Arc<Stream>>,
+    pub(crate) head: Arc<AtomicU64>,
+    instances: HashMap<Id, Box<Instance>>,
+    ids: HashMap<ResumeId, Id>,
+    next_id: Id,
+    index: Index,
+    /// The position of each stale instance.
+    stale: HashMap<Id, u64>,
+    /// The head at the start of each running read.
+    reads: HashMap<Id, u64>,
+    /// The commits since the oldest of them, each with the position before it.
+    recent: VecDeque<(u64, Commit)>,
+    recent_bytes: usize,
+    pub(crate) jobs: Vec<Job>,
+    pub(crate) unsaved: Unsaved,
+}
+
+impl Matcher {
+    pub(crate) fn new(limits: Limits, metrics: Metrics) -> Self {
+        Self {
+            limits,
+            metrics,
+            stream: None,
+            head: Arc::default(),
+            instances: HashMap::new(),
+            ids: HashMap::new(),
+            next_id: 0,
+            index: Index::default(),
+            stale: HashMap::new(),
+            reads: HashMap::new(),
+            recent: VecDeque::new(),
+            recent_bytes: 0,
+            jobs: Vec::new(),
+            unsaved: HashMap::new(),
+        }
+    }
+
+    pub(crate) fn start(&mut self, stream: Arc<Stream>, seq: u64) {
+        self.stream = Some(stream);
+        self.head.store(seq, Ordering::Release);
+    }
+
+    /// Makes every result stale, and voids the running reads.
+    pub(crate) fn stop(&mut self) {
+        (self.stream, self.index) = (None, Index::default());
+        self.reads.clear();
+        self.trim_recent();
+        self.instances
+            .values_mut()
+            .for_each(|it| it.unregister(&mut self.index));
+        for id in self.instances.keys().copied().collect::<Vec<_>>() {
+            self.mark_stale(id);
+        }
+    }
+
+    /// Returns the result for these inputs, and true if it is new.
+    pub(crate) fn acquire(
+        &mut self,
+        query: &Arc<Query>,
+        inputs: Vec<Row>,
+    ) -> Result<(Arc<Output>, bool), Fault> {
+        let hash = Sha256::digest(format!("{} {inputs:?}", query.name));
+        let resume_id = std::array::from_fn(|index| hash[index]);
+        if let Some(instance) = self
+            .ids
+            .get(&resume_id)
+            .and_then(|it| self.instances.get_mut(it))
+        {
+            instance.unused_since = None;
+            return Ok((instance.output.clone(), false));
+        }
+        if self.instances.len() >= self.limits.results {
+            let detail = format!(
+                "at most {} distinct results (`limits.queries.results`)",
+                self.limits.results
+            );
+            return Err(Fault::detailed(Code::SubscriptionLimit, detail));
+        }
+        self.next_id += 1;
+        let (id, output) = (
+            self.next_id,
+            Arc::new(Output::new(query.clone(), self.head.clone())),
+        );
+        let instance = Instance::new(id, resume_id, query.clone(), inputs, output.clone());
+        self.instances.insert(id, Box::new(instance));
+        self.ids.insert(resume_id, id);
+        self.stale.insert(id, 0);
+        self.jobs.push(Job {
+            id,
+            query: query.clone(),
+            restore: Some(resume_id),
+        });
+        self.metrics.results.inc();
+        Ok((output, true))
+    }
+
+    pub(crate) fn commit(&mut self, commit: Commit) {
+        let touched = self.route(&commit);
+        let has_window = |id: &&Id| self.instances[id].window.is_some();
+        let is_grouped = touched.iter().filter(has_window).nth(1).is_some();
+        let mut changed = Vec::new();
+        for id in touched {
+            let instance = get(&mut self.instances, id);
+            match (
+                instance.settle(&self.limits, &mut self.index),
+                &instance.window,
+            ) {
+                (Effect::Changed(_), Some(window)) => {
+                    if instance
+                        .output
+                        .update(window.visible(), commit.seq, is_grouped)
+                    {
+                        changed.push((instance.resume_id, instance.output.clone()));
+                    }
+                }
+                _ => self.mark_stale(id),
+            }
+        }
+        let before = self.head.swap(commit.seq, Ordering::AcqRel);
+        self.metrics.changes.inc_by(commit.changes.len() as u64);
+        for (resume_id, output) in changed {
+            output.wake();
+            self.unsaved.insert(resume_id, (output, true));
+        }
+        if !self.reads.is_empty() {
+            self.remember(before, commit);
+        }
+    }
+
+    /// Returns what to read for a stale instance, or `None` if nobody needs it any more.
+    pub(crate) fn begin_read(&mut self, id: Id) -> Result<Option<Vec<Statement>>, Error> {
+        let Some(instance) = self
+            .instances
+            .get_mut(&id)
+            .filter(|it| is_used(it, &self.unsaved))
+        else {
+            self.remove(id);
+            return Ok(None);
+        };
+        let stream = self.stream.as_ref().ok_or_else(interrupted)?;
+        let query = stream.schema.queries.get(&instance.query.name);
+        let query = query.filter(|it| {
+            Arc::ptr_eq(it, &instance.query) || it.plan.inputs == instance.query.plan.inputs
+        });
+        let invalid = || Error::Sql("the query no longer fits the database schema".to_owned());
+        instance.query = query.ok_or_else(invalid)?.clone();
+        self.reads.insert(id, self.head.load(Ordering::Acquire));
+        self.metrics.reads.inc();
+        Ok(Some(instance.statements(&self.limits)))
+    }
+
+    /// Publishes a read. Returns true if the result is stale again already.
+    pub(crate) fn finish_read(
+        &mut self,
+        id: Id,
+        snapshot: Result<Snapshot, Error>,
+        saved: &mut Option<(History, u64)>,
+    ) -> Result<bool, Error> {
+        let from = self.reads.remove(&id).ok_or_else(interrupted)?;
+        let result = snapshot.and_then(|snapshot| self.join(id, from, snapshot, saved));
+        self.trim_recent();
+        result
+    }
+
+    /// Forgets an instance, and returns its output.
+    pub(crate) fn remove(&mut self, id: Id) -> Option<Arc<Output>> {
+        let mut instance = self.instances.remove(&id)?;
+        instance.unregister(&mut self.index);
+        self.ids.remove(&instance.resume_id);
+        self.stale.remove(&id);
+        self.metrics.results.dec();
+        if instance.output.mark_stale() > 0 {
+            self.unsaved
+                .insert(instance.resume_id, (instance.output.clone(), false));
+        }
+        Some(instance.output)
+    }
+
+    /// Removes the results that have had no subscriber for long enough.
+    pub(crate) fn sweep(&mut self, now: Instant) {
+        let is_crowded = self.instances.len() > self.limits.results / 2;
+        let unused = self
+            .instances
+            .iter_mut()
+            .filter(|(_, it)| !is_used(it, &self.unsaved));
+        let expired = unused.filter_map(|(id, it)| {
+            let is_old = now - *it.unused_since.get_or_insert(now) >= self.limits.linger;
+            (is_old || is_crowded || it.bytes > LINGER_BYTES_MAX).then_some(*id)
+        });
+        for id in expired.collect::<Vec<_>>() {
+            self.remove(id);
+        }
+        self.metrics.stale.set(self.stale.len() as i64);
+    }
+
+    /// Every later patch will have a greater position.
+    pub(crate) fn watermark(&self) -> u64 {
+        let stopped = self.stale.values().copied().filter(|it| *it > 0);
+        stopped.fold(self.head.load(Ordering::Acquire), u64::min)
+    }
+
+    /// Applies the changes of `commit`, and returns the instances that they affect.
+    fn route(&mut self, commit: &Commit) -> Vec<Id> {
+        let invalidated = commit
+            .invalidated
+            .iter()
+            .flat_map(|it| self.index.get(Term::Table(*it)));
+        let (mut touched, mut found): (Vec<_>, _) = (invalidated.collect(), Vec::new());
+        for id in &touched {
+            get(&mut self.instances, *id).invalidate(&mut self.index);
+        }
+        for change in &commit.changes {
+            self.index.route(change, &mut found);
+            for &id in &found {
+                let instance = get(&mut self.instances, id);
+                let was_untouched = instance.effect == Effect::None;
+                instance.apply(change, &mut self.index);
+                touched.extend((was_untouched && instance.effect != Effect::None).then_some(id));
+            }
+        }
+        touched
+    }
+
+    fn join(
+        &mut self,
+        id: Id,
+        from: u64,
+        snapshot: Snapshot,
+        saved: &mut Option<(History, u64)>,
+    ) -> Result<bool, Error> {
+        let (Some(instance), Some(stream)) = (self.instances.get_mut(&id), &self.stream) else {
+            return Ok(false);
+        };
+        let records = instance.load(snapshot.results, &self.limits, &mut self.index)?;
+        let (mut valid_at, mut is_stale) = (None, false);
+        let later = self
+            .recent
+            .range(self.recent.partition_point(|(_, it)| it.seq <= from)..);
+        for (before, commit) in
+            later.filter(|(_, it)| !snapshot.visibility.includes(it.seq, it.xid))
+        {
+            let effect = instance.replay(commit, &self.limits, &mut self.index);
+            valid_at = valid_at.or_else(|| (effect != Effect::None).then_some(*before));
+            is_stale |= effect == Effect::Stale;
+        }
+        // A result that is out of date is published too, or constant writes would starve it.
+        let seq = match (valid_at.filter(|_| is_stale), snapshot.visibility) {
+            (Some(before), Visibility::UpTo(seq)) => before.max(seq),
+            (Some(before), _) => before,
+            (None, _) => self.head.load(Ordering::Acquire),
+        };
+        instance.output.load(Loaded {
+            query: &instance.query,
+            database: &stream.database,
+            records: instance.window.as_ref().map_or(&records, |it| it.visible()),
+            seq,
+            is_stale,
+            saved: saved.take(),
+        });
+        instance.output.wake();
+        self.unsaved
+            .insert(instance.resume_id, (instance.output.clone(), true));
+        match is_stale {
+            true => self.stale.insert(id, seq),
+            false => self.stale.remove(&id),
+        };
+        Ok(is_stale)
+    }
+
+    fn mark_stale(&mut self, id: Id) {
+        self.stale.entry(id).or_insert_with(|| {
+            let instance = &self.instances[&id];
+            self.jobs.push(Job {
+                id,
+                query: instance.query.clone(),
+                restore: None,
+            });
+            instance.output.mark_stale()
+        });
+    }
+
+    fn remember(&mut self, before: u64, mut commit: Commit) {
+        if self.recent_bytes > self.limits.database.transaction_bytes {
+            let changes = std::mem::take(&mut commit.changes);
+            commit.invalidated.extend(changes.iter().map(|it| it.table));
+        }
+        self.recent_bytes += commit.changes.iter().map(Change::bytes).sum::<usize>();
+        self.recent.push_back((before, commit));
+    }
+
+    fn trim_recent(&mut self) {
+        let oldest = self.reads.values().copied().min().unwrap_or(u64::MAX);
+        while let Some((_, commit)) = self.recent.pop_front_if(|(_, it)| it.seq <= oldest) {
+            self.recent_bytes -= commit.changes.iter().map(Change::bytes).sum::<usize>();
+        }
+    }
+}
+
+fn get(instances: &mut HashMap<Id, Box<Instance>>, id: Id) -> &mut Instance {
+    instances
+        .get_mut(&id)
+        .expect("an instance leaves the index before it is removed")
+}
+
+/// True if anything outside the matcher refers to the instance's output.
+fn is_used(instance: &Instance, unsaved: &Unsaved) -> bool {
+    let is_unsaved = || {
+        unsaved
+            .get(&instance.resume_id)
+            .is_some_and(|(_, is_live)| *is_live)
+    };
+    match Arc::strong_count(&instance.output) {
+        2 => !is_unsaved(),
+        count => count > 2,
+    }
+}
+
+fn interrupted() -> Error {
+    Error::Unavailable("the change stream is not running".to_owned())
+}

@@ -1,0 +1,47 @@
+//! The metrics of live queries and mutations.
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Metrics {
+    pub(crate) changes: Counter,
+    pub(crate) connected: Gauge,
+    pub(crate) failures: Counter,
+    pub(crate) gaps: Counter,
+    pub(crate) interruptions: Counter,
+    pub(crate) mutations: Counter,
+    pub(crate) reads: Counter,
+    pub(crate) results: Gauge,
+    pub(crate) retained_wal: Gauge,
+    pub(crate) stale: Gauge,
+}
+
+impl Metrics {
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        let it = metrics.clone();
+        let database = registry.sub_registry_with_prefix("tidings_database");
+        database.register("connected", "1 while changes are streaming", it.connected);
+        database.register("changes", "Row changes received", it.changes);
+        database.register(
+            "interruptions",
+            "Restarts of the change stream",
+            it.interruptions,
+        );
+        database.register("mutations", "Mutations applied", it.mutations);
+        database.register(
+            "retained_wal_bytes",
+            "WAL that Postgres keeps for the slot",
+            it.retained_wal,
+        );
+        let queries = registry.sub_registry_with_prefix("tidings_queries");
+        queries.register("results", "Distinct results kept up to date", it.results);
+        queries.register("stale", "Results waiting for a database read", it.stale);
+        queries.register("reads", "Database reads for results", it.reads);
+        queries.register("failures", "Results ended by an error", it.failures);
+        queries.register("gaps", "Cursors that could not be resumed", it.gaps);
+        metrics
+    }
+}

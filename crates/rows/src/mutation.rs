@@ -1,0 +1,358 @@
+//! Runs mutations: SQL in one transaction, or an HTTP action in the application.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use auth::Claims;
+use channels::{ChannelSource, Payload};
+use database::{Error, Render, Row, Statement, Write, Written};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
+use source::{Access, BoxFuture, Code, Fault, RETRY_SOON};
+use sql::Params;
+use wire::{ChannelScope, ContentHash};
+
+use crate::fault;
+use crate::record::{key_parts, write_row};
+use crate::schema::{Mutation, Schema, placeholder};
+use crate::service::Rows;
+use crate::shared::Shared;
+
+/// Posts a JSON body to the application, and returns its JSON response, if any.
+pub trait Action:
+    FnOnce(http::Uri, String) -> BoxFuture<Result<Option<Box<RawValue>>, Fault>>
+{
+}
+
+impl<F: FnOnce(http::Uri, String) -> BoxFuture<Result<Option<Box<RawValue>>, Fault>>> Action for F {}
+
+/// One call of a mutation.
+#[derive(Debug)]
+pub struct MutationRequest {
+    /// The mutation.
+    pub name: String,
+    /// Its parameters.
+    pub params: Params,
+    /// The caller.
+    pub claims: Arc<Claims>,
+    /// The current grants.
+    pub access: Access,
+    /// The idempotency key, qualified by the caller.
+    pub key: Option<String>,
+    /// Where its events are published.
+    pub channels: Option<ChannelSource>,
+}
+
+/// The response to a mutation.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Mutated {
+    /// A live query includes the write once it reaches this position. Null if the change stream
+    /// is not running.
+    pub cursor: Option<String>,
+    /// The database's transaction ID. Null for an action that does not return one.
+    pub txid: Option<u64>,
+    /// The changed records, by entity.
+    #[serde(default)]
+    pub records: BTreeMap<String, Vec<KeyedRow>>,
+    /// The JSON response of an action.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<Box<RawValue>>,
+    /// True if an earlier request with the same key made the write.
+    #[serde(skip)]
+    pub is_repeated: bool,
+}
+
+/// A row and its key.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct KeyedRow {
+    /// The values that identify the row.
+    pub key: Vec<String>,
+    /// The row is at least as new as this position.
+    #[serde(default)]
+    pub version: u64,
+    /// The columns, or null for a deleted record.
+    pub row: Option<Box<RawValue>>,
+}
+
+impl Rows {
+    /// Authorises and runs a mutation. Dropping the future may lose its events.
+    pub async fn mutate(
+        &self,
+        mut request: MutationRequest,
+        action: impl Action,
+    ) -> Result<Mutated, Fault> {
+        let schema = self.0.stream()?.schema.clone();
+        let mutation = authorize(&schema, &mut request)?;
+        let bound = mutation
+            .plan
+            .inputs
+            .bind(request.claims.members(), &request.params)
+            .map_err(fault::unbound)?;
+        let body = json!(request.params).to_string();
+        let events = events(&mutation, &request, &body)?;
+        let digest = ContentHash::of(format!("{} {body}", request.name).as_bytes()).to_string();
+        let call = Call {
+            shared: &self.0,
+            name: &request.name,
+            mutation: &mutation,
+            bound,
+            key: request.key.map(|key| (key, digest.clone())),
+        };
+        let written = match mutation.action.clone() {
+            Some(url) => call.run_action(action(url, body)).await?,
+            None => call.run_sql(schema).await?,
+        };
+        let (response, is_repeated) = match written {
+            Written::Applied(response) => (response, false),
+            Written::Repeated(receipt) if receipt.digest == digest => (receipt.response, true),
+            Written::Repeated(_) => return Err(Code::IdempotencyKeyReused.into()),
+            Written::Denied => return Err(Code::NotPermitted.into()),
+        };
+        self.0.metrics.mutations.inc_by((!is_repeated).into());
+        if let Some(ChannelSource { hub, environment }) = request.channels.filter(|_| !is_repeated)
+        {
+            for (scope, event, data) in events {
+                hub.publish(&scope, event, data, environment.now())?;
+            }
+        }
+        let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
+        let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
+        let stored = serde_json::from_str(&response).map_err(|_| Code::Internal)?;
+        Ok(Mutated {
+            cursor,
+            is_repeated,
+            ..stored
+        })
+    }
+}
+
+struct Call<'a> {
+    shared: &'a Shared,
+    name: &'a str,
+    mutation: &'a Arc<Mutation>,
+    bound: Vec<Row>,
+    /// The idempotency key and the digest of the request.
+    key: Option<(String, String)>,
+}
+
+impl Call<'_> {
+    async fn run_sql(&self, schema: Arc<Schema>) -> Result<Written, Fault> {
+        let (plan, mutation, head) = (
+            &self.mutation.plan,
+            self.mutation.clone(),
+            self.shared.head.clone(),
+        );
+        let render = move |results, txid| {
+            let records = records(
+                &schema,
+                &mutation,
+                results,
+                head.load(Ordering::Acquire) + 1,
+            );
+            encode(&Mutated {
+                txid: Some(txid),
+                records,
+                ..Mutated::default()
+            })
+        };
+        let write = Write {
+            key: self.key.clone(),
+            guard: self.guard(),
+            statements: plan
+                .steps
+                .iter()
+                .map(|it| plan.inputs.statement(&it.template, &self.bound))
+                .collect(),
+            render: Box::new(render),
+        };
+        self.shared
+            .database
+            .write(write)
+            .await
+            .map_err(|error| self.failed(&error))
+    }
+
+    /// The application's write and our receipt commit separately, so it receives the key too.
+    async fn run_action(
+        &self,
+        action: BoxFuture<Result<Option<Box<RawValue>>, Fault>>,
+    ) -> Result<Written, Fault> {
+        let (database, failed) = (&self.shared.database, |error| self.failed(&error));
+        let mut _running = None;
+        if let Some((key, _)) = &self.key {
+            let busy = || Fault::new(Code::IdempotencyKeyInProgress).retry_after(RETRY_SOON);
+            _running = Some(
+                self.shared
+                    .quota
+                    .acquire(format!("action {key}"), 1)
+                    .ok_or_else(busy)?,
+            );
+            if let Some(receipt) = database.receipt(key).await.map_err(failed)? {
+                return Ok(Written::Repeated(receipt));
+            }
+        }
+        if let Some(guard) = self.guard()
+            && database
+                .read(vec![guard])
+                .await
+                .map_err(failed)?
+                .results
+                .concat()
+                .is_empty()
+        {
+            return Ok(Written::Denied);
+        }
+        let result = action.await?;
+        let reported = result
+            .as_ref()
+            .and_then(|it| serde_json::from_str(it.get()).ok());
+        let response = encode(&Mutated {
+            result,
+            ..reported.unwrap_or_default()
+        });
+        if self.key.is_some() {
+            let stored = response.clone();
+            let render: Render = Box::new(move |_, _| stored.clone());
+            let write = Write {
+                key: self.key.clone(),
+                guard: None,
+                statements: Vec::new(),
+                render,
+            };
+            // The action has succeeded, and an error would make the caller repeat it.
+            if let Err(error) = database.write(write).await {
+                tracing::warn!(name = self.name, %error, "cannot store an action's idempotency key");
+            }
+        }
+        Ok(Written::Applied(response))
+    }
+
+    fn guard(&self) -> Option<Statement> {
+        let plan = &self.mutation.plan;
+        Some(plan.inputs.statement(plan.guard.as_ref()?, &self.bound))
+    }
+
+    fn failed(&self, error: &Error) -> Fault {
+        let plan = &self.mutation.plan;
+        let templates: Vec<_> = plan
+            .guard
+            .iter()
+            .chain(plan.steps.iter().map(|it| &it.template))
+            .collect();
+        fault::failed(
+            error,
+            Code::MutationFailed,
+            self.name,
+            &plan.inputs,
+            &templates,
+        )
+    }
+}
+
+/// Finds the mutation, converts the parameters and applies the gate.
+fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutation>, Fault> {
+    let (name, claims) = (&request.name, request.claims.members());
+    let mutation = match schema.mutations.get(name) {
+        Some(mutation) if mutation.plan.gate.admits(claims, None) => mutation,
+        None if schema.is_broken("mutations", name) => return Err(Code::MutationFailed.into()),
+        None if request.access.grants.is_dev() => return Err(fault::undeclared("mutations", name)),
+        _ => return Err(Code::NotPermitted.into()),
+    };
+    if mutation.action.is_none() {
+        mutation
+            .plan
+            .inputs
+            .check_names(&request.params)
+            .map_err(fault::unbound)?;
+    }
+    mutation
+        .plan
+        .inputs
+        .normalize(&mut request.params)
+        .map_err(fault::unbound)?;
+    match mutation.plan.gate.admits(claims, Some(&request.params)) {
+        true => Ok(mutation.clone()),
+        false => Err(Code::NotPermitted.into()),
+    }
+}
+
+/// Validates the events before the write, so that publishing them afterwards cannot fail.
+fn events<'a>(
+    mutation: &'a Mutation,
+    request: &MutationRequest,
+    body: &str,
+) -> Result<Vec<(ChannelScope, &'a str, Payload)>, Fault> {
+    let fill = |value: &str| match placeholder(value).map(|name| request.params.get(name)) {
+        None => value.to_owned(),
+        Some(Some(Json::String(text))) => text.clone(),
+        Some(other) => json!(other).to_string(),
+    };
+    let event = |(template, event): &'a (ChannelScope, String)| {
+        let params: Vec<_> = template
+            .params()
+            .map(|(name, value)| (name, fill(value)))
+            .collect();
+        let scope = ChannelScope::new(
+            template.name(),
+            params.iter().map(|(name, value)| (*name, &**value)),
+        );
+        let scope = scope.ok().filter(|scope| {
+            request
+                .channels
+                .iter()
+                .any(|it| it.hub.topic(scope).is_ok())
+        });
+        let scope = scope.ok_or_else(|| {
+            let names: Vec<_> = template
+                .params()
+                .filter_map(|(_, value)| placeholder(value))
+                .collect();
+            let detail = format!(
+                "`{}` is not valid for the channel `{}`",
+                names.join("` or `"),
+                template.name()
+            );
+            Fault::detailed(Code::BadParameter, detail)
+        })?;
+        let data = Payload::parse(body.as_bytes())
+            .map_err(|error| Fault::detailed(Code::TooLarge, error.to_string()))?;
+        Ok((scope, &**event, data))
+    };
+    mutation.publish.iter().map(event).collect()
+}
+
+fn records(
+    schema: &Schema,
+    mutation: &Mutation,
+    results: Vec<Vec<Row>>,
+    version: u64,
+) -> BTreeMap<String, Vec<KeyedRow>> {
+    let mut records = BTreeMap::<_, Vec<_>>::new();
+    for (step, rows) in mutation.plan.steps.iter().zip(results) {
+        let Some(returning) = &step.returning else {
+            continue;
+        };
+        let width =
+            returning.columns.len() + schema.capture.catalog.tables[returning.table].key.len();
+        // The width differs if `RETURNING *` meets a schema change that is not yet planned for.
+        for row in rows.iter().filter(|it| it.len() == width) {
+            let (mut json, key) = (Vec::new(), key_parts(&row[returning.columns.len()..]));
+            write_row(&returning.columns, row, &[], &mut json);
+            let row = serde_json::from_slice(&json)
+                .ok()
+                .filter(|_| !returning.is_delete);
+            records
+                .entry(schema.entity(returning.table))
+                .or_default()
+                .push(KeyedRow { key, version, row });
+        }
+    }
+    records
+}
+
+fn encode(response: &Mutated) -> String {
+    serde_json::to_string(response).expect("a response is plain data")
+}

@@ -1,0 +1,404 @@
+//! What the matcher and the readers of one result share.
+//!
+//! The matcher updates every output that a commit affects, then advances the head, then wakes the
+//! readers. A result that is not stale is therefore valid at the head without being touched.
+//!
+//! A cohort's reader receives every patch. A reader that is catching up gets one patch from its
+//! position to the present, so a slow subscriber holds no memory. Position 0 means "no rows yet".
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use database::Saved;
+use feed::{Notifier, Outlet, Token};
+use source::{Access, Batch, Fault, Item, Kind, ReadStatus, Reader, Since, Start};
+use tokio::sync::Notify;
+use wire::{Cursor, Epoch, GapReason, Seq};
+
+use crate::history::{History, Patch};
+use crate::record::{Record, digest};
+use crate::schema::Query;
+use crate::{frame, lock};
+
+/// A cohort that is further behind gets a snapshot.
+const QUEUE_BYTES_MAX: usize = 4 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Output {
+    state: Mutex<State>,
+    changed: Notify,
+}
+
+#[derive(Debug)]
+struct State {
+    head: Arc<AtomicU64>,
+    query: Arc<Query>,
+    epoch: Epoch,
+    history: History,
+    /// Where a stale result has stopped: at 0 before its first read.
+    stale_at: Option<u64>,
+    failure: Option<Box<Fault>>,
+    readers: BTreeMap<u32, Box<Slot>>,
+}
+
+#[derive(Debug)]
+struct Slot {
+    notifier: Notifier,
+    position: Cursor,
+    is_shared: bool,
+    /// True if `queue` has every patch after `position`.
+    is_following: bool,
+    queue: VecDeque<Queued>,
+    queue_bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Queued {
+    seq: u64,
+    data: Bytes,
+    is_grouped: bool,
+}
+
+/// A result that was read from the database.
+pub(crate) struct Loaded<'a> {
+    pub(crate) query: &'a Arc<Query>,
+    /// Identifies the database.
+    pub(crate) database: &'a str,
+    pub(crate) records: &'a [Arc<Record>],
+    pub(crate) seq: u64,
+    pub(crate) is_stale: bool,
+    /// The stored history and the position up to which it is complete.
+    pub(crate) saved: Option<(History, u64)>,
+}
+
+impl Output {
+    pub(crate) fn new(query: Arc<Query>, head: Arc<AtomicU64>) -> Self {
+        let state = State {
+            head,
+            query,
+            epoch: Epoch::from_random([0; 6]),
+            history: History::default(),
+            stale_at: Some(0),
+            failure: None,
+            readers: BTreeMap::new(),
+        };
+        Self {
+            state: Mutex::new(state),
+            changed: Notify::new(),
+        }
+    }
+
+    /// Applies a commit. Returns true if the rows changed.
+    pub(crate) fn update(&self, records: &[Arc<Record>], seq: u64, is_grouped: bool) -> bool {
+        let mut state = lock(&self.state);
+        let before = state.position();
+        let patch = state.history.update(records, seq);
+        state.enqueue(&patch, before, seq, is_grouped);
+        !patch.is_empty()
+    }
+
+    /// Applies a read. Cursors stay valid unless the definition or the database is another.
+    pub(crate) fn load(&self, loaded: Loaded<'_>) {
+        let (state, seq) = (&mut *lock(&self.state), loaded.seq);
+        let mut before = state.position();
+        if let Some((history, until)) = loaded.saved {
+            (state.history, before) = (history, until);
+            state.history.add_hole(until, seq);
+        }
+        let definition = digest((loaded.query.definition, loaded.database));
+        let continues = state.history.definition == definition && seq >= before;
+        let patch = continues.then(|| state.history.update(loaded.records, seq));
+        // One cursor must never stand for two different lists.
+        let patch = patch.filter(|patch| seq > before || patch.is_empty());
+        state.query = loaded.query.clone();
+        match patch.zip(Epoch::new(&state.history.epoch).ok()) {
+            Some((patch, epoch)) => {
+                state.epoch = epoch;
+                state.enqueue(&patch, before, seq, false);
+            }
+            None => {
+                state.epoch = new_epoch(loaded.database);
+                state.history = History::new(state.epoch.as_str(), definition, loaded.records, seq);
+                state
+                    .readers
+                    .values_mut()
+                    .for_each(|it| it.stop_following());
+            }
+        }
+        state.stale_at = loaded.is_stale.then_some(seq);
+    }
+
+    /// Stops the position, and returns it.
+    pub(crate) fn mark_stale(&self) -> u64 {
+        let mut state = lock(&self.state);
+        let position = state.position();
+        for slot in state.readers.values_mut().filter(|it| it.is_idle()) {
+            slot.position.seq = Seq::new(position);
+        }
+        *state.stale_at.insert(position)
+    }
+
+    pub(crate) fn fail(&self, fault: Fault) {
+        lock(&self.state).failure = Some(Box::new(fault));
+        self.wake();
+    }
+
+    pub(crate) fn wake(&self) {
+        lock(&self.state)
+            .readers
+            .values()
+            .for_each(|it| it.notifier.notify());
+        self.changed.notify_waiters();
+    }
+
+    /// Waits until the rows include every commit up to `seq`, which the head has reached.
+    pub(crate) async fn reached(&self, seq: u64) -> Result<(), Fault> {
+        loop {
+            let changed = self.changed.notified();
+            match &*lock(&self.state) {
+                State {
+                    failure: Some(fault),
+                    ..
+                } => return Err(Fault::clone(fault)),
+                state if state.stale_at.is_none_or(|at| at >= seq.max(1)) => return Ok(()),
+                _ => {}
+            }
+            changed.await;
+        }
+    }
+
+    pub(crate) fn snapshot(&self) -> Bytes {
+        let state = lock(&self.state);
+        frame::snapshot(&state.query, &state.history, state.position())
+    }
+
+    pub(crate) fn saved(&self, is_open: bool) -> Saved {
+        let state = lock(&self.state);
+        Saved {
+            data: state.history.encode(),
+            until: state.position(),
+            is_open,
+        }
+    }
+
+    /// Opens a subscriber's reader. Unless it resumes, its first item is a snapshot.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        since: &Since,
+        outlet: &Arc<Outlet>,
+    ) -> (OutputReader, Start) {
+        let mut state = lock(&self.state);
+        let seq = since.cursor().map_or(0, |it| it.seq.get());
+        let gap = match since {
+            Since::Malformed => Some(GapReason::Malformed),
+            _ if seq == 0 => None,
+            Since::After(cursor) if cursor.epoch != state.epoch => Some(GapReason::Epoch),
+            _ if seq > state.position() => Some(GapReason::Ahead),
+            _ => (!state.history.covers(seq)).then_some(GapReason::TooOld),
+        };
+        let is_resumed = seq > 0 && gap.is_none();
+        let cursor = state.cursor(if is_resumed { seq } else { 0 });
+        let reader = self.attach(&mut state, cursor.clone(), false, outlet);
+        (
+            reader,
+            Start {
+                cursor,
+                gap,
+                is_resumed,
+                snapshot: None,
+            },
+        )
+    }
+
+    /// Opens a cohort's reader at the current position.
+    pub(crate) fn open_shared(self: &Arc<Self>, outlet: &Arc<Outlet>) -> OutputReader {
+        let mut state = lock(&self.state);
+        let position = state.cursor(state.position());
+        self.attach(&mut state, position, true, outlet)
+    }
+
+    fn attach(
+        self: &Arc<Self>,
+        state: &mut State,
+        position: Cursor,
+        is_shared: bool,
+        outlet: &Arc<Outlet>,
+    ) -> OutputReader {
+        let notifier = Notifier::new(outlet);
+        let (id, token) = (
+            state.readers.last_key_value().map_or(0, |(id, _)| id + 1),
+            notifier.token(),
+        );
+        let is_following = is_shared && position.seq > Seq::ZERO;
+        let slot = Slot {
+            notifier,
+            position,
+            is_shared,
+            is_following,
+            queue: VecDeque::new(),
+            queue_bytes: 0,
+        };
+        state.readers.insert(id, Box::new(slot));
+        OutputReader {
+            output: self.clone(),
+            id,
+            token,
+        }
+    }
+}
+
+impl State {
+    fn position(&self) -> u64 {
+        self.stale_at.unwrap_or_else(|| {
+            self.head
+                .load(Ordering::Acquire)
+                .max(self.history.changed_at)
+        })
+    }
+
+    fn cursor(&self, seq: u64) -> Cursor {
+        Cursor::new(self.epoch.clone(), Seq::new(seq))
+    }
+
+    fn item(&self, kind: &'static str, seq: u64, data: Bytes) -> Item {
+        Item {
+            kind: Kind::Frame(kind),
+            cursor: self.cursor(seq),
+            data,
+            scope: 0,
+        }
+    }
+
+    fn enqueue(&mut self, patch: &Patch, before: u64, seq: u64, is_grouped: bool) {
+        let mut data = None;
+        let encode = || frame::patch(&self.query, self.epoch.as_str(), patch, seq, is_grouped);
+        for slot in self
+            .readers
+            .values_mut()
+            .filter(|it| it.is_following && !patch.is_empty())
+        {
+            if slot.queue_bytes > QUEUE_BYTES_MAX {
+                slot.stop_following();
+                continue;
+            }
+            if slot.is_idle() {
+                slot.position.seq = Seq::new(before);
+            }
+            let data = data.get_or_insert_with(encode).clone();
+            slot.queue_bytes += data.len();
+            slot.queue.push_back(Queued {
+                seq,
+                data,
+                is_grouped,
+            });
+        }
+    }
+
+    fn read(&self, slot: &mut Slot, batch: &mut Batch) -> ReadStatus {
+        // A patch beyond the head is part of a commit that other results are still applying.
+        let head = self
+            .stale_at
+            .unwrap_or_else(|| self.head.load(Ordering::Acquire));
+        while let Some(queued) = slot.queue.pop_front_if(|it| it.seq <= head) {
+            slot.queue_bytes -= queued.data.len();
+            slot.position.seq = Seq::new(queued.seq);
+            batch.is_grouped |= queued.is_grouped;
+            batch.push(self.item("patch", queued.seq, queued.data));
+            if batch.is_full() {
+                return ReadStatus::More;
+            }
+        }
+        if let Some(fault) = &self.failure {
+            return ReadStatus::Denied(fault.code);
+        }
+        if slot.position.epoch != self.epoch {
+            slot.position = self.cursor(0);
+            return ReadStatus::Gap(GapReason::Epoch, self.cursor(0));
+        }
+        let (from, to) = (slot.position.seq.get(), self.position());
+        if !slot.is_following && from < to {
+            // The members of a cohort are at different positions, so no one patch fits them all.
+            if slot.is_shared || !self.history.covers(from) {
+                batch.push(self.item(
+                    "snapshot",
+                    to,
+                    frame::snapshot(&self.query, &self.history, to),
+                ));
+            } else if from < self.history.changed_at {
+                let patch = frame::patch(
+                    &self.query,
+                    self.epoch.as_str(),
+                    &self.history.since(from),
+                    to,
+                    false,
+                );
+                batch.push(self.item("patch", to, patch));
+            }
+            (slot.position.seq, slot.is_following) = (Seq::new(to), slot.is_shared);
+        }
+        ReadStatus::Idle
+    }
+}
+
+impl Slot {
+    /// True if it is at the result's position.
+    fn is_idle(&self) -> bool {
+        self.is_following && self.queue.is_empty()
+    }
+
+    fn stop_following(&mut self) {
+        (self.is_following, self.queue, self.queue_bytes) = (false, VecDeque::new(), 0);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct OutputReader {
+    output: Arc<Output>,
+    id: u32,
+    token: Token,
+}
+
+impl OutputReader {
+    pub(crate) fn next(&self, batch: &mut Batch) -> ReadStatus {
+        let mut state = lock(&self.output.state);
+        let mut slot = state
+            .readers
+            .remove(&self.id)
+            .expect("a reader has a slot until it is dropped");
+        let status = state.read(&mut slot, batch);
+        state.readers.insert(self.id, slot);
+        status
+    }
+}
+
+impl Reader for OutputReader {
+    fn read(&mut self, _: &Access, batch: &mut Batch) -> ReadStatus {
+        self.next(batch)
+    }
+
+    fn position(&self) -> Cursor {
+        let state = lock(&self.output.state);
+        match &state.readers[&self.id] {
+            slot if slot.is_idle() => state.cursor(state.position()),
+            slot => slot.position.clone(),
+        }
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        vec![self.token]
+    }
+}
+
+impl Drop for OutputReader {
+    fn drop(&mut self) {
+        lock(&self.output.state).readers.remove(&self.id);
+    }
+}
+
+fn new_epoch(database: &str) -> Epoch {
+    let random = getrandom::u64().expect("the system provides random numbers");
+    Epoch::new(&format!("{database}.{:012x}", random >> 16))
+        .expect("hex digits and a dot are valid")
+}

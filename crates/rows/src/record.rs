@@ -1,0 +1,141 @@
+//! One row of a result, and its JSON form.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::io::Write;
+use std::sync::Arc;
+
+use database::{Row, Type, Value};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use sql::{OutputColumn, QueryPlan};
+
+/// JavaScript represents every integer up to here.
+const SAFE_INTEGER_MAX: u64 = 1 << 53;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    /// A JSON array of strings.
+    pub(crate) key: Box<str>,
+    /// Stands in for the visible values after a restart.
+    pub(crate) digest: u64,
+    /// Never stored.
+    #[serde(skip)]
+    pub(crate) values: Row,
+}
+
+impl Record {
+    pub(crate) fn new(values: Row, plan: &QueryPlan) -> Self {
+        Self {
+            key: key_json(plan.key.iter().map(|it| &values[*it])),
+            digest: digest(&values[..plan.columns.len()]),
+            values,
+        }
+    }
+
+    /// The records of a read. Repeated keys get a further part: `#2`, `#3` and so on.
+    pub(crate) fn list(rows: Vec<Row>, plan: &QueryPlan) -> Vec<Arc<Self>> {
+        let mut counts = HashMap::with_capacity(rows.len());
+        let record = |values| {
+            let mut record = Self::new(values, plan);
+            let count = counts
+                .entry(record.key.clone())
+                .and_modify(|it| *it += 1)
+                .or_insert(1);
+            if *count > 1 {
+                let number = Value::Text(format!("#{count}").into());
+                record.key = key_json(
+                    plan.key
+                        .iter()
+                        .map(|it| &record.values[*it])
+                        .chain([&number]),
+                );
+            }
+            Arc::new(record)
+        };
+        rows.into_iter().map(record).collect()
+    }
+}
+
+/// A hash that is the same in every run. If a later build computes another, resuming sends more.
+pub(crate) fn digest(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+}
+
+pub(crate) fn key_parts<'a>(values: impl IntoIterator<Item = &'a Value>) -> Vec<String> {
+    values.into_iter().map(text).collect()
+}
+
+fn key_json<'a>(values: impl Iterator<Item = &'a Value>) -> Box<str> {
+    serde_json::Value::from(key_parts(values))
+        .to_string()
+        .into()
+}
+
+/// Appends an object with the columns whose values differ from `old`, which may be empty.
+pub(crate) fn write_row(
+    columns: &[OutputColumn],
+    values: &[Value],
+    old: &[Value],
+    out: &mut Vec<u8>,
+) {
+    let changed = columns
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| old.get(*index) != values.get(*index));
+    write_list(b"{}", changed, out, |(index, column), out| {
+        write_json(&column.name, out);
+        out.push(b':');
+        write_value(&values[index], column.kind, out);
+    });
+}
+
+pub(crate) fn write_list<T>(
+    [open, close]: &[u8; 2],
+    items: impl IntoIterator<Item = T>,
+    out: &mut Vec<u8>,
+    mut write: impl FnMut(T, &mut Vec<u8>),
+) {
+    out.push(*open);
+    for (index, item) in items.into_iter().enumerate() {
+        out.extend((index > 0).then_some(b','));
+        write(item, out);
+    }
+    out.push(*close);
+}
+
+pub(crate) fn write_json(value: &impl Serialize, out: &mut impl Write) {
+    serde_json::to_writer(out, value).expect("plain data is written to memory");
+}
+
+fn write_value(value: &Value, kind: Type, out: &mut Vec<u8>) {
+    match (value, kind) {
+        (Value::Null, _) => write_json(&(), out),
+        (Value::Int(int @ (0 | 1)), Type::Bool) => write_json(&(*int == 1), out),
+        (Value::Int(int), _) if int.unsigned_abs() <= SAFE_INTEGER_MAX => write_json(int, out),
+        (Value::Float(float), _) if float.is_finite() => write_json(float, out),
+        // In valid JSON a line break is white space, and would end an NDJSON record.
+        (Value::Text(json), Type::Json) if serde_json::from_str::<IgnoredAny>(json).is_ok() => {
+            out.extend(json.bytes().filter(|it| !b"\r\n".contains(it)));
+        }
+        (Value::Text(text), _) => write_json(text, out),
+        _ => write_json(&text(value), out),
+    }
+}
+
+/// A value as Postgres prints it.
+fn text(value: &Value) -> String {
+    match value {
+        Value::Null | Value::Unchanged => String::new(),
+        Value::Int(int) => int.to_string(),
+        Value::Float(float) => float.to_string().replace("inf", "Infinity"),
+        Value::Text(text) => text.to_string(),
+        Value::Blob(blob) => {
+            let digits = blob.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            "\\x"
+                .chars()
+                .chain(digits.filter_map(|it| char::from_digit(it.into(), 16)))
+                .collect()
+        }
+    }
+}

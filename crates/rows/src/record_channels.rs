@@ -1,0 +1,279 @@
+//! Channels that carry records.
+//!
+//! While a topic has members, one live result per entity follows its rows, and a task publishes
+//! their patches on the topic. A member whose cursor is older than that task gets a gap.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use channels::{ChannelSource, Topic};
+use feed::Outlet;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use source::{
+    Access, Batch, BoxFuture, Client, Code, Decision, Fault, Opened, Principal, Publication,
+    ReadStatus, Reader, Recheck, Replacement, ShareKey, Since, Source, SourceStatus,
+    SubscribeOptions, Subscription,
+};
+use sql::Params;
+use tokio::time::interval;
+use wire::{Cursor, GapReason, Scope};
+
+use crate::mutation::KeyedRow;
+use crate::output::{Output, OutputReader};
+use crate::service::Rows;
+use crate::{fault, lock};
+
+/// The source of `channel:` scopes on a server with a database.
+#[derive(Clone, Debug)]
+pub struct RecordChannels {
+    rows: Rows,
+    channels: ChannelSource,
+    forwarders: Arc<Mutex<HashMap<String, Arc<Forwarder>>>>,
+}
+
+/// All records of one topic.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct TopicRecords {
+    /// The records, by entity.
+    records: BTreeMap<String, Vec<KeyedRow>>,
+    /// For each entity, the `version` up to which `records` frames are included.
+    versions: BTreeMap<String, u64>,
+}
+
+#[derive(Debug)]
+struct Forwarder {
+    /// Every change after this position of the channel is published.
+    since: Cursor,
+    failure: OnceLock<Code>,
+}
+
+impl RecordChannels {
+    /// Adds records to the channels that declare them.
+    pub fn new(rows: Rows, channels: ChannelSource) -> Self {
+        Self {
+            rows,
+            channels,
+            forwarders: Arc::default(),
+        }
+    }
+
+    /// Reads the records of a topic, for a caller who may join it.
+    pub async fn read(&self, topic: &Topic) -> Result<TopicRecords, Fault> {
+        #[derive(Deserialize)]
+        struct Reset {
+            r#type: String,
+            version: u64,
+            adopt: Vec<KeyedRow>,
+        }
+        let mut all = TopicRecords::default();
+        for output in self.outputs(topic).await? {
+            let reset: Reset =
+                serde_json::from_slice(&output.snapshot()).map_err(|_| Code::Internal)?;
+            all.versions.insert(reset.r#type.clone(), reset.version);
+            all.records.insert(reset.r#type, reset.adopt);
+        }
+        Ok(all)
+    }
+
+    fn entities(&self, channel: &str) -> Vec<String> {
+        let config = self.rows.0.config.borrow();
+        config
+            .channels
+            .get(channel)
+            .map(|it| it.records.clone())
+            .unwrap_or_default()
+    }
+
+    async fn outputs(&self, topic: &Topic) -> Result<Vec<Arc<Output>>, Fault> {
+        let (channel, stream) = (topic.declaration().name(), self.rows.0.stream()?);
+        let mut outputs = Vec::new();
+        for entity in self.entities(channel) {
+            let query = stream
+                .schema
+                .queries
+                .get(&format!("{channel}/{entity}"))
+                .ok_or(Code::QueryFailed)?;
+            let bound = query
+                .plan
+                .inputs
+                .bind(&Params::new(), topic.params())
+                .map_err(fault::unbound)?;
+            let acquired = self.rows.0.matcher(|it| it.acquire(query, bound))?;
+            outputs.push(self.rows.current(acquired).await?);
+        }
+        Ok(outputs)
+    }
+
+    async fn forwarder(&self, topic: Topic) -> Result<Arc<Forwarder>, Fault> {
+        let outputs = self.outputs(&topic).await?;
+        let mut forwarders = lock(&self.forwarders);
+        let forwarder = forwarders
+            .entry(topic.as_str().to_owned())
+            .or_insert_with(|| {
+                let outlet = Outlet::new();
+                let readers = outputs.iter().map(|it| it.open_shared(&outlet)).collect();
+                // An empty frame separates the cursors before this moment from those after it.
+                let empty =
+                    json!({ "op": "records", "type": "", "version": 0, "adopt": [], "remove": [] });
+                let since = self
+                    .channels
+                    .hub
+                    .publish_records(&topic, &empty.to_string());
+                tokio::spawn(self.clone().forward(topic, readers, outlet));
+                Arc::new(Forwarder {
+                    since,
+                    failure: OnceLock::new(),
+                })
+            });
+        Ok(forwarder.clone())
+    }
+
+    async fn forward(self, topic: Topic, readers: Vec<OutputReader>, outlet: Arc<Outlet>) {
+        let (mut checks, mut was_unused) = (
+            interval(self.rows.0.limits.linger.max(Duration::from_secs(1))),
+            false,
+        );
+        loop {
+            if let Err(code) = readers.iter().try_for_each(|it| self.drain(it, &topic)) {
+                let removed = lock(&self.forwarders).remove(topic.as_str());
+                return removed.iter().for_each(|it| _ = it.failure.set(code));
+            }
+            tokio::select! {
+                _ = std::future::poll_fn(|cx| outlet.poll_ready(cx)) => {}
+                _ = checks.tick() => {
+                    let mut forwarders = lock(&self.forwarders);
+                    let is_unused = Arc::strong_count(&forwarders[topic.as_str()]) == 1;
+                    if std::mem::replace(&mut was_unused, is_unused) && is_unused {
+                        forwarders.remove(topic.as_str());
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    fn drain(&self, reader: &OutputReader, topic: &Topic) -> Result<(), Code> {
+        loop {
+            let mut batch = Batch::default();
+            let status = reader.next(&mut batch);
+            for item in batch.iter() {
+                self.channels
+                    .hub
+                    .publish_records(topic, &String::from_utf8_lossy(&item.data));
+            }
+            match status {
+                ReadStatus::Idle => return Ok(()),
+                ReadStatus::Denied(code) => return Err(code),
+                // After a gap, the next frame has all records.
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Source for RecordChannels {
+    fn canonical(&self, scope: &str) -> Result<String, Fault> {
+        self.channels.canonical(scope)
+    }
+
+    fn authorize(
+        &self,
+        scopes: &[&str],
+        options: SubscribeOptions<'_>,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Arc<dyn Subscription>> {
+        let decision = self.channels.authorize(scopes, options, client, access)?;
+        let (this, topic) = match scopes[0].parse() {
+            Ok(Scope::Channel(it)) if !self.entities(it.name()).is_empty() => {
+                (self.clone(), self.channels.hub.topic(&it)?)
+            }
+            _ => return Ok(decision),
+        };
+        Ok(Box::pin(async move {
+            let inner = decision.await?;
+            Ok(Arc::new(Membership {
+                inner,
+                forwarder: this.forwarder(topic).await?,
+            }) as _)
+        }))
+    }
+
+    fn status(&self) -> SourceStatus {
+        self.channels.status()
+    }
+
+    fn publish(&self, event: Publication<'_>, principal: &Principal) -> Decision<Option<Cursor>> {
+        self.channels.publish(event, principal)
+    }
+}
+
+#[derive(Debug)]
+struct Membership {
+    inner: Arc<dyn Subscription>,
+    forwarder: Arc<Forwarder>,
+}
+
+impl Subscription for Membership {
+    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
+        let first = &self.forwarder.since;
+        let lacks_records = match since {
+            Since::Head => true,
+            Since::After(cursor) => cursor.epoch == first.epoch && cursor.seq < first.seq,
+            Since::Malformed => false,
+        };
+        let (reader, mut start) = self
+            .inner
+            .open(if lacks_records { &Since::Head } else { since }, outlet);
+        start.gap = start
+            .gap
+            .or_else(|| lacks_records.then_some(GapReason::TooOld));
+        (reader, start)
+    }
+
+    fn reauthorize(&self, access: &Access) -> Recheck {
+        match self.forwarder.failure.get() {
+            Some(code) => Recheck::End(*code),
+            None => self.inner.reauthorize(access),
+        }
+    }
+
+    fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
+        let (inner, forwarder) = (
+            self.inner.change_principal(principal, access)?,
+            self.forwarder.clone(),
+        );
+        Ok(inner.map(|inner| Arc::new(Self { inner, forwarder }) as _))
+    }
+
+    fn share_key(&self) -> ShareKey {
+        self.inner.share_key()
+    }
+
+    fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        self.inner.open_shared(outlet)
+    }
+
+    fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
+        self.inner.resume(after, outlet)
+    }
+
+    fn revalidate(&self) -> Option<BoxFuture<()>> {
+        self.inner.revalidate()
+    }
+
+    fn catch_up_url(&self) -> Option<String> {
+        self.inner.catch_up_url()
+    }
+
+    fn has_lease(&self) -> bool {
+        self.inner.has_lease()
+    }
+
+    fn renew_lease(&self) {
+        self.inner.renew_lease();
+    }
+}

@@ -1,0 +1,158 @@
+//! The I/O for results: reading stale ones, and storing and restoring their histories.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use database::{Error, ResumeId};
+use source::Code;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{interval, sleep, timeout};
+use tracing::warn;
+
+use crate::history::History;
+use crate::matcher::Job;
+use crate::shared::{RESTART_WAIT, Shared};
+use crate::{fault, lock};
+
+/// How long subscriptions outlast an unreachable database before they are told.
+const OUTAGE_GRACE: Duration = Duration::from_secs(15);
+
+/// How long they outlast an error that the next step of a migration may remove.
+const ERROR_GRACE: Duration = Duration::from_secs(2);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+const SAVE_PAUSE_MIN: Duration = Duration::from_millis(10);
+const SAVE_BYTES_PER_SECOND: f64 = 4e6;
+
+/// Runs the matcher's jobs and its periodic work.
+pub(crate) async fn run_jobs(shared: &Arc<Shared>) {
+    let (mut tasks, mut sweeps) = (JoinSet::new(), interval(SWEEP_INTERVAL));
+    loop {
+        tokio::select! {
+            () = shared.has_jobs.notified() => {
+                for job in shared.matcher(|it| std::mem::take(&mut it.jobs)) {
+                    tasks.spawn(refresh(shared.clone(), job));
+                }
+            }
+            Some(_) = tasks.join_next() => {}
+            _ = sweeps.tick() => {
+                shared.matcher(|it| it.sweep(Instant::now()));
+                let retained = shared.database.health().retained_wal_bytes;
+                shared.metrics.retained_wal.set(retained.cast_signed());
+            }
+        }
+    }
+}
+
+/// Reads a result until it is current, or ends its subscriptions with an error.
+async fn refresh(shared: Arc<Shared>, mut job: Job) {
+    let mut failing_since = None;
+    let error = loop {
+        let error = match read(&shared, &mut job).await {
+            Ok(None) => return,
+            // Under constant writes, a result uses at most half of a connection.
+            Ok(Some(duration)) => {
+                failing_since = None;
+                sleep(duration.max(REREAD_PAUSE_MIN)).await;
+                continue;
+            }
+            Err(error) => error,
+        };
+        let grace = match (&error, job.restore) {
+            (Error::Unavailable(_) | Error::SchemaChanged, Some(_)) => RESTART_WAIT,
+            (Error::Unavailable(_) | Error::SchemaChanged, None) => OUTAGE_GRACE,
+            (Error::Sql(_), None) => ERROR_GRACE,
+            _ => break error,
+        };
+        let Some(remaining) =
+            grace.checked_sub(failing_since.get_or_insert_with(Instant::now).elapsed())
+        else {
+            break error;
+        };
+        let _ = tokio::join!(shared.connected(remaining), sleep(RETRY_PAUSE));
+    };
+    let (name, plan) = (&job.query.name, &job.query.plan);
+    if let Some(output) = shared.matcher(|it| it.remove(job.id)) {
+        shared.metrics.failures.inc();
+        output.fail(fault::failed(
+            &error,
+            Code::QueryFailed,
+            name,
+            &plan.inputs,
+            &[&plan.select],
+        ));
+    }
+}
+
+/// Reads once. If the result is stale again already, returns how long that took.
+async fn read(shared: &Shared, job: &mut Job) -> Result<Option<Duration>, Error> {
+    let _share = job.query.reads.acquire().await;
+    let mut saved = restore(shared, job.restore).await;
+    let (_connection, began) = (shared.reads.acquire().await, Instant::now());
+    let Some(statements) = shared.matcher(|it| it.begin_read(job.id))? else {
+        return Ok(None);
+    };
+    let snapshot = shared.database.read(statements).await;
+    let is_stale = shared.matcher(|it| it.finish_read(job.id, snapshot, &mut saved))?;
+    job.restore = None;
+    Ok(is_stale.then(|| began.elapsed()))
+}
+
+async fn restore(shared: &Shared, id: Option<ResumeId>) -> Option<(History, u64)> {
+    let (id, store) = (id?, shared.store.clone());
+    let pending = shared.matcher(|it| it.unsaved.get(&id).cloned());
+    let load = move || {
+        let saved = pending
+            .map(|(it, _)| it.saved(false))
+            .or_else(|| store.load(&id).ok()?)?;
+        Some((History::decode(&saved.data)?, saved.until))
+    };
+    spawn_blocking(load).await.ok()?
+}
+
+/// Stores histories as they change, at a bounded rate. Delivery never waits for it.
+pub(crate) async fn run_saves(shared: &Arc<Shared>) {
+    loop {
+        // Heartbeats advance cursors too, so the watermark is stored even if no result changes.
+        let _ = timeout(Duration::from_secs(1), shared.has_unsaved.notified()).await;
+        let shared = shared.clone();
+        sleep(
+            spawn_blocking(move || save(&shared))
+                .await
+                .unwrap_or_default(),
+        )
+        .await;
+    }
+}
+
+/// Stores the changed histories, and returns the pause before the next call. Blocks.
+pub(crate) fn save(shared: &Shared) -> Duration {
+    let mut stored = lock(&shared.saved);
+    let (unsaved, watermark) =
+        shared.matcher(|it| (std::mem::take(&mut it.unsaved), it.watermark()));
+    if unsaved.is_empty() && watermark == *stored {
+        return Duration::ZERO;
+    }
+    let entries: Vec<_> = unsaved
+        .iter()
+        .map(|(id, (output, is_live))| (*id, Some(output.saved(*is_live))))
+        .collect();
+    if let Err(error) = shared.store.save(&entries, watermark) {
+        warn!(%error, "cannot store resume data; subscribers will get snapshots after a restart");
+        shared.matcher(|it| {
+            unsaved
+                .into_iter()
+                .for_each(|(id, old)| _ = it.unsaved.entry(id).or_insert(old))
+        });
+        return OUTAGE_GRACE;
+    }
+    *stored = watermark;
+    let bytes: usize = entries
+        .iter()
+        .flat_map(|(_, it)| it)
+        .map(|it| it.data.len())
+        .sum();
+    Duration::from_secs_f64(bytes as f64 / SAVE_BYTES_PER_SECOND).max(SAVE_PAUSE_MIN)
+}

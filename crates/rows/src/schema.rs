@@ -1,0 +1,428 @@
+//! The declarations, planned against one version of the database's schema.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use database::{Capture, Catalog, Database, Error, TableId, quote};
+use source::Access;
+use sql::{MutationPlan, Params, PlanError, Planner, QueryPlan};
+use tokio::sync::Semaphore;
+use wire::{ChannelScope, is_channel_name};
+
+use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
+use crate::record::digest;
+
+/// Every declaration that could be planned, and what is wrong with the others.
+#[derive(Debug)]
+pub struct Schema {
+    /// The declarations that cannot be used.
+    pub problems: Vec<Problem>,
+    /// What the change stream must cover.
+    pub capture: Capture,
+    /// A channel's records are the query `CHANNEL/ENTITY`, which no scope can name.
+    pub(crate) queries: BTreeMap<String, Arc<Query>>,
+    pub(crate) mutations: BTreeMap<String, Arc<Mutation>>,
+    entities: BTreeMap<TableId, String>,
+    /// The columns of each declared entity.
+    exposed: BTreeMap<TableId, Vec<usize>>,
+}
+
+/// What is wrong with the configuration key `section.name.key`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// `entities`, `queries`, `mutations` or `channels`.
+    pub section: &'static str,
+    /// The declaration's name.
+    pub name: String,
+    /// The key within the declaration.
+    pub key: &'static str,
+    /// The cause and the fix.
+    pub message: String,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}.{}.{}: {}",
+            self.section, self.name, self.key, self.message
+        )
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Query {
+    pub(crate) name: String,
+    /// The record type.
+    pub(crate) kind: String,
+    pub(crate) plan: QueryPlan,
+    pub(crate) catalog: Arc<Catalog>,
+    /// A digest of everything that gives the rows their meaning.
+    pub(crate) definition: u64,
+    pub(crate) is_channel: bool,
+    is_ad_hoc: bool,
+    /// Keeps one slow query from taking every connection.
+    pub(crate) reads: Semaphore,
+}
+
+impl Query {
+    /// False if no parameters give this caller access.
+    pub(crate) fn is_usable(&self, claims: &Params, access: &Access) -> bool {
+        let is_exposed = !self.is_channel && (!self.is_ad_hoc || access.grants.is_dev());
+        is_exposed && self.plan.gate.admits(claims, None)
+    }
+
+    pub(crate) const fn plan_name(&self) -> &'static str {
+        if self.plan.window.is_ok() {
+            "incremental"
+        } else {
+            "re-executed"
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Mutation {
+    pub(crate) plan: MutationPlan,
+    pub(crate) action: Option<http::Uri>,
+    /// Channels, whose values may be `{parameter}`, and event names.
+    pub(crate) publish: Vec<(ChannelScope, String)>,
+}
+
+impl Schema {
+    /// Plans `config`. Changes nothing in the database.
+    pub async fn load(
+        database: &dyn Database,
+        config: &Config,
+        limits: &Limits,
+    ) -> Result<Self, Error> {
+        let catalog = Arc::new(database.catalog().await?);
+        let capture = Capture {
+            names: names(config, &catalog),
+            catalog,
+            tables: BTreeSet::new(),
+            needs_receipts: !config.mutations.is_empty(),
+        };
+        let (problems, queries, mutations, entities, exposed) = Default::default();
+        let schema = Self {
+            problems,
+            capture,
+            queries,
+            mutations,
+            entities,
+            exposed,
+        };
+        let mut loader = Loader {
+            schema,
+            database,
+            config,
+            limits,
+        };
+        for (name, spec) in &config.entities {
+            let result = loader.entity(name, spec);
+            loader.report("entities", name, result)?;
+        }
+        for (name, spec) in &config.queries {
+            let result = loader.query(name, spec, false).await;
+            loader.report("queries", name, check_name(name).and(result))?;
+        }
+        for (name, spec) in &config.mutations {
+            let result = loader.mutation(name, spec).await;
+            loader.report("mutations", name, check_name(name).and(result))?;
+        }
+        for (name, spec) in &config.channels {
+            for entity in &spec.records {
+                let result = loader.records(name, &spec.params, entity).await;
+                loader.report(
+                    "channels",
+                    name,
+                    result.map_err(|error| error.at("records")),
+                )?;
+            }
+        }
+        Ok(loader.schema)
+    }
+
+    /// The record type of a table.
+    pub(crate) fn entity(&self, id: TableId) -> String {
+        let table = &self.capture.catalog.tables[id];
+        match self.entities.get(&id) {
+            Some(name) => name.clone(),
+            None if table.is_visible && self.declared(&table.name).is_none() => table.name.clone(),
+            None => format!("{}.{}", table.schema, table.name),
+        }
+    }
+
+    /// True if this declaration exists but could not be planned.
+    pub(crate) fn is_broken(&self, section: &str, name: &str) -> bool {
+        self.problems
+            .iter()
+            .any(|it| it.section == section && it.name == name)
+    }
+
+    fn declared(&self, entity: &str) -> Option<TableId> {
+        self.entities
+            .iter()
+            .find_map(|(id, name)| (name == entity).then_some(*id))
+    }
+}
+
+struct Loader<'a> {
+    schema: Schema,
+    database: &'a dyn Database,
+    config: &'a Config,
+    limits: &'a Limits,
+}
+
+impl Loader<'_> {
+    fn report(
+        &mut self,
+        section: &'static str,
+        name: &str,
+        result: Result<(), PlanError>,
+    ) -> Result<(), Error> {
+        match result {
+            Ok(()) => {}
+            Err(PlanError::Database(error)) => return Err(error),
+            Err(PlanError::Invalid(key, message)) => {
+                self.schema.problems.push(Problem {
+                    section,
+                    name: name.to_owned(),
+                    key,
+                    message,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn entity(&mut self, name: &str, spec: &EntitySpec) -> Result<(), PlanError> {
+        let (schema, invalid) = (&mut self.schema, PlanError::Invalid);
+        let id = sql::find_table(
+            &schema.capture.catalog,
+            spec.table.as_deref().unwrap_or(name),
+        );
+        let id = id.map_err(|message| invalid("table", message))?;
+        if let Some(other) = schema.entities.insert(id, name.to_owned()) {
+            return Err(invalid(
+                "table",
+                format!("the table is already the entity `{other}`; remove one"),
+            ));
+        }
+        let names: Vec<_> = schema.capture.catalog.tables[id]
+            .columns
+            .iter()
+            .map(|it| it.name.clone())
+            .collect();
+        let listed = spec.columns.as_ref().unwrap_or(&names);
+        let exposed = (0..names.len()).filter(|it| listed.contains(&names[*it]));
+        schema.exposed.insert(id, exposed.collect());
+        match listed.iter().find(|it| !names.contains(it)) {
+            Some(name) => Err(invalid(
+                "columns",
+                format!("unknown column `{name}`; use one of: {}", names.join(", ")),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    async fn query(
+        &mut self,
+        name: &str,
+        spec: &QuerySpec,
+        is_channel: bool,
+    ) -> Result<(), PlanError> {
+        let catalog = self.schema.capture.catalog.clone();
+        let planner = Planner::new(
+            self.database,
+            &catalog,
+            spec.max_limit.unwrap_or(self.limits.result_rows),
+        );
+        let plan = planner
+            .query(
+                &spec.sql,
+                policy(spec.policy.as_deref())?,
+                spec.key.as_deref(),
+            )
+            .await?;
+        let kind = plan
+            .record_table
+            .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
+        let columns: Vec<_> = plan
+            .columns
+            .iter()
+            .map(|it| (&it.name, it.kind as u8))
+            .collect();
+        self.schema.capture.tables.extend(plan.tables());
+        let query = Query {
+            name: name.to_owned(),
+            definition: digest((&spec.sql, &spec.policy, &kind, columns, &plan.key)),
+            kind,
+            plan,
+            catalog,
+            is_channel,
+            is_ad_hoc: spec.is_ad_hoc,
+            reads: Semaphore::new(self.limits.database.connections.div_ceil(2)),
+        };
+        self.schema.queries.insert(name.to_owned(), Arc::new(query));
+        Ok(())
+    }
+
+    async fn records(
+        &mut self,
+        channel: &str,
+        params: &[String],
+        entity: &str,
+    ) -> Result<(), PlanError> {
+        let catalog = &self.schema.capture.catalog;
+        let id = match self.config.entities.contains_key(entity) {
+            true => self
+                .schema
+                .declared(entity)
+                .ok_or("the entity's table does not exist")?,
+            false => sql::find_table(catalog, entity)?,
+        };
+        let table = &catalog.tables[id];
+        if table.key.is_empty() {
+            return Err(format!("`{}` needs a primary key", table.name).into());
+        }
+        let names = |it: &Vec<usize>| {
+            it.iter()
+                .map(|it| quote(&table.columns[*it].name))
+                .collect::<Vec<_>>()
+        };
+        let columns = self
+            .schema
+            .exposed
+            .get(&id)
+            .map_or_else(|| "*".to_owned(), |it| names(it).join(", "));
+        let mut sql = format!("SELECT {columns} FROM {} t WHERE true", table.sql_name());
+        for param in params {
+            if table.columns.iter().all(|it| it.name != *param) {
+                return Err(format!(
+                    "the parameter `{param}` must be a column of `{}`",
+                    table.name
+                )
+                .into());
+            }
+            sql += &format!(" AND t.{0} = :{0}", quote(param));
+        }
+        let spec = QuerySpec {
+            sql,
+            policy: Some("true".to_owned()),
+            ..QuerySpec::default()
+        };
+        self.query(&format!("{channel}/{entity}"), &spec, true)
+            .await
+    }
+
+    async fn mutation(&mut self, name: &str, spec: &MutationSpec) -> Result<(), PlanError> {
+        let statements = spec.sql.as_deref().unwrap_or_default();
+        if statements.is_empty() == spec.action.is_none() {
+            return Err("set exactly one of `sql` and `action`".into());
+        }
+        let action = spec.action.as_ref().map(|url| {
+            let url = url
+                .parse()
+                .ok()
+                .filter(|it: &http::Uri| matches!(it.scheme_str(), Some("http" | "https")));
+            url.ok_or_else(|| PlanError::from("expected an http:// or https:// URL").at("action"))
+        });
+        let planner = Planner::new(
+            self.database,
+            &self.schema.capture.catalog,
+            self.limits.result_rows,
+        );
+        let mut plan = planner
+            .mutation(
+                statements,
+                policy(spec.policy.as_deref())?,
+                &self.schema.exposed,
+            )
+            .await?;
+        let mut publish = Vec::new();
+        for spec in &spec.publish {
+            let scope = self
+                .channel(spec)
+                .map_err(|message| PlanError::Invalid("publish", message))?;
+            let params = scope.params().filter_map(|(_, value)| placeholder(value));
+            params.for_each(|name| plan.inputs.require(name));
+            publish.push((scope, spec.event.clone()));
+        }
+        let mutation = Mutation {
+            plan,
+            action: action.transpose()?,
+            publish,
+        };
+        self.schema
+            .mutations
+            .insert(name.to_owned(), Arc::new(mutation));
+        Ok(())
+    }
+
+    fn channel(
+        &self,
+        PublishSpec { channel, event }: &PublishSpec,
+    ) -> Result<ChannelScope, String> {
+        let scope: ChannelScope = channel
+            .parse()
+            .map_err(|_| "write the channel as `board?team_id={team}`")?;
+        let name = scope.name();
+        let spec = self
+            .config
+            .channels
+            .get(name)
+            .ok_or_else(|| format!("declare [channels.{name}]"))?;
+        if let Some(param) = spec.params.iter().find(|it| scope.param(it).is_none()) {
+            return Err(format!(
+                "give the channel's parameter, as in `{name}?{param}={{{param}}}`"
+            ));
+        }
+        match spec.events.contains(event) {
+            true => Ok(scope),
+            false => Err(format!("add \"{event}\" to `channels.{name}.events`")),
+        }
+    }
+}
+
+/// The name in `{name}`.
+pub(crate) fn placeholder(value: &str) -> Option<&str> {
+    value.strip_prefix('{')?.strip_suffix('}')
+}
+
+fn check_name(name: &str) -> Result<(), PlanError> {
+    let rule = "the name must be 1 to 64 letters, digits, `_` or `-`";
+    is_channel_name(name)
+        .then_some(())
+        .ok_or_else(|| rule.into())
+}
+
+fn policy(text: Option<&str>) -> Result<&str, PlanError> {
+    let missing = || PlanError::from("a policy is required; `policy = \"true\"` allows everyone");
+    text.filter(|it| !it.trim().is_empty())
+        .ok_or_else(|| missing().at("policy"))
+}
+
+/// Every name in `config` that may be a table's.
+fn names(config: &Config, catalog: &Catalog) -> BTreeSet<String> {
+    let entities = config
+        .entities
+        .iter()
+        .map(|(name, it)| it.table.as_ref().unwrap_or(name));
+    let tables = entities.chain(config.channels.values().flat_map(|it| &it.records));
+    let queries = config
+        .queries
+        .values()
+        .flat_map(|it| it.policy.iter().chain([&it.sql]));
+    let mutations = config
+        .mutations
+        .values()
+        .flat_map(|it| it.sql.iter().flatten().chain(&it.policy));
+    let mut names = BTreeSet::new();
+    for text in tables.clone().chain(queries).chain(mutations) {
+        sql::names(catalog, text, &mut names);
+    }
+    names.extend(tables.map(|it| it.to_ascii_lowercase()));
+    names
+}

@@ -1,0 +1,308 @@
+//! Follows the database, and serves results.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use auth::Claims;
+use bytes::Bytes;
+use database::{Commit, Database, Error, ResumeStore, Sink};
+use prometheus_client::registry::Registry;
+use source::{Access, Code, Fault};
+use sql::Planner;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use crate::config::{Config, Limits, QuerySpec};
+use crate::manifest::QueryInfo;
+use crate::matcher::{Matcher, Stream};
+use crate::metrics::Metrics;
+use crate::output::Output;
+use crate::record::digest;
+use crate::schema::{Query, Schema};
+use crate::scope::QueryScope;
+use crate::shared::{Shared, Status};
+use crate::{fault, refresh};
+
+const RECONNECT_MIN: Duration = Duration::from_millis(20);
+const RECONNECT_MAX: Duration = Duration::from_secs(2);
+
+/// Live queries and mutations on one database. It is the source of `query:` scopes.
+#[derive(Clone, Debug)]
+pub struct Rows(pub(crate) Arc<Shared>);
+
+impl Rows {
+    /// Does nothing until [`run`](Self::run) is called.
+    pub fn new(
+        database: Arc<dyn Database>,
+        store: Arc<dyn ResumeStore>,
+        config: Config,
+        limits: Limits,
+        registry: &mut Registry,
+    ) -> Self {
+        Self(Arc::new(Shared::new(
+            database,
+            store,
+            config,
+            limits,
+            Metrics::register(registry),
+        )))
+    }
+
+    /// Follows the database until the future is dropped.
+    pub async fn run(&self) {
+        tokio::join!(
+            self.follow(),
+            refresh::run_jobs(&self.0),
+            refresh::run_saves(&self.0)
+        );
+    }
+
+    /// The outcome of the first attempt to follow the database.
+    pub async fn started(&self) -> Result<(), Error> {
+        let outcome = |status: &Status| match status.stream {
+            Some(_) => Some(Ok(())),
+            None => status
+                .error
+                .clone()
+                .filter(|it| *it != Error::SchemaChanged)
+                .map(Err),
+        };
+        let mut status = self.0.status.subscribe();
+        let status = status.wait_for(|it| outcome(it).is_some()).await;
+        status.ok().and_then(|it| outcome(&it)).unwrap_or(Ok(()))
+    }
+
+    /// Why changes are not being delivered.
+    pub fn problem(&self) -> Option<String> {
+        let problem = match &*self.0.status.borrow() {
+            Status {
+                error: Some(error), ..
+            } => error.to_string(),
+            Status { stream: None, .. } => "connecting".to_owned(),
+            _ => return None,
+        };
+        self.0.database.health().waiting_for.or(Some(problem))
+    }
+
+    /// Stores what subscribers need in order to resume after a restart.
+    pub async fn save(&self) {
+        let shared = self.0.clone();
+        let _ = tokio::task::spawn_blocking(move || refresh::save(&shared)).await;
+    }
+
+    /// The queries that a caller with `claims` may be able to use.
+    pub fn list(&self, claims: &Claims, access: &Access) -> Result<Vec<QueryInfo>, Fault> {
+        let stream = self.0.stream()?;
+        let is_usable = |it: &&Arc<Query>| it.is_usable(claims.members(), access);
+        Ok(stream
+            .schema
+            .queries
+            .values()
+            .filter(is_usable)
+            .map(|it| QueryInfo::of(it))
+            .collect())
+    }
+
+    /// Returns a snapshot, as JSON, that includes every earlier commit.
+    pub async fn get(
+        &self,
+        name: &str,
+        params: &[(&str, &str)],
+        claims: &Claims,
+        access: &Access,
+    ) -> Result<Bytes, Fault> {
+        let acquired = self.acquire(
+            &QueryScope::new(name, params.iter().copied())?,
+            claims,
+            access,
+        )?;
+        Ok(self.current(acquired).await?.snapshot())
+    }
+
+    /// Declares a query without a policy, for as long as the server is in development mode.
+    pub async fn declare(&self, sql: &str) -> Result<QueryInfo, Fault> {
+        let (shared, name) = (&self.0, format!("sql-{:016x}", digest(sql)));
+        let catalog = shared
+            .database
+            .catalog()
+            .await
+            .map_err(|_| fault::unavailable())?;
+        let planner = Planner::new(&*shared.database, &catalog, shared.limits.result_rows);
+        let planned = planner.query(sql, "true", None).await;
+        planned.map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
+        let spec = QuerySpec {
+            sql: sql.to_owned(),
+            policy: Some("true".to_owned()),
+            is_ad_hoc: true,
+            ..QuerySpec::default()
+        };
+        shared
+            .config
+            .send_if_modified(|it| it.queries.insert(name.clone(), spec).is_none());
+        let find = |it: &Status| {
+            Some(QueryInfo::of(
+                it.stream.as_ref()?.schema.queries.get(&name)?,
+            ))
+        };
+        let mut status = shared.status.subscribe();
+        let started = timeout(
+            shared.limits.database.timeout,
+            status.wait_for(|it| find(it).is_some()),
+        )
+        .await;
+        started.ok().and_then(|it| find(&*it.ok()?)).ok_or_else(|| {
+            // Its tables may be the reason why the stream does not start.
+            shared.config.send_modify(|it| _ = it.queries.remove(&name));
+            Fault::detailed(
+                Code::DatabaseUnavailable,
+                self.problem().unwrap_or_default(),
+            )
+        })
+    }
+
+    /// Authorises a query. Returns its result, and true if that is new.
+    pub(crate) fn acquire(
+        &self,
+        scope: &QueryScope,
+        claims: &Claims,
+        access: &Access,
+    ) -> Result<(Arc<Output>, bool), Fault> {
+        let (schema, claims) = (&self.0.stream()?.schema, claims.members());
+        let query = match schema.queries.get(&scope.name) {
+            Some(query) if query.is_usable(claims, access) => query,
+            None if schema.is_broken("queries", &scope.name) => {
+                return Err(Code::QueryFailed.into());
+            }
+            None if access.grants.is_dev() => {
+                return Err(fault::undeclared("queries", &scope.name));
+            }
+            _ => return Err(Code::NotPermitted.into()),
+        };
+        let inputs = &query.plan.inputs;
+        let mut params =
+            inputs.parse_url(scope.params.iter().map(|(name, text)| (&**name, &**text)));
+        inputs.check_names(&params).map_err(fault::unbound)?;
+        inputs.normalize(&mut params).map_err(fault::unbound)?;
+        if !query.plan.gate.admits(claims, Some(&params)) {
+            return Err(Code::NotPermitted.into());
+        }
+        let bound = inputs.bind(claims, &params).map_err(fault::unbound)?;
+        self.0.matcher(|it| it.acquire(query, bound))
+    }
+
+    /// Waits until an acquired result includes every earlier commit.
+    pub(crate) async fn current(
+        &self,
+        (output, is_new): (Arc<Output>, bool),
+    ) -> Result<Arc<Output>, Fault> {
+        let mut seq = 0;
+        if !is_new {
+            // In a task, because others wait for it even if this future is no longer polled.
+            let shared = self.0.clone();
+            seq = tokio::spawn(async move { shared.sync().await })
+                .await
+                .map_err(|_| Code::Internal)??;
+        }
+        output.reached(seq).await?;
+        Ok(output)
+    }
+
+    async fn follow(&self) {
+        let (shared, mut pause) = (&self.0, RECONNECT_MIN);
+        let mut configs = shared.config.subscribe();
+        loop {
+            let (config, began) = (configs.borrow_and_update().clone(), Instant::now());
+            let error = tokio::select! {
+                error = self.stream(&config) => error,
+                _ = configs.changed() => Error::SchemaChanged,
+            };
+            shared.metrics.connected.set(0);
+            shared.metrics.interruptions.inc();
+            if error == Error::SchemaChanged || began.elapsed() > RECONNECT_MAX {
+                pause = RECONNECT_MIN;
+            }
+            shared.status.send_modify(|status| {
+                match &error {
+                    _ if status.stream.is_none() || status.error.as_ref() == Some(&error) => {}
+                    Error::SchemaChanged => info!("the schema changed; planning queries again"),
+                    _ => warn!(%error, "the database change stream stopped; reconnecting"),
+                }
+                status.error = Some(error);
+            });
+            sleep(pause).await;
+            pause = RECONNECT_MAX.min(2 * pause);
+        }
+    }
+
+    async fn stream(&self, config: &Config) -> Error {
+        let shared = self.0.clone();
+        let schema = match Schema::load(&*shared.database, config, &shared.limits).await {
+            Ok(schema) => Arc::new(schema),
+            Err(error) => return error,
+        };
+        let sink = StopOnDrop(Arc::new(StreamSink {
+            shared,
+            schema,
+            is_stopped: AtomicBool::new(false),
+        }));
+        self.0
+            .database
+            .follow(sink.0.schema.capture.clone(), sink.0.clone())
+            .await
+    }
+}
+
+struct StreamSink {
+    shared: Arc<Shared>,
+    schema: Arc<Schema>,
+    /// An engine's thread may outlive its stream. Accessed only while the matcher is locked.
+    is_stopped: AtomicBool,
+}
+
+impl Sink for StreamSink {
+    fn start(&self, history: &str, seq: u64) {
+        let database = format!("{:012x}", digest(history) >> 16);
+        let stream = Arc::new(Stream {
+            schema: self.schema.clone(),
+            database,
+        });
+        self.unless_stopped(|matcher| {
+            matcher.start(stream.clone(), seq);
+            self.shared.metrics.connected.set(1);
+            self.shared.status.send_replace(Status {
+                stream: Some(stream),
+                error: None,
+            });
+        });
+        info!(
+            tables = self.schema.capture.tables.len(),
+            "following the database"
+        );
+        for problem in &self.schema.problems {
+            warn!("disabled until the database schema changes: {problem}");
+        }
+    }
+
+    fn commit(&self, commit: Commit) {
+        self.unless_stopped(|matcher| matcher.commit(commit));
+    }
+}
+
+impl StreamSink {
+    fn unless_stopped(&self, run: impl FnOnce(&mut Matcher)) {
+        self.shared
+            .matcher(|it| (!self.is_stopped.load(Ordering::Relaxed)).then(|| run(it)));
+    }
+}
+
+struct StopOnDrop(Arc<StreamSink>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.unless_stopped(|matcher| {
+            self.0.is_stopped.store(true, Ordering::Relaxed);
+            matcher.stop();
+        });
+    }
+}

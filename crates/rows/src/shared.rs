@@ -1,0 +1,131 @@
+//! The state that the service's tasks share.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use database::{Database, Error, ResumeStore};
+use source::Fault;
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::config::{Config, Limits};
+use crate::matcher::{Matcher, Stream};
+use crate::metrics::Metrics;
+use crate::quota::Quota;
+use crate::{fault, lock};
+
+/// How long a request waits for a broken stream to start again.
+pub(crate) const RESTART_WAIT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Default)]
+pub(crate) struct Status {
+    /// The current stream or, during an outage, the last.
+    pub(crate) stream: Option<Arc<Stream>>,
+    /// Why it is not running.
+    pub(crate) error: Option<Error>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) database: Arc<dyn Database>,
+    pub(crate) store: Arc<dyn ResumeStore>,
+    pub(crate) config: watch::Sender<Config>,
+    pub(crate) limits: Limits,
+    pub(crate) metrics: Metrics,
+    pub(crate) status: watch::Sender<Status>,
+    pub(crate) head: Arc<AtomicU64>,
+    pub(crate) reads: Semaphore,
+    /// Subscriptions by user and tenant, and running actions by idempotency key.
+    pub(crate) quota: Quota,
+    pub(crate) has_jobs: Notify,
+    pub(crate) has_unsaved: Notify,
+    /// The stored watermark, locked while saving.
+    pub(crate) saved: Mutex<u64>,
+    matcher: Mutex<Matcher>,
+    /// When the last sync began, and its position.
+    synced: tokio::sync::Mutex<Option<(Instant, u64)>>,
+}
+
+impl Shared {
+    pub(crate) fn new(
+        database: Arc<dyn Database>,
+        store: Arc<dyn ResumeStore>,
+        config: Config,
+        limits: Limits,
+        metrics: Metrics,
+    ) -> Self {
+        let matcher = Matcher::new(limits.clone(), metrics.clone());
+        Self {
+            database,
+            store,
+            config: watch::Sender::new(config),
+            reads: Semaphore::new(limits.database.connections),
+            limits,
+            metrics,
+            status: watch::Sender::default(),
+            head: matcher.head.clone(),
+            quota: Quota::default(),
+            has_jobs: Notify::new(),
+            has_unsaved: Notify::new(),
+            saved: Mutex::default(),
+            matcher: Mutex::new(matcher),
+            synced: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Uses the matcher, and wakes the tasks that it has left work for.
+    pub(crate) fn matcher<T>(&self, run: impl FnOnce(&mut Matcher) -> T) -> T {
+        let mut matcher = lock(&self.matcher);
+        let result = run(&mut matcher);
+        if !matcher.jobs.is_empty() {
+            self.has_jobs.notify_one();
+        }
+        if !matcher.unsaved.is_empty() {
+            self.has_unsaved.notify_one();
+        }
+        result
+    }
+
+    pub(crate) fn stream(&self) -> Result<Arc<Stream>, Fault> {
+        self.status
+            .borrow()
+            .stream
+            .clone()
+            .ok_or_else(fault::unavailable)
+    }
+
+    /// Waits up to `limit` for the stream to run.
+    pub(crate) async fn connected(&self, limit: Duration) -> Result<(), Fault> {
+        let mut status = self.status.subscribe();
+        let running = status.wait_for(|it| it.error.is_none());
+        timeout(limit, running)
+            .await
+            .map(drop)
+            .map_err(|_| fault::unavailable())
+    }
+
+    /// Returns a position that the head has reached, and that follows every earlier commit.
+    /// Concurrent callers share one round trip.
+    pub(crate) async fn sync(&self) -> Result<u64, Fault> {
+        let asked = Instant::now();
+        let attempts = async {
+            loop {
+                self.connected(RESTART_WAIT).await?;
+                let (mut synced, now) = (self.synced.lock().await, Instant::now());
+                match *synced {
+                    Some((began, seq)) if began > asked => return Ok(seq),
+                    _ if self.status.borrow().error.is_some() => {}
+                    _ => match self.database.sync().await {
+                        Ok(seq) => return Ok(synced.insert((now, seq)).1),
+                        Err(_) => sleep(Duration::from_millis(20)).await,
+                    },
+                }
+            }
+        };
+        let limit = self.limits.database.timeout + RESTART_WAIT;
+        timeout(limit, attempts)
+            .await
+            .map_err(|_| fault::unavailable())?
+    }
+}

@@ -1,0 +1,137 @@
+//! Live queries as a source: `query:` scopes.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use auth::Claims;
+use feed::Outlet;
+use serde_json::json;
+use source::{
+    Access, Client, Code, Decision, Fault, Opened, Principal, Reader, Recheck, Replacement,
+    ShareKey, Since, Source, SourceStatus, SubscribeOptions, Subscription,
+};
+use wire::{Cursor, Epoch, Seq};
+
+use crate::output::Output;
+use crate::quota::Permit;
+use crate::scope::QueryScope;
+use crate::service::Rows;
+use crate::shared::Shared;
+
+impl Source for Rows {
+    fn canonical(&self, scope: &str) -> Result<String, Fault> {
+        Ok(QueryScope::parse(scope)?.to_string())
+    }
+
+    fn authorize(
+        &self,
+        scopes: &[&str],
+        _: SubscribeOptions<'_>,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Arc<dyn Subscription>> {
+        let [scope] = scopes else {
+            return Err(Fault::detailed(Code::ManyFeeds, "one query per stream"));
+        };
+        let (scope, claims) = (QueryScope::parse(scope)?, &client.principal.claims);
+        let permits = permits(&self.0, claims, &[])?;
+        let (acquired, rows) = (self.acquire(&scope, claims, access)?, self.clone());
+        Ok(Box::pin(async move {
+            let (output, scope) = (rows.current(acquired).await?, scope.to_string().into());
+            Ok(Arc::new(QuerySubscription {
+                rows,
+                scope,
+                output,
+                permits,
+            }) as _)
+        }))
+    }
+
+    fn status(&self) -> SourceStatus {
+        let (metrics, head) = (&self.0.metrics, self.0.head.load(Ordering::Acquire));
+        let epoch = self
+            .0
+            .stream()
+            .ok()
+            .and_then(|it| Epoch::new(&it.database).ok());
+        SourceStatus {
+            name: "queries",
+            cursor: Cursor::new(
+                epoch.unwrap_or_else(|| Epoch::from_random([0; 6])),
+                Seq::new(head),
+            ),
+            changes: metrics.changes.get(),
+            gaps: metrics.gaps.get(),
+            details: json!({
+                "connected": metrics.connected.get() == 1,
+                "results": metrics.results.get(),
+                "reads": metrics.reads.get(),
+                "retained_wal_bytes": metrics.retained_wal.get(),
+            }),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct QuerySubscription {
+    rows: Rows,
+    scope: Arc<str>,
+    output: Arc<Output>,
+    permits: Vec<Arc<Permit>>,
+}
+
+impl Subscription for QuerySubscription {
+    fn share_key(&self) -> ShareKey {
+        // The cohort's reader keeps the output alive, so its address stays unique.
+        ShareKey::new([self.scope.clone()], Arc::as_ptr(&self.output).addr())
+    }
+
+    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
+        let (reader, start) = self.output.open(since, outlet);
+        self.rows.0.metrics.gaps.inc_by(start.gap.is_some().into());
+        (Box::new(reader), start)
+    }
+
+    fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        Box::new(self.output.open_shared(outlet))
+    }
+
+    /// The policy is part of the result, and the transport checks the token.
+    fn reauthorize(&self, _: &Access) -> Recheck {
+        Recheck::Keep
+    }
+
+    fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
+        let (rows, scope) = (self.rows.clone(), self.scope.clone());
+        let permits = permits(&rows.0, &principal.claims, &self.permits)?;
+        let (output, _) = rows.acquire(&QueryScope::parse(&scope)?, &principal.claims, access)?;
+        Ok(Some(Arc::new(Self {
+            rows,
+            scope,
+            output,
+            permits,
+        })))
+    }
+}
+
+/// Counts a subscription against the caller's user and tenant, reusing the permits in `held`.
+fn permits(
+    shared: &Shared,
+    claims: &Claims,
+    held: &[Arc<Permit>],
+) -> Result<Vec<Arc<Permit>>, Fault> {
+    let limits = &shared.limits;
+    let quotas = [
+        ("user", "sub", limits.per_user),
+        ("tenant", &limits.tenant_claim, limits.per_tenant),
+    ];
+    let acquire = |(kind, claim, max): (&str, &str, usize)| {
+        let name = format!("{kind} {}", claims.members().get(claim)?);
+        let held = held.iter().find(|it| it.name == name).cloned();
+        let permit = held.or_else(|| shared.quota.acquire(name, max).map(Arc::new));
+        let detail =
+            || format!("at most {max} live queries per {kind} (`limits.queries.per_{kind}`)");
+        Some(permit.ok_or_else(|| Fault::detailed(Code::SubscriptionLimit, detail())))
+    };
+    quotas.into_iter().filter_map(acquire).collect()
+}

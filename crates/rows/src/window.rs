@@ -1,0 +1,157 @@
+//! The first rows of an incremental query, updated from changed rows alone.
+//!
+//! A window holds every matching row up to its edge. It starts with spare rows beyond the LIMIT,
+//! so that a row that leaves is replaced without a read.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use database::{Change, Row, Value};
+use sql::{Bindings, QueryPlan, Undecidable, WindowPlan};
+
+use crate::config::Limits;
+use crate::index::{Id, Index};
+use crate::record::Record;
+
+#[derive(Debug)]
+pub(crate) struct Window {
+    id: Id,
+    limit: usize,
+    records: Vec<Arc<Record>>,
+    /// The hashed key of each record.
+    keys: Vec<u64>,
+    /// Rows that sort after it are unknown. `None` if the window has all rows.
+    edge: Option<Arc<Record>>,
+    bytes: usize,
+    pub(crate) subqueries: Box<[Row]>,
+}
+
+impl Window {
+    /// How many rows to read for `limit`.
+    pub(crate) fn capacity(limit: usize, limits: &Limits) -> usize {
+        limit
+            .saturating_add((limit / 2).clamp(4, 32))
+            .min(limits.result_rows + 1)
+    }
+
+    pub(crate) fn new(id: Id, limit: usize, subqueries: Box<[Row]>) -> Self {
+        Self {
+            id,
+            limit,
+            records: Vec::new(),
+            keys: Vec::new(),
+            edge: None,
+            bytes: 0,
+            subqueries,
+        }
+    }
+
+    /// Takes the records of a read.
+    pub(crate) fn fill(
+        &mut self,
+        records: &[Arc<Record>],
+        plans: (&QueryPlan, &WindowPlan),
+        limits: &Limits,
+        index: &mut Index,
+    ) {
+        self.edge = records.get(Self::capacity(self.limit, limits) - 1).cloned();
+        self.records.reserve_exact(records.len());
+        self.keys.reserve_exact(records.len());
+        for (at, record) in records.iter().enumerate() {
+            self.insert(at, record.clone(), plans, index);
+        }
+    }
+
+    pub(crate) fn visible(&self) -> &[Arc<Record>] {
+        &self.records[..self.limit.min(self.records.len())]
+    }
+
+    /// Applies one change of its table. Returns true if the window changed.
+    pub(crate) fn apply(
+        &mut self,
+        change: &Change,
+        plans @ (query, plan): (&QueryPlan, &WindowPlan),
+        inputs: &[Row],
+        index: &mut Index,
+    ) -> Result<bool, Undecidable> {
+        let key = change.old_key.as_ref().map(|it| index.key(plan.table, it));
+        let key = key.filter(|it| index.held.contains(*it, self.id));
+        let at = key.and_then(|key| self.keys.iter().position(|it| *it == key));
+        let old = at.map(|at| self.remove(at, index));
+        let Some(mut row) = change.row.as_deref().map(Cow::Borrowed) else {
+            return Ok(old.is_some());
+        };
+        for (column, value) in old
+            .iter()
+            .flat_map(|old| plan.columns.iter().zip(&old.values))
+        {
+            if row[*column] == Value::Unchanged {
+                row.to_mut()[*column] = value.clone();
+            }
+        }
+        if !plan.predicate.matches(
+            &row,
+            Bindings {
+                inputs,
+                subqueries: &self.subqueries,
+            },
+        )? {
+            return Ok(old.is_some());
+        }
+        let values: Row = plan.columns.iter().map(|it| row[*it].clone()).collect();
+        if values.contains(&Value::Unchanged) {
+            return Err(Undecidable);
+        }
+        let precedes = |it: &Arc<Record>| plan.compare(&it.values, &values).is_lt();
+        if self.edge.as_ref().is_some_and(precedes) {
+            return Ok(old.is_some());
+        }
+        // Most updates leave the order alone, and then need no search.
+        let stayed = at.filter(|_| old.is_some_and(|it| plan.compare(&it.values, &values).is_eq()));
+        let at = stayed.unwrap_or_else(|| self.records.partition_point(precedes));
+        self.insert(at, Arc::new(Record::new(values, query)), plans, index);
+        Ok(true)
+    }
+
+    /// Ends a commit. Fails if rows are missing or a limit is exceeded.
+    pub(crate) fn settle(&mut self, limits: &Limits, index: &mut Index) -> Result<(), Undecidable> {
+        while self.records.len() > Self::capacity(self.limit, limits) {
+            self.remove(self.records.len() - 1, index);
+            self.edge = self.records.last().cloned();
+        }
+        let is_short = self.edge.is_some() && self.records.len() < self.limit;
+        let is_large =
+            self.visible().len() > limits.result_rows || self.bytes > limits.database.result_bytes;
+        if is_short || is_large {
+            Err(Undecidable)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn unregister(self, index: &mut Index) {
+        self.keys
+            .into_iter()
+            .for_each(|key| index.held.remove(key, self.id));
+    }
+
+    fn insert(
+        &mut self,
+        at: usize,
+        record: Arc<Record>,
+        (query, plan): (&QueryPlan, &WindowPlan),
+        index: &mut Index,
+    ) {
+        let key = index.key(plan.table, query.key.iter().map(|it| &record.values[*it]));
+        index.held.insert(key, self.id);
+        self.bytes += Value::bytes(&record.values);
+        self.keys.insert(at, key);
+        self.records.insert(at, record);
+    }
+
+    fn remove(&mut self, at: usize, index: &mut Index) -> Arc<Record> {
+        index.held.remove(self.keys.remove(at), self.id);
+        self.bytes -= Value::bytes(&self.records[at].values);
+        self.records.remove(at)
+    }
+}

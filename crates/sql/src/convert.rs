@@ -1,0 +1,103 @@
+//! Converts parameters and claims from JSON to the types that the database expects.
+
+use database::{Dialect, Type, Value};
+use serde_json::Value as Json;
+
+/// Reads a parameter from a URL, where everything is text.
+pub(crate) fn from_url(text: &str, kind: Type, is_list: bool) -> Json {
+    match (serde_json::from_str(text), kind) {
+        (Ok(list @ Json::Array(_)), _) if is_list || kind == Type::Array => list,
+        _ if is_list => {
+            let items = text.split_terminator(',');
+            items.map(|item| from_url(item, kind, false)).collect()
+        }
+        (Ok(json), Type::Json) => json,
+        (Ok(Json::Number(number)), Type::Any) if number.to_string() == text => number.into(),
+        (Ok(Json::Bool(truth)), Type::Any) => truth.into(),
+        _ => text.into(),
+    }
+}
+
+/// Converts `json` to `kind`, or returns what was expected.
+pub(crate) fn to_value(json: &Json, kind: Type, dialect: Dialect) -> Result<Value, &'static str> {
+    let text = match json {
+        Json::Null => return Ok(Value::Null),
+        Json::String(text) if kind != Type::Json => text.clone(),
+        Json::Array(_) if kind == Type::Array => array_literal(json),
+        _ => json.to_string(),
+    };
+    let boolean = || match &*text.to_ascii_lowercase() {
+        "true" | "1" => Some(Value::Int(1)),
+        "false" | "0" => Some(Value::Int(0)),
+        _ => None,
+    };
+    let int = || text.parse().ok().map(Value::Int);
+    let float = || {
+        text.parse()
+            .ok()
+            .filter(|it: &f64| it.is_finite())
+            .map(Value::Float)
+    };
+    match (kind, json) {
+        (Type::Bool, _) | (Type::Any, Json::Bool(_)) => boolean().ok_or("true or false"),
+        // SQLite schemas often declare booleans as INTEGER.
+        (Type::Int, _) if dialect == Dialect::Sqlite => int().or_else(boolean).ok_or("an integer"),
+        (Type::Int, _) => int().ok_or("an integer"),
+        (Type::Float, _) => float().ok_or("a number"),
+        (Type::Any, Json::Number(_)) => int().or_else(float).ok_or("a number"),
+        (Type::Uuid, _) => uuid(&text).ok_or("a UUID"),
+        _ if text.contains('\0') => Err("text without NUL characters"),
+        (Type::Json | Type::Array | Type::Any, _) | (_, Json::String(_) | Json::Number(_)) => {
+            Ok(text.as_str().into())
+        }
+        _ => Err("a string"),
+    }
+}
+
+/// The converted value, as policies see it.
+pub(crate) fn to_json(value: &Value, kind: Type) -> Json {
+    match value {
+        Value::Int(int) if kind == Type::Bool => (*int != 0).into(),
+        Value::Int(int) => (*int).into(),
+        Value::Float(float) => (*float).into(),
+        Value::Text(text) => (&**text).into(),
+        Value::Null | Value::Blob(_) | Value::Unchanged => Json::Null,
+    }
+}
+
+/// A list as one parameter.
+pub(crate) fn list(values: &[Value], dialect: Dialect) -> Value {
+    let json: Json = values.iter().map(|it| to_json(it, Type::Any)).collect();
+    Value::Text(match dialect {
+        Dialect::Sqlite => json.to_string().into(),
+        Dialect::Postgres => array_literal(&json).into(),
+    })
+}
+
+/// Quotes a string as both Postgres arrays and policies expect.
+pub(crate) fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+fn array_literal(json: &Json) -> String {
+    match json {
+        Json::Null => "NULL".to_owned(),
+        Json::Array(items) => {
+            let items: Vec<_> = items.iter().map(array_literal).collect();
+            format!("{{{}}}", items.join(","))
+        }
+        Json::String(text) => quoted(text),
+        other => quoted(&other.to_string()),
+    }
+}
+
+/// Spells a UUID as Postgres prints it.
+fn uuid(text: &str) -> Option<Value> {
+    let mut digits = text.replace('-', "").to_ascii_lowercase();
+    (digits.len() == 32 && digits.bytes().all(|it| it.is_ascii_hexdigit())).then(|| {
+        for at in [20, 16, 12, 8] {
+            digits.insert(at, '-');
+        }
+        digits.as_str().into()
+    })
+}

@@ -1,0 +1,47 @@
+//! Why a declaration cannot be planned.
+
+/// A declaration that cannot be planned.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// The value of this configuration key is wrong. The message names the fix.
+    #[error("{1}")]
+    Invalid(&'static str, String),
+    /// The database did not respond.
+    #[error(transparent)]
+    Database(database::Error),
+}
+
+impl PlanError {
+    /// Attributes the error to `key`.
+    #[must_use]
+    pub fn at(self, key: &'static str) -> Self {
+        match self {
+            Self::Invalid(_, message) => Self::Invalid(key, message),
+            other => other,
+        }
+    }
+}
+
+impl From<String> for PlanError {
+    fn from(message: String) -> Self {
+        Self::Invalid("sql", message)
+    }
+}
+
+impl From<&str> for PlanError {
+    fn from(message: &str) -> Self {
+        message.to_owned().into()
+    }
+}
+
+/// Suggests the name that is closest to `wrong`, or lists some.
+pub(crate) fn suggest<'a>(wrong: &str, names: impl IntoIterator<Item = &'a str>) -> String {
+    let names: Vec<_> = names.into_iter().collect();
+    let distance = |name: &str| strsim::osa_distance(&name.to_lowercase(), &wrong.to_lowercase());
+    match names.iter().min_by_key(|name| distance(name)) {
+        Some(name) if distance(name) == 0 => format!("write \"{name}\", with the quotes"),
+        Some(name) if distance(name) <= 2 => format!("did you mean `{name}`?"),
+        Some(_) => format!("use one of: {}", names[..names.len().min(30)].join(", ")),
+        None => "the database has none; run its migrations first".to_owned(),
+    }
+}

@@ -1,0 +1,223 @@
+//! Parses declared SQL, with `:name`, `params.name` and `claims.name` replaced by inputs.
+
+use std::collections::BTreeSet;
+
+use database::{Catalog, Dialect, TableId};
+use sqlparser::ast::{Expr, Statement};
+use sqlparser::dialect::{self, PostgreSqlDialect, SQLiteDialect};
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+
+use crate::input::{Inputs, MARK, Source};
+use crate::relation;
+
+/// Bounds the depth of a syntax tree, which is printed and visited recursively.
+const TOKENS_MAX: usize = 8_000;
+
+/// The tables and views that `text` may refer to, directly or through views, in lower case.
+pub fn names(catalog: &Catalog, text: &str, names: &mut BTreeSet<String>) {
+    for token in tokenize(text, catalog.dialect).unwrap_or_default() {
+        let Token::Word(word) = token.token else {
+            continue;
+        };
+        let name = word.value.replace("\"\"", "\"").to_ascii_lowercase();
+        if names.insert(name.clone()) {
+            let tables = catalog
+                .tables
+                .iter()
+                .filter(|it| it.name.eq_ignore_ascii_case(&name));
+            for view in tables.filter_map(|it| it.view.as_ref()) {
+                self::names(catalog, view, names);
+            }
+        }
+    }
+}
+
+/// Finds a table by its exact name, or by its name in SQL.
+pub fn find_table(catalog: &Catalog, name: &str) -> Result<TableId, String> {
+    let exact = catalog
+        .tables
+        .iter()
+        .position(|it| it.is_visible && it.name == name);
+    exact.map(Ok).unwrap_or_else(|| {
+        let tokens = tokenize(name, catalog.dialect)?;
+        relation::find(
+            catalog,
+            &parse(tokens, catalog.dialect, |it| it.parse_object_name(false))?,
+        )
+    })
+}
+
+pub(crate) fn statement(
+    text: &str,
+    catalog: &Catalog,
+    inputs: &mut Inputs,
+) -> Result<Statement, String> {
+    parse(
+        with_inputs(text, catalog, inputs)?,
+        catalog.dialect,
+        Parser::parse_statement,
+    )
+}
+
+pub(crate) fn view(text: &str, dialect: Dialect) -> Result<Statement, String> {
+    parse(tokenize(text, dialect)?, dialect, Parser::parse_statement)
+}
+
+/// Parses a policy as SQL. `contains` becomes `<=>`, which has the precedence of a comparison.
+pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Result<Expr, String> {
+    let mut tokens = with_inputs(text, catalog, inputs)?;
+    for index in 1..tokens.len() {
+        let Token::Word(word) = &tokens[index].token else {
+            continue;
+        };
+        tokens[index].token = match (&tokens[index - 1].token, word.quote_style) {
+            (Token::Placeholder(_), None) if word.value.eq_ignore_ascii_case("contains") => {
+                Token::Spaceship
+            }
+            (Token::DoubleEq | Token::Neq | Token::Spaceship, Some('"')) => {
+                Token::SingleQuotedString(word.value.replace('\'', "''"))
+            }
+            _ => continue,
+        };
+    }
+    parse(tokens, catalog.dialect, Parser::parse_expr)
+}
+
+fn with_inputs(
+    text: &str,
+    catalog: &Catalog,
+    inputs: &mut Inputs,
+) -> Result<Vec<TokenWithSpan>, String> {
+    let (tokens, spans): (Vec<_>, Vec<_>) = tokenize(text, catalog.dialect)?
+        .into_iter()
+        .map(|it| (it.token, it.span))
+        .unzip();
+    let (mut out, mut at) = (Vec::new(), 0);
+    while at < tokens.len() {
+        let (token, len) = match input(&tokens[at..], catalog)? {
+            Some((source, len)) => (Token::Placeholder(inputs.add(source)), len),
+            None => (tokens[at].clone(), 1),
+        };
+        out.push(TokenWithSpan::new(token, spans[at]));
+        at += len;
+    }
+    Ok(out)
+}
+
+/// The input that `tokens` begin with, and how many of them it takes.
+fn input(tokens: &[Token], catalog: &Catalog) -> Result<Option<(Source, usize)>, String> {
+    let root = match tokens {
+        [Token::Colon, Token::Word(name), ..] => {
+            return Ok(Some((Source::Param(name.value.clone()), 2)));
+        }
+        [Token::Placeholder(text), ..] => {
+            return Err(format!(
+                "`{text}` is not supported; name the parameter, as in `:team`"
+            ));
+        }
+        // sqlparser would print it with an extra quote.
+        [Token::SingleQuotedString(text), ..] if text.contains("\\'") => {
+            return Err(format!(
+                "split '{text}' with `||` between the backslash and the quote"
+            ));
+        }
+        [Token::Word(word), ..] if word.quote_style.is_none() => word.value.to_ascii_lowercase(),
+        _ => return Ok(None),
+    };
+    if root != "claims" && root != "params" {
+        return Ok(None);
+    }
+    let tables = catalog
+        .tables
+        .iter()
+        .filter(|it| it.name.eq_ignore_ascii_case(&root));
+    let is_column = |name| {
+        tables
+            .clone()
+            .flat_map(|it| &it.columns)
+            .any(|it| it.name == name)
+    };
+    let (mut path, mut len) = (Vec::new(), 1);
+    loop {
+        let (name, step) = match &tokens[len..] {
+            [Token::Period, Token::Word(name), ..] if len == 1 && is_column(&*name.value) => {
+                return Err(format!(
+                    "`{root}.{name}` is ambiguous; write `\"{root}\".{name}` for the column, or \
+                     `{root}[\"{name}\"]` for the caller's value"
+                ));
+            }
+            [Token::Period, Token::Word(name), ..] => (&*name.value, 2),
+            [Token::LBracket, Token::Word(name), Token::RBracket, ..] => (&*name.value, 3),
+            [
+                Token::LBracket,
+                Token::SingleQuotedString(name),
+                Token::RBracket,
+                ..,
+            ] => (&**name, 3),
+            // Brackets quote an identifier in SQLite.
+            [Token::Word(name), ..] if name.quote_style == Some('[') => {
+                (name.value.trim_matches(['"', '\'']), 1)
+            }
+            _ => break,
+        };
+        path.push(name.to_owned());
+        len += step;
+    }
+    match (&*root, &path[..]) {
+        (_, []) => Ok(None),
+        ("claims", _) => Ok(Some((Source::Claim(path), len))),
+        (_, [name]) => Ok(Some((Source::Param(name.clone()), len))),
+        _ => Err(format!(
+            "pass `params.{}` as a parameter of its own",
+            path.join(".")
+        )),
+    }
+}
+
+fn tokenize(text: &str, dialect: Dialect) -> Result<Vec<TokenWithSpan>, String> {
+    let mut tokenizer = Tokenizer::new(grammar(dialect), text).with_unescape(false);
+    let mut tokens = tokenizer
+        .tokenize_with_location()
+        .map_err(|error| format!("syntax error: {error}"))?;
+    tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
+    if tokens.len() > TOKENS_MAX || tokens.iter().any(|it| it.to_string().contains(MARK)) {
+        return Err(format!(
+            "SQL must have at most {TOKENS_MAX} tokens and no NUL character"
+        ));
+    }
+    Ok(tokens)
+}
+
+fn parse<T>(
+    tokens: Vec<TokenWithSpan>,
+    dialect: Dialect,
+    rule: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
+) -> Result<T, String> {
+    let mut parser = Parser::new(grammar(dialect)).with_tokens_with_locations(tokens);
+    let parsed = rule(&mut parser).and_then(|parsed| {
+        let expected = match parser.consume_token(&Token::SemiColon) {
+            true => "one statement per string",
+            false => "the end",
+        };
+        match parser.peek_token() {
+            next if next.token == Token::EOF => Ok(parsed),
+            next => parser.expected(expected, next),
+        }
+    });
+    parsed.map_err(|error| {
+        let message = error.to_string().replace("sql parser", "syntax");
+        message
+            .split(MARK)
+            .step_by(2)
+            .collect::<Vec<_>>()
+            .join("a parameter")
+    })
+}
+
+fn grammar(dialect: Dialect) -> &'static dyn dialect::Dialect {
+    match dialect {
+        Dialect::Sqlite => &SQLiteDialect {},
+        Dialect::Postgres => &PostgreSqlDialect {},
+    }
+}
