@@ -9,7 +9,6 @@
 //! listening connection must not send it, because a pooler does deliver a client's own.
 
 mod payload;
-mod tls;
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -18,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use client::Backoff;
 use holds::{Hub, PublishError};
+use postgres::tls::{Secured, Tls};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::sync::{Notify, mpsc};
@@ -26,8 +26,7 @@ use tokio_postgres::{AsyncMessage, Client, Config, Connection, Socket};
 use tracing::{info, warn};
 
 use crate::admin::{self, Status};
-use crate::config::Settings;
-use tls::{Secured, Tls};
+use crate::config::{NotifyRoot, Settings};
 
 /// Where Postgres listens if nothing else is said.
 const PORT: u16 = 5432;
@@ -80,7 +79,12 @@ impl Notices {
             .application_name("tidings")
             .keepalives_idle(KEEPALIVE);
         let port = database.get_ports().first().copied();
-        let tls = Tls::new(settings.holds.notify_root.as_ref(), port.unwrap_or(PORT))?;
+        let tls = match &settings.holds.notify_root {
+            None => Tls::default(),
+            Some(NotifyRoot::System) => Tls::with_system_roots(port.unwrap_or(PORT)),
+            Some(NotifyRoot::File(path)) => Tls::with_roots(path)
+                .with_context(|| format!("holds.notify_root: {}", path.display()))?,
+        };
         let malformed = Counter::default();
         let mut registry = admin::lock(registry);
         let holds = registry.sub_registry_with_prefix("tidings_holds");
