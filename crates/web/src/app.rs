@@ -1,28 +1,45 @@
 //! The state that the API's handlers use.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use channels::ChannelSource;
 use fanout::Fanout;
 use idempotency::Keys;
+use rows::{RecordChannels, Rows};
+use source::{Code, Fault};
 use tidings_http::Context;
 use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
+
+use crate::auth_client::HttpClient;
 
 pub(crate) type Call = tidings_http::call::Call<App>;
 pub(crate) type Route = tidings_http::route::Route<App>;
 
 #[derive(Debug)]
 pub(crate) struct App {
+    /// Calls the actions of mutations.
+    pub(crate) actions: OnceLock<HttpClient>,
     pub(crate) channels: Option<ChannelSource>,
     pub(crate) context: Arc<Context>,
     pub(crate) documents: documents::Service,
     pub(crate) fanout: Arc<Fanout>,
     pub(crate) holds: Option<holds::Hub>,
     pub(crate) keys: Keys,
+    pub(crate) record_channels: Option<RecordChannels>,
+    pub(crate) rows: Option<Rows>,
     pub(crate) routes: Vec<&'static Route>,
     /// Limits the open status streams.
     pub(crate) viewers: Arc<Semaphore>,
+}
+
+impl App {
+    pub(crate) fn rows(&self) -> Result<&Rows, Fault> {
+        let detail = "this server has no database (`database.url`)";
+        self.rows
+            .as_ref()
+            .ok_or_else(|| Fault::detailed(Code::NotFound, detail))
+    }
 }
 
 impl Routed for App {

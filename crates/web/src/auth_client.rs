@@ -78,10 +78,22 @@ impl Environment for ChannelEnvironment {
     }
 }
 
+pub(crate) type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+
+/// A client for the application's endpoints. Reads the system's root certificates.
+pub(crate) fn http_client() -> HttpClient {
+    let connector = HttpsConnectorBuilder::new()
+        .with_tls_config(proxy::system_tls())
+        .https_or_http()
+        .enable_http1()
+        .build();
+    Client::builder(TokioExecutor::new()).build(connector)
+}
+
 /// Asks back ends.
 struct AuthClient {
     /// Made when it is first needed: the roots of the system are read for it.
-    client: OnceLock<Client<HttpsConnector<HttpConnector>, Full<Bytes>>>,
+    client: OnceLock<HttpClient>,
     turns: Semaphore,
     /// The turns of each back end, by its host and port; declarations bound their number.
     own_turns: Mutex<HashMap<String, Arc<Semaphore>>>,
@@ -106,7 +118,7 @@ enum Undecided {
 }
 
 /// An error with its causes: the library's own text leaves them out.
-fn chain(error: &dyn std::error::Error) -> String {
+pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
 }
@@ -203,7 +215,12 @@ impl AuthClient {
         let own_turns = self.turns_of(request.uri());
         let _own_turn = own_turns.acquire().await.ok();
         let _turn = self.turns.acquire().await.ok();
-        let status = self.client().request(request).await?.status();
+        let status = self
+            .client
+            .get_or_init(http_client)
+            .request(request)
+            .await?
+            .status();
         match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
                 Ok(Verdict::Denied)
@@ -224,17 +241,6 @@ impl AuthClient {
             .entry(back_end.to_owned())
             .or_insert_with(of_new)
             .clone()
-    }
-
-    fn client(&self) -> &Client<HttpsConnector<HttpConnector>, Full<Bytes>> {
-        self.client.get_or_init(|| {
-            let connector = HttpsConnectorBuilder::new()
-                .with_tls_config(proxy::system_tls())
-                .https_or_http()
-                .enable_http1()
-                .build();
-            Client::builder(TokioExecutor::new()).build(connector)
-        })
     }
 
     fn answers(&self) -> MutexGuard<'_, HashMap<Asked, (Verdict, Instant)>> {

@@ -71,6 +71,30 @@ pub(crate) const ROUTES: &[Route] = &[
         handler: |call| Box::pin(roster(call)),
         ..Route::BLANK
     },
+    Route {
+        template: "/v1/channels/{name}/records",
+        id: "readRecords",
+        summary: "List a channel's records",
+        about: "Pass the channel's parameters in the query string.",
+        parameters: &[NAME],
+        open_query: true,
+        answers: &[Reply {
+            status: 200,
+            about: "The records.",
+            content: &[Content::of::<rows::TopicRecords>()],
+            headers: &[],
+        }],
+        errors: &[
+            Code::DatabaseUnavailable,
+            Code::NotFound,
+            Code::NotPermitted,
+            Code::PolicyUndecided,
+            Code::QueryFailed,
+            Code::ResultTooLarge,
+        ],
+        handler: |call| Box::pin(records(call)),
+        ..Route::BLANK
+    },
 ];
 
 #[derive(Deserialize, JsonSchema)]
@@ -138,6 +162,23 @@ async fn roster(call: Call) -> Result<Answer, Fault> {
     let mut body = Vec::new();
     with_scope(&roster.to_json(), topic.as_str(), &mut body);
     Ok(answer::typed(StatusCode::OK, JSON, body).into())
+}
+
+/// Unlike the roster, rows are read only by the channel's policy, whatever the token can publish.
+async fn records(call: Call) -> Result<Answer, Fault> {
+    let (channels, scope) = place(&call)?;
+    let decision = channels
+        .hub
+        .decide(Right::Join, &scope, &call.principal.claims)?;
+    channels
+        .hub
+        .permit(channels.verdict(decision, &call.principal).await)?;
+    let source = call.app.record_channels.as_ref().ok_or(Code::NotFound)?;
+    Ok(answer::json(
+        StatusCode::OK,
+        &source.read(&channels.hub.topic(&scope)?).await?,
+    )
+    .into())
 }
 
 /// The channel that a request names, declared or not.

@@ -1,14 +1,19 @@
 //! The one table of routes.
 
 use crate::app::Route;
-use crate::{channel, documents, holds, openapi, socket, status, watch, whoami};
+use crate::{
+    channel, documents, explorer, holds, mutations, openapi, queries, socket, status, watch, whoami,
+};
 
 /// The rows by the noun they are about.
 const TABLES: &[&[Route]] = &[
     channel::ROUTES,
     documents::ROUTES,
+    explorer::ROUTES,
     holds::ROUTES,
+    mutations::ROUTES,
     openapi::ROUTES,
+    queries::ROUTES,
     socket::ROUTES,
     status::ROUTES,
     watch::ROUTES,

@@ -6,7 +6,7 @@
 //! second order to leave changes nothing.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -19,6 +19,7 @@ use hold_proxy::{Front, HoldProxy, Publisher, serve_front, serve_publish};
 use idempotency::{Keys, KeysError};
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
+use rows::{RecordChannels, Rows};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -152,14 +153,28 @@ impl WebServer {
         registry: &mut Registry,
         extend: impl FnOnce(&mut Sources),
     ) -> Result<Self, BindError> {
-        config.limits.check()?;
-        let app = Arc::new(assemble(
-            config.clone(),
-            store,
-            authority,
-            registry,
-            extend,
-        )?);
+        Self::listen(
+            assemble(config.clone(), store, authority, registry, None, extend)?,
+            config,
+        )
+    }
+
+    /// Like [`bind`](Self::bind), with live queries and mutations. The caller runs `rows`.
+    pub fn bind_with_rows(
+        config: Config,
+        store: FileStore,
+        authority: Authority,
+        registry: &mut Registry,
+        rows: Option<Rows>,
+    ) -> Result<Self, BindError> {
+        Self::listen(
+            assemble(config.clone(), store, authority, registry, rows, |_| {})?,
+            config,
+        )
+    }
+
+    fn listen(app: App, config: Config) -> Result<Self, BindError> {
+        let app = Arc::new(app);
         let (context, fanout) = (app.context.clone(), app.fanout.clone());
         let api = Listener::bind(
             config.addr,
@@ -344,8 +359,10 @@ fn assemble(
     store: FileStore,
     authority: Authority,
     registry: &mut Registry,
+    rows: Option<Rows>,
     extend: impl FnOnce(&mut Sources),
 ) -> Result<App, BindError> {
+    config.limits.check()?;
     let (store, streams, limits) = (Arc::new(store), config.streams, config.limits);
     let documents = Service::new(store.clone(), authority.clone());
     let keys = Keys::open(
@@ -375,25 +392,34 @@ fn assemble(
 
     let mut sources = Sources::default();
     sources.register("doc", Arc::new(DocumentSource(store)));
-    match &channels {
-        Some(channels) => sources.register("channel", Arc::new(channels.clone())),
-        None => sources.disable("channel", Refusal::NotPermitted.into()),
+    let both = rows.clone().zip(channels.clone());
+    let record_channels = both.map(|(rows, channels)| RecordChannels::new(rows, channels));
+    match (&record_channels, &channels) {
+        (Some(channels), _) => sources.register("channel", Arc::new(channels.clone())),
+        (_, Some(channels)) => sources.register("channel", Arc::new(channels.clone())),
+        _ => sources.disable("channel", Refusal::NotPermitted.into()),
     }
     match &streams.holds {
         Some(hub) => sources.register("hold", Arc::new(hub.clone())),
         None => sources.disable("hold", Code::NotFound.into()),
+    }
+    if let Some(rows) = &rows {
+        sources.register("query", Arc::new(rows.clone()));
     }
     extend(&mut sources);
 
     let fanout = Fanout::start(context.clone(), sources, registry);
     fanout.set_build(streams.build.as_deref());
     Ok(App {
+        actions: OnceLock::new(),
         channels,
         context,
         documents,
         fanout,
         holds: streams.holds,
         keys,
+        record_channels,
+        rows,
         routes: routes::all(),
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
     })

@@ -6,7 +6,7 @@ use auth::Operation;
 use documents::{Action, Outcome, Precondition, ServiceError, WriteRequest, Written};
 use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use hyper::{Response, StatusCode};
-use idempotency::{Digest, KeyError, StoredResponse};
+use idempotency::{KeyError, StoredResponse};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, Body, JSON};
 use tidings_http::limits::Limit;
@@ -20,11 +20,7 @@ use super::error::fault;
 use super::read::{CURSOR, VERSION};
 use super::{json, tags, target};
 use crate::app::Call;
-
-const KEY: HeaderName = HeaderName::from_static("idempotency-key");
-const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
-/// The longest key.
-const KEY_LEN_MAX: usize = 255;
+use crate::idempotency_key::{self, REPLAYED};
 
 /// Handles POST, whose query selects the action.
 pub(super) async fn change(call: Call) -> Result<Answer, Fault> {
@@ -69,7 +65,7 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
             if_none_match: etags(call.headers(), &IF_NONE_MATCH),
         },
     };
-    let key = key(&call)?;
+    let key = idempotency_key::digest(&call)?;
     let permits = (call.turn().await?, upload.place);
     let (service, keys) = (call.app.documents.clone(), call.app.keys.clone());
     let caller = call.principal.caller.clone();
@@ -95,31 +91,6 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
     }
     let (response, replayed) = result.map_err(fault)?;
     Ok(reply(response, replayed).into())
-}
-
-/// The digest of the key that was sent, if one was. Keys of one caller say nothing to another.
-fn key(call: &Call) -> Result<Option<Digest>, Fault> {
-    let mut fields = call.headers().get_all(KEY).iter();
-    let Some(field) = fields.next() else {
-        return Ok(None);
-    };
-    let text = field.to_str().ok().filter(|text| {
-        (1..=KEY_LEN_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
-    });
-    let (Some(text), None) = (text, fields.next()) else {
-        return Err(Code::BadIdempotencyKey.into());
-    };
-    let grants = call.app.documents.authority().current();
-    // A renewed web token is the same caller.
-    let owner = match (
-        grants.label(&call.principal.caller, jiff::Timestamp::now()),
-        call.principal.claims.subject(),
-    ) {
-        (Some(label), _) => format!("token {label}"),
-        (None, Some(subject)) => format!("subject {subject}"),
-        (None, None) => String::new(),
-    };
-    Ok(Some(idempotency::key_digest(&owner, text)))
 }
 
 pub(crate) fn render_written(path: &DocPath, written: &Written) -> StoredResponse {

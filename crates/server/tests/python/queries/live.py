@@ -1,0 +1,204 @@
+"""A server on a real database, and a strict client for its live queries."""
+
+import base64
+import hmac
+import json
+import os
+import re
+import sqlite3
+import subprocess
+import time
+import uuid
+
+import httpx
+import psycopg
+from waiting import PATIENCE_S, wait_for, wait_or_kill
+from websockets.sync.client import connect
+
+SECRET = "a secret that signs the tokens of these tests"
+BASE = f"""
+[auth]
+jwt_secret = "{SECRET}"
+[limits.web]
+rate_per_second = 0
+frames_per_second = 100000
+frames_burst = 100000
+[mutations.nothing]
+sql = "select 1"
+policy = "true"
+"""
+
+
+def token(**claims):
+    def encode(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+    parts = [{"alg": "HS256"}, {"exp": int(time.time()) + 3600, **claims}]
+    signed = b".".join(encode(json.dumps(part).encode()) for part in parts)
+    return (signed + b"." + encode(hmac.digest(SECRET.encode(), signed, "sha256"))).decode()
+
+
+def seq(cursor):
+    return int(cursor.split(":")[1])
+
+
+class App:
+    """The application's own connection to an empty database, and Tidings beside it."""
+
+    def __init__(self, folder, postgres):
+        self.folder, self.is_postgres, self.process = folder, bool(postgres), None
+        self.database = f"sqlite:{folder}/app.db"
+        if postgres:
+            name = f"test_{uuid.uuid4().hex}"
+            postgres.ask(f"create database {name}")
+            self.database = postgres.url.removesuffix("postgres") + name
+        self.db = self.connect()
+
+    def connect(self):
+        if self.is_postgres:
+            return psycopg.connect(self.database, autocommit=True, prepare_threshold=None)
+        return sqlite3.connect(self.folder / "app.db", PATIENCE_S, isolation_level=None)
+
+    def sql(self, script):
+        (self.db.execute if self.is_postgres else self.db.executescript)(script)
+
+    def select(self, sql):
+        result = self.db.execute(sql)
+        names = [column[0] for column in result.description]
+        return [dict(zip(names, row, strict=True)) for row in result]
+
+    def configure(self, config):
+        text = f'{config}\n{BASE}\n[database]\nurl = "{self.database}"\n'
+        (self.folder / "tidings.toml").write_text(text)
+
+    def start(self, config=None):
+        if config:
+            self.configure(config)
+        command = [os.environ["TIDINGS_BIN"], "serve"]
+        command += [f"--{name}=127.0.0.1:0" for name in ["http", "mark", "admin"]]
+        with (self.folder / "log").open("w") as log:
+            self.process = subprocess.Popen(command, cwd=self.folder, stderr=log)
+
+        def banner():
+            assert self.process.poll() is None, self.log()
+            return re.search(
+                r"(?s)(?=.*API +(http://[\d.:]+)).*(http://[\d.:]+)/(metrics|readyz)", self.log()
+            )
+
+        self.url, self.admin, _ = wait_for(banner).groups()
+        self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S)
+        wait_for(lambda: self.metric("database_connected"))
+
+    def stop(self, is_crash=True):
+        if self.process:
+            (self.process.kill if is_crash else self.process.terminate)()
+            wait_or_kill(self.process)
+            assert "panicked" not in self.log(), self.log()
+
+    def log(self):
+        return (self.folder / "log").read_text()
+
+    def metric(self, name):
+        return int(
+            re.search(rf"\ntidings_{name} (\d+)", self.http.get(f"{self.admin}/metrics").text)[1]
+        )
+
+    def get(self, query, **claims):
+        return self.http.get(f"/v1/queries/{query}", headers=bearer(claims))
+
+    def rows(self, query, **claims):
+        response = self.get(query, **claims)
+        assert response.is_success, response.text
+        return [entry["row"] for entry in response.json()["rows"]]
+
+    def mutate(self, name, params, key=None, **claims):
+        headers = bearer(claims) | ({"Idempotency-Key": key} if key else {})
+        return self.http.post(f"/v1/mutations/{name}", json=params, headers=headers)
+
+    def position(self):
+        """A position after every commit so far."""
+        return seq(wait_for(lambda: self.mutate("nothing", {}).json().get("cursor")))
+
+
+def bearer(claims):
+    return {"Authorization": f"Bearer {token(**claims)}"} if claims else {}
+
+
+class Client:
+    """One WebSocket. `states` has every list that a query has shown."""
+
+    def __init__(self, app, *queries, **claims):
+        self.app, self.claims = app, claims
+        self.cursors = {f"query:{query}": None for query in queries}
+        self.entries, self.states = {}, {scope: [] for scope in self.cursors}
+        self.connect()
+
+    def connect(self):
+        url = self.app.url.replace("http", "ws") + "/v1/socket"
+        self.socket = connect(
+            url, additional_headers=bearer(self.claims), max_size=None, max_queue=None, legacy=True
+        )
+        self.send(t="hello", v=1)
+        self.next("hello")
+        self.pending = set()
+        for scope in self.cursors:
+            self.subscribe(scope)
+
+    def subscribe(self, scope):
+        self.pending.add(scope)
+        self.send(t="subscribe", id="1", scope=scope, since=self.cursors.get(scope))
+
+    def send(self, **frame):
+        self.socket.send(json.dumps(frame))
+
+    def next(self, *kinds):
+        """Applies frames up to the next one of these kinds."""
+        while True:
+            frame = json.loads(self.socket.recv(PATIENCE_S))
+            assert frame["t"] != "error" or "error" in kinds, (frame, self.app.log())
+            self.apply(frame)
+            if frame["t"] in kinds:
+                return frame
+
+    def apply(self, frame):
+        scope = frame.get("scope")
+        self.cursors |= frame.get("cursors", {})
+        if frame["t"] == "ack":
+            self.pending.discard(scope)
+        elif frame["t"] == "snapshot":
+            self.entries[scope] = [(it["key"], it["row"]) for it in frame["rows"]]
+        elif frame["t"] == "patch":
+            assert seq(frame["cursor"]) > seq(self.cursors[scope]) > 0
+            patch(self.entries[scope], frame)
+        if frame["t"] in ("snapshot", "patch"):
+            self.states[scope].append([row for _, row in self.entries[scope]])
+        if "cursor" in frame:
+            self.cursors[scope] = frame["cursor"]
+
+    def settle(self):
+        """Reads until every query claims to include all commits, and returns their rows."""
+        position = self.app.position()
+
+        def is_settled():
+            while self.pending:
+                self.next("ack")
+            for scope in self.states:
+                if seq(self.cursors[scope]) < position:
+                    self.subscribe(scope)
+            return not self.pending
+
+        wait_for(is_settled)
+        return [states[-1] for states in self.states.values()]
+
+
+def patch(entries, frame):
+    def index(key):
+        return next((at for at, entry in enumerate(entries) if entry[0] == key), None)
+
+    for key in frame["drop"]:
+        del entries[index(key)]
+    for entry in frame["set"]:
+        at = index(entry["key"])
+        old = {} if at is None else entries.pop(at)[1]
+        assert entry.get("at", at) <= len(entries)
+        entries.insert(entry.get("at", at), (entry["key"], old | entry["row"]))

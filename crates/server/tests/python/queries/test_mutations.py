@@ -1,0 +1,133 @@
+"""Mutations, and the records and events that they put on channels."""
+
+import json
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from threading import Thread
+
+from live import Client, bearer
+
+SCHEMA = """
+create table tasks (id integer primary key, team int, votes int check (votes >= 0), secret text);
+create table members (name text primary key, team integer, spent integer, password text);
+insert into tasks values (1, 1, 0, 'hidden');
+insert into members values ('a', 1, 0, 'hidden'), ('b', 1, 0, 'hidden');
+"""
+CONFIG = """
+[entities.task]
+table = "tasks"
+columns = ["id", "team", "votes"]
+[mutations.vote]
+sql = [
+  "update members set spent = spent + :n where name = claims.sub",
+  "update tasks set votes = votes + :n where team = :team",
+]
+policy = "params.team in (select team from members where name = claims.sub)"
+publish = [{ channel = "board?team={team}", event = "voted" }]
+[mutations.renew]
+sql = ["delete from tasks", "insert into tasks (id, secret) values (:id, :secret) returning secret"]
+policy = "claims.admin"
+[channels.board]
+params = { team = "int" }
+policy = "claims.sub != null"
+events = ["voted"]
+records = ["task"]
+history = 16
+"""
+VOTE = {"n": 1, "team": 1}
+
+
+def start(app, extra=""):
+    app.sql(SCHEMA)
+    app.start(CONFIG + extra)
+
+
+def records(response):
+    return {
+        kind: [(it["key"], it["row"]) for it in rows]
+        for kind, rows in response.json()["records"].items()
+    }
+
+
+def code(response):
+    return response.json()["error"]["code"]
+
+
+def test_a_mutation_is_atomic_and_returns_only_exposed_columns(app):
+    start(app)
+    assert code(app.mutate("vote", VOTE | {"n": -1}, sub="a")) == "mutation-rejected"
+    assert code(app.mutate("vote", VOTE | {"n": "x"}, sub="a")) == "bad-parameter"
+    assert code(app.mutate("vote", VOTE, sub="c")) == "not-permitted"
+    assert code(app.mutate("renew", {}, admin="yes")) == "not-permitted"
+    assert records(app.mutate("vote", VOTE, sub="a")) == {
+        "members": [(["a"], {"name": "a", "spent": 1})],
+        "task": [(["1"], {"id": 1, "team": 1, "votes": 1})],
+    }
+    renewed = app.mutate("renew", {"id": 2, "secret": "'); --"}, admin=True)
+    assert records(renewed) == {"task": [(["1"], None), (["2"], {"secret": "'); --"})]}
+
+
+def test_a_key_writes_once_across_races_and_a_crash(app):
+    start(app)
+    with ThreadPoolExecutor(8) as pool:
+        responses = list(pool.map(lambda _: app.mutate("vote", VOTE, "k", sub="a"), range(8)))
+    app.stop()
+    app.start()
+    responses.append(app.mutate("vote", VOTE, "k", sub="a"))
+    assert len({json.dumps(it.json() | {"cursor": None}) for it in responses}) == 1
+    assert sum("idempotency-replayed" not in it.headers for it in responses) == 1
+    assert code(app.mutate("vote", VOTE | {"n": 2}, "k", sub="a")) == "idempotency-key-reused"
+    app.mutate("vote", VOTE, "k", sub="b")
+    assert app.select("select votes from tasks") == [{"votes": 2}]
+
+
+def test_an_action_gets_the_token_and_the_key(app):
+    calls = []
+
+    class Action(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            calls.append((self.headers["Idempotency-Key"], self.headers["Authorization"][:7]))
+            self.send_response(json.loads(body)["status"])
+            self.end_headers()
+            self.wfile.write(body)
+
+    with HTTPServer(("127.0.0.1", 0), Action) as server:
+        Thread(target=server.serve_forever, daemon=True).start()
+        start(
+            app,
+            f"""[mutations.act]\naction = "http://127.0.0.1:{server.server_port}/"
+                       policy = "claims.sub in (select name from members)"\n""",
+        )
+        assert code(app.mutate("act", {"status": 200}, "k", sub="c")) == "not-permitted"
+        assert code(app.mutate("act", {"status": 500}, "k", sub="a")) == "mutation-failed"
+        assert code(app.mutate("act", {"status": 422}, "k", sub="a")) == "mutation-rejected"
+        for _ in range(2):
+            assert app.mutate("act", {"status": 201}, "k", sub="a").json()["result"] == {
+                "status": 201
+            }
+        server.shutdown()
+    assert calls == [("k", "Bearer ")] * 3
+
+
+def test_a_channel_carries_records_and_events(app):
+    start(app)
+    client = Client(app, sub="a")
+    for team in [2, 1]:
+        client.subscribe(f"channel:board?team={team}")
+        catch_up = client.next("gap")["catch_up"]
+    assert app.http.get(catch_up).status_code == 403
+    read = app.http.get(catch_up, headers=bearer({"sub": "a"}))
+    assert records(read) == {"task": [(["1"], {"id": 1, "team": 1, "votes": 0})]}
+
+    app.mutate("vote", VOTE, sub="a")
+    frames = {(it := client.next("records", "events"))["t"]: it for _ in range(2)}
+    assert frames["events"]["events"][0]["data"] == VOTE
+    assert frames["records"]["adopt"][0]["row"] == {"id": 1, "team": 1, "votes": 1}
+    assert frames["records"]["version"] > read.json()["versions"]["task"]
+
+    client.socket.close()
+    app.sql("update tasks set team = 2")
+    client.connect()
+    frames = {(it := client.next("records", "gap"))["scope"][-1]: it for _ in range(2)}
+    assert frames["1"]["remove"] == [frames["2"]["adopt"][0]["key"]] == [["1"]]

@@ -1,0 +1,243 @@
+"""What the oracle does not see: costs, resuming, errors, limits and other transports."""
+
+import json
+import os
+import subprocess
+
+from httpx_sse import connect_sse
+from live import Client, seq, token
+from waiting import wait_for
+
+SCHEMA = """
+create table tasks (id integer primary key, team integer, owner text, rank integer);
+insert into tasks values (1, 1, 'a', 10), (2, 1, 'b', 20), (3, 1, 'a', 30), (4, 2, 'a', 40);
+"""
+CONFIG = """
+[queries.top]
+sql = "select id, rank from tasks where team = :team order by rank limit :n"
+policy = "true"
+max_limit = 100
+[queries.total]
+sql = "select count(*) as n from tasks where team = :team"
+policy = "claims.teams contains params.team"
+[queries.mine]
+sql = "select * from tasks"
+policy = "claims.sub != null and owner = claims.sub"
+[queries.find]
+sql = "select id from tasks where id = any(:ids) and (:owner is null or owner = :owner)"
+policy = "true"
+"""
+TOP = "top?n=2&team=1"
+
+
+def start(app, extra=""):
+    app.sql(SCHEMA)
+    app.start(CONFIG + extra)
+
+
+def error(response):
+    body = response.json()["error"]
+    return response.status_code, body.get("detail", body["code"])
+
+
+def test_only_affected_results_are_read_again(app):
+    start(app)
+    clients = [Client(app, TOP, "total?team=2", sub=name, teams=[2]) for name in "abc"]
+    for client in clients:
+        client.settle()
+    app.sql("delete from tasks where id = 1")
+    patch = client.next("patch")
+    assert (patch["drop"], [(it["key"], it["at"]) for it in patch["set"]]) == (
+        [["1"]],
+        [(["3"], 1)],
+    )
+    client.settle()
+    assert app.metric("queries_reads_total") == 2
+    app.sql("update tasks set team = 3 where id = 4")
+    assert client.settle()[1] == [{"n": 0}]
+    assert app.metric("queries_reads_total") == 3
+
+
+def test_a_transaction_over_several_queries_is_followed_by_all_positions(app):
+    start(app)
+    client = Client(app, TOP, "mine", "top?n=2&team=2", sub="a")
+    client.settle()
+    app.sql("update tasks set rank = 11 where id = 1")
+    patch = client.next("patch")
+    assert patch["grouped"]
+    assert patch["set"][0]["row"] == {"rank": 11}
+    cursors = wait_for(lambda: len(it := client.next("beat")["cursors"]) == 3 and it)
+    assert seq(cursors["query:top?n=2&team=2"]) >= seq(patch["cursor"])
+
+
+def test_a_cursor_gives_a_delta_after_a_restart_unless_the_query_changed(app):
+    start(app)
+    client = Client(app, TOP)
+    client.settle()
+    for rank, config, expected in [
+        (11, CONFIG, "patch"),
+        (12, CONFIG.replace("by rank", "by id"), "gap"),
+    ]:
+        client.socket.close()
+        app.stop(is_crash=False)
+        app.sql(f"update tasks set rank = {rank} where id = 1")
+        app.start(config)
+        client.connect()
+        assert client.next("patch", "gap", "snapshot")["t"] == expected
+        assert client.settle() == [[{"id": 1, "rank": rank}, {"id": 2, "rank": 20}]]
+
+
+def test_rows_follow_the_token(app):
+    start(app)
+    client = Client(app, "mine", sub="a")
+    client.settle()
+    client.send(t="token", token=token(sub="b"))
+    assert [it["key"] for it in client.next("snapshot")["rows"]] == [["2"]]
+    client.socket.close()
+    client.connect()
+    assert client.next("gap")["reason"] == "epoch"
+    assert len(client.next("snapshot")["rows"]) == 3
+    client.send(t="token", token=token(role="guest"))
+    assert client.next("error")["code"] == "not-permitted"
+
+
+def test_a_stream_resumes_from_a_read_but_not_from_before_its_snapshot(app):
+    start(app)
+
+    def first_two(since):
+        with connect_sse(
+            app.http, "GET", "/v1/watch", params={"scope": f"query:{TOP}", "since": since}
+        ) as source:
+            events = source.iter_sse()
+            return next(events).id, next(events).json()["op"]
+
+    cursor = app.get(TOP).json()["cursor"]
+    app.sql("delete from tasks where id = 1")
+    assert first_two(cursor)[1] == "patch"
+    opening, op = first_two("")
+    assert op == first_two(opening)[1] == "snapshot"
+
+
+def test_a_slow_reader_skips_to_the_current_rows(app):
+    start(app, '[queries.one]\nsql = "select owner, rank from tasks limit 1"\npolicy = "true"')
+    fast, headers = Client(app, "one"), {"Accept": "application/x-ndjson"}
+    with app.http.stream("GET", "/v1/watch?scope=query:one", headers=headers) as slow:
+        fast.settle()
+        for rank in range(100, 140):
+            app.sql(f"update tasks set owner = '{str(rank) * 150_000}', rank = {rank} where id = 1")
+            fast.next("patch")
+        patches = (it for it in map(json.loads, slow.iter_lines()) if it["op"] == "patch")
+        assert next(n for n, it in enumerate(patches) if it["set"][0]["row"]["rank"] == 139) < 39
+
+
+def test_parameters_are_typed_bound_and_named_in_errors(app):
+    start(app)
+    assert app.rows("find?ids=[2,3]") == [{"id": 2}, {"id": 3}]
+    assert app.rows("find?ids=2,3&owner=a") == [{"id": 3}]
+    assert app.rows("find?ids=1&owner=' or ''='") == app.rows("mine", sub="' or ''='") == []
+    assert app.rows("top?team=1&n=0") == []
+    for query, expected in {
+        "top?n=1": (400, "`team` is required"),
+        "top?n=1&team=x": (400, "`team` must be an integer"),
+        "top?n=101&team=1": (400, "`n` must be from 0 to 100"),
+        "top?n=-1&team=1": (400, "`n` must be from 0 to 100"),
+        "top?n=1&taem=1": (400, "unknown parameter `taem`; expected team, n"),
+        "total?team=2": (403, "not-permitted"),
+        "mine?x=1": (403, "not-permitted"),
+        "undeclared": (403, "not-permitted"),
+    }.items():
+        assert error(app.get(query, teams=[1])) == expected
+    if app.is_postgres:
+        assert error(app.get(f"top?n=1&team={2**40}"))[1].startswith("`team` is invalid")
+    assert [it["name"] for it in app.http.get("/v1/queries").json()["queries"]] == [
+        "find",
+        "top",
+        "total",
+    ]
+    assert app.http.post("/v1/queries", json={"sql": "select 1"}).status_code == 403
+
+
+def test_values_and_names_are_the_same_in_snapshots_and_patches(app):
+    blob, data, huge = (
+        ("bytea", r"'\x00ff'", "'infinity'") if app.is_postgres else ("blob", "x'00ff'", "9e999")
+    )
+    app.sql(f"""create table "Order Items" ("select" text primary key, "naïve" bigint, j json,
+                b {blob}, f double precision, __proto__ boolean)""")
+    app.start("""[queries.all]\nsql = 'select * from "Order Items"'\npolicy = "true"\n""")
+    client, big = Client(app, "all"), 2**53 + 1
+    client.settle()
+    app.sql(f"""insert into "Order Items" values ('"\n', {big}, '[1,\n2]', {data}, {huge}, true)""")
+    row = {
+        "select": '"\n',
+        "naïve": str(big),
+        "j": [1, 2],
+        "b": r"\x00ff",
+        "f": "Infinity",
+        "__proto__": True,
+    }
+    assert json.dumps(client.settle()) == json.dumps([[row]])
+    app.stop()
+    app.start()
+    assert json.dumps(app.rows("all")) == json.dumps([row])
+
+
+def test_limits_end_only_the_subscription_that_exceeds_them(app):
+    start(app, "[limits.queries]\nresult_rows = 3\nper_user = 2\nper_tenant = 3\n")
+    client = Client(app, TOP, "mine", sub="a", tenant=7)
+    client.settle()
+    assert "per_user" in Client(app, TOP, sub="a").next("error")["detail"]
+    assert "per_tenant" in Client(app, TOP, "mine", sub="b", tenant=7).next("error")["detail"]
+    app.sql("insert into tasks values (5, 9, 'a', 0)")
+    ended = client.next("error")
+    assert (ended["scope"], ended["code"], ended["ended"]) == (
+        "query:mine",
+        "result-too-large",
+        True,
+    )
+    app.sql("delete from tasks where id = 1")
+    assert client.next("patch")["drop"] == [["1"]]
+    assert Client(app, "mine", sub="a").next("snapshot")
+
+
+def test_a_migration_ends_only_the_queries_that_it_breaks(app):
+    start(app)
+    client = Client(app, TOP, "mine", sub="b")
+    client.settle()
+    app.sql("alter table tasks rename column rank to weight")
+    frames = {(it := client.next("snapshot", "error"))["scope"]: it for _ in range(2)}
+    assert frames["query:mine"]["rows"][0]["row"]["weight"] == 20
+    assert frames[f"query:{TOP}"]["code"] == "query-failed"
+    app.sql("alter table tasks rename column weight to rank")
+    wait_for(lambda: app.get(TOP).is_success)
+
+
+def test_sql_that_cannot_be_kept_live_stops_start_up(app):
+    app.sql(SCHEMA + "create view shuffled as select id from tasks order by random()")
+    cases = [
+        ("select rnak from tasks", "true", "did you mean `rank`?"),
+        ("select id from taks", "true", "did you mean `tasks`?"),
+        ("select id from tasks", "ownr = claims.sub", "did you mean `owner`?"),
+        ("select id from tasks", "", "a policy is required"),
+        ("select id from tasks", "claims.a || claims.b", "write `or`"),
+        ("select current_timestamp", "true", "pass the value as a parameter"),
+        ("select date('now')", "true", "pass the value as a parameter"),
+        ("select id from shuffled", "true", "in the view `shuffled`: `random()`"),
+        ("select id from tasks where id = $1", "true", "name the parameter"),
+        ("select id, id from tasks", "true", "rename one with AS"),
+        ("select 1; select 2", "true", "one statement"),
+        ("delete from tasks", "true", "[mutations]"),
+    ]
+    app.configure(
+        "".join(
+            f'[queries.q{n}]\nsql = "{sql}"\npolicy = "{policy}"\n'
+            for n, (sql, policy, _) in enumerate(cases)
+        )
+    )
+    command = [os.environ["TIDINGS_BIN"], "serve", "--admin=127.0.0.1:0"]
+    result = subprocess.run(command, cwd=app.folder, capture_output=True, text=True)
+    assert result.returncode != 0
+    for n, (_, policy, expected) in enumerate(cases):
+        location = f"tidings.toml:{3 * n + 2 + (policy != 'true')}:"
+        assert any(location in it and expected in it for it in result.stderr.splitlines()), (
+            result.stderr
+        )

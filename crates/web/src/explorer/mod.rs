@@ -1,0 +1,25 @@
+//! The page that shows the caller's queries as live tables.
+//!
+//! It is static and public. Its script uses the same API and policies as any other client.
+
+use bytes::Bytes;
+use tidings_http::answer;
+use tidings_http::route::{Content, Reply};
+
+use crate::app::Route;
+
+const PAGE: &[u8] = include_bytes!("page.html");
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    template: "/queries",
+    id: "queriesPage",
+    summary: "View queries as live tables",
+    answers: &[Reply {
+        status: 200,
+        about: "An HTML page.",
+        content: &[Content::text("text/html")],
+        headers: &[],
+    }],
+    handler: |_| Box::pin(async { Ok(answer::page(Bytes::from_static(PAGE)).into()) }),
+    ..Route::BLANK
+}];

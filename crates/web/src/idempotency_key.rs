@@ -1,0 +1,37 @@
+//! The `Idempotency-Key` header.
+
+use hyper::header::HeaderName;
+use idempotency::Digest;
+use source::{Code, Fault};
+
+use crate::app::Call;
+
+pub(crate) const KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+/// The longest key.
+const KEY_LEN_MAX: usize = 255;
+
+/// The digest of the key that was sent, if one was. Keys of one caller say nothing to another.
+pub(crate) fn digest(call: &Call) -> Result<Option<Digest>, Fault> {
+    let mut fields = call.headers().get_all(KEY).iter();
+    let Some(field) = fields.next() else {
+        return Ok(None);
+    };
+    let text = field.to_str().ok().filter(|text| {
+        (1..=KEY_LEN_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+    });
+    let (Some(text), None) = (text, fields.next()) else {
+        return Err(Code::BadIdempotencyKey.into());
+    };
+    let grants = call.app.documents.authority().current();
+    // A renewed web token is the same caller.
+    let owner = match (
+        grants.label(&call.principal.caller, jiff::Timestamp::now()),
+        call.principal.claims.subject(),
+    ) {
+        (Some(label), _) => format!("token {label}"),
+        (None, Some(subject)) => format!("subject {subject}"),
+        (None, None) => String::new(),
+    };
+    Ok(Some(idempotency::key_digest(&owner, text)))
+}

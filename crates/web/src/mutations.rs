@@ -1,0 +1,179 @@
+//! `POST /v1/mutations/NAME`, and the requests to the application's actions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::{Method, Request, StatusCode, Uri};
+use rows::{Mutated, MutationRequest};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Map, Value};
+use source::{BoxFuture, Code, Fault};
+use tidings_http::answer::{self, Answer};
+use tidings_http::route::{Content, Parameter, Reply, Shape};
+use tidings_http::upload;
+use tokio::time::timeout;
+use tracing::warn;
+
+use crate::app::{App, Call, Route};
+use crate::auth_client::{chain, http_client};
+use crate::idempotency_key::{self, KEY, REPLAYED};
+
+/// The limit for the parameters, and for an action's response.
+const BODY_BYTES_MAX: usize = 4 << 20;
+const ACTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    method: Method::POST,
+    template: "/v1/mutations/{name}",
+    id: "mutate",
+    summary: "Run a mutation",
+    about: "The body is a JSON object of the mutation's parameters.",
+    parameters: &[
+        Parameter::path("name", "The mutation name."),
+        Parameter::header(
+            "Idempotency-Key",
+            "Unique key for this write. A retry within 7 days does not write again.",
+        )
+        .shaped(Shape::Matching("^[!-~]{1,255}$")),
+    ],
+    body: Some(Content::of::<Parameters>()),
+    answers: &[Reply {
+        status: 200,
+        about: "Committed.",
+        content: &[Content::of::<Mutated>()],
+        headers: &[],
+    }],
+    errors: &[
+        Code::BadBody,
+        Code::BadIdempotencyKey,
+        Code::BadParameter,
+        Code::DatabaseUnavailable,
+        Code::IdempotencyKeyInProgress,
+        Code::IdempotencyKeyReused,
+        Code::MutationFailed,
+        Code::MutationRejected,
+        Code::NotFound,
+        Code::NotPermitted,
+        Code::ResultTooLarge,
+        Code::TooLarge,
+    ],
+    handler: |call| Box::pin(mutate(call)),
+    ..Route::BLANK
+}];
+
+#[derive(Default, Deserialize, JsonSchema)]
+struct Parameters(Map<String, Value>);
+
+async fn mutate(mut call: Call) -> Result<Answer, Fault> {
+    let upload = upload::receive(&mut call, BODY_BYTES_MAX).await?;
+    let Parameters(params) = match upload
+        .bytes
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(&upload.bytes)
+    {
+        [] => Parameters::default(),
+        json => serde_json::from_slice(json).map_err(|error| {
+            Fault::detailed(Code::BadBody, format!("expected a JSON object: {error}"))
+        })?,
+    };
+    let request = MutationRequest {
+        name: call.param("name").to_owned(),
+        params,
+        claims: call.principal.claims.clone(),
+        access: call.context.access(),
+        key: idempotency_key::digest(&call)?.map(|it| it.to_string()),
+        channels: call.app.channels.clone(),
+    };
+    let (rows, app, headers) = (
+        call.app.rows()?.clone(),
+        call.app.clone(),
+        forwarded_headers(&call),
+    );
+    let action = |url, body| -> BoxFuture<_> { Box::pin(call_action(app, url, headers, body)) };
+    // In a task, so that the events are published even if the client disconnects.
+    let task = call
+        .context
+        .connections
+        .spawn(async move { (rows.mutate(request, action).await, upload.place) });
+    let mutated = task.await.map_err(|_| Code::Internal)?.0?;
+    let mut response = answer::json(StatusCode::OK, &mutated);
+    if mutated.is_repeated {
+        call.context.metrics.replayed.inc();
+        response
+            .headers_mut()
+            .insert(REPLAYED, HeaderValue::from_static("true"));
+    }
+    Ok(response.into())
+}
+
+fn forwarded_headers(call: &Call) -> HeaderMap {
+    let token = call
+        .principal
+        .token
+        .as_ref()
+        .and_then(|it| format!("Bearer {it}").try_into().ok());
+    let headers = [
+        (
+            CONTENT_TYPE,
+            Some(HeaderValue::from_static("application/json")),
+        ),
+        (AUTHORIZATION, token),
+        (KEY, call.headers().get(KEY).cloned()),
+    ];
+    headers
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)))
+        .collect()
+}
+
+async fn call_action(
+    app: Arc<App>,
+    url: Uri,
+    headers: HeaderMap,
+    body: String,
+) -> Result<Option<Box<RawValue>>, Fault> {
+    let failed = |error: String| {
+        warn!(
+            host = url.host(),
+            path = url.path(),
+            error,
+            "a mutation's action failed"
+        );
+        Fault::detailed(Code::MutationFailed, "the application's action failed")
+    };
+    let mut request = Request::new(Full::from(body));
+    (
+        *request.method_mut(),
+        *request.uri_mut(),
+        *request.headers_mut(),
+    ) = (Method::POST, url.clone(), headers);
+    let exchange = async {
+        let response = app.actions.get_or_init(http_client).request(request).await;
+        let (head, body) = response.map_err(|error| chain(&error))?.into_parts();
+        // The status decides: a write that succeeded is not undone by an unreadable body.
+        let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
+        Ok((head.status, body.unwrap_or_default().to_bytes()))
+    };
+    let late = |_| Err(format!("timed out after {} s", ACTION_TIMEOUT.as_secs()));
+    let (status, body) = timeout(ACTION_TIMEOUT, exchange)
+        .await
+        .unwrap_or_else(late)
+        .map_err(failed)?;
+    let json: Option<Box<RawValue>> = serde_json::from_slice(&body).ok();
+    let code = match status.as_u16() {
+        200..300 => return Ok(json),
+        401 | 403 => Code::NotPermitted,
+        ..=399 | 408 | 429 | 500.. => return Err(failed(format!("status {status}"))),
+        _ => Code::MutationRejected,
+    };
+    // Any other body may be a framework's debug page.
+    let detail = json.map_or_else(
+        || format!("the action returned {status}"),
+        |it| it.to_string(),
+    );
+    Err(Fault::detailed(code, detail))
+}
