@@ -112,6 +112,11 @@ export class Connection {
     return this.#phase === "live";
   }
 
+  /** True while a liveness probe awaits a response. */
+  get isProbing(): boolean {
+    return this.#probe !== undefined;
+  }
+
   /** Somebody needs the connection. */
   want(now: number): void {
     if (this.#phase === "idle") this.#dial(now);

@@ -111,7 +111,7 @@ export interface RowsFrame {
   t: "rows";
   kind: "snapshot" | "patch" | "records";
   scope: string;
-  /** The query's position after this frame. Records do not move their channel's position. */
+  /** The position after this frame. A query's frames always have one. */
   cursor?: Cursor;
   body: Fields;
 }
@@ -229,8 +229,8 @@ function readRows(kind: RowsFrame["kind"], body: Fields): RowsFrame | undefined 
   const scope = string(body["scope"]);
   const cursor = parseCursor(body["cursor"]);
   if (scope === undefined) return undefined;
-  if (kind === "records") return { t: "rows", kind, scope, body };
-  return cursor ? { t: "rows", kind, scope, body, cursor } : undefined;
+  if (cursor === undefined && kind !== "records") return undefined;
+  return { t: "rows", kind, scope, body, ...known({ cursor }) };
 }
 
 /** Reads an error, of a frame or of an HTTP answer. */

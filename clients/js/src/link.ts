@@ -216,6 +216,7 @@ export class Link {
       }
       case "beat":
         this.#transport?.send({ t: "beat" });
+        if (this.#connection.isProbing) this.#transport?.probe?.();
         break;
       case "close":
         this.#transport?.close(action.code, action.reason);

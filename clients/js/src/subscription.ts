@@ -209,7 +209,9 @@ export class Subscription {
 
   /** Rows are not deduplicated by cursor: a snapshot or patch may repeat the current position. */
   handleRows(frame: RowsFrame): void {
-    if (frame.cursor !== undefined) {
+    if (frame.kind === "records") {
+      if (frame.cursor !== undefined) this.handlePosition(frame.cursor);
+    } else {
       this.#failures = 0;
       this.#isGapDue = false;
       this.#moveTo(frame.cursor);

@@ -99,6 +99,8 @@ export class Topic implements Resource<ChannelState> {
     for (const item of items) {
       if (item.kind === "state") {
         if (item.state === "refused") this.#clear();
+        // A channel with history resumes without a gap, even if a refusal cleared its records.
+        if (item.state === "live" && !this.#catchUp) this.#beginCatchUp();
         this.#state.status = item.state;
         this.#state.error = item.error;
       } else if (item.kind === "presence") {
@@ -109,7 +111,7 @@ export class Topic implements Resource<ChannelState> {
         this.#beginCatchUp();
       } else if (this.#catchUp?.isRunning) this.#catchUp.hold([item]);
       else if (item.kind === "event") this.#onEvent(item);
-      else if (item.kind === "records") this.#handleRecords(item.body);
+      else if (item.kind === "records" && item.body.type) this.#handleRecords(item.body);
     }
     this.#host.commit();
     return true;

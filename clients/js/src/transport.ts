@@ -12,6 +12,8 @@ export type Preference = "auto" | TransportKind;
 export interface Transport {
   /** Sends one frame; one sent after the end is dropped. */
   send(frame: ClientFrame): void;
+  /** Sends something that the server answers, which a heartbeat is not. */
+  probe?(): void;
   close(code: number, reason: string): void;
 }
 

@@ -1,7 +1,7 @@
 /** The socket transport: sync protocol frames as text messages of one WebSocket. */
 
 import type { Clock } from "./clock.js";
-import { decode, type ClientFrame } from "./frames.js";
+import { decode, PROTOCOL_VERSION, type ClientFrame } from "./frames.js";
 import { CLOSE_ABNORMAL, type Transport, type TransportEvents } from "./transport.js";
 
 /** The part of a WebSocket that is used here; browsers, Node 22 and npm `ws` all have it. */
@@ -65,6 +65,10 @@ class SocketTransport implements Transport {
 
   send(frame: ClientFrame): void {
     if (this.#isOpen) this.#socket.send(JSON.stringify(frame));
+  }
+
+  probe(): void {
+    this.send({ t: "hello", v: PROTOCOL_VERSION });
   }
 
   close(code: number, reason: string): void {

@@ -216,3 +216,11 @@ test("a slow consumer of a channel without history catches up on what it missed"
   const { reason, catchUp } = (await drain(room)).of("gap").at(-1);
   assert.deepEqual([reason, catchUp], ["overflow", "/state"]);
 });
+
+test("a healthy connection survives a probe, although the server ignores heartbeats", async () => {
+  const { network } = await subscribe();
+  network.onFrame = (_, frame) => frame.t === "beat";
+  network.clock.sleep(5_000, { standsStill: true });
+  await network.clock.advance(10_000);
+  assert.equal(network.sockets.length, 1);
+});
