@@ -149,15 +149,14 @@ impl Hub {
     }
 
     /// Publishes a `records` frame, given as a JSON object without `scope` and `cursor`.
-    pub fn publish_records(&self, topic: &Topic, frame: &str) -> Cursor {
+    pub fn publish_records(&self, topic: &Topic, frame: &str) {
         let message = Message {
             name: RECORDS.into(),
             data: Payload(frame.into()),
             at_ms: 0,
         };
-        let (cursor, evicted) = self.timeline().publish(topic, Content::Message(message));
+        let (_, evicted) = self.timeline().publish(topic, Content::Message(message));
         self.counters().history_evicted.add(evicted);
-        cursor
     }
 
     /// The members of `topic` as last announced; nothing if nobody follows it or members are not

@@ -75,8 +75,7 @@ pub struct Context {
     pub started: Instant,
     /// Cancelled at [`Phase::Stopping`]. Idle connections wait on this alone.
     pub stopping: CancellationToken,
-    /// Whether there is room for more work.
-    pub memory: Memory,
+    pub(crate) memory: Memory,
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) tokens: TokenSettings,
     pub(crate) uploads: Arc<Semaphore>,

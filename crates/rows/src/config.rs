@@ -21,7 +21,7 @@ pub struct Config {
 
 /// Names the records of a table.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub struct EntitySpec {
     /// The table. By default, the one with the entity's name.
     pub table: Option<String>,
@@ -34,7 +34,7 @@ pub struct EntitySpec {
 
 /// A live query.
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub struct QuerySpec {
     /// One SELECT.
     pub sql: String,
@@ -52,7 +52,7 @@ pub struct QuerySpec {
 
 /// A mutation, which has either `sql` or `action`.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub struct MutationSpec {
     /// The statements of one transaction.
     #[serde(default, deserialize_with = "one_or_many")]
@@ -68,7 +68,7 @@ pub struct MutationSpec {
 
 /// An event whose data is the mutation's parameters.
 #[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, expecting = "a table")]
 pub struct PublishSpec {
     /// A channel such as `board?team_id={team}`, where `{team}` is a parameter.
     pub channel: String,
@@ -118,6 +118,12 @@ impl Default for Limits {
             database: database::Options::default(),
         }
     }
+}
+
+/// The memory of the whole server.
+pub trait MemoryBudget: std::fmt::Debug + Send {
+    /// True while no further result should be read.
+    fn is_full(&self) -> bool;
 }
 
 fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {

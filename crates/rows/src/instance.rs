@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use database::{Change, Commit, Error, ResumeId, Row, Statement, Value};
-use sql::{Bindings, TRACKED_KEYS_MAX, Template};
+use sql::{Bindings, Dependency, TRACKED_KEYS_MAX, Template};
 
 use crate::config::Limits;
 use crate::index::{Id, Index, Term};
@@ -31,8 +31,8 @@ pub(crate) enum Effect {
 struct Tracked {
     /// Only grows, so that it errs on the side of a read.
     keys: Vec<u64>,
-    /// The dependencies with too many rows to track. Every update and delete concerns them.
-    overflowed: Vec<usize>,
+    /// The dependencies whose keys these are. Every update and delete concerns the others.
+    known: Vec<usize>,
     /// The number of keys at which they are read again: 0 while they are unknown.
     refetch_at: usize,
 }
@@ -90,8 +90,8 @@ impl Instance {
             statements.extend(
                 plan.dependencies
                     .iter()
-                    .flat_map(|it| &it.filter)
-                    .map(|it| fill(&it.keys)),
+                    .filter_map(Dependency::keys)
+                    .map(fill),
             );
         }
         statements
@@ -162,6 +162,17 @@ impl Instance {
     pub(crate) fn invalidate(&mut self, index: &mut Index) {
         self.effect = Effect::Stale;
         self.forget_keys(index);
+    }
+
+    /// Notes that a read included only part of `commit`. It may have seen a row pass a filter that
+    /// the net effect never shows.
+    pub(crate) fn distrust_keys(&mut self, commit: &Commit, index: &mut Index) {
+        let dependencies = &self.query.plan.dependencies;
+        let is_dependency =
+            |change: &Change| dependencies.iter().any(|it| it.table == change.table);
+        if commit.changes.iter().any(is_dependency) {
+            self.invalidate(index);
+        }
     }
 
     /// Ends the current commit.
@@ -240,12 +251,12 @@ impl Instance {
             .dependencies
             .iter()
             .enumerate()
-            .filter(|(_, it)| it.filter.is_some());
+            .filter(|(_, it)| it.keys().is_some());
         for ((number, dependency), keys) in filtered.zip(results) {
             if keys.len() > TRACKED_KEYS_MAX {
-                self.tracked.overflowed.push(number);
                 continue;
             }
+            self.tracked.known.push(number);
             for key in keys {
                 self.tracked
                     .add(index.key(dependency.table, &key), self.id, index);
@@ -298,7 +309,7 @@ impl Instance {
 
 impl Tracked {
     fn knows(&self, dependency: usize) -> bool {
-        self.refetch_at > 0 && !self.overflowed.contains(&dependency)
+        self.known.contains(&dependency)
     }
 
     fn add(&mut self, key: u64, id: Id, index: &mut Index) {

@@ -37,7 +37,9 @@ mod shared;
 mod subscribe;
 mod window;
 
-pub use config::{ChannelSpec, Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
+pub use config::{
+    ChannelSpec, Config, EntitySpec, Limits, MemoryBudget, MutationSpec, PublishSpec, QuerySpec,
+};
 pub use manifest::{ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo};
 pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
 pub use record_channels::{RecordChannels, TopicRecords};

@@ -10,9 +10,9 @@ use std::time::Instant;
 
 use database::{Change, Commit, Error, ResumeId, Row, Snapshot, Statement, Visibility};
 use sha2::{Digest, Sha256};
-use source::{Code, Fault};
+use source::{Code, Fault, RETRY_SOON};
 
-use crate::config::Limits;
+use crate::config::{Limits, MemoryBudget};
 use crate::history::History;
 use crate::index::{Id, Index, Term};
 use crate::instance::{Effect, Instance};
@@ -60,6 +60,7 @@ pub(crate) struct Matcher {
     /// The commits since the oldest of them, each with the position before it.
     recent: VecDeque<(u64, Commit)>,
     recent_bytes: usize,
+    pub(crate) memory: Option<Box<dyn MemoryBudget>>,
     pub(crate) jobs: Vec<Job>,
     pub(crate) unsaved: Unsaved,
 }
@@ -79,6 +80,7 @@ impl Matcher {
             reads: HashMap::new(),
             recent: VecDeque::new(),
             recent_bytes: 0,
+            memory: None,
             jobs: Vec::new(),
             unsaved: HashMap::new(),
         }
@@ -124,6 +126,9 @@ impl Matcher {
                 self.limits.results
             );
             return Err(Fault::detailed(Code::SubscriptionLimit, detail));
+        }
+        if self.memory.as_ref().is_some_and(|it| it.is_full()) {
+            return Err(Fault::new(Code::Busy).retry_after(RETRY_SOON));
         }
         self.next_id += 1;
         let (id, output) = (
@@ -288,6 +293,9 @@ impl Matcher {
         for (before, commit) in
             later.filter(|(_, it)| !snapshot.visibility.includes(it.seq, it.xid))
         {
+            if matches!(snapshot.visibility, Visibility::UpTo(seq) if seq > *before) {
+                instance.distrust_keys(commit, &mut self.index);
+            }
             let effect = instance.replay(commit, &self.limits, &mut self.index);
             valid_at = valid_at.or_else(|| (effect != Effect::None).then_some(*before));
             is_stale |= effect == Effect::Stale;
@@ -367,3 +375,6 @@ fn is_used(instance: &Instance, unsaved: &Unsaved) -> bool {
 fn interrupted() -> Error {
     Error::Unavailable("the change stream is not running".to_owned())
 }
+
+#[cfg(test)]
+mod tests;

@@ -93,13 +93,21 @@ impl Rows {
             .map_err(fault::unbound)?;
         let body = json!(request.params).to_string();
         let events = events(&mutation, &request, &body)?;
-        let digest = ContentHash::of(format!("{} {body}", request.name).as_bytes()).to_string();
+        let mut identity = json!([request.name, body]);
+        if request.claims.subject().is_none() && !request.claims.is_anonymous() {
+            // These callers share their keys, so the claims in use must tell them apart.
+            identity = json!([identity, key_parts(bound.iter().flatten())]);
+        }
+        let digest = ContentHash::of(identity.to_string().as_bytes()).to_string();
+        let tenant = json!(request.claims.members().get(&self.0.limits.tenant_claim));
         let call = Call {
             shared: &self.0,
             name: &request.name,
             mutation: &mutation,
             bound,
-            key: request.key.map(|key| (key, digest.clone())),
+            key: request
+                .key
+                .map(|key| (format!("{key} {tenant}"), digest.clone())),
         };
         let written = match mutation.action.clone() {
             Some(url) => call.run_action(action(url, body)).await?,

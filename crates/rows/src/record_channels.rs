@@ -1,7 +1,7 @@
 //! Channels that carry records.
 //!
 //! While a topic has members, one live result per entity follows its rows, and a task publishes
-//! their patches on the topic. A member whose cursor is older than that task gets a gap.
+//! their patches on the topic. It begins with all records, for members that resume from earlier.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -11,7 +11,6 @@ use channels::{ChannelSource, Topic};
 use feed::Outlet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use source::{
     Access, Batch, BoxFuture, Client, Code, Decision, Fault, Opened, Principal, Publication,
     ReadStatus, Reader, Recheck, Replacement, ShareKey, Since, Source, SourceStatus,
@@ -43,10 +42,8 @@ pub struct TopicRecords {
     versions: BTreeMap<String, u64>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Forwarder {
-    /// Every change after this position of the channel is published.
-    since: Cursor,
     failure: OnceLock<Code>,
 }
 
@@ -115,18 +112,11 @@ impl RecordChannels {
             .or_insert_with(|| {
                 let outlet = Outlet::new();
                 let readers = outputs.iter().map(|it| it.open_shared(&outlet)).collect();
-                // An empty frame separates the cursors before this moment from those after it.
-                let empty =
-                    json!({ "op": "records", "type": "", "version": 0, "adopt": [], "remove": [] });
-                let since = self
-                    .channels
-                    .hub
-                    .publish_records(&topic, &empty.to_string());
+                outputs
+                    .iter()
+                    .for_each(|it| self.send(&topic, &it.snapshot()));
                 tokio::spawn(self.clone().forward(topic, readers, outlet));
-                Arc::new(Forwarder {
-                    since,
-                    failure: OnceLock::new(),
-                })
+                Arc::default()
             });
         Ok(forwarder.clone())
     }
@@ -155,15 +145,17 @@ impl RecordChannels {
         }
     }
 
+    fn send(&self, topic: &Topic, frame: &[u8]) {
+        self.channels
+            .hub
+            .publish_records(topic, &String::from_utf8_lossy(frame));
+    }
+
     fn drain(&self, reader: &OutputReader, topic: &Topic) -> Result<(), Code> {
         loop {
             let mut batch = Batch::default();
             let status = reader.next(&mut batch);
-            for item in batch.iter() {
-                self.channels
-                    .hub
-                    .publish_records(topic, &String::from_utf8_lossy(&item.data));
-            }
+            batch.iter().for_each(|it| self.send(topic, &it.data));
             match status {
                 ReadStatus::Idle => return Ok(()),
                 ReadStatus::Denied(code) => return Err(code),
@@ -219,18 +211,10 @@ struct Membership {
 
 impl Subscription for Membership {
     fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
-        let first = &self.forwarder.since;
-        let lacks_records = match since {
-            Since::Head => true,
-            Since::After(cursor) => cursor.epoch == first.epoch && cursor.seq < first.seq,
-            Since::Malformed => false,
-        };
-        let (reader, mut start) = self
-            .inner
-            .open(if lacks_records { &Since::Head } else { since }, outlet);
-        start.gap = start
-            .gap
-            .or_else(|| lacks_records.then_some(GapReason::TooOld));
+        let (reader, mut start) = self.inner.open(since, outlet);
+        if !start.is_resumed {
+            start.gap.get_or_insert(GapReason::TooOld);
+        }
         (reader, start)
     }
 

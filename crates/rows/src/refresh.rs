@@ -14,7 +14,7 @@ use crate::matcher::Job;
 use crate::shared::{RESTART_WAIT, Shared};
 use crate::{fault, lock};
 
-/// How long subscriptions outlast an unreachable database before they are told.
+/// How long subscriptions outlast an unreachable database before they end.
 const OUTAGE_GRACE: Duration = Duration::from_secs(15);
 
 /// How long they outlast an error that the next step of a migration may remove.
@@ -24,6 +24,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 const SAVE_PAUSE_MIN: Duration = Duration::from_millis(10);
+/// Removed results stay in memory until they are stored.
+const SAVE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const SAVE_BYTES_PER_SECOND: f64 = 4e6;
 
 /// Runs the matcher's jobs and its periodic work.
@@ -129,30 +131,34 @@ pub(crate) async fn run_saves(shared: &Arc<Shared>) {
 
 /// Stores the changed histories, and returns the pause before the next call. Blocks.
 pub(crate) fn save(shared: &Shared) -> Duration {
-    let mut stored = lock(&shared.saved);
+    let (stored, outdated) = &mut *lock(&shared.saved);
     let (unsaved, watermark) =
         shared.matcher(|it| (std::mem::take(&mut it.unsaved), it.watermark()));
     if unsaved.is_empty() && watermark == *stored {
         return Duration::ZERO;
     }
-    let entries: Vec<_> = unsaved
+    let encoded = unsaved
+        .into_iter()
+        .map(|(id, (output, is_live))| (id, Some(output.saved(is_live))));
+    let entries: Vec<_> = outdated
         .iter()
-        .map(|(id, (output, is_live))| (*id, Some(output.saved(*is_live))))
+        .map(|id| (*id, None))
+        .chain(encoded)
         .collect();
     if let Err(error) = shared.store.save(&entries, watermark) {
-        warn!(%error, "cannot store resume data; subscribers will get snapshots after a restart");
-        shared.matcher(|it| {
-            unsaved
-                .into_iter()
-                .for_each(|(id, old)| _ = it.unsaved.entry(id).or_insert(old))
-        });
-        return OUTAGE_GRACE;
+        if outdated.is_empty() {
+            warn!(%error, "cannot store resume data; subscribers will get snapshots instead");
+        }
+        outdated.extend(entries.iter().map(|(id, _)| *id));
+        return SAVE_PAUSE_MAX;
     }
     *stored = watermark;
+    outdated.clear();
     let bytes: usize = entries
         .iter()
         .flat_map(|(_, it)| it)
         .map(|it| it.data.len())
         .sum();
-    Duration::from_secs_f64(bytes as f64 / SAVE_BYTES_PER_SECOND).max(SAVE_PAUSE_MIN)
+    Duration::from_secs_f64(bytes as f64 / SAVE_BYTES_PER_SECOND)
+        .clamp(SAVE_PAUSE_MIN, SAVE_PAUSE_MAX)
 }

@@ -10,10 +10,11 @@ use database::{Commit, Database, Error, ResumeStore, Sink};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
 use sql::Planner;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::config::{Config, Limits, QuerySpec};
+use crate::config::{Config, Limits, MemoryBudget, QuerySpec};
 use crate::manifest::QueryInfo;
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
@@ -49,6 +50,11 @@ impl Rows {
         )))
     }
 
+    /// Rejects new results while `budget` is full.
+    pub fn limit_memory(&self, budget: impl MemoryBudget + 'static) {
+        self.0.matcher(|it| it.memory = Some(Box::new(budget)));
+    }
+
     /// Follows the database until the future is dropped.
     pub async fn run(&self) {
         tokio::join!(
@@ -82,7 +88,8 @@ impl Rows {
             Status { stream: None, .. } => "connecting".to_owned(),
             _ => return None,
         };
-        self.0.database.health().waiting_for.or(Some(problem))
+        let blocker = self.0.database.health().waiting_for;
+        Some(blocker.map_or(problem, |it| format!("waiting for {it}")))
     }
 
     /// Stores what subscribers need in order to resume after a restart.
@@ -241,15 +248,18 @@ impl Rows {
             Ok(schema) => Arc::new(schema),
             Err(error) => return error,
         };
-        let sink = StopOnDrop(Arc::new(StreamSink {
+        let (database, capture) = (shared.database.clone(), schema.capture.clone());
+        let sink = Arc::new(StreamSink {
             shared,
             schema,
             is_stopped: AtomicBool::new(false),
-        }));
-        self.0
-            .database
-            .follow(sink.0.schema.capture.clone(), sink.0.clone())
-            .await
+        });
+        let _stop = StopOnDrop(sink.clone());
+        // In a task, so that a panic restarts the stream instead of silencing it.
+        let mut task = JoinSet::new();
+        task.spawn(async move { database.follow(capture, sink).await });
+        let error = task.join_next().await.and_then(Result::ok);
+        error.unwrap_or_else(|| Error::Unavailable("internal error".to_owned()))
     }
 }
 

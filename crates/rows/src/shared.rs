@@ -1,10 +1,11 @@
 //! The state that the service's tasks share.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use database::{Database, Error, ResumeStore};
+use database::{Database, Error, ResumeId, ResumeStore};
 use source::Fault;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -40,8 +41,8 @@ pub(crate) struct Shared {
     pub(crate) quota: Quota,
     pub(crate) has_jobs: Notify,
     pub(crate) has_unsaved: Notify,
-    /// The stored watermark, locked while saving.
-    pub(crate) saved: Mutex<u64>,
+    /// The stored watermark, and the entries that a failed save left outdated. Locked while saving.
+    pub(crate) saved: Mutex<(u64, BTreeSet<ResumeId>)>,
     matcher: Mutex<Matcher>,
     /// When the last sync began, and its position.
     synced: tokio::sync::Mutex<Option<(Instant, u64)>>,

@@ -12,7 +12,9 @@ pub(crate) fn from_url(text: &str, kind: Type, is_list: bool) -> Json {
             items.map(|item| from_url(item, kind, false)).collect()
         }
         (Ok(json), Type::Json) => json,
-        (Ok(Json::Number(number)), Type::Any) if number.to_string() == text => number.into(),
+        (Ok(Json::Number(number)), Type::Any | Type::Other) if number.to_string() == text => {
+            number.into()
+        }
         (Ok(Json::Bool(truth)), Type::Any) => truth.into(),
         _ => text.into(),
     }

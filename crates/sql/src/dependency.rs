@@ -9,7 +9,7 @@ use sqlparser::ast::{
 };
 
 use crate::infer::Relations;
-use crate::input::{Inputs, Template};
+use crate::input::{Inputs, MARK, Template};
 use crate::parse;
 use crate::predicate::{Compiler, Predicate};
 use crate::relation::{self, Relation, arguments, conjuncts, factors, lower, string};
@@ -48,8 +48,14 @@ pub struct Dependency {
 pub struct Filter {
     /// Recognises a row that enters.
     pub predicate: Predicate,
-    /// Selects the keys of the rows that can leave, because a change lacks the old values.
-    pub keys: Template,
+    keys: Option<Template>,
+}
+
+impl Dependency {
+    /// Selects the keys of the rows that can leave the filter, because a change lacks old values.
+    pub fn keys(&self) -> Option<&Template> {
+        self.filter.as_ref()?.keys.as_ref()
+    }
 }
 
 pub(crate) fn find(
@@ -163,11 +169,13 @@ impl Finder<'_> {
             conditions.join(" AND "),
             TRACKED_KEYS_MAX + 1,
         );
+        let keys = format!("SELECT {key} FROM {factor} WHERE {condition} LIMIT {limit}");
+        // Without an equality with an input, finding the keys would probably scan the table.
+        let mut terms = conditions.iter().zip(&predicates);
+        let is_narrow = terms.any(|(sql, it)| sql.contains(MARK) && !it.equalities().is_empty());
         (!predicates.is_empty()).then(|| Filter {
             predicate: Predicate::all(predicates),
-            keys: self.inputs.template(&format!(
-                "SELECT {key} FROM {factor} WHERE {condition} LIMIT {limit}"
-            )),
+            keys: is_narrow.then(|| self.inputs.template(&keys)),
         })
     }
 
@@ -176,11 +184,13 @@ impl Finder<'_> {
         let has_now = args
             .iter()
             .any(|it| string(it).is_some_and(|it| is_now(&it)));
+        let is_time = |it: &&&Expr| string(it).is_none_or(|it| !it.starts_with("subsec"));
+        let count = args.iter().filter(is_time).count();
         let reads_clock = match &*name {
             "date" | "time" | "datetime" | "julianday" | "unixepoch" | "timediff" => {
-                has_now || args.is_empty()
+                has_now || count == 0
             }
-            "strftime" | "age" => has_now || args.len() == 1,
+            "strftime" | "age" => has_now || count == 1,
             name => UNSTABLE.contains(&name),
         };
         if reads_clock {

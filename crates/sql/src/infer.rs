@@ -7,12 +7,12 @@ use std::ops::ControlFlow;
 use database::{Catalog, Dialect, Type};
 use sqlparser::ast::{
     Assignment, AssignmentTarget, BinaryOperator as Op, Expr, InTarget, Insert, LimitClause,
-    ObjectName, OnConflictAction, OnInsert, Query, SetExpr, Statement, TableFactor, TableObject,
-    Value, Visit, Visitor, VisitorMut,
+    ObjectName, OnConflictAction, OnInsert, Query, Select, SetExpr, Statement, TableFactor,
+    TableObject, Value, Visit, Visitor, VisitorMut,
 };
 
 use crate::input::{Check, Inputs};
-use crate::relation::{Relation, arguments, last, lower, selected};
+use crate::relation::{Relation, arguments, factors, last, lower, selected};
 
 const TEXT_FUNCTIONS: &[&str] = &[
     "lower",
@@ -33,6 +33,30 @@ impl<'a> Relations<'a> {
         let mut relations = Self(catalog, Vec::new());
         let _ = node.visit(&mut relations);
         relations
+    }
+
+    /// Gives the relations of `select` precedence, until `leave` is called.
+    fn enter(&mut self, select: &Select) {
+        self.1.splice(
+            ..0,
+            factors(select).filter_map(|it| Relation::of(self.0, it)),
+        );
+    }
+
+    fn leave(&mut self, select: &Select) {
+        self.1.drain(
+            ..factors(select)
+                .filter_map(|it| Relation::of(self.0, it))
+                .count(),
+        );
+    }
+
+    fn kind_of_first(&self, query: &Query) -> Type {
+        let first = query
+            .body
+            .as_select()
+            .and_then(|it| selected(it.projection.first()?));
+        first.map_or(Type::Any, |it| Self::of(self.0, query).kind(it))
     }
 
     /// The likely type of `expr`.
@@ -176,26 +200,24 @@ impl Inference<'_> {
                 expr,
                 target: InTarget::Subquery(query),
                 ..
-            } => {
-                let item = query
-                    .body
-                    .as_select()
-                    .and_then(|it| selected(it.projection.first()?));
-                item.iter().for_each(|item| self.unify(expr, item));
-            }
+            } => self.expect(expr, self.relations.kind_of_first(query)),
             Expr::Cast { expr, .. } | Expr::Trim { expr, .. } => {
                 self.expect(expr, self.relations.kind(whole))
             }
-            Expr::Function(function) => match (&*lower(&function.name), &arguments(function)[..]) {
-                ("lower" | "upper" | "instr", [.., text]) => self.expect(text, Type::Text),
-                ("coalesce" | "ifnull", [first, second, ..]) => {
-                    self.unify(first, second);
-                    if let Some(input) = self.inputs.get_mut(first) {
-                        input.is_optional = true;
-                    }
+            Expr::Function(function) => self.function(&lower(&function.name), &arguments(function)),
+            _ => {}
+        }
+    }
+
+    fn function(&mut self, name: &str, arguments: &[&Expr]) {
+        match (name, arguments) {
+            ("lower" | "upper" | "instr", [.., text]) => self.expect(text, Type::Text),
+            ("coalesce" | "ifnull", [first, second, ..]) => {
+                self.unify(first, second);
+                if let Some(input) = self.inputs.get_mut(first) {
+                    input.is_optional = true;
                 }
-                _ => {}
-            },
+            }
             _ => {}
         }
     }
@@ -262,6 +284,16 @@ impl VisitorMut for Inference<'_> {
                 (input.kind, input.max) = (Type::Int, Some(max));
             }
         }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.relations.enter(select);
+        ControlFlow::Continue(())
+    }
+
+    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
+        self.relations.leave(select);
         ControlFlow::Continue(())
     }
 

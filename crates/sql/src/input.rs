@@ -152,7 +152,7 @@ impl Inputs {
             let values = input.convert(json, self.dialect)?;
             let mut converted = values.iter().map(|it| convert::to_json(it, input.kind));
             match input.kind {
-                Type::Json | Type::Array | Type::Any => {}
+                Type::Json | Type::Array | Type::Other | Type::Any => {}
                 _ if input.is_list => *json = converted.collect(),
                 _ => *json = converted.next().unwrap_or_default(),
             }

@@ -75,13 +75,40 @@ pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Resu
             (Token::Placeholder(_), None) if word.value.eq_ignore_ascii_case("contains") => {
                 Token::Spaceship
             }
-            (Token::DoubleEq | Token::Neq | Token::Spaceship, Some('"')) => {
+            (Token::DoubleEq | Token::Neq | Token::Spaceship, Some('"'))
+                if tokens
+                    .get(index + 1)
+                    .is_none_or(|it| it.token != Token::Period) =>
+            {
                 Token::SingleQuotedString(word.value.replace('\'', "''"))
             }
             _ => continue,
         };
     }
     parse(tokens, catalog.dialect, Parser::parse_expr)
+}
+
+/// Rejects a double-quoted string in a policy that was probably meant as a column.
+pub(crate) fn check_quotes(text: &str, catalog: &Catalog) -> Result<(), String> {
+    let columns = catalog.tables.iter().flat_map(|it| &it.columns);
+    for pair in tokenize(text, catalog.dialect)
+        .unwrap_or_default()
+        .windows(2)
+    {
+        if let (op, Token::Word(word)) = (&pair[0].token, &pair[1].token)
+            && word.quote_style == Some('"')
+            && ["==", "<>", "contains"].contains(&&*op.to_string())
+            // A plain name needs no quotes, but after `!=` a mistake would allow every row.
+            && (*op == Token::Neq || word.value.contains(|it: char| it.is_uppercase() || it == ' '))
+            && columns.clone().any(|it| it.name == word.value)
+        {
+            let name = &word.value;
+            return Err(format!(
+                "{word} is ambiguous; write '{name}' for a string, or ({word}) for the column"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn with_inputs(
@@ -181,6 +208,14 @@ fn tokenize(text: &str, dialect: Dialect) -> Result<Vec<TokenWithSpan>, String> 
         .tokenize_with_location()
         .map_err(|error| format!("syntax error: {error}"))?;
     tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
+    for TokenWithSpan { token, span } in &mut tokens {
+        // sqlparser reads the integer 0x04 as the blob X'04', which is one character longer.
+        if let Token::HexStringLiteral(digits) = token
+            && span.end.column == span.start.column + digits.len() as u64 + 2
+        {
+            *token = Token::Number(format!("0x{digits}"), false);
+        }
+    }
     if tokens.len() > TOKENS_MAX || tokens.iter().any(|it| it.to_string().contains(MARK)) {
         return Err(format!(
             "SQL must have at most {TOKENS_MAX} tokens and no NUL character"

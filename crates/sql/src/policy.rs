@@ -69,6 +69,7 @@ pub(crate) fn compile(
     catalog: &Catalog,
     inputs: &mut Inputs,
 ) -> Result<(Gate, Option<Expr>), String> {
+    parse::check_quotes(text, catalog)?;
     let parsed = parse::policy(text, catalog, inputs);
     // Escapes and nested parameters exist only in the policy language.
     if (parsed.is_err() || text.contains('\\'))

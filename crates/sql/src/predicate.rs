@@ -267,6 +267,8 @@ impl Compiler<'_> {
     fn membership(&mut self, expr: &Expr, query: &Query) -> Option<Node> {
         let (column, kind) = self.column(expr, Comparison::Equality)?;
         let select = query.body.as_select().filter(|_| query.with.is_none())?;
+        // The subquery's values are kept in memory, so it must not be the whole table.
+        select.selection.as_ref()?;
         let inner = Relation::single(self.relation.catalog, select)?;
         let member = &inner.table.columns[inner.column(selected(select.projection.first()?)?)?];
         let mut is_exact =

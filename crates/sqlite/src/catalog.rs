@@ -75,6 +75,7 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
         return Ok(());
     }
     let name = table.name.as_str();
+    table.problem = suppressing_trigger(db, name)?;
     let is_utf8 = integer(db, "SELECT encoding = 'UTF-8' FROM pragma_encoding")? == 1;
     let is_keyed_by_rowid = key_collations(db, name)?.is_empty();
     for column in &mut table.columns {
@@ -98,6 +99,26 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
         describe(db, &lookup_sql(db, table)?)?;
     }
     Ok(())
+}
+
+/// Reports a trigger that can keep a row change and yet skip the triggers that log it.
+fn suppressing_trigger(db: &Connection, table: &str) -> Result<Option<String>> {
+    let sql = "SELECT name, lower(sql) FROM sqlite_schema
+        WHERE type = 'trigger' AND tbl_name = ?1 COLLATE NOCASE";
+    let found = select::<(String, String)>(db, sql, [table])?
+        .into_iter()
+        .find(|(_, sql)| {
+            let packed: String = sql.split_whitespace().collect();
+            let mut header = sql.split_whitespace().take_while(|it| *it != "on");
+            header.any(|it| it == "after")
+                && (packed.contains("raise(ignore") || packed.contains("raise(fail"))
+        });
+    Ok(found.map(|(name, _)| {
+        format!(
+            "RAISE(IGNORE) or RAISE(FAIL) in the AFTER trigger `{name}` would hide changes; use a \
+             WHEN clause or RAISE(ABORT)"
+        )
+    }))
 }
 
 /// The collations of the primary key's index, which can differ from those of its columns.

@@ -4,7 +4,7 @@ use hyper::{Method, StatusCode};
 use rows::{KeyedRow, QueryInfo};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use source::{Code, Fault, RETRY_SOON};
+use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, JSON};
 use tidings_http::route::{Content, Parameter, Reply};
 use tidings_http::upload;
@@ -81,6 +81,15 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
+#[derive(Debug)]
+pub(crate) struct Budget(pub(crate) gate::Memory);
+
+impl rows::MemoryBudget for Budget {
+    fn is_full(&self) -> bool {
+        self.0.is_over()
+    }
+}
+
 #[derive(Serialize, JsonSchema)]
 struct Queries {
     queries: Vec<QueryInfo>,
@@ -123,9 +132,6 @@ async fn declare(mut call: Call) -> Result<Answer, Fault> {
 }
 
 async fn read(call: Call) -> Result<Answer, Fault> {
-    if call.context.memory.is_over() {
-        return Err(Fault::new(Code::Busy).retry_after(RETRY_SOON));
-    }
     let (params, access): (Vec<_>, _) = (call.query.pairs().collect(), call.context.access());
     let snapshot = call
         .app

@@ -41,7 +41,7 @@ use tracing::{debug, info, warn};
 
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
-use crate::{routes, status};
+use crate::{queries, routes, status};
 
 /// Dials that wait in the kernel. A herd that comes back fills it faster than it is emptied; the
 /// kernel cuts it to its own bound.
@@ -167,6 +167,9 @@ impl WebServer {
         registry: &mut Registry,
         rows: Option<Rows>,
     ) -> Result<Self, BindError> {
+        if let Some(rows) = &rows {
+            rows.limit_memory(queries::Budget(config.memory.clone()));
+        }
         Self::listen(
             assemble(config.clone(), store, authority, registry, rows, |_| {})?,
             config,

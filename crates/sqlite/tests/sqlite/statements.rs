@@ -28,11 +28,12 @@ async fn the_catalog_follows_declarations() {
             t varchar(9) COLLATE NOCASE);
         CREATE VIEW broken AS SELECT * FROM missing;
         CREATE VIRTUAL TABLE search USING fts5 (body);
-        CREATE VIEW valid AS SELECT b FROM a",
+        CREATE VIEW valid AS SELECT b FROM a;
+        CREATE TABLE w (k); CREATE TRIGGER skip AFTER INSERT ON w BEGIN SELECT RAISE (IGNORE); END",
     );
     let tables = app.db.catalog().await.unwrap().tables;
     let problems: Vec<_> = tables.iter().map(|it| it.problem.is_some()).collect();
-    assert_eq!(problems, [false, true, true, false]);
+    assert_eq!(problems, [false, true, true, false, true]);
     let columns = tables[0]
         .columns
         .iter()

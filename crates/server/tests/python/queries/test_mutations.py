@@ -6,6 +6,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 
 from live import Client, bearer
+from waiting import wait_for
 
 SCHEMA = """
 create table tasks (id integer primary key, team int, votes int check (votes >= 0), secret text);
@@ -78,7 +79,8 @@ def test_a_key_writes_once_across_races_and_a_crash(app):
     assert sum("idempotency-replayed" not in it.headers for it in responses) == 1
     assert code(app.mutate("vote", VOTE | {"n": 2}, "k", sub="a")) == "idempotency-key-reused"
     app.mutate("vote", VOTE, "k", sub="b")
-    assert app.select("select votes from tasks") == [{"votes": 2}]
+    app.mutate("vote", VOTE, "k", sub="b", tenant=2)
+    assert app.select("select votes from tasks") == [{"votes": 3}]
 
 
 def test_an_action_gets_the_token_and_the_key(app):
@@ -131,3 +133,19 @@ def test_a_channel_carries_records_and_events(app):
     client.connect()
     frames = {(it := client.next("records", "gap"))["scope"][-1]: it for _ in range(2)}
     assert frames["1"]["remove"] == [frames["2"]["adopt"][0]["key"]] == [["1"]]
+
+
+def test_a_channel_resumes_with_all_records_after_a_failure(app):
+    start(app, "[limits.queries]\nresult_rows = 1\n")
+    first, second = Client(app, sub="a"), Client(app, sub="b")
+    first.subscribe("channel:board?team=1")
+    first.next("gap")
+    first.socket.close()
+    app.sql("insert into tasks (id, team) values (2, 1)")
+    wait_for(lambda: app.metric("queries_failures_total"))
+    app.sql("delete from tasks where id = 1")
+    second.subscribe("channel:board?team=1")
+    second.next("gap")
+    first.connect()
+    frame = first.next("records", "gap")
+    assert (frame["reset"], [it["key"] for it in frame["adopt"]]) == (True, [["2"]])

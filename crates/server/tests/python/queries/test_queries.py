@@ -157,6 +157,17 @@ def test_parameters_are_typed_bound_and_named_in_errors(app):
     assert app.http.post("/v1/queries", json={"sql": "select 1"}).status_code == 403
 
 
+def test_a_claim_takes_the_type_of_the_nearest_column(app):
+    app.sql("create table users (id text primary key, team int); insert into users values ('7', 2)")
+    mask = "8" if app.is_postgres else "0x08"
+    start(
+        app,
+        f"""[queries.q]\nsql = "select id from tasks where rank & {mask} = 8"
+                   policy = "team in (select team from users where id = claims.sub)"\n""",
+    )
+    assert [app.rows("q", sub=sub) for sub in ["7", "007", "x"]] == [[{"id": 4}], [], []]
+
+
 def test_values_and_names_are_the_same_in_snapshots_and_patches(app):
     blob, data, huge = (
         ("bytea", r"'\x00ff'", "'infinity'") if app.is_postgres else ("blob", "x'00ff'", "9e999")
@@ -219,6 +230,7 @@ def test_sql_that_cannot_be_kept_live_stops_start_up(app):
         ("select id from tasks", "ownr = claims.sub", "did you mean `owner`?"),
         ("select id from tasks", "", "a policy is required"),
         ("select id from tasks", "claims.a || claims.b", "write `or`"),
+        ("select id from tasks", r"claims.sub != \"owner\"", "is ambiguous"),
         ("select current_timestamp", "true", "pass the value as a parameter"),
         ("select date('now')", "true", "pass the value as a parameter"),
         ("select id from shuffled", "true", "in the view `shuffled`: `random()`"),

@@ -1,0 +1,149 @@
+//! Interleavings of reads and commits that a real database produces only rarely.
+
+use database::{Database, Value};
+use serde_json::json;
+
+use super::*;
+
+const WINDOW: &str = "select id from t where team = :team";
+const RE_EXECUTED: &str = "select distinct id from t where team = :team";
+
+/// A matcher at position 10, with a read under way for team 1.
+async fn reading(sql: &str) -> (Matcher, Arc<Output>) {
+    let (folder, limits) = (tempfile::tempdir().unwrap(), Limits::default());
+    let db = sqlite::Sqlite::create(&folder.path().join("db"), limits.database).unwrap();
+    db.execute("create table t (id integer primary key, team integer)")
+        .await
+        .unwrap();
+    let config = serde_json::from_value(json!({"queries": {"q": {"sql": sql, "policy": "true"}}}));
+    let schema = Arc::new(Schema::load(&db, &config.unwrap(), &limits).await.unwrap());
+    let mut matcher = Matcher::new(limits, Metrics::default());
+    let (output, _) = matcher
+        .acquire(&schema.queries["q"], vec![row(&[1])])
+        .unwrap();
+    matcher.start(
+        Arc::new(Stream {
+            schema,
+            database: "d".into(),
+        }),
+        10,
+    );
+    matcher.begin_read(1).unwrap();
+    (matcher, output)
+}
+
+fn row(values: &[i64]) -> Row {
+    values.iter().copied().map(Value::Int).collect()
+}
+
+fn set(matcher: &mut Matcher, seq: u32, id: i64, team: i64) {
+    let changes = vec![Change {
+        table: 0,
+        old_key: Some(row(&[id])),
+        row: Some(row(&[id, team])),
+    }];
+    matcher.commit(Commit {
+        seq: seq.into(),
+        xid: seq,
+        changes,
+        ..Commit::default()
+    });
+}
+
+fn finish(matcher: &mut Matcher, ids: &[&[i64]], visibility: Visibility) -> Result<bool, Error> {
+    let results = ids
+        .iter()
+        .map(|it| it.chunks(1).map(row).collect())
+        .collect();
+    matcher.finish_read(
+        1,
+        Ok(Snapshot {
+            results,
+            visibility,
+        }),
+        &mut None,
+    )
+}
+
+fn shown(output: &Output) -> (u64, String) {
+    let saved = output.saved(true);
+    let rows = History::decode(&saved.data).unwrap().rows;
+    (
+        saved.until,
+        rows.iter()
+            .map(|it| it.record.key.trim_matches(['[', '"', ']']))
+            .collect(),
+    )
+}
+
+#[tokio::test]
+async fn a_commit_that_was_logged_first_but_became_visible_last_is_replayed() {
+    let (mut matcher, output) = reading(WINDOW).await;
+    set(&mut matcher, 11, 1, 1);
+    set(&mut matcher, 12, 2, 1);
+    set(&mut matcher, 13, 3, 9);
+    let visibility = Visibility::Transactions {
+        xmax: 13,
+        in_progress: vec![11],
+    };
+    assert_eq!(finish(&mut matcher, &[&[2, 3]], visibility), Ok(false));
+    assert_eq!(shown(&output), (13, "12".into()));
+}
+
+#[tokio::test]
+async fn an_outdated_read_is_published_at_the_last_position_where_it_held() {
+    let (mut matcher, output) = reading(RE_EXECUTED).await;
+    set(&mut matcher, 11, 5, 9);
+    set(&mut matcher, 12, 1, 9);
+    assert_eq!(
+        finish(&mut matcher, &[&[1], &[1]], Visibility::UpTo(10)),
+        Ok(true)
+    );
+    assert_eq!(
+        (shown(&output), matcher.watermark()),
+        ((11, "1".into()), 11)
+    );
+}
+
+#[tokio::test]
+async fn a_row_that_only_a_read_saw_is_not_kept() {
+    let (mut matcher, _output) = reading(RE_EXECUTED).await;
+    assert_eq!(
+        finish(&mut matcher, &[&[], &[]], Visibility::UpTo(10)),
+        Ok(false)
+    );
+    set(&mut matcher, 11, 1, 1);
+    matcher.begin_read(1).unwrap();
+    // Row 2 enters at 12 and leaves at 13, and SQLite reports only the net effect.
+    set(&mut matcher, 13, 2, 9);
+    assert_eq!(
+        finish(&mut matcher, &[&[1, 2]], Visibility::UpTo(12)),
+        Ok(true)
+    );
+}
+
+#[tokio::test]
+async fn a_read_does_not_outlive_its_stream() {
+    let (mut matcher, _output) = reading(WINDOW).await;
+    let stream = matcher.stream.clone().unwrap();
+    matcher.stop();
+    matcher.start(stream, 20);
+    assert_eq!(
+        finish(&mut matcher, &[&[1]], Visibility::UpTo(10)),
+        Err(interrupted())
+    );
+}
+
+#[tokio::test]
+async fn an_unused_result_is_stored_and_forgotten() {
+    let (mut matcher, output) = reading(WINDOW).await;
+    finish(&mut matcher, &[&[1]], Visibility::UpTo(10)).unwrap();
+    matcher.limits.linger = Default::default();
+    matcher.sweep(Instant::now());
+    assert_eq!(matcher.instances.len(), 1);
+    drop(output);
+    matcher.sweep(Instant::now());
+    set(&mut matcher, 11, 1, 1);
+    let (output, is_live) = matcher.unsaved.values().next().unwrap();
+    assert_eq!((shown(output), *is_live), ((10, "1".into()), false));
+}
