@@ -54,10 +54,10 @@ impl Failure {
         }
     }
 
-    /// Numbers the statements as the caller does, without the first `count`.
-    pub(crate) const fn after(mut self, count: usize) -> Self {
+    /// Numbers the statements as the caller does, for whom index `from` is index `to`.
+    pub(crate) const fn renumber(mut self, from: usize, to: usize) -> Self {
         if let Error::Parameter { statement, .. } = &mut self.error {
-            *statement = statement.saturating_sub(count);
+            *statement = statement.saturating_sub(from) + to;
         }
         self
     }

@@ -133,7 +133,7 @@ impl Pool {
         let response = connection
             .run(limit)
             .await
-            .map_err(|it| it.after(PREAMBLE))?;
+            .map_err(|it| it.renumber(PREAMBLE, 0))?;
         Ok(response
             .results
             .into_iter()

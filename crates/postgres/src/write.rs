@@ -42,7 +42,10 @@ async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
     }
     if write.guard.is_some() {
         connection.queue(write.guard.as_slice())?;
-        let mut response = connection.run(limit).await.map_err(|it| it.after(queued))?;
+        let mut response = connection
+            .run(limit)
+            .await
+            .map_err(|it| it.renumber(queued, 0))?;
         if response.pop().is_empty() {
             connection.rollback().await?;
             return Ok(Written::Denied);
@@ -54,7 +57,10 @@ async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
         "select pg_current_xact_id()::xid::text::int8",
         &[],
     )])?;
-    let mut response = connection.run(limit).await.map_err(|it| it.after(queued))?;
+    let mut response = connection
+        .run(limit)
+        .await
+        .map_err(|it| it.renumber(queued, write.guard.is_some().into()))?;
     let xid = response.pop_row()?.int(0);
     let rendered = (write.render)(response.results.into_iter().skip(queued).collect(), xid);
     if let Some((key, _)) = &write.key {

@@ -77,7 +77,11 @@ async fn types_keys_and_problems() {
     }
     let commit = stream.commit("insert into whole values (1)").await;
     assert_eq!(commit.invalidated, [stream.id("whole")].into());
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_encodings_and_locales_do_not_sort_by_bytes() {
+    let (cluster, _) = start("");
     for (name, options) in [
         ("latin", "encoding 'LATIN9'"),
         ("icu", "locale_provider icu icu_locale 'en'"),

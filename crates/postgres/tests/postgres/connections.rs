@@ -9,6 +9,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use crate::fixture::*;
 use crate::writes::write;
 
+const HBA: &str = "local all all trust\nhostssl all scram all scram-sha-256\n\
+    hostnossl all old all md5\nhostnossl all clear all password\nhostssl all cert all cert";
+
 fn authority() -> CertifiedIssuer<'static, KeyPair> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -43,9 +46,7 @@ async fn tls_modes_and_authentication_methods() {
         file("other.crt", &authority().pem()),
     );
     file("postgresql.auto.conf", "ssl = on\nssl_ca_file = 'root.crt'");
-    let rules = "local all all trust\nhostssl all scram all scram-sha-256\n\
-        hostnossl all old all md5\nhostnossl all clear all password\nhostssl all cert all cert";
-    file("pg_hba.conf", rules);
+    file("pg_hba.conf", HBA);
     cluster.restart();
     for accepted in [
         "sslmode=allow",

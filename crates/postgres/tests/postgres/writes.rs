@@ -74,6 +74,12 @@ async fn stored_receipts_failures_and_scripts() {
             "{error:?}"
         );
     }
+    let mut bad = write("k", "select $1::int");
+    bad.statements[0].params.push("x".into());
+    assert!(matches!(
+        db.write(bad).await,
+        Err(Error::Parameter { statement: 1, .. })
+    ));
     let conflict = "do $$ begin
         if nextval('attempts') < 3 then raise deadlock_detected; end if; end $$";
     assert!(matches!(
