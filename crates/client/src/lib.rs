@@ -4,6 +4,7 @@
 //! with its clones. Reads are tried again by themselves; a write whose answer was lost is looked
 //! for, and comes back as done, as a conflict, or as [`Error::UnknownOutcome`], never as the wrong
 //! one of the three. [`Client::watch`] follows changes through cuts and restarts.
+//! Live queries are in [`http`].
 //!
 //! ```no_run
 //! # async fn follow() -> Result<(), Box<dyn std::error::Error>> {
@@ -33,6 +34,7 @@ mod dial;
 mod document;
 mod error;
 mod exchange;
+pub mod http;
 mod known;
 mod listing;
 mod network;

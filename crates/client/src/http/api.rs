@@ -1,0 +1,198 @@
+//! Authenticated requests, and the server's error responses.
+
+use std::fmt::{self, Display};
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, HeaderValue};
+use hyper::http::request::Builder;
+use hyper::{Response, StatusCode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+use thiserror::Error;
+use wire::ContentHash;
+
+use super::url::{HttpError, HttpUrl};
+use crate::address::ServerAddress;
+use crate::trust::Trust;
+
+/// An error response is a few strings.
+const ERROR_LEN_MAX: usize = 64 << 10;
+
+/// A client of one server's HTTP API. Each request uses a new connection.
+#[derive(Clone)]
+pub struct HttpClient {
+    url: HttpUrl,
+    token: Option<String>,
+    trust: Trust,
+    on_first_use: fn(&ServerAddress, ContentHash),
+}
+
+/// A failed call of the HTTP API.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum ApiError {
+    /// The request could not be built.
+    #[error("{0}")]
+    Request(String),
+    /// No complete response arrived.
+    #[error(transparent)]
+    Transport(#[from] HttpError),
+    /// The server returned an error.
+    #[error("{message}")]
+    #[non_exhaustive]
+    Rejected {
+        /// The HTTP status.
+        status: StatusCode,
+        /// The error code, such as `bad-parameter`.
+        code: String,
+        /// The cause.
+        message: String,
+        /// What to do about it.
+        fix: String,
+    },
+    /// An error response that is not from Tidings, such as a proxy's.
+    #[error("unexpected {0} response from {1}")]
+    Status(StatusCode, String),
+    /// The response violates the protocol.
+    #[error("malformed response from the server: {0}")]
+    Malformed(#[from] serde_json::Error),
+    /// A stream ended, or was silent for too long.
+    #[error("the connection to the server was lost")]
+    Disconnected,
+}
+
+impl ApiError {
+    /// True if the same call may succeed later.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Request(_) | Self::Malformed(_) => false,
+            Self::Transport(_) | Self::Disconnected => true,
+            Self::Rejected { status, .. } | Self::Status(status, _) => {
+                status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
+            }
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct ErrorBody {
+    error: Reason,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Reason {
+    code: String,
+    message: String,
+    fix: String,
+    detail: Option<String>,
+}
+
+impl HttpClient {
+    /// An anonymous client that verifies certificates against the system's roots.
+    pub fn new(url: HttpUrl) -> Self {
+        Self {
+            url,
+            token: None,
+            trust: Trust::Roots,
+            on_first_use: |_, _| {},
+        }
+    }
+
+    /// Sends a bearer token with every request.
+    #[must_use]
+    pub fn token(mut self, token: impl Into<String>) -> Self {
+        self.token = Some(token.into());
+        self
+    }
+
+    /// Sets how certificates are verified, and what is called when one is pinned.
+    #[must_use]
+    pub fn trust(mut self, trust: Trust, on_first_use: fn(&ServerAddress, ContentHash)) -> Self {
+        (self.trust, self.on_first_use) = (trust, on_first_use);
+        self
+    }
+
+    /// Sends `request` to `path`, and reads a successful response of at most `len_max` bytes.
+    pub async fn call(
+        &self,
+        path: &str,
+        request: Builder,
+        body: impl Into<Bytes>,
+        len_max: usize,
+    ) -> Result<Bytes, ApiError> {
+        let response = self.send(path, request, body.into()).await?;
+        Ok(self.url.body(response, len_max).await?)
+    }
+
+    pub(super) async fn send(
+        &self,
+        path: &str,
+        request: Builder,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, ApiError> {
+        let mut request = request.body(Full::new(body)).map_err(invalid)?;
+        if let Some(token) = &self.token {
+            let header = HeaderValue::try_from(format!("Bearer {token}"));
+            let mut header = header.map_err(|_| invalid("invalid character in token"))?;
+            header.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, header);
+        }
+        let url = self.url.join(path).map_err(invalid)?;
+        let response = url
+            .send(request, self.trust.clone(), self.on_first_use)
+            .await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let body = url.body(response, ERROR_LEN_MAX).await.unwrap_or_default();
+        let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
+            return Err(ApiError::Status(status, self.url.to_string()));
+        };
+        Err(ApiError::Rejected {
+            status,
+            code: error.code,
+            message: match error.detail {
+                Some(detail) => format!("{}: {detail}", error.message),
+                None => error.message,
+            },
+            fix: error.fix,
+        })
+    }
+}
+
+impl fmt::Debug for HttpClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "HttpClient({})", self.url)
+    }
+}
+
+fn invalid(reason: impl Display) -> ApiError {
+    ApiError::Request(reason.to_string())
+}
+
+/// Percent-encodes a path segment or a parameter.
+pub(super) fn escaped(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'_')
+        .remove(b':');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_goes_as_one_parameter() {
+        assert_eq!(
+            escaped("channel:room?id=4&2 é"),
+            "channel:room%3Fid%3D4%262%20%C3%A9"
+        );
+    }
+}

@@ -1,0 +1,28 @@
+//! The HTTP API: requests, NDJSON streams and live queries.
+//!
+//! ```no_run
+//! # async fn follow() -> Result<(), Box<dyn std::error::Error>> {
+//! use client::http::HttpClient;
+//!
+//! let client = HttpClient::new("http://127.0.0.1:8080".parse()?);
+//! let mut tasks = client.watch_query("open_tasks", [("team", "7")]);
+//! loop {
+//!     tasks.next().await?;
+//!     for task in tasks.rows() {
+//!         println!("{}", task.get::<String>("title")?);
+//!     }
+//! }
+//! # }
+//! ```
+
+mod api;
+mod lines;
+mod query;
+mod rows;
+mod url;
+
+pub use api::{ApiError, HttpClient};
+pub use lines::Lines;
+pub use query::{QueryUpdate, QueryWatch};
+pub use rows::{QueryResult, Record};
+pub use url::{HttpError, HttpUrl, HttpUrlError};
