@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `/livez` | 200 while the process lives |
 //! | `/readyz` | 200 when it serves; 503 while it opens, drains, or lacks a required source |
-//! | `/readyz/{source}` | the same for `documents`, `tokens` or `certificate` alone |
+//! | `/readyz/{source}` | the same for `database`, `documents`, `tokens` or `certificate` alone |
 //! | `/metrics` | OpenMetrics text |
 //!
 //! It runs on a thread of its own, so it answers when everything else is busy, and it ends with

@@ -7,10 +7,10 @@ use clap::{Parser, Subcommand};
 
 use crate::command::ClientCommand;
 use crate::doctor::DoctorArgs;
-use crate::serve::{ProxyArgs, ServeArgs};
+use crate::serve::{DemoArgs, ProxyArgs, ServeArgs};
 use crate::token::TokenCommand;
 
-/// A realtime server for versioned documents, channels and held HTTP streams.
+/// A realtime server for live SQL queries, versioned documents, channels and held HTTP streams.
 #[derive(Debug, Parser)]
 #[command(name = "tidings", version)]
 pub(crate) struct Cli {
@@ -35,6 +35,8 @@ pub(crate) enum Command {
     Serve(Box<ServeArgs>),
     /// Run the server as a reverse proxy that holds streams open for a backend.
     Proxy(Box<ProxyArgs>),
+    /// Serve live queries on a sample database, in dev mode.
+    Demo(DemoArgs),
     /// Manage access tokens and protected paths.
     Token(TokenCommand),
     /// Diagnose problems with a server's setup and suggest fixes.

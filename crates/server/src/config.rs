@@ -5,10 +5,12 @@
 //! was set and what it should be. Nothing falls back to a default in silence.
 
 mod channels;
+mod database_url;
 mod error;
 mod front;
 mod key;
 mod keys;
+mod queries;
 mod secret;
 
 use std::collections::BTreeSet;
@@ -20,14 +22,16 @@ use anyhow::Context;
 use clap::Args;
 
 pub(crate) use channels::ChannelTables;
+pub(crate) use database_url::DatabaseUrl;
 pub(crate) use error::ConfigError;
 pub(crate) use front::{Front, Holds, NotifyRoot};
 pub(crate) use key::LogFormat;
 use key::{Key, Shown};
+use queries::QueryTables;
 pub(crate) use secret::Secret;
 
 /// The file that is read from the working directory if no other is named.
-const DEFAULT_FILE: &str = "tidings.toml";
+pub(crate) const DEFAULT_FILE: &str = "tidings.toml";
 
 /// Where Tidings keeps what isn't a document, in the data directory.
 const PRIVATE_DIR: &str = ".tidings";
@@ -83,6 +87,12 @@ pub(crate) struct Settings {
     pub(crate) web_limits: web::Limits,
     pub(crate) channel_limits: ::channels::Limits,
     pub(crate) channels: ChannelTables,
+    pub(crate) database_url: Option<Secret>,
+    pub(crate) replication_url: Option<Secret>,
+    /// The server is not ready while the database is unavailable.
+    pub(crate) database_required: bool,
+    pub(crate) query_limits: rows::Limits,
+    pub(crate) queries: QueryTables,
     /// What stands in front of back ends.
     pub(crate) front: Front,
     /// What is held for them.
@@ -136,6 +146,11 @@ impl Default for Settings {
             web_limits: web::Limits::default(),
             channel_limits: ::channels::Limits::default(),
             channels: ChannelTables::default(),
+            database_url: None,
+            replication_url: None,
+            database_required: true,
+            query_limits: rows::Limits::default(),
+            queries: QueryTables::default(),
             front: Front::default(),
             holds: Holds::default(),
             configured: BTreeSet::new(),
@@ -153,6 +168,10 @@ pub(crate) struct Flag<'a> {
 impl<'a> Flag<'a> {
     pub(crate) const fn new(flag: &'static str, key: &'static str, value: Option<&'a str>) -> Self {
         Self { flag, key, value }
+    }
+
+    pub(crate) const fn database(url: Option<&'a str>) -> Self {
+        Self::new("--database", "database.url", url)
     }
 }
 
@@ -175,14 +194,55 @@ impl Settings {
             Flag::new("--data", "serve.data", files.data.as_deref()),
             Flag::new("--tokens", "auth.tokens", files.tokens.as_deref()),
         ];
-        for Flag { flag, key, value } in named.iter().chain(flags) {
+        settings.with_flags(named.iter().chain(flags))
+    }
+
+    /// Like [`load`](Self::load), with `text` in place of the configuration file.
+    pub(crate) fn of_text(name: &str, text: &str, flags: &[Flag<'_>]) -> Result<Self, ConfigError> {
+        let mut settings = Self::default();
+        settings.read_text(name, text)?;
+        settings.read_environment(std::env::vars_os())?;
+        settings.with_flags(flags.iter())
+    }
+
+    fn with_flags<'a>(
+        mut self,
+        flags: impl Iterator<Item = &'a Flag<'a>>,
+    ) -> Result<Self, ConfigError> {
+        for Flag { flag, key, value } in flags {
             if let Some(value) = value {
                 let key = keys::find(key).expect("every flag stands for a key of the table");
-                settings.set(key, value, flag)?;
+                self.set(key, value, flag)?;
             }
         }
-        settings.check()?;
-        Ok(settings)
+        self.check()?;
+        Ok(self)
+    }
+
+    /// True if a database is configured, or a declaration needs one.
+    pub(crate) fn uses_database(&self) -> bool {
+        let config = &self.queries.config;
+        let declared = config.entities.len() + config.queries.len() + config.mutations.len();
+        self.database_url.is_some() || declared > 0 || self.channels.has_records()
+    }
+
+    /// The configured database.
+    pub(crate) fn database(&self) -> Result<DatabaseUrl<'_>, ConfigError> {
+        let url = self.database_url.as_ref().ok_or(ConfigError::NoDatabase)?;
+        DatabaseUrl::parse(url.as_str())
+    }
+
+    /// Replaces the configured database with a SQLite file.
+    pub(crate) fn use_sqlite(&mut self, path: &Path) {
+        self.database_url = Secret::shared(&format!("sqlite:{}", path.display()));
+    }
+
+    /// The declared entities, queries, mutations and channels.
+    pub(crate) fn rows(&self) -> Result<rows::Config, ConfigError> {
+        Ok(rows::Config {
+            channels: self.channels.specs()?,
+            ..self.queries.config.clone()
+        })
     }
 
     /// The directory of everything that isn't a document.
@@ -238,7 +298,7 @@ impl Settings {
             };
             text += &format!("# {}\n{value}\n", key.about);
         }
-        text + &self.channels.print()
+        text + &self.channels.print() + &self.queries.print()
     }
 
     fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -270,10 +330,11 @@ impl Settings {
                 self.read_channels(place, entries)?;
             } else if keys::is_section(section) {
                 self.read_section(place, section, entries)?;
-            } else {
+            } else if !queries::SECTIONS.contains(&section.as_str()) {
                 return Err(ConfigError::unknown_section(place, section));
             }
         }
+        self.queries = QueryTables::read(place, text, &document)?;
         Ok(())
     }
 
@@ -391,6 +452,15 @@ impl Settings {
         self.front.routes()?;
         self.front.signed_urls()?;
         self.holds.database()?;
+        if self.database_url.is_some() {
+            if matches!(self.database()?, DatabaseUrl::Sqlite(_)) && self.replication_url.is_some()
+            {
+                return Err(ConfigError::ReplicationUrl);
+            }
+            if self.http.is_none() {
+                return Err(ConfigError::DatabaseWithoutHttp);
+            }
+        }
         if self.http.is_none() && self.front.is_wanted() {
             return Err(ConfigError::FrontWithoutHttp);
         }

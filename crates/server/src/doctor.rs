@@ -7,6 +7,7 @@
 
 mod certificate;
 mod clock;
+mod database;
 mod disk;
 mod finding;
 mod journal;
@@ -22,7 +23,7 @@ use std::process::ExitCode;
 use clap::Args;
 use jiff::Timestamp;
 
-use crate::config::{FileFlags, Settings};
+use crate::config::{FileFlags, Flag, Settings};
 use crate::holder::Holder;
 use crate::outcome;
 use crate::stderr::say;
@@ -33,6 +34,9 @@ use finding::{Finding, Level};
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     files: FileFlags,
+    /// Database, such as sqlite:app.db or postgres://USER@HOST/NAME.
+    #[arg(long, value_name = "URL")]
+    database: Option<String>,
     /// Start a new epoch, which makes every watcher resynchronise. Required after a file system
     /// rollback.
     #[arg(long)]
@@ -61,7 +65,8 @@ pub(crate) fn run(args: &DoctorArgs) -> ExitCode {
 
 /// Says what was found; true if nothing of it is bad.
 fn examine(args: &DoctorArgs) -> anyhow::Result<bool> {
-    let settings = Settings::of_files(&args.files)?;
+    let flags = [Flag::database(args.database.as_deref())];
+    let settings = Settings::load(&args.files, &flags, std::env::vars_os())?;
     if args.new_epoch {
         return begin_epoch(&settings).map(|()| true);
     }
@@ -90,6 +95,7 @@ fn findings(settings: &Settings) -> Vec<Finding> {
         tree::examine(&around, &mut found);
         journal::examine(&around, &mut found);
     }
+    database::examine(settings, &mut found);
     clock::examine(&around, &mut found);
     found
 }

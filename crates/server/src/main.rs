@@ -10,8 +10,8 @@ mod cli;
 mod command;
 mod config;
 mod doctor;
+mod engine;
 mod holder;
-mod http;
 mod log;
 mod metrics;
 mod outcome;
@@ -39,6 +39,7 @@ fn main() -> ExitCode {
     match Cli::from_arguments().command {
         Command::Serve(args) => outcome::exit_code(serve::run(&args)),
         Command::Proxy(args) => outcome::exit_code(serve::run_proxy(&args)),
+        Command::Demo(args) => outcome::exit_code(serve::run_demo(&args)),
         Command::Token(command) => outcome::exit_code(token::run(&command)),
         Command::Doctor(args) => doctor::run(&args),
         Command::Client(command) => command::run(command),

@@ -37,6 +37,7 @@ pub(crate) struct Sources {
     pub(crate) memory: Memory,
     /// How long the store took to open.
     pub(crate) opening: Duration,
+    pub(crate) rows: Option<rows::Rows>,
     pub(crate) store: FileStore,
 }
 

@@ -6,12 +6,14 @@
 
 mod access;
 mod banner;
+mod demo;
 mod drain;
 mod faces;
 mod holds;
 mod issuer;
 mod memory;
 mod notify;
+mod queries;
 mod reload;
 #[cfg(target_os = "linux")]
 mod take_over;
@@ -35,12 +37,14 @@ use tokio::task::JoinSet;
 
 use crate::admin::{self, Parts, Status};
 use crate::config::{ConfigError, FileFlags, Flag, Settings};
+use crate::engine::{self, Checked};
 use crate::log;
 use crate::metrics::Sources;
 use crate::stderr::say;
 use crate::validity;
 use access::Access;
 pub(crate) use access::AccessError;
+pub(crate) use demo::DemoArgs;
 use faces::Faces;
 use issuer::Issuer;
 use reload::Reloaded;
@@ -51,6 +55,9 @@ use reload::Reloaded;
 pub(crate) struct ServeArgs {
     #[command(flatten)]
     files: FileFlags,
+    /// Database for live queries, such as sqlite:app.db or postgres://USER@HOST/NAME.
+    #[arg(long, value_name = "URL")]
+    database: Option<String>,
     /// Listen address for the Mark protocol (UDP) [default: 127.0.0.1:6309].
     #[arg(long, value_name = "ADDR")]
     mark: Option<String>,
@@ -95,6 +102,7 @@ impl ServeArgs {
                 "holds.replay_frames",
                 self.replay_frames.as_deref(),
             ),
+            Flag::database(self.database.as_deref()),
             Flag::new("--mark", "serve.mark", self.mark.as_deref()),
             Flag::new("--http", "serve.http", self.http.as_deref()),
             Flag::new("--admin", "serve.admin", self.admin.as_deref()),
@@ -141,6 +149,14 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
     run_with(args, &FrontFlags::default())
 }
 
+/// Runs the server on the sample database.
+pub(crate) fn run_demo(args: &DemoArgs) -> anyhow::Result<()> {
+    let settings = demo::prepare(args)?;
+    let command = demo::command(&settings)?;
+    let announce = |addresses| banner::print_demo(&settings, addresses, &command);
+    start(&settings, &Access::decide(&settings)?, false, &announce)
+}
+
 fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
     let mut settings = args.settings(front)?;
     let access = Access::decide(&settings);
@@ -157,13 +173,26 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
         say!("The configuration is valid.");
         return Ok(());
     }
+    let announce = |addresses| banner::print(&settings, &access, addresses);
+    start(&settings, &access, args.take_over, &announce)
+}
+
+/// Prints the banner once the server is listening.
+type Announce<'a> = &'a dyn Fn(banner::Addresses);
+
+fn start(
+    settings: &Settings,
+    access: &Access,
+    take_over: bool,
+    announce: Announce<'_>,
+) -> anyhow::Result<()> {
     log::start(&settings.log, settings.log_format)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("start the runtime")?;
     let was_data_dir = settings.private_dir().exists();
-    let result = Abandoned(Some(runtime)).run(serve(&settings, &access, args.take_over));
+    let result = Abandoned(Some(runtime)).run(serve(settings, access, take_over, announce));
     if let Err(error) = &result
         && let Some(OpenError::Nested { .. }) = error.downcast_ref()
         && !was_data_dir
@@ -186,7 +215,12 @@ fn check(settings: &Settings, access: &Access) -> anyhow::Result<()> {
         keyring.list()?;
     }
     Issuer::open(&settings.jwt)?;
-    Ok(())
+    engine::block_on(async {
+        match Checked::open(settings).await? {
+            Some(checked) => checked.diagnose().await,
+            None => Ok(()),
+        }
+    })
 }
 
 /// A runtime whose threads nobody waits for at the end.
@@ -211,19 +245,20 @@ impl Drop for Abandoned {
 }
 
 /// Not cancel-safe: it owns the process and runs to its end.
-async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow::Result<()> {
+async fn serve(
+    settings: &Settings,
+    access: &Access,
+    take_over: bool,
+    announce: Announce<'_>,
+) -> anyhow::Result<()> {
     let signals = drain::Signals::listen().context("install signal handlers")?;
     let hangup = signal(SignalKind::hangup()).context("install signal handlers")?;
     let registry = Arc::new(Mutex::new(Registry::default()));
     let status = Arc::new(Status::default());
-    documents::check_ancestors(&settings.data)?;
-    settings.create_private_dir()?;
-    if take_over {
-        tokio::select! {
-            free = make_free(settings) => free?,
-            () = signals.leave() => return Ok(()),
-        }
-    }
+    let checked = tokio::select! {
+        checked = prepare(settings, take_over) => checked?,
+        () = signals.leave() => return Ok(()),
+    };
     let admin = match admin::start(settings.admin, status.clone(), registry.clone()) {
         Ok(address) => address,
         Err(error) => return Err(refuse(error, settings, &status).await),
@@ -244,6 +279,7 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
         holds: holds::open(settings)?,
         memory: Memory::new(memory::budget_bytes(settings.memory_bytes)),
         opening: began.elapsed(),
+        rows: queries::start(checked, settings, &registry).await?,
         store: store.clone(),
     };
     let (authority_reloads, certificate_reloads) = sources.register(&mut admin::lock(&registry));
@@ -263,10 +299,12 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
         authority: authority.clone(),
         memory: sources.memory.clone(),
         documents_required: settings.documents_required,
+        rows: sources.rows.clone(),
+        database_required: settings.database_required,
         web: faces.web_server().cloned(),
     });
     banner::warn(&authority);
-    banner::print(settings, access, faces.addresses(admin));
+    announce(faces.addresses(admin));
     let reloaded = Reloaded {
         authority,
         authority_reloads,
@@ -276,7 +314,18 @@ async fn serve(settings: &Settings, access: &Access, take_over: bool) -> anyhow:
     };
     beside.spawn(reload::run(reloaded, hangup));
     beside.spawn(memory::sample(sources.memory));
-    drain::serve_until(&signals, faces, store, &status).await
+    drain::serve_until(&signals, faces, store, sources.rows, &status).await
+}
+
+/// Checks the declarations first, so that an invalid query does not stop the running server.
+async fn prepare(settings: &Settings, take_over: bool) -> anyhow::Result<Option<Checked>> {
+    let checked = Checked::open(settings).await?;
+    documents::check_ancestors(&settings.data)?;
+    settings.create_private_dir()?;
+    if take_over {
+        make_free(settings).await?;
+    }
+    Ok(checked)
 }
 
 #[cfg(target_os = "linux")]

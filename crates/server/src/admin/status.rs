@@ -48,6 +48,8 @@ pub(crate) struct Parts {
     pub(crate) memory: Memory,
     /// The server isn't ready without them.
     pub(crate) documents_required: bool,
+    pub(crate) rows: Option<rows::Rows>,
+    pub(crate) database_required: bool,
     /// The listener of the web faces, unless it is off.
     pub(crate) web: Option<Arc<WebServer>>,
 }
@@ -113,7 +115,11 @@ impl Status {
         let state = self.state();
         let documents = state.documents();
         let required = state.parts.as_ref().is_none_or(|it| it.documents_required);
-        let ready = state.phase == Phase::Serving && (documents.ready || !required);
+        let database = state.database();
+        let needs_database = state.parts.as_ref().is_none_or(|it| it.database_required);
+        let ready = state.phase == Phase::Serving
+            && (documents.ready || !required)
+            && (database.ready || !needs_database);
         Report {
             ready,
             details: json!({
@@ -121,6 +127,7 @@ impl Status {
                 "phase": state.phase.as_str(),
                 "memory": state.memory(),
                 "sources": {
+                    "database": database.details,
                     "documents": documents.details,
                     "tokens": state.tokens().details,
                     "certificate": state.problem(state.certificate.as_deref()).details,
@@ -136,6 +143,7 @@ impl Status {
     pub(super) fn source(&self, name: &str) -> Option<Report> {
         let state = self.state();
         match name {
+            "database" => Some(state.database()),
             "documents" => Some(state.documents()),
             "tokens" => Some(state.tokens()),
             "certificate" => Some(state.problem(state.certificate.as_deref())),
@@ -187,6 +195,11 @@ impl State {
                 "budget_bytes": memory.budget_bytes(),
             })
         })
+    }
+
+    fn database(&self) -> Report {
+        let rows = self.parts.as_ref().and_then(|parts| parts.rows.as_ref());
+        self.problem(rows.and_then(rows::Rows::problem).as_deref())
     }
 
     fn tokens(&self) -> Report {

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use client::{Client, KnownServers, MarkUrl, Pool, Trust};
+use client::http::{HttpClient, HttpUrl};
+use client::{Client, KnownServers, MarkUrl, Pool, ServerAddress, Trust};
+use wire::ContentHash;
 
 use super::failure::Failure;
-use super::web::WebServer;
-use crate::http::HttpUrl;
 use crate::stderr::say;
 
 /// Where a server listens unless it is told otherwise.
@@ -19,7 +19,7 @@ const HTTP_URL: &str = "http://127.0.0.1:8080";
 /// The flags of every client command.
 #[derive(Args, Debug)]
 pub(crate) struct Connection {
-    /// Server URL [default: mark://127.0.0.1:6309; channels and holds: http://127.0.0.1:8080].
+    /// Server URL [default: mark://127.0.0.1:6309 for documents, else http://127.0.0.1:8080].
     #[arg(long, env = "TIDINGS_URL", value_name = "URL")]
     url: Option<String>,
     /// Access token.
@@ -50,9 +50,7 @@ impl Connection {
         let url: MarkUrl = text
             .parse()
             .map_err(|error| Failure::usage(format!("--url {text}: {error}")))?;
-        let pool = Pool::telling(|server, shown| {
-            say!("tidings: first connection to {server}; pinned its certificate {shown}");
-        });
+        let pool = Pool::telling(report_first_use);
         let trust = self.trust(url.server.host());
         let builder = Client::builder(url.server).trust(trust).pool(&pool);
         Ok(match self.token() {
@@ -67,17 +65,18 @@ impl Connection {
     }
 
     /// The HTTP API that the flags describe, for `command`, which speaks nothing else.
-    pub(super) fn web(&self, command: &str) -> Result<WebServer, Failure> {
+    pub(super) fn web(&self, command: &str) -> Result<HttpClient, Failure> {
         let text = self.url.as_deref().unwrap_or(HTTP_URL);
         let refused = |why: &dyn Display| {
             let told = format!("--url {text}: {command} requires HTTP: {why}");
             Failure::usage(told).fix(format!("use a URL such as {HTTP_URL}"))
         };
         let url: HttpUrl = text.parse().map_err(|error| refused(&error))?;
-        Ok(WebServer {
-            token: self.token().map(str::to_owned),
-            trust: self.trust(url.server().host()),
-            url,
+        let trust = self.trust(url.server().host());
+        let client = HttpClient::new(url).trust(trust, report_first_use);
+        Ok(match self.token() {
+            Some(token) => client.token(token),
+            None => client,
         })
     }
 
@@ -98,6 +97,10 @@ impl Connection {
             None => Trust::Roots,
         }
     }
+}
+
+fn report_first_use(server: &ServerAddress, shown: ContentHash) {
+    say!("tidings: first connection to {server}; pinned its certificate {shown}");
 }
 
 /// Where the client keeps what it learns: `TIDINGS_HOME`, or `tidings` among the configurations.

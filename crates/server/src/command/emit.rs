@@ -58,10 +58,9 @@ pub(super) async fn run(args: &EmitArgs) -> Result<(), Failure> {
     let path = text.strip_prefix("channel:").unwrap_or(&text);
     let path = format!("/v1/channels/{path}");
     let request = Request::post("/").header(CONTENT_TYPE, "application/json");
-    let answer = server
-        .ask(&path, request, serde_json::to_vec(&event)?)
+    let body = server
+        .call(&path, request, serde_json::to_vec(&event)?, ANSWER_LEN_MAX)
         .await?;
-    let body = server.url.body(answer, ANSWER_LEN_MAX).await?;
     let published: Published = serde_json::from_slice(&body)?;
     let mut output = Output::new(args.connection.json);
     match &published.cursor {

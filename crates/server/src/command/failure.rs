@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use client::{Error, Refusal, WatchError};
 use wire::Status;
 
+use crate::config::ConfigError;
 use crate::stderr::say;
 
 /// The exit codes that scripts may rely on. 0 is success.
@@ -118,6 +119,29 @@ impl From<io::Error> for Failure {
 impl From<serde_json::Error> for Failure {
     fn from(error: serde_json::Error) -> Self {
         io::Error::from(error).into()
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        let code = match error.downcast_ref() {
+            Some(database::Error::Unavailable(_)) => Code::Unreachable,
+            _ if error.is::<ConfigError>() => Code::Usage,
+            _ => Code::No,
+        };
+        Self::new(code, crate::outcome::told(&error))
+    }
+}
+
+impl From<ConfigError> for Failure {
+    fn from(error: ConfigError) -> Self {
+        anyhow::Error::new(error).into()
+    }
+}
+
+impl From<database::Error> for Failure {
+    fn from(error: database::Error) -> Self {
+        anyhow::Error::new(error).into()
     }
 }
 

@@ -186,8 +186,7 @@ async fn ask(
     body: Vec<u8>,
 ) -> Result<(), Failure> {
     let server = connection.web(command)?;
-    let answer = server.ask(path, request, body).await?;
-    let body = server.url.body(answer, ANSWER_LEN_MAX).await?;
+    let body = server.call(path, request, body, ANSWER_LEN_MAX).await?;
     let published: Published = serde_json::from_slice(&body)?;
     let mut output = Output::new(connection.json);
     let id = published

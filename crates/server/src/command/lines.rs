@@ -6,27 +6,16 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
 use client::Backoff;
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
-use hyper::header::ACCEPT;
-use hyper::{Request, StatusCode};
+use client::http::HttpClient;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tokio::time::{sleep, timeout};
-use wire::{Cursor, Scope};
+use tokio::time::sleep;
+use wire::Cursor;
 
 use super::failure::Failure;
 use super::output::Output;
-use super::web::WebServer;
 use crate::stderr::say;
-
-/// The longest line: the data of an event, a roster of many members.
-const LINE_LEN_MAX: usize = 4 << 20;
-
-/// Four heartbeats of a server with its defaults: then nobody is there.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// The pauses before a dial, where the server named none.
 const PAUSE_FIRST: Duration = Duration::from_millis(500);
@@ -35,7 +24,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 /// What is watched, and until when.
 #[derive(Debug)]
 pub(super) struct Wanted<'a> {
-    pub(super) scopes: &'a [Scope],
+    pub(super) scopes: &'a [String],
     pub(super) since: Option<&'a Cursor>,
     pub(super) exit_after: Option<u64>,
     pub(super) until_caught_up: bool,
@@ -63,6 +52,9 @@ struct Line<'a> {
     kind: Option<String>,
     #[serde(borrow)]
     members: Option<&'a RawValue>,
+    /// Of a snapshot, a patch or a channel's records.
+    #[serde(rename = "type", default)]
+    entity: String,
 }
 
 /// How a stream ended.
@@ -74,7 +66,7 @@ enum End {
 }
 
 /// Follows until what was asked for is printed, or the server refuses. Cancel-safe.
-pub(super) async fn run(server: &WebServer, wanted: &Wanted<'_>) -> Result<(), Failure> {
+pub(super) async fn run(server: &HttpClient, wanted: &Wanted<'_>) -> Result<(), Failure> {
     let head = match wanted.until_caught_up {
         true => Some(head(server, wanted.scopes).await?),
         false => None,
@@ -116,17 +108,17 @@ struct Follower<'a> {
 
 impl Follower<'_> {
     /// Follows one stream to its end.
-    async fn follow(&mut self, server: &WebServer) -> Result<End, Failure> {
-        let opened = open(server, self.wanted.scopes, self.position.as_ref()).await;
-        let mut stream = match opened {
-            Ok(Opened::Stream(stream)) => stream,
-            Ok(Opened::Busy(failure)) | Err(failure) if self.is_greeted => {
-                say!("tidings: {failure}; retrying");
+    async fn follow(&mut self, server: &HttpClient) -> Result<End, Failure> {
+        let mut stream = match server
+            .lines(self.wanted.scopes, self.position.as_ref())
+            .await
+        {
+            Ok(stream) => stream,
+            Err(error) if self.is_greeted && error.is_transient() => {
+                say!("tidings: {}; retrying", Failure::from(error));
                 return Ok(End::Again(None));
             }
-            Ok(Opened::Busy(failure) | Opened::Refused(failure)) | Err(failure) => {
-                return Err(failure);
-            }
+            Err(error) => return Err(error.into()),
         };
         let mut lines = 0_u64;
         loop {
@@ -147,7 +139,7 @@ impl Follower<'_> {
 
     fn greet(&mut self, line: &Line<'_>) {
         if !self.is_greeted {
-            let scopes: Vec<String> = self.wanted.scopes.iter().map(Scope::to_string).collect();
+            let scopes = self.wanted.scopes;
             let from = line.cursor.as_deref().unwrap_or_default();
             say!("tidings: watching {} from {from}", scopes.join(" "));
             self.is_greeted = true;
@@ -196,6 +188,7 @@ impl Follower<'_> {
             return false;
         };
         match line.op.as_deref() {
+            _ if awaits_snapshot(self.wanted.scopes, position) => false,
             Some("gap") => true,
             Some("beat") if lines > 1 => true,
             _ => position.epoch != head.epoch || position.seq >= head.seq,
@@ -213,6 +206,14 @@ impl Follower<'_> {
         let data = line.data.map_or("null", RawValue::get);
         let members = line.members.map_or("[]", RawValue::get);
         let fields: [&str; 6] = match (&line.op, &line.event, &line.kind) {
+            (Some(op), _, _) if matches!(&**op, "snapshot" | "patch" | "records") => [
+                cursor,
+                op,
+                &line.entity,
+                &version,
+                "",
+                str::from_utf8(text).unwrap_or_default(),
+            ],
             (Some(op), _, _) => [
                 cursor,
                 op,
@@ -234,106 +235,21 @@ impl Follower<'_> {
     }
 }
 
+/// A query's stream is at sequence 0 until its snapshot arrives.
+fn awaits_snapshot(scopes: &[String], position: &Cursor) -> bool {
+    scopes.iter().any(|it| it.starts_with("query:")) && position.seq.get() == 0
+}
+
 /// The position at which a watch that begins now begins.
-async fn head(server: &WebServer, scopes: &[Scope]) -> Result<Cursor, Failure> {
-    let mut stream = match open(server, scopes, None).await? {
-        Opened::Stream(stream) => stream,
-        Opened::Busy(failure) | Opened::Refused(failure) => return Err(failure),
-    };
+async fn head(server: &HttpClient, scopes: &[String]) -> Result<Cursor, Failure> {
+    let mut stream = server.lines(scopes, None).await?;
     while let Some(text) = stream.next().await {
         let line: Line<'_> = serde_json::from_slice(&text)?;
-        if let Some(cursor) = line.cursor.and_then(|it| it.parse().ok()) {
+        if let Some(cursor) = line.cursor.and_then(|it| it.parse().ok())
+            && !awaits_snapshot(scopes, &cursor)
+        {
             return Ok(cursor);
         }
     }
     Err(Failure::no("the stream ended before sending a cursor"))
-}
-
-enum Opened {
-    /// It may be had later.
-    Busy(Failure),
-    /// It may not be had.
-    Refused(Failure),
-    Stream(Lines),
-}
-
-async fn open(
-    server: &WebServer,
-    scopes: &[Scope],
-    since: Option<&Cursor>,
-) -> Result<Opened, Failure> {
-    let encoded = |scope: &Scope| format!("scope={}", escaped(&scope.to_string()));
-    let mut query: Vec<String> = scopes.iter().map(encoded).collect();
-    query.extend(since.map(|since| format!("since={}", escaped(&since.to_string()))));
-    let path = format!("/v1/watch?{}", query.join("&"));
-    let request = Request::get("/").header(ACCEPT, "application/x-ndjson");
-    let answer = server.send(&path, request, "").await?;
-    let status = answer.status();
-    if status == StatusCode::OK {
-        return Ok(Opened::Stream(Lines {
-            body: answer.into_body(),
-            buffer: BytesMut::new(),
-        }));
-    }
-    let failure = server.refusal(answer).await;
-    let is_for_now = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
-    Ok(match is_for_now {
-        true => Opened::Busy(failure),
-        false => Opened::Refused(failure),
-    })
-}
-
-/// `text` as the value of a parameter.
-fn escaped(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/:".contains(&byte);
-    let mut escaped = String::new();
-    for byte in text.bytes() {
-        match is_plain(byte) {
-            true => escaped.push(char::from(byte)),
-            false => escaped += &format!("%{byte:02X}"),
-        }
-    }
-    escaped
-}
-
-/// The lines of a body.
-struct Lines {
-    body: Incoming,
-    buffer: BytesMut,
-}
-
-impl Lines {
-    /// The next line without its end; nothing once the stream is over, broken or too quiet.
-    async fn next(&mut self) -> Option<BytesMut> {
-        let mut searched = 0;
-        loop {
-            let found = self.buffer[searched..].iter().position(|it| *it == b'\n');
-            if let Some(at) = found {
-                let mut line = self.buffer.split_to(searched + at + 1);
-                line.truncate(searched + at);
-                return Some(line);
-            }
-            searched = self.buffer.len();
-            if searched > LINE_LEN_MAX {
-                return None;
-            }
-            let frame = timeout(SILENCE_MAX, self.body.frame()).await.ok()??;
-            if let Ok(piece) = frame.ok()?.into_data() {
-                self.buffer.extend_from_slice(&piece);
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_scope_goes_as_one_parameter() {
-        assert_eq!(
-            escaped("channel:room?id=4&2 é"),
-            "channel:room%3Fid%3D4%262%20%C3%A9"
-        );
-    }
 }

@@ -13,12 +13,17 @@ mod failure;
 mod fetch;
 mod hold;
 mod import;
+mod init;
+mod interface;
 mod lines;
 mod list;
 mod lookup;
+mod mutate;
 mod output;
 mod publish;
+mod query;
 mod source;
+mod sql;
 mod versions;
 mod watch;
 mod web;
@@ -29,13 +34,15 @@ use clap::Subcommand;
 
 use failure::Failure;
 
-/// A command that speaks to a server.
+/// A command that uses a server or the database.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
     /// Append text to a document.
     Append(append::AppendArgs),
     /// Archive or restore a document.
     Archive(archive::ArchiveArgs),
+    /// Validate queries, mutations and channels against the database. Needs no running server.
+    Check(interface::CheckArgs),
     /// Open a document in an editor and publish the result.
     Edit(edit::EditArgs),
     /// Publish an event on a channel.
@@ -49,12 +56,30 @@ pub(crate) enum ClientCommand {
     Hold(hold::HoldCommand),
     /// Publish the files in a local directory.
     Import(import::ImportArgs),
+    /// Write a configuration with a live query for each table of a database.
+    ///
+    /// Without --database, uses the SQLite file in the working directory, or creates app.db.
+    Init(init::InitArgs),
     /// List the contents of a directory.
     List(list::ListArgs),
     /// Search titles and tags.
     Lookup(lookup::LookupArgs),
+    /// Run a mutation, and print its cursor and the changed records.
+    Mutate(mutate::MutateArgs),
     /// Create a document or publish a new version.
     Publish(publish::PublishArgs),
+    /// List, read, watch or explain live queries.
+    #[command(subcommand)]
+    Query(query::QueryCommand),
+    /// Run SQL directly on the database, and print the number of changed rows.
+    Sql(sql::SqlArgs),
+    /// Print TypeScript types for queries, mutations and channels. Needs no running server.
+    Types(crate::engine::DatabaseFlags),
+    /// Remove what Tidings added to the database. Your data and this program are kept.
+    ///
+    /// Drops the triggers, bookkeeping tables and publication of Tidings, and deletes no files.
+    /// Stop the server first, or it will install them again.
+    Uninstall(sql::UninstallArgs),
     /// List the versions of a document.
     Versions(versions::VersionsArgs),
     /// Print each change as it happens.
@@ -85,15 +110,22 @@ async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
     match command {
         ClientCommand::Append(args) => append::run(&args).await,
         ClientCommand::Archive(args) => archive::run(&args).await,
+        ClientCommand::Check(args) => interface::check(&args).await,
         ClientCommand::Edit(args) => edit::run(&args).await,
         ClientCommand::Emit(args) => emit::run(&args).await,
         ClientCommand::Export(args) => export::run(&args).await,
         ClientCommand::Fetch(args) => fetch::run(&args).await,
         ClientCommand::Hold(command) => hold::run(&command).await,
         ClientCommand::Import(args) => import::run(&args).await,
+        ClientCommand::Init(args) => init::run(&args).await,
         ClientCommand::List(args) => list::run(&args).await,
         ClientCommand::Lookup(args) => lookup::run(&args).await,
+        ClientCommand::Mutate(args) => mutate::run(&args).await,
         ClientCommand::Publish(args) => publish::run(&args).await,
+        ClientCommand::Query(command) => query::run(&command).await,
+        ClientCommand::Sql(args) => sql::run(&args).await,
+        ClientCommand::Types(flags) => interface::types(&flags).await,
+        ClientCommand::Uninstall(args) => sql::uninstall(&args).await,
         ClientCommand::Versions(args) => versions::run(&args).await,
         ClientCommand::Watch(args) => watch::run(&args).await,
     }

@@ -26,10 +26,10 @@ use crate::stderr::say;
 /// Arguments of `tidings watch`.
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
-    /// Scopes to watch: a directory tree (/notes/), a document (/notes/tea.md) or a channel
-    /// (channel:room?id=42).
-    #[arg(required = true, value_name = "SCOPE")]
-    scopes: Vec<Scope>,
+    /// Scopes to watch: a directory tree (/notes/), a document (/notes/tea.md), a channel
+    /// (channel:room?id=42) or a query (query:open_tasks?team=7).
+    #[arg(required = true, value_name = "SCOPE", value_parser = parse_scope)]
+    scopes: Vec<String>,
     /// Resume after this cursor [default: the current position].
     #[arg(long, value_name = "CURSOR")]
     since: Option<Cursor>,
@@ -46,13 +46,18 @@ pub(crate) struct WatchArgs {
     connection: Connection,
 }
 
+/// Returns the canonical form of a scope. The server validates those of queries.
+fn parse_scope(text: &str) -> Result<String, wire::ScopeError> {
+    match text.starts_with("query:") {
+        true => Ok(text.to_owned()),
+        false => Ok(text.parse::<Scope>()?.to_string()),
+    }
+}
+
 pub(super) async fn run(args: &WatchArgs) -> Result<(), Failure> {
-    args.scopes.iter().for_each(warn_of_silence);
-    let has_channels = args
-        .scopes
-        .iter()
-        .any(|it| !matches!(it, Scope::Document(_)));
-    if args.connection.is_web(has_channels) {
+    args.scopes.iter().for_each(|scope| warn_of_silence(scope));
+    let needs_http = args.scopes.iter().any(|it| !it.starts_with("doc:"));
+    if args.connection.is_web(needs_http) {
         let server = args.connection.web("watch")?;
         return until_told_to_end(lines::run(&server, &args.wanted())).await;
     }
@@ -62,7 +67,7 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), Failure> {
     ended
 }
 
-async fn until_told_to_end(
+pub(super) async fn until_told_to_end(
     following: impl Future<Output = Result<(), Failure>>,
 ) -> Result<(), Failure> {
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -76,8 +81,8 @@ async fn until_told_to_end(
 
 /// Says so where a directory was most likely meant: no document has such a name, so that the watch
 /// would be silent whatever happens below.
-fn warn_of_silence(scope: &Scope) {
-    if let Scope::Document(scope) = scope
+fn warn_of_silence(scope: &str) {
+    if let Ok(Scope::Document(scope)) = scope.parse()
         && !scope.subtree
         && !scope.path.name().ends_with(".md")
     {
@@ -105,7 +110,7 @@ async fn follow(args: &WatchArgs, client: &Client) -> Result<(), Failure> {
     let (notices, mut told) = mpsc::channel(args.scopes.len());
     let mut positions = Vec::new();
     for (place, scope) in args.scopes.iter().enumerate() {
-        let Scope::Document(scope) = scope else {
+        let Ok(Scope::Document(scope)) = &scope.parse() else {
             let told = "a mark:// URL can only watch documents";
             return Err(Failure::usage(told).fix("use --url http://HOST:8080"));
         };
@@ -227,7 +232,7 @@ type Flow = std::ops::ControlFlow<()>;
 
 impl Printer {
     /// Prints a notice under `cursor`; breaks if it was the last one that was asked for.
-    fn print(&mut self, scope: &Scope, notice: Notice, cursor: &Cursor) -> Result<Flow, Failure> {
+    fn print(&mut self, scope: &str, notice: Notice, cursor: &Cursor) -> Result<Flow, Failure> {
         match notice {
             Notice::Change(change) => {
                 self.change(scope, &change, cursor)?;
@@ -249,8 +254,7 @@ impl Printer {
         })
     }
 
-    fn change(&mut self, scope: &Scope, change: &Change, cursor: &Cursor) -> Result<(), Failure> {
-        let scope = scope.to_string();
+    fn change(&mut self, scope: &str, change: &Change, cursor: &Cursor) -> Result<(), Failure> {
         let record = ChangeRecord {
             cursor,
             op: change.op.as_str(),
@@ -260,7 +264,7 @@ impl Printer {
             agent: change.agent.as_deref(),
             at: None,
             data: None,
-            scope: Some(&scope),
+            scope: Some(scope),
         };
         let fields = [
             &cursor.to_string(),
@@ -273,14 +277,13 @@ impl Printer {
         self.output.line(&record, &fields)
     }
 
-    fn gap(&mut self, scope: &Scope, gap: &Gap, cursor: &Cursor) -> Result<(), Failure> {
-        let scope = scope.to_string();
+    fn gap(&mut self, scope: &str, gap: &Gap, cursor: &Cursor) -> Result<(), Failure> {
         let record = NoticeRecord::Gap {
             cursor: Some(cursor),
             reason: gap.reason,
             delay_ms: None,
             catch_up: None,
-            scope: Some(&scope),
+            scope: Some(scope),
         };
         let reason = gap.reason.map_or("", GapReason::as_str);
         let fields = [&cursor.to_string(), "gap", "", "", "", reason];

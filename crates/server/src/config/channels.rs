@@ -16,6 +16,7 @@ use super::ConfigError;
 /// The section, and what the variables of its keys begin with.
 pub(super) const SECTION: &str = "channels";
 const VARIABLES: &str = "TIDINGS_CHANNELS_";
+const RECORDS: &str = "records";
 
 /// The channels as they are written, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -59,9 +60,35 @@ impl ChannelTables {
         let declared: Result<Vec<Declaration>, ConfigError> = self
             .0
             .iter()
-            .map(|(name, table)| declare(name, table))
+            .map(|(name, table)| Ok(parse(name, table)?.0.declare(name)?))
             .collect();
         Ok(Declarations::new(declared?)?)
+    }
+
+    /// True if any channel carries records from the database.
+    pub(super) fn has_records(&self) -> bool {
+        let mut records = self
+            .0
+            .values()
+            .filter_map(|table| table.get(RECORDS)?.as_array());
+        records.any(|entities| !entities.is_empty())
+    }
+
+    /// What mutations and records need to know about each channel.
+    pub(super) fn specs(&self) -> Result<BTreeMap<String, rows::ChannelSpec>, ConfigError> {
+        let specs = self.0.iter().map(|(name, table)| {
+            let (Spec { params, events, .. }, records) = parse(name, table)?;
+            let params = params.into_keys().collect();
+            Ok((
+                name.clone(),
+                rows::ChannelSpec {
+                    params,
+                    events,
+                    records,
+                },
+            ))
+        });
+        specs.collect()
     }
 
     /// The channels as a configuration file has them.
@@ -73,11 +100,28 @@ impl ChannelTables {
     }
 }
 
-fn declare(name: &str, table: &Table) -> Result<Declaration, ConfigError> {
-    let spec = Spec::deserialize(Value::Table(table.clone()));
-    let spec = spec.map_err(|error| ConfigError::Channel {
+/// Splits a table into the channel itself and the entities whose records it carries.
+fn parse(name: &str, table: &Table) -> Result<(Spec, Vec<String>), ConfigError> {
+    let invalid = |message: &str| ConfigError::Channel {
         name: name.to_owned(),
-        message: error.message().replace('\n', ", "),
-    })?;
-    Ok(spec.declare(name)?)
+        message: message
+            .replace('\n', ", ")
+            .replace(", `catch_up`", ", `catch_up`, `records`"),
+    };
+    let mut table = table.clone();
+    let records = table.remove(RECORDS).map(Vec::deserialize).transpose();
+    let records = records
+        .map_err(|_| invalid("`records` must be a list of entity names"))?
+        .unwrap_or_default();
+    let mut spec = Spec::deserialize(Value::Table(table)).map_err(|it| invalid(it.message()))?;
+    if !records.is_empty() && spec.catch_up.is_none() {
+        let params: Vec<_> = spec
+            .params
+            .keys()
+            .map(|it| format!("{it}={{{it}}}"))
+            .collect();
+        let url = format!("/v1/channels/{name}/records?{}", params.join("&"));
+        spec.catch_up = Some(url.trim_end_matches('?').to_owned());
+    }
+    Ok((spec, records))
 }

@@ -21,6 +21,27 @@ pub(crate) enum ConfigError {
     /// A variable of a channel that nobody declared.
     #[error("{name} does not match a declared channel; declared: {declared}")]
     ChannelVariable { name: String, declared: String },
+    /// The value is not quoted, because it may contain a password.
+    #[error("database.url must name a SQLite file (sqlite:app.db) or start with postgres://")]
+    DatabaseUrl,
+    /// A declaration or a command needs a database.
+    #[error(
+        "no database is configured; set `url` in [database], TIDINGS_DATABASE_URL or --database, \
+         for example to sqlite:app.db"
+    )]
+    NoDatabase,
+    /// A command needs declarations.
+    #[error("no tidings.toml in this directory; create one with `tidings init`, or pass --config")]
+    NoFile,
+    /// Invalid declarations or database settings, one per line.
+    #[error("{}", .0.join("\ntidings: "))]
+    Problems(Vec<String>),
+    /// Queries are served only over HTTP.
+    #[error("[database] requires serve.http, which is off")]
+    DatabaseWithoutHttp,
+    /// SQLite has no replication connection.
+    #[error("database.replication_url requires a postgres:// database.url")]
+    ReplicationUrl,
     /// A channel that can't be served as it is declared.
     #[error("[channels]")]
     Declaration(#[from] channels::DeclarationError),
@@ -122,10 +143,13 @@ impl ConfigError {
     }
 
     pub(super) fn unknown_section(place: &str, section: &str) -> Self {
+        let sections = keys::all()
+            .map(|key| key.section)
+            .chain(super::queries::SECTIONS);
         Self::UnknownSection {
             place: place.to_owned(),
             section: section.to_owned(),
-            nearest: nearest(section, keys::all().map(|key| key.section.to_owned())),
+            nearest: nearest(section, sections.map(str::to_owned)),
         }
     }
 

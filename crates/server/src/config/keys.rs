@@ -4,6 +4,7 @@
 //! stand in no table here.
 
 mod channels;
+mod database;
 mod holds;
 mod limits;
 mod web;
@@ -13,9 +14,16 @@ use super::key::{Key, Kind, key};
 
 /// Every key, by section. The order is that of `docs/configuration.md`.
 pub(super) fn all() -> impl Iterator<Item = &'static Key> {
-    [SERVER, holds::KEYS, limits::KEYS, web::KEYS, channels::KEYS]
-        .into_iter()
-        .flatten()
+    [
+        SERVER,
+        holds::KEYS,
+        limits::KEYS,
+        web::KEYS,
+        channels::KEYS,
+        database::KEYS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// What the server is and does.
@@ -160,6 +168,12 @@ const SERVER: &[Key] = &[
         "issuer",
         Kind::OptionalText(|s| &mut s.jwt.issuer),
         "Required `iss` claim of a JWT.",
+    ),
+    key(
+        "auth",
+        "tenant_claim",
+        Kind::Text(|s| &mut s.query_limits.tenant_claim),
+        "The JWT claim that identifies a tenant, for `limits.queries.per_tenant`.",
     ),
 ];
 

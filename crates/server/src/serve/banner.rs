@@ -26,6 +26,28 @@ pub(super) fn print(settings: &Settings, access: &Access, addresses: Addresses) 
     stderr::write(format_args!("{}", text(settings, access, addresses)));
 }
 
+/// Prints the demo's page, and `command`, which changes what it shows.
+pub(super) fn print_demo(settings: &Settings, addresses: Addresses, command: &str) {
+    let page = queries_page(settings, addresses).unwrap_or_default();
+    stderr::write(format_args!(
+        "\nTidings is serving a sample database in dev mode. Open its live queries:\n\n  \
+         {page}\n\nThen change a row from another terminal:\n\n  {command}\n\n"
+    ));
+}
+
+fn queries_page(settings: &Settings, addresses: Addresses) -> Option<String> {
+    let scheme = if settings.tls { "https" } else { "http" };
+    Some(format!("{scheme}://{}/queries", reachable(addresses.web?)))
+}
+
+fn database_lines(settings: &Settings, addresses: Addresses) -> Option<String> {
+    let (page, url) = (
+        queries_page(settings, addresses)?,
+        settings.database().ok()?,
+    );
+    Some(format!("  queries    {page}\n  database   {url}\n"))
+}
+
 /// Logs what a person should know of the tokens though they are in force.
 pub(super) fn warn(authority: &Authority) {
     for warning in authority.warnings() {
@@ -55,6 +77,7 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     let web = web.map(reachable);
     let page = web.map(|web| format!("  HTTP API   {scheme}://{web}/ (and status page)\n"));
     let mut page = page.unwrap_or_default();
+    page.extend(database_lines(settings, addresses));
     if let Some(front) = front {
         let scheme = if settings.front.tls { "https" } else { "http" };
         let of = match &settings.front.to[..] {
@@ -78,6 +101,15 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
          Try these in other terminals:\n\
          \n"
     );
+    if let Some(web) = web.filter(|_| settings.uses_database()) {
+        let _ = writeln!(lines, "  tidings query list --url {scheme}://{web}");
+    }
+    lines + &document_commands(settings, access, mark)
+}
+
+fn document_commands(settings: &Settings, access: &Access, mark: SocketAddr) -> String {
+    let data = settings.data.display();
+    let mut lines = String::new();
     let own = match mark {
         _ if mark == Settings::default().mark => String::new(),
         _ => format!(" --url mark://{}", reachable(mark)),

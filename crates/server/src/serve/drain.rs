@@ -60,6 +60,7 @@ pub(super) async fn serve_until(
     signals: &Signals,
     faces: Faces,
     store: FileStore,
+    rows: Option<rows::Rows>,
     status: &Status,
 ) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
@@ -72,6 +73,9 @@ pub(super) async fn serve_until(
     status.drain();
     stop.cancel();
     serving.await;
+    if let Some(rows) = rows {
+        rows.save().await;
+    }
     tokio::task::spawn_blocking(move || store.close())
         .await
         .context("close the document store")?

@@ -13,6 +13,7 @@ use std::time::Duration;
 use anyhow::Context;
 use auth::jwt::{Expected, Keys, Verifier};
 use client::Trust;
+use client::http::HttpUrl;
 use http_body_util::Full;
 use hyper::header::{ACCEPT, LOCATION};
 use hyper::{Request, StatusCode};
@@ -22,7 +23,6 @@ use web::WebTokens;
 
 use crate::admin::Status;
 use crate::config::Jwt;
-use crate::http::HttpUrl;
 use crate::stderr::say;
 
 /// Issuers announce a key some minutes before they sign with it.

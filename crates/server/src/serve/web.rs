@@ -87,7 +87,9 @@ impl WebFaces {
             publish: settings.publish_listen(),
         };
         let (store, authority) = (sources.store.clone(), sources.authority.clone());
-        let server = WebServer::bind(config, store, authority, registry).map_err(|error| {
+        let rows = sources.rows.clone();
+        let bound = WebServer::bind_with_rows(config, store, authority, registry, rows);
+        let server = bound.map_err(|error| {
             let way_out = way_out(&error, settings);
             anyhow::Error::new(error).context(way_out)
         })?;

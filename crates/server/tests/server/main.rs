@@ -5,6 +5,7 @@
 mod access;
 mod appends;
 mod cli;
+mod database;
 mod doctor;
 mod export;
 mod held_memory;

@@ -1,0 +1,110 @@
+//! `tidings init`: writes a first configuration for a database.
+
+mod template;
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use rows::Schema;
+use serde_json::json;
+
+use super::failure::Failure;
+use super::output::{Output, printable};
+use crate::config::{DEFAULT_FILE, DatabaseUrl, Flag, Settings};
+use crate::engine::{self, DatabaseFlags};
+use crate::stderr::say;
+use template::Template;
+
+/// Arguments of `tidings init`.
+#[derive(Args, Debug)]
+pub(crate) struct InitArgs {
+    #[command(flatten)]
+    database: DatabaseFlags,
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn run(args: &InitArgs) -> Result<(), Failure> {
+    let path = args
+        .database
+        .config
+        .clone()
+        .unwrap_or_else(|| DEFAULT_FILE.into());
+    let file = path.display().to_string();
+    if path.exists() {
+        let failure = Failure::no(format!("{file} already exists"));
+        return Err(failure.fix("edit it, or write another file with --config FILE"));
+    }
+    let flags = [Flag::database(args.database.database.as_deref())];
+    let mut settings = Settings::of_text(&file, "", &flags)?;
+    let database = if settings.uses_database() {
+        engine::open(&settings)?
+    } else {
+        settings.use_sqlite(&find_sqlite()?);
+        engine::create(&settings)?
+    };
+    let url = settings.database()?;
+    let mut template = Template::new(url.to_string(), &database.catalog().await?);
+    let config = Settings::of_text(&file, &template.to_string(), &[])?.rows()?;
+    let schema = Schema::load(&*database, &config, &settings.query_limits).await?;
+    for problem in &schema.problems {
+        template.reject(&problem.name, &problem.message);
+    }
+    let mut warnings = database.diagnose(&schema.capture).await?;
+    if matches!(url, DatabaseUrl::Postgres(full) if full != url.to_string()) {
+        warnings.push("the password was not saved; set PGPASSWORD or TIDINGS_DATABASE_URL".into());
+    }
+    File::create_new(&path)
+        .and_then(|mut new| new.write_all(template.to_string().as_bytes()))
+        .map_err(|error| Failure::no(format!("write {file}: {error}")))?;
+    let queries = template.names();
+    if args.json {
+        let record = json!({ "file": file, "queries": queries, "warnings": warnings });
+        return Output::new(true).line(&record, &[]);
+    }
+    say!("Wrote {file} for {url}.");
+    for warning in warnings {
+        say!("warning: {}", printable(&warning));
+    }
+    match queries.first() {
+        None => say!("It declares no queries yet; its comments show how to add one."),
+        Some(first) => say!(
+            "These queries are public until you change their `policy`: {}\n\n\
+             Start the server, then watch a query in another terminal:\n\n  \
+             tidings serve{}\n  tidings query watch {first}\n",
+            queries.join(", "),
+            if file == DEFAULT_FILE {
+                String::new()
+            } else {
+                format!(" --config '{file}'")
+            },
+        ),
+    }
+    Ok(())
+}
+
+/// The only SQLite file in the working directory, or the name for a new one.
+fn find_sqlite() -> Result<PathBuf, Failure> {
+    let names = fs::read_dir(".")?
+        .flatten()
+        .map(|entry| PathBuf::from(entry.file_name()));
+    let mut found: Vec<PathBuf> = names.filter(|path| is_sqlite(path)).collect();
+    if found.len() > 1 {
+        found.sort();
+        let failure = Failure::usage(format!("found several SQLite databases: {found:?}"));
+        return Err(failure.fix("choose one with --database"));
+    }
+    Ok(found.pop().unwrap_or_else(|| "app.db".into()))
+}
+
+fn is_sqlite(path: &Path) -> bool {
+    let mut header = [0; 16];
+    path.is_file()
+        && File::open(path)
+            .and_then(|mut file| file.read_exact(&mut header))
+            .is_ok()
+        && header == *b"SQLite format 3\0"
+}

@@ -1,0 +1,167 @@
+//! The text of a first configuration: one query per application table.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use database::{Catalog, Table, quote};
+use toml::Value;
+
+use super::super::output::printable;
+
+/// Prefixes of the tables that frameworks, job queues and migration tools own.
+const FRAMEWORK_PREFIXES: &str = "_ action_mailbox_ active_storage_ alembic_ ar_internal_ aspnet \
+    auth_ celery_ databasechangelog django_ failed_jobs flyway_ goose_ job_batches knex_ oauth \
+    oban_ schema_migrations sequelize socialaccount_ solid_ spatial_ref_sys";
+const FRAMEWORK_TABLES: [&str; 3] = ["cache", "cache_locks", "migrations"];
+
+/// These suggest a credential anywhere in a name.
+const SECRET_PARTS: &str = "accesskey apikey backupcode cookie credential encrypted passcode \
+    passphrase passw privatekey recoverycode secret session token";
+
+/// These do so only as whole words.
+const SECRET_WORDS: &str = "cvv digest hash jwt otp pass pin pw pwd salt ssn totp";
+
+const QUERIES: &str = r#"
+# Each query below is PUBLIC: `policy = "true"` lets anyone who can connect read its rows.
+# By default, only this machine can connect. Before you change that, delete the queries and
+# columns that you do not need, and give each query a policy:
+#
+# [auth]
+# jwks = "https://login.example/.well-known/jwks.json"
+#
+# [queries.my_tasks]
+# sql = "select id, title from tasks where done = :done order by id limit 50"
+# policy = "owner = claims.sub"
+#
+# Clients write through mutations. Your application can also keep writing to the database.
+#
+# [mutations.finish_task]
+# sql = ["update tasks set done = true where id = :id and owner = claims.sub"]
+# policy = "claims.sub != null"
+"#;
+
+/// `Display` writes it as TOML.
+pub(super) struct Template {
+    url: String,
+    queries: BTreeMap<String, Query>,
+    /// The tables without a query, each with the reason.
+    skipped: Vec<String>,
+}
+
+struct Query {
+    sql: String,
+    omitted: Vec<String>,
+}
+
+impl Template {
+    pub(super) fn new(url: String, catalog: &Catalog) -> Self {
+        let (mut queries, mut skipped) = (BTreeMap::new(), Vec::new());
+        for table in &catalog.tables {
+            if let Some(reason) = reason_to_skip(table) {
+                skipped.push(format!("{}: {reason}", table.name));
+                continue;
+            }
+            let mut base = table
+                .name
+                .replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+            base.truncate(56);
+            let mut name = base.clone();
+            let mut number = 1;
+            while queries.contains_key(&name) {
+                number += 1;
+                name = format!("{base}_{number}");
+            }
+            queries.insert(name, query(table));
+        }
+        Self {
+            url,
+            queries,
+            skipped,
+        }
+    }
+
+    /// Replaces a query that cannot be served with a comment.
+    pub(super) fn reject(&mut self, name: &str, reason: &str) {
+        self.queries.remove(name);
+        self.skipped.push(format!("{name}: {reason}"));
+    }
+
+    pub(super) fn names(&self) -> Vec<&str> {
+        self.queries.keys().map(String::as_str).collect()
+    }
+}
+
+impl fmt::Display for Template {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "# `tidings check` validates this file. `tidings serve --print-config` lists every \
+             setting.\n\n[database]\n\
+             # TIDINGS_DATABASE_URL overrides this. Use it for a URL that contains a password.\n\
+             url = {}\n{QUERIES}",
+            Value::from(&*self.url)
+        )?;
+        for (name, Query { sql, omitted }) in &self.queries {
+            writeln!(f, "\n[queries.{name}]")?;
+            if !omitted.is_empty() {
+                writeln!(f, "# Omitted as possible secrets: {}", omitted.join(", "))?;
+            }
+            writeln!(
+                f,
+                "sql = {}\npolicy = \"true\" # public",
+                Value::from(&**sql)
+            )?;
+        }
+        if !self.skipped.is_empty() {
+            writeln!(f, "\n# No query was written for:")?;
+        }
+        self.skipped
+            .iter()
+            .try_for_each(|table| writeln!(f, "#   {}", printable(table)))
+    }
+}
+
+fn reason_to_skip(table: &Table) -> Option<&str> {
+    let name = table.name.to_lowercase();
+    let mut prefixes = FRAMEWORK_PREFIXES.split(' ');
+    if FRAMEWORK_TABLES.contains(&&*name) || prefixes.any(|it| name.starts_with(it)) {
+        Some("belongs to a framework")
+    } else if !table.is_visible {
+        Some("not in the search path")
+    } else if is_secret(&name)
+        || table
+            .key
+            .iter()
+            .any(|it| is_secret(&table.columns[*it].name))
+    {
+        Some("may contain secrets")
+    } else if table.key.is_empty() && table.problem.is_none() {
+        Some("no primary key; a query on it needs `key = [\"column\"]`")
+    } else {
+        table.problem.as_deref()
+    }
+}
+
+fn query(table: &Table) -> Query {
+    let names = table.columns.iter().map(|column| column.name.as_str());
+    let (omitted, public): (Vec<_>, Vec<_>) = names.partition(|name| is_secret(name));
+    let columns: Vec<_> = public.into_iter().map(quote).collect();
+    let order: Vec<_> = table
+        .key
+        .iter()
+        .map(|it| quote(&table.columns[*it].name) + " desc")
+        .collect();
+    let (columns, from, order) = (columns.join(", "), quote(&table.name), order.join(", "));
+    Query {
+        sql: format!("select {columns} from {from} order by {order} limit 100"),
+        omitted: omitted.into_iter().map(printable).collect(),
+    }
+}
+
+fn is_secret(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let words: Vec<_> = name.split(|it: char| !it.is_alphabetic()).collect();
+    let joined = words.concat();
+    SECRET_PARTS.split(' ').any(|part| joined.contains(part))
+        || SECRET_WORDS.split(' ').any(|word| words.contains(&word))
+}

@@ -1,0 +1,91 @@
+//! `tidings check` and `tidings types`: the declarations as clients see them.
+
+mod compare;
+mod model;
+mod typescript;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde_json::json;
+
+use super::failure::Failure;
+use super::output::{Output, printable};
+use crate::config::ConfigError;
+use crate::engine::{Checked, DatabaseFlags};
+use crate::stderr::say;
+use model::Interface;
+
+/// Arguments of `tidings check`.
+#[derive(Args, Debug)]
+pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    database: DatabaseFlags,
+    /// List the changes that would break clients of an earlier `check --json`; exit with 1 if any.
+    #[arg(long, value_name = "OLD.json")]
+    against: Option<PathBuf>,
+    /// Print the queries, mutations and channels as one JSON object.
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
+    let old = args.against.as_deref().map(read).transpose()?;
+    let loaded = load(&args.database, true).await;
+    let mut output = Output::new(args.json);
+    if args.json
+        && let Err(error) = &loaded
+    {
+        output.line(&json!({ "problems": crate::engine::problems(error) }), &[])?;
+    }
+    let current = loaded?;
+    let breaking = old.map(|old| compare::breaking_changes(&old, &current));
+    if args.json {
+        let mut record = serde_json::to_value(&current)?;
+        if let Some(breaking) = &breaking {
+            record["breaking"] = json!(breaking);
+        }
+        output.line(&record, &[])?;
+    } else {
+        breaking
+            .iter()
+            .flatten()
+            .try_for_each(|change| output.line(&(), &[change]))?;
+    }
+    if let Some(count @ 1..) = breaking.map(|changes| changes.len()) {
+        let failure = Failure::no(format!("changes that would break running clients: {count}"));
+        return Err(failure.fix("keep the old declarations until those clients are updated"));
+    }
+    let counts = current
+        .sections()
+        .map(|(name, items)| format!("{name}: {}", items.len()));
+    say!("The configuration is valid ({}).", counts.join(", "));
+    Ok(())
+}
+
+pub(super) async fn types(flags: &DatabaseFlags) -> Result<(), Failure> {
+    let module = typescript::module(&load(flags, false).await?);
+    Output::new(false).bytes(module.as_bytes())
+}
+
+async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<Interface> {
+    let settings = flags.settings()?;
+    anyhow::ensure!(
+        settings.file.is_some() || settings.uses_database(),
+        ConfigError::NoFile
+    );
+    let checked = Checked::open(&settings).await?;
+    if diagnose && let Some(checked) = &checked {
+        checked.diagnose().await?;
+    }
+    Interface::new(checked.map(|checked| checked.schema.manifest()), &settings)
+}
+
+fn read(path: &Path) -> Result<Interface, Failure> {
+    let text = std::fs::read_to_string(path).map_err(anyhow::Error::from);
+    text.and_then(|text| Interface::parse(&text))
+        .map_err(|error| {
+            Failure::usage(printable(&format!("--against {}: {error}", path.display())))
+                .fix("create the file from the deployed configuration with `tidings check --json`")
+        })
+}

@@ -1,0 +1,99 @@
+//! The format of `tidings check --json`, which later releases must be able to read.
+
+use channels::ParamKind;
+use rows::{ColumnInfo, Manifest, ParamInfo};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::config::Settings;
+
+const VERSION: u32 = 1;
+
+/// Everything in the configuration that a client's code depends on.
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Interface {
+    version: u32,
+    pub(super) queries: Vec<Item>,
+    pub(super) mutations: Vec<Item>,
+    pub(super) channels: Vec<Item>,
+}
+
+/// A query, a mutation or a channel.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct Item {
+    pub(super) name: String,
+    pub(super) params: Vec<ParamInfo>,
+    #[serde(rename = "type", skip_serializing_if = "String::is_empty")]
+    pub(super) entity: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) columns: Vec<ColumnInfo>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) key: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) events: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) records: Vec<String>,
+    /// Any of `history`, `presence` and `publish`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) features: Vec<String>,
+    /// An HTTP action, whose parameters only the application knows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) action: bool,
+}
+
+impl Interface {
+    pub(super) fn new(manifest: Option<Manifest>, settings: &Settings) -> anyhow::Result<Self> {
+        let Manifest { queries, mutations } = manifest.unwrap_or_default();
+        let config = settings.rows()?;
+        let declared = settings.channels.declarations()?;
+        let mut channels: Vec<_> = declared.iter().map(|it| channel(it, &config)).collect();
+        channels.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(Self {
+            version: VERSION,
+            queries: serde_json::from_value(json!(queries))?,
+            mutations: serde_json::from_value(json!(mutations))?,
+            channels,
+        })
+    }
+
+    pub(super) fn parse(text: &str) -> anyhow::Result<Self> {
+        let interface: Self = serde_json::from_str(text.trim_start_matches('\u{feff}'))?;
+        let version = interface.version;
+        anyhow::ensure!(version == VERSION, "unsupported format version {version}");
+        Ok(interface)
+    }
+
+    pub(super) fn sections(&self) -> [(&'static str, &[Item]); 3] {
+        [
+            ("queries", &self.queries),
+            ("mutations", &self.mutations),
+            ("channels", &self.channels),
+        ]
+    }
+}
+
+fn channel(declared: &channels::Declaration, config: &rows::Config) -> Item {
+    let params = declared.params().map(|(name, kind)| ParamInfo {
+        name: name.to_owned(),
+        kind: match kind {
+            ParamKind::Int => "int".into(),
+            ParamKind::Text => "text".into(),
+        },
+        list: false,
+        optional: false,
+    });
+    let features = [
+        declared.history().map(|_| "history"),
+        declared.has_presence().then_some("presence"),
+        declared.is_open_to_sockets().then_some("publish"),
+    ];
+    Item {
+        name: declared.name().to_owned(),
+        params: params.collect(),
+        events: declared.events().map(str::to_owned).collect(),
+        records: config.channels[declared.name()].records.clone(),
+        features: features.into_iter().flatten().map(str::to_owned).collect(),
+        ..Item::default()
+    }
+}

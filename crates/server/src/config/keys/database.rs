@@ -1,0 +1,75 @@
+//! The database connection and the limits of live queries.
+
+use super::super::key::{Key, Kind, key};
+use super::limits::{DAY_MS, MANY};
+
+/// `[limits.queries]` and `[database]`.
+pub(super) const KEYS: &[Key] = &[
+    key(
+        "limits.queries",
+        "per_tenant",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.per_tenant),
+        "Maximum query subscriptions per tenant, as identified by `auth.tenant_claim`.",
+    ),
+    key(
+        "limits.queries",
+        "per_user",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.per_user),
+        "Maximum query subscriptions per user.",
+    ),
+    key(
+        "limits.queries",
+        "result_bytes",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.database.result_bytes),
+        "Maximum size of one result.",
+    ),
+    key(
+        "limits.queries",
+        "result_rows",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.result_rows),
+        "Maximum rows in one result.",
+    ),
+    key(
+        "limits.queries",
+        "results",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.results),
+        "Maximum results in memory. Subscribers with the same query and inputs share one.",
+    ),
+    key(
+        "limits.queries",
+        "transaction_bytes",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.database.transaction_bytes),
+        "Memory for the changes of one transaction. Above it, affected results are read again.",
+    ),
+    key(
+        "database",
+        "url",
+        Kind::SharedKey(|s| &mut s.database_url),
+        "The application's database: `sqlite:PATH` or `postgres://USER@HOST/NAME`.",
+    ),
+    key(
+        "database",
+        "replication_url",
+        Kind::SharedKey(|s| &mut s.replication_url),
+        "Direct Postgres URL for logical replication, if `url` names a connection pooler.",
+    ),
+    key(
+        "database",
+        "connections",
+        Kind::Count(1, 1024, |s| &mut s.query_limits.database.connections),
+        "Maximum concurrent reads and, separately, concurrent writes.",
+    ),
+    key(
+        "database",
+        "timeout_ms",
+        Kind::Millis(1, DAY_MS, |s| &mut s.query_limits.database.timeout),
+        "Timeout for one statement, including waits for locks.",
+    ),
+    key(
+        "database",
+        "required",
+        Kind::Flag(|s| &mut s.database_required),
+        "Report the server as ready only while it receives the database's changes. If false, an \
+         outage is shown in `/readyz` but does not fail it.",
+    ),
+];

@@ -1,0 +1,104 @@
+//! Opens the configured database and checks the declarations against its schema.
+
+use std::sync::Arc;
+
+use clap::Args;
+use database::Database;
+use postgres::Postgres;
+use rows::Schema;
+use sqlite::Sqlite;
+
+use crate::config::{ConfigError, DatabaseUrl, FileFlags, Flag, Settings};
+
+/// The flags of the commands that use the database without a server.
+#[derive(Args, Debug)]
+pub(crate) struct DatabaseFlags {
+    /// Configuration file [default: tidings.toml].
+    #[arg(long, value_name = "FILE", env = "TIDINGS_CONFIG")]
+    pub(crate) config: Option<std::path::PathBuf>,
+    /// Database, such as sqlite:app.db or postgres://USER@HOST/NAME.
+    #[arg(long, value_name = "URL")]
+    pub(crate) database: Option<String>,
+}
+
+impl DatabaseFlags {
+    pub(crate) fn settings(&self) -> Result<Settings, ConfigError> {
+        let files = FileFlags {
+            config: self.config.clone(),
+            ..FileFlags::default()
+        };
+        Settings::load(
+            &files,
+            &[Flag::database(self.database.as_deref())],
+            std::env::vars_os(),
+        )
+    }
+}
+
+/// Opens the database, which must exist.
+pub(crate) fn open(settings: &Settings) -> anyhow::Result<Arc<dyn Database>> {
+    let options = settings.query_limits.database;
+    Ok(match settings.database()? {
+        DatabaseUrl::Sqlite(path) => Arc::new(Sqlite::open(path, options)?),
+        DatabaseUrl::Postgres(url) => {
+            let postgres = Postgres::new(url, options)?;
+            Arc::new(match &settings.replication_url {
+                Some(url) => postgres.with_replication_url(url.as_str())?,
+                None => postgres,
+            })
+        }
+    })
+}
+
+/// Opens the database, creating a missing SQLite file.
+pub(crate) fn create(settings: &Settings) -> anyhow::Result<Arc<dyn Database>> {
+    match settings.database()? {
+        DatabaseUrl::Sqlite(path) => Ok(Arc::new(Sqlite::create(
+            path,
+            settings.query_limits.database,
+        )?)),
+        DatabaseUrl::Postgres(_) => open(settings),
+    }
+}
+
+/// A database for which every declaration is valid.
+pub(crate) struct Checked {
+    pub(crate) database: Arc<dyn Database>,
+    pub(crate) schema: Schema,
+}
+
+impl Checked {
+    /// Changes nothing in the database. Returns `None` if none is configured or needed.
+    pub(crate) async fn open(settings: &Settings) -> anyhow::Result<Option<Self>> {
+        if !settings.uses_database() {
+            return Ok(None);
+        }
+        let database = open(settings)?;
+        let schema = Schema::load(&*database, &settings.rows()?, &settings.query_limits).await?;
+        settings.queries.check(&schema.problems)?;
+        Ok(Some(Self { database, schema }))
+    }
+
+    /// Fails with every missing setting or permission that prevents capturing changes.
+    pub(crate) async fn diagnose(&self) -> anyhow::Result<()> {
+        let problems = self.database.diagnose(&self.schema.capture).await?;
+        anyhow::ensure!(problems.is_empty(), ConfigError::Problems(problems));
+        Ok(())
+    }
+}
+
+/// The individual problems that an error reports.
+pub(crate) fn problems(error: &anyhow::Error) -> Vec<String> {
+    match error.downcast_ref() {
+        Some(ConfigError::Problems(problems)) => problems.clone(),
+        _ => vec![format!("{error:#}")],
+    }
+}
+
+/// Runs database calls from synchronous code.
+pub(crate) fn block_on<T>(calls: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?
+        .block_on(calls)
+}
