@@ -43,9 +43,9 @@ class Postgres:
 
     def start(self):
         data = f"{self.folder}/data"
-        make = [self.bin / "initdb", "--username=app", "--no-sync", "-D", data]
+        make = [self.bin / "initdb", "--username=app", "--no-sync", "--encoding=UTF8", "-D", data]
         serve = [self.bin / "postgres", "-D", data, "-p", str(self.port), "-k", ""]
-        serve += ["-c", "fsync=off"]
+        serve += ["-c", "fsync=off", "-c", "wal_level=logical"]
         if self.is_secure:
             password = Path(self.folder, "password")
             password.write_text(PASSWORD)
