@@ -232,7 +232,7 @@ impl Call<'_> {
             };
             // The action has succeeded, and an error would make the caller repeat it.
             if let Err(error) = database.write(write).await {
-                tracing::warn!(name = self.name, %error, "cannot store an action's idempotency key");
+                tracing::warn!(name = self.name, %error, "cannot store an idempotency key");
             }
         }
         Ok(Written::Applied(response))

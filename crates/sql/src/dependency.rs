@@ -298,9 +298,7 @@ fn is_now(text: &str) -> bool {
 }
 
 fn unstable(what: &str) -> String {
-    format!(
-        "`{what}` can change without a write, so it cannot be kept live; pass the value as a parameter"
-    )
+    format!("`{what}` can change without a write; pass the value as a parameter")
 }
 
 fn check_body(body: &SetExpr) -> Result<(), String> {

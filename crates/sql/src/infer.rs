@@ -178,8 +178,12 @@ impl Inference<'_> {
             }
             Expr::BinaryOp {
                 left,
-                op:
-                    Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq | Op::Plus | Op::Minus,
+                op: Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq,
+                right,
+            }
+            | Expr::BinaryOp {
+                left,
+                op: Op::Plus | Op::Minus,
                 right,
             }
             | Expr::IsDistinctFrom(left, right)

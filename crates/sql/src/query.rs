@@ -131,22 +131,8 @@ impl Planner<'_> {
     ) -> Result<QueryPlan, PlanError> {
         let names: Vec<_> = columns.iter().map(|it| &*it.name).collect();
         let declared = key.map(|key| positions(key, &names)).transpose()?;
-        let scan = Scan::of(query, self.catalog).and_then(|mut scan| {
-            if scan.columns.len() != names.len() {
-                return Err("it expands a composite value".to_owned());
-            }
-            let key: Vec<_> = scan
-                .relation
-                .table
-                .key
-                .iter()
-                .map(|it| scan.read(*it))
-                .collect();
-            match declared.iter().all(|it| *it == key) {
-                true => Ok((scan, key)),
-                false => Err("`key` is not the primary key".to_owned()),
-            }
-        });
+        let scan =
+            Scan::of(query, self.catalog).and_then(|it| keyed(it, &names, declared.as_deref()));
         let (mut hidden, mut record_table) = (Vec::new(), None);
         let (key, window) = match scan {
             Ok((mut scan, key)) => {
@@ -199,6 +185,23 @@ impl Planner<'_> {
             window,
             dependencies,
         })
+    }
+}
+
+/// Reads the primary key too, and returns its columns.
+fn keyed<'a>(
+    mut scan: Scan<'a>,
+    names: &[&str],
+    declared: Option<&[usize]>,
+) -> Result<(Scan<'a>, Vec<usize>), String> {
+    if scan.columns.len() != names.len() {
+        return Err("it expands a composite value".to_owned());
+    }
+    let table = scan.relation.table;
+    let key: Vec<_> = table.key.iter().map(|it| scan.read(*it)).collect();
+    match declared.is_none_or(|it| it == key) {
+        true => Ok((scan, key)),
+        false => Err("`key` is not the primary key".to_owned()),
     }
 }
 
