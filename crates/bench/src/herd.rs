@@ -5,7 +5,7 @@
 //! as much as of the server. Each process checks for its node that nobody missed a change unsaid.
 
 mod flock;
-mod link;
+pub(crate) mod link;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

@@ -18,6 +18,7 @@ mod origin;
 mod peers;
 mod plot;
 mod push;
+mod queries;
 mod report;
 mod scenario;
 mod spread;
@@ -80,6 +81,16 @@ enum Part {
     Peers,
     /// A synchronous back end behind nginx and behind ours; runs when it is named.
     Proxy,
+    /// Commit-to-client latency, CPU and memory of live queries, beside Zero.
+    QueryLatency,
+    /// Changes per second and memory with up to 100,000 live results.
+    QueryMatcher,
+    /// Postgres replication throughput, beside `pg_recvlogical`.
+    QueryReplication,
+    /// 10,000 query subscribers whose server is killed.
+    QueryRestart,
+    /// Peak memory during a transaction of a million rows.
+    QueryTransaction,
     Suspended,
     Throughput,
     Web,
@@ -111,6 +122,10 @@ fn main() -> anyhow::Result<()> {
         Some("flock") => {
             let flocking = Parser::parse_from(std::env::args().skip(1));
             return runtime()?.block_on(herd::flock(flocking));
+        }
+        Some("matcher-trial") => {
+            let trial = Parser::parse_from(std::env::args().skip(1));
+            return runtime()?.block_on(queries::matcher::run_trial(trial));
         }
         _ => {}
     }
@@ -165,7 +180,7 @@ async fn measure(
     progress: &dyn Fn(&str),
 ) -> anyhow::Result<()> {
     let note = note(extent);
-    let binary = &arguments.binary;
+    let (binary, is_quick) = (&arguments.binary, arguments.quick);
     let save = |chapter: &Chapter| report::write(&arguments.out, chapter);
     let section = match part {
         Part::Comeback => comeback::comeback(binary, extent.held, progress).await?,
@@ -181,6 +196,11 @@ async fn measure(
         Part::Memory => scenario::memory(binary, extent).await?,
         Part::Peers => return peers::peers(binary, extent.shapes, &note, progress, &save),
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,
+        Part::QueryLatency => queries::latency::measure(binary, is_quick, progress).await?,
+        Part::QueryMatcher => queries::matcher::measure(is_quick)?,
+        Part::QueryReplication => queries::replication::measure(binary, is_quick).await?,
+        Part::QueryRestart => queries::restart::measure(binary, is_quick).await?,
+        Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
         Part::Suspended => scenario::suspended(binary, extent).await?,
         Part::Throughput => scenario::throughput(binary, extent).await?,
         Part::Web => web::web(binary, extent.shapes, progress)?,

@@ -1,6 +1,6 @@
 //! The part of the peers: other servers and ours, in turns, with the same followers.
 
-mod install;
+pub(crate) mod install;
 pub(crate) mod servers;
 
 use std::fmt::Write as _;

@@ -67,7 +67,7 @@ pub(crate) fn debian(directory: &Path, packages: &[&str]) -> anyhow::Result<Path
 }
 
 /// Runs a command to its end and gives what it printed.
-fn run(command: &mut Command) -> anyhow::Result<String> {
+pub(crate) fn run(command: &mut Command) -> anyhow::Result<String> {
     let name = format!("{command:?}").replace('"', "");
     let output = command.output().with_context(|| name.clone())?;
     if !output.status.success() {

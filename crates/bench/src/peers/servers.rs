@@ -16,7 +16,7 @@ use crate::push::Subject;
 use crate::tongue::Tongue;
 
 /// How long a server may take until it takes connections.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(90);
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// A server that runs; its processes end with it.
@@ -28,7 +28,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    fn start(
+    pub(crate) fn start(
         mut commands: Vec<Command>,
         log: &Path,
         address: SocketAddr,
@@ -65,10 +65,14 @@ impl Running {
         self.address
     }
 
+    /// Its processes and their descendants.
+    pub(crate) fn pids(&self) -> anyhow::Result<Vec<u32>> {
+        with_children(self.processes.iter().map(Child::id).collect())
+    }
+
     pub(crate) fn subject(&self, tongue: Tongue) -> anyhow::Result<Subject> {
-        let own = self.processes.iter().map(Child::id).collect::<Vec<_>>();
         Ok(Subject {
-            pids: with_children(own)?,
+            pids: self.pids()?,
             address: self.address,
             door: self.door,
             tongue,

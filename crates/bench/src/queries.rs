@@ -1,0 +1,11 @@
+//! Benchmarks of live queries. `bench/README.md` describes the method of each.
+
+mod fixture;
+pub(crate) mod latency;
+pub(crate) mod matcher;
+mod node;
+pub(crate) mod replication;
+pub(crate) mod restart;
+mod subscriber;
+mod synthetic;
+pub(crate) mod transaction;

@@ -1,0 +1,109 @@
+//! Installs and starts the Node programs: Zero, and the JavaScript clients of both servers.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::ensure;
+use testkit::process::{ask, free_tcp_port, wait_for};
+
+use super::fixture::Fixture;
+use crate::peers::servers::Running;
+use crate::peers::{install, programs};
+
+const PACKAGES: [&str; 2] = ["@rocicorp/zero@1.11.3", "esbuild@0.28.2"];
+const ZERO: &str = "node_modules/@rocicorp/zero/out";
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+
+/// The directory with Node, the packages and the scripts.
+pub(super) struct Node(PathBuf);
+
+impl Node {
+    pub(super) fn install() -> anyhow::Result<Self> {
+        let root = std::path::absolute(programs().join("zero"))?;
+        fs::create_dir_all(&root)?;
+        let path = format!("{}/node22/bin:{}", root.display(), std::env::var("PATH")?);
+        let run = |line: &str, more: &[&str]| {
+            let mut command = Command::new("nice");
+            command.args(line.split(' ')).args(more);
+            install::run(command.current_dir(&root).env("PATH", &path))
+        };
+        if !root.join("node22/bin/npm").exists() {
+            run(
+                "micromamba create -y -p ./node22 -c conda-forge nodejs=22",
+                &[],
+            )?;
+        }
+        let (marker, versions) = (root.join("installed"), PACKAGES.join(" "));
+        if !fs::read_to_string(&marker).is_ok_and(|it| it == versions) {
+            fs::write(root.join("package.json"), "{}")?;
+            run("npm install --ignore-scripts --no-audit", &PACKAGES)?;
+            restrict_to_loopback(&root)?;
+            fs::write(marker, versions)?;
+        }
+        run(
+            "node_modules/.bin/esbuild --bundle --format=esm --outfile=store.mjs",
+            &[&format!("{REPOSITORY}/clients/js/src/store.ts")],
+        )?;
+        for script in fs::read_dir(format!("{REPOSITORY}/bench/clients"))? {
+            let script = script?;
+            fs::copy(script.path(), root.join(script.file_name()))?;
+        }
+        Ok(Self(root))
+    }
+
+    /// Runs `script` in an otherwise empty environment, which also keeps OpenTelemetry off.
+    pub(super) fn command(&self, script: &str) -> Command {
+        let mut command = Command::new(self.0.join("node22/bin/node"));
+        command.arg(script).current_dir(&self.0).env_clear();
+        command
+            .env("DO_NOT_TRACK", "1")
+            .env("NODE_ENV", "production");
+        command
+    }
+
+    /// Starts Zero, and the application endpoint that resolves its named queries.
+    pub(super) fn zero(&self, fixture: &Fixture) -> anyhow::Result<(Running, Running)> {
+        let directory = fixture.directory.path();
+        let start = |command, address: SocketAddr| {
+            Running::start(vec![command], &directory.join("zero.log"), address, address)
+        };
+        let [address, streamer, resolver] = std::array::from_fn(|_| free_tcp_port());
+        let mut command = self.command("zero-endpoint.mjs");
+        command.arg(resolver.port().to_string());
+        let endpoint = start(command, resolver)?;
+        let mut command = self.command(&format!("{ZERO}/zero/src/cli.js"));
+        command
+            .env("ZERO_ENABLE_TELEMETRY", "false")
+            .env("ZERO_ADMIN_PASSWORD", "bench")
+            .env("ZERO_UPSTREAM_DB", &fixture.url)
+            .env("ZERO_REPLICA_FILE", directory.join("replica.db"))
+            .env("ZERO_PORT", address.port().to_string())
+            .env("ZERO_CHANGE_STREAMER_PORT", streamer.port().to_string())
+            .env("ZERO_CHANGE_STREAMER_ADDRESS", streamer.to_string())
+            .env("ZERO_QUERY_URL", format!("http://{resolver}/q"))
+            .env("ZERO_NUM_SYNC_WORKERS", "1")
+            .env("ZERO_LOG_LEVEL", "warn");
+        let zero = start(command, address)?;
+        wait_for("Zero to start", || {
+            matches!(ask(address, "GET", "/", "", ""), Ok((200, _)))
+        });
+        Ok((zero, endpoint))
+    }
+}
+
+/// Zero listens on every interface, and has no setting for it.
+fn restrict_to_loopback(root: &Path) -> anyhow::Result<()> {
+    const LOOPBACK: &str = r#"host: "127.0.0.1""#;
+    let path = root
+        .join(ZERO)
+        .join("zero-cache/src/services/http-service.js");
+    let source = fs::read_to_string(&path)?.replace(r#"host: "::""#, LOOPBACK);
+    ensure!(
+        source.contains(LOOPBACK),
+        "cannot find the listen address in {}",
+        path.display()
+    );
+    Ok(fs::write(path, source)?)
+}

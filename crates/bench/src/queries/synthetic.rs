@@ -1,0 +1,124 @@
+//! A read-only database that generates `todos`, and exposes the sink of its stream.
+
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use database::{
+    Capture, Catalog, Column, Comparison, Database, Description, Dialect, Error, Health, Receipt,
+    Row, Sink, Snapshot, Statement, Table, Type, Value, Visibility, Write, Written,
+};
+
+/// The position of the stream's start and of every read.
+pub(super) const START: u64 = 1;
+
+const COLUMNS: [(&str, Type); 3] = [
+    ("id", Type::Int),
+    ("list", Type::Int),
+    ("title", Type::Text),
+];
+
+pub(super) struct Synthetic {
+    pub(super) list_rows: i64,
+    pub(super) sink: OnceLock<Arc<dyn Sink>>,
+}
+
+impl Synthetic {
+    pub(super) fn row(&self, list: i64, index: i64, seq: u64) -> Row {
+        let title = Value::Text(format!("Task {seq}").into());
+        [
+            Value::Int(list * self.list_rows + index),
+            Value::Int(list),
+            title,
+        ]
+        .into()
+    }
+}
+
+impl std::fmt::Debug for Synthetic {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Synthetic").finish_non_exhaustive()
+    }
+}
+
+#[async_trait]
+impl Database for Synthetic {
+    async fn catalog(&self) -> Result<Catalog, Error> {
+        let columns = COLUMNS.map(|(name, kind)| Column {
+            name: name.into(),
+            kind,
+            is_nullable: false,
+            is_captured: true,
+            comparison: Comparison::Order,
+        });
+        let table = Table {
+            schema: "public".into(),
+            name: "todos".into(),
+            is_visible: true,
+            columns: columns.into(),
+            key: vec![0],
+            ..Table::default()
+        };
+        Ok(Catalog {
+            dialect: Dialect::Postgres,
+            tables: vec![table.into()],
+            volatile_functions: [].into(),
+        })
+    }
+
+    async fn describe(&self, sql: &str) -> Result<Description, Error> {
+        Ok(Description {
+            params: sql.matches('$').map(|_| Type::Int).collect(),
+            columns: COLUMNS.map(|(name, kind)| (name.into(), kind)).into(),
+        })
+    }
+
+    async fn diagnose(&self, _: &Capture) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    async fn follow(&self, _: Capture, sink: Arc<dyn Sink>) -> Error {
+        self.sink.get_or_init(|| sink).start("synthetic", START);
+        std::future::pending().await
+    }
+
+    async fn sync(&self) -> Result<u64, Error> {
+        Ok(START)
+    }
+
+    async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
+        let select = |statement: &Statement| match statement.params[..] {
+            [Value::Int(list), ..] => Ok((0..self.list_rows)
+                .map(|it| self.row(list, it, START))
+                .collect()),
+            _ => unsupported(),
+        };
+        Ok(Snapshot {
+            results: statements.iter().map(select).collect::<Result<_, _>>()?,
+            visibility: Visibility::UpTo(START),
+        })
+    }
+
+    async fn write(&self, _: Write) -> Result<Written, Error> {
+        unsupported()
+    }
+
+    async fn receipt(&self, _: &str) -> Result<Option<Receipt>, Error> {
+        unsupported()
+    }
+
+    async fn execute(&self, _: &str) -> Result<u64, Error> {
+        unsupported()
+    }
+
+    async fn uninstall(&self) -> Result<Vec<String>, Error> {
+        unsupported()
+    }
+
+    fn health(&self) -> Health {
+        Health::default()
+    }
+}
+
+fn unsupported<T>() -> Result<T, Error> {
+    Err(Error::Sql("the synthetic database only reads lists".into()))
+}
