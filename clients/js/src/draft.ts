@@ -2,7 +2,7 @@
 
 import { isFields } from "./frames.js";
 import { type ChannelRef, nameOf, type QueryRef } from "./refs.js";
-import { assign, equal, idOf, type Key, patch, type Row, type Rows } from "./rows.js";
+import { assign, equal, idOf, type Key, type Row, type Rows } from "./rows.js";
 import { ofChannel, ofQuery, type Params } from "./scope.js";
 
 /** A query's result, or a channel's records of one type. */
@@ -60,8 +60,8 @@ export interface Edit {
   readonly row?: Row;
   /** In an update, the row that it was computed from. */
   readonly base?: Row;
-  /** In an insertion, the position and the keys that the lists had before. */
-  readonly insert?: { at: number | ((a: Row, b: Row) => number); known: Set<string> };
+  /** In an insertion, the position and the synced rows that the lists had before. */
+  readonly insert?: { at: number | ((a: Row, b: Row) => number); known: Rows[] };
 }
 
 /** Every list with the edits applied so far. */
@@ -90,17 +90,22 @@ export class Draft {
    * and the result is false once they make no difference.
    */
   replay(edits: Edit[], conflict?: Conflict, seq?: number): boolean {
-    const before = [...this.lists];
+    const before = seq === undefined ? undefined : new Map(this.lists);
     for (const edit of edits) {
       const changes = resolve(edit, this.get(edit.selects, edit.key), conflict);
       for (const [list, rows] of this.lists) {
         const isBehind = seq === undefined || (list.seq < seq && !list.versions);
-        if (isBehind && edit.selects(list)) this.lists.set(list, applyEdit(rows, edit, changes));
+        if (!isBehind || !edit.selects(list)) continue;
+        if (!edit.insert && !rows.has(idOf(edit.key))) continue;
+        // Only the first edit copies the list.
+        const isShared = rows === (before?.get(list) ?? list.synced);
+        const copy = isShared ? new Map(rows) : (rows as Map<string, Row>);
+        this.lists.set(list, applyEdit(copy, list.synced, edit, changes));
       }
     }
     const differs = ([list, rows]: [List, Rows]) =>
-      !equal([...rows], [...(this.lists.get(list) ?? [])]);
-    return seq === undefined || before.some(differs);
+      rows !== this.lists.get(list) && !equal([...rows], [...(this.lists.get(list) ?? [])]);
+    return !before || [...before].some(differs);
   }
 
   /** Runs `local`, applies its edits and returns them. */
@@ -120,7 +125,7 @@ export class Draft {
       const selected = () => [...this.lists].filter(([list]) => selects(list));
       return {
         insert(key, row, at = Infinity) {
-          const known = new Set(selected().flatMap(([, rows]) => [...rows.keys()]));
+          const known = selected().map(([list]) => list.synced);
           add({ selects, key, row, insert: { at, known } });
         },
         update(key, changes) {
@@ -168,20 +173,24 @@ function resolve({ row, base }: Edit, server?: Row, conflict?: Conflict): Row | 
   return merged;
 }
 
-function applyEdit(rows: Rows, { key, insert }: Edit, row: Row | undefined): Rows {
+/** Returns the edited rows. It may modify `rows`. */
+function applyEdit(rows: Map<string, Row>, synced: Rows, { key, insert }: Edit, row?: Row): Rows {
   const id = idOf(key);
   const old = rows.get(id);
-  if (!row) return old ? patch(rows, [], [key]) : rows;
-  if (!insert) return old ? new Map(rows).set(id, assign(old, row)) : rows;
+  if (!row || insert) rows.delete(id);
+  if (!row) return rows;
+  const next = old ? assign(old, row) : row;
+  if (!insert) return rows.set(id, next);
 
   const { at, known } = insert;
-  const others = [...rows].filter(([other]) => other !== id);
   // If the database generates the key, the real row replaces the placeholder with equal values.
   const values = Object.fromEntries(Object.entries(row).filter(([, value]) => value !== key));
   const isReal = ([other, real]: [string, Row]) =>
-    !known.has(other) && assign(real, values) === real;
-  if (!old && others.some(isReal)) return rows;
+    !known.some((earlier) => earlier.has(other)) && assign(real, values) === real;
+  if (!old && !known.includes(synced) && [...synced].some(isReal)) return rows;
+  if (at === Infinity) return rows.set(id, next);
+  const others = [...rows];
   const index = typeof at === "number" ? at : others.findIndex(([, other]) => at(row, other) < 0);
-  others.splice(index < 0 ? Infinity : index, 0, [id, old ? assign(old, row) : row]);
+  others.splice(index < 0 ? Infinity : index, 0, [id, next]);
   return new Map(others);
 }

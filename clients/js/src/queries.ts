@@ -158,6 +158,7 @@ export class Query implements Resource<QueryState> {
     if (notice.state === "refused") this.#fail(notice.error);
     else if (this.#isSynced) this.#status = notice.state === "live" ? "ready" : "stale";
     else if (this.#status === "failed") this.#status = "pending";
+    else if (this.#status === "ready" && notice.state !== "live") this.#status = "stale";
   }
 
   #handleRows(frame: RowsFrame): void {

@@ -71,14 +71,16 @@ export class Records {
 
   /** Replaces a list's synced rows, and exchanges newer values with one-off results. */
   sync(list: List, rows: Rows, seq: number): void {
-    const previous = list.synced;
+    // Unchanged rows were copied before, but a mutation's response may have overwritten them.
+    const mayCorrect = list.seq < this.writtenSeq && seq >= this.writtenSeq;
+    const previous = mayCorrect ? undefined : list.synced;
     list.synced = rows;
     list.seq = seq;
     list.versions?.clear();
     if (rows === previous) return;
     for (const other of this.lists) {
       if (other === list || other.type !== list.type) continue;
-      refresh(other, rows, seq);
+      refresh(other, rows, seq, previous);
       refresh(list, other.synced, other.seq);
     }
   }
@@ -91,8 +93,12 @@ export class Records {
     for (const [type, entries] of Object.entries(changed)) {
       const selects = ofType(type);
       const rows = new Map(entries.map(({ key, row }) => [idOf(key), row]));
-      for (const list of this.lists)
-        if (selects(list)) refresh(list, rows, cursor ? seq : undefined);
+      const lists = [...this.lists].filter(selects);
+      for (const list of lists) {
+        // The records may be older than the cursor, so a list at that position takes precedence.
+        refresh(list, rows, cursor ? seq - 0.5 : undefined);
+        for (const other of lists) if (other.seq >= seq) refresh(list, other.synced, other.seq);
+      }
       for (const { key, row } of entries) {
         if (touched.has(idOf(key))) write.edits.push({ selects, key, ...(row && { row }) });
       }
@@ -137,15 +143,20 @@ export class Records {
 }
 
 /** Copies values read at `seq` into a one-off result, except where it has newer ones. */
-function refresh(list: List, rows: ReadonlyMap<string, Row | null>, seq?: number): void {
+function refresh(
+  list: List,
+  rows: ReadonlyMap<string, Row | null>,
+  seq?: number,
+  alreadyCopied?: Rows,
+): void {
   const { versions } = list;
-  if (!versions) return;
+  if (!versions || rows === list.synced) return;
   const next = new Map(list.synced);
   for (const [id, old] of next) {
     const row = rows.get(id);
     const isNewer = (column: string) => (seq ?? Infinity) > (versions.get(id + column) ?? list.seq);
     if (row === null && isNewer("")) next.delete(id);
-    if (!row) continue;
+    if (!row || row === alreadyCopied?.get(id)) continue;
     const newer = Object.entries(row).filter(([column]) => isNewer(column));
     if (seq) for (const [column] of newer) versions.set(id + column, seq);
     next.set(id, assign(old, Object.fromEntries(newer)));

@@ -2,6 +2,7 @@
 
 import { TidingsError } from "./errors.js";
 import { isFields } from "./frames.js";
+import { Order } from "./order.js";
 
 /** Values by column name. */
 export type Row = Readonly<Record<string, unknown>>;
@@ -29,13 +30,16 @@ export function idOf(key: Key): string {
 /** Compares JSON values by content, and other objects by identity. */
 export function equal(a: unknown, b: unknown): boolean {
   if (Object.is(a, b)) return true;
-  if (!isJson(a) || !isJson(b) || Array.isArray(a) !== Array.isArray(b)) return false;
+  if (Array.isArray(a) && Array.isArray(b)) {
+    return a.length === b.length && a.every((item, index) => equal(item, b[index]));
+  }
+  if (!isPlain(a) || !isPlain(b)) return false;
   const keys = Object.keys(a);
   return keys.length === Object.keys(b).length && keys.every((key) => equal(a[key], b[key]));
 }
 
-function isJson(value: unknown): value is Row {
-  return Array.isArray(value) || (!!value && Object.getPrototypeOf(value) === Object.prototype);
+function isPlain(value: unknown): value is Row {
+  return !!value && Object.getPrototypeOf(value) === Object.prototype;
 }
 
 /** Returns `previous` if `next` equals it, so that unchanged values keep their identity. */
@@ -53,16 +57,16 @@ export function assign(row: Row, changes: Row): Row {
 export function patch(rows: Rows, set: unknown = [], drop: unknown = []): Rows {
   const next = new Map(rows);
   for (const key of drop as Key[]) next.delete(idOf(key));
-  const order = [...next.keys()];
+  let order: Order | undefined;
   for (const { key, row, at } of set as Entry[]) {
     if (!Array.isArray(key) || !isFields(row)) {
       throw new TidingsError("bad-answer", "the server sent an invalid row");
     }
     const id = idOf(key);
     const old = next.get(id);
-    if (old && at !== undefined) order.splice(order.indexOf(id), 1);
-    if (!old || at !== undefined) order.splice(at ?? order.length, 0, id);
+    if (at !== undefined) order ??= new Order(next.keys());
+    if (!old || at !== undefined) order?.place(id, at);
     next.set(id, { ...old, ...row });
   }
-  return new Map(order.map((id) => [id, next.get(id) as Row]));
+  return order ? new Map(order.ids().map((id) => [id, next.get(id) as Row])) : next;
 }

@@ -196,8 +196,9 @@ class StreamTransport implements Transport {
   }
 
   async #readBody(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
-    // A snapshot is one event, and the server limits its size.
-    const parser = new EventStreamParser(scopes.isQuery(feed.name) ? Infinity : undefined);
+    // A snapshot or a channel's complete records are one event, and the server limits their size.
+    const hasRows = /^(query|channel):/.test(feed.name);
+    const parser = new EventStreamParser(hasRows ? Infinity : undefined);
     const decoder = new TextDecoder();
     const reader = answer.body!.getReader();
     for (;;) {

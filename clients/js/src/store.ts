@@ -15,7 +15,7 @@ import type { Host, Resource } from "./resource.js";
 import { idOf, type Key, type Row, reuse } from "./rows.js";
 import { ofChannel, ofQuery, type Params } from "./scope.js";
 import type { TokenSource } from "./token.js";
-import { type ChannelState, PENDING_CHANNEL, Topic } from "./topic.js";
+import { type ChannelState, PENDING_CHANNEL, presence, Topic } from "./topic.js";
 
 export type { Conflict, ListEditor, Transaction } from "./draft.js";
 export type { Key, MutationOptions, MutationResult, Row, Store };
@@ -148,17 +148,19 @@ class Store {
       ...PENDING_CHANNEL,
       publish: (event, data) => this.#host.link.publish(scope, event, data),
     };
-    const read = () => ({ ...initial, ...(this.#leases.get(id)?.resource.state() as object) });
+    const read = () => ({ ...initial, ...(this.#leases.get(scope)?.resource.state() as object) });
     const create = () =>
-      new Topic(this.#host, scope, meta, (event) => emit(this.#eventListeners, id, event));
+      new Topic(this.#host, scope, (event) => emit(this.#eventListeners, scope, event));
     return this.#observe(id, initial, read, () => {
       const listener = (from: string, event: EventNotice) =>
-        from === id && options.onEvent?.(event);
+        from === scope && options.onEvent?.(event);
       this.#eventListeners.add(listener);
-      const release = this.#acquire(id, create);
+      const releaseMeta = meta && this.#acquire(id, () => presence(this.#host, scope, meta));
+      const release = this.#acquire(scope, create);
       return () => {
         this.#eventListeners.delete(listener);
         release();
+        if (releaseMeta) releaseMeta();
       };
     });
   }

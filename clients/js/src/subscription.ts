@@ -45,6 +45,9 @@ export interface Follower {
   takeRows?(frame: RowsFrame): void;
 }
 
+/** No feed has this epoch, so subscribing from it gives a gap if the channel reports any. */
+const PROBE_CURSOR = "probe:1";
+
 /** Where the subscription stands with the server. */
 type Phase = "waiting" | "asked" | "live" | "refused";
 
@@ -71,6 +74,9 @@ export class Subscription {
   #needsSnapshot = false;
   /** The channel's catch-up URL, once a gap has named it. */
   #catchUp: string | undefined;
+  #isCatchUpKnown = false;
+  /** Set if the last request was sent only to obtain a gap. The real request follows it. */
+  #probe: "sent" | "acknowledged" | undefined;
   #failures = 0;
   #error: TidingsError | undefined;
   #roster: Roster | undefined;
@@ -104,9 +110,8 @@ export class Subscription {
     this.lingerUntil = undefined;
     this.#followers.add(follower);
     if (follower.takeRows && follower.cursor === undefined) {
-      const [scope, catchUp] = [this.scope, this.#catchUp];
-      this.#needsSnapshot = isQuery(scope);
-      if (catchUp) this.#tell(follower, [{ kind: "gap", scope, reason: "hole", catchUp }]);
+      this.#needsSnapshot = isQuery(this.scope);
+      this.#startCatchUp(follower);
     }
     this.#tell(follower, [this.#state()]);
     if (this.#phase !== "live") return;
@@ -131,8 +136,12 @@ export class Subscription {
    */
   get needsReask(): boolean {
     if (this.#phase === "live" && this.#needsSnapshot) return true;
-    if (this.#phase !== "live" || this.#isGapDue) return false;
+    if (this.#phase === "asked") return this.#probe !== undefined && this.#isCatchUpKnown;
+    if (this.#phase !== "live") return false;
+    // This cannot wait for a gap, because some channels never report one.
     if (this.isFollowed && this.#meta() !== this.#askedMeta) return true;
+    if (this.#isGapDue) return false;
+    if (this.#needsProbe()) return true;
     for (const { cursor, minGapMs } of this.#followers) {
       if (minGapMs < this.#askedGapMs) return true;
       if (cursor && this.cursor && compare(cursor, this.cursor) === "before") return true;
@@ -142,13 +151,15 @@ export class Subscription {
 
   /** The frame that asks for it. */
   ask(id: string): ClientFrame {
-    this.#isReasking = this.#phase === "live";
+    if (this.#phase !== "asked") this.#isReasking = this.#phase === "live";
     this.#phase = "asked";
     this.#id = id;
     this.#isGapDue = false;
     if (this.#needsSnapshot) this.#moveTo(undefined);
     this.#needsSnapshot = false;
     this.#askedSince = this.#since();
+    this.#probe = this.#needsProbe() ? "sent" : undefined;
+    if (this.#probe) this.#askedSince = PROBE_CURSOR;
     this.#askedGapMs = this.#smallestGapMs();
     this.#askedMeta = this.#meta();
     return {
@@ -182,11 +193,13 @@ export class Subscription {
   }
 
   handleAck(frame: Extract<ServerFrame, { t: "ack" }>): void {
+    this.answeredAs = frame.scope ?? this.scope;
+    this.#probe &&= "acknowledged";
+    if (this.#probe) return;
     const wasReasked = this.#isReasking;
     this.#phase = "live";
     // A query can be acknowledged and then fail, so only its rows reset the backoff.
     if (!isQuery(this.scope)) this.#failures = 0;
-    this.answeredAs = frame.scope ?? this.scope;
     const wasResumed = this.#askedSince !== undefined && frame.resumed;
     // The head must not be taken for our position while a replay is still to come.
     this.cursor = wasResumed ? this.#askedSince : (frame.cursor ?? this.cursor);
@@ -217,6 +230,19 @@ export class Subscription {
       this.#moveTo(frame.cursor);
     }
     for (const follower of [...this.#followers]) follower.takeRows?.(frame);
+  }
+
+  /** Takes the catch-up URL from the first gap, even if it belongs to a probe or an old request. */
+  recordGap({ catchUp }: GapFrame): void {
+    if (this.#isCatchUpKnown) return;
+    this.#isCatchUpKnown = true;
+    this.#catchUp = catchUp;
+    if (this.#phase !== "live") for (const each of this.#followers) this.#startCatchUp(each);
+  }
+
+  /** A position that follows a probe's ack with no gap shows that there is no catch-up URL. */
+  endProbe(): void {
+    this.#isCatchUpKnown ||= this.#phase === "asked" && this.#probe === "acknowledged";
   }
 
   /** While resubscribing, delivers what the previous subscription sent and no replay repeats. */
@@ -295,6 +321,21 @@ export class Subscription {
     this.#needsSnapshot = isQuery(this.scope);
     this.#error = error;
     this.#tellAll(() => [this.#state()]);
+  }
+
+  /**
+   * Only a gap names a channel's catch-up URL, and a resume has none. Omitting `since` would give
+   * one on a channel with records, but would silently skip events on any other.
+   */
+  #needsProbe(): boolean {
+    if (this.#isCatchUpKnown || !this.#askedSince || isQuery(this.scope)) return false;
+    return [...this.#followers].some((follower) => follower.takeRows);
+  }
+
+  #startCatchUp(follower: Follower): void {
+    const [scope, catchUp] = [this.scope, this.#catchUp];
+    if (!catchUp || !follower.takeRows) return;
+    this.#tell(follower, [{ kind: "gap", scope, reason: "hole", catchUp }]);
   }
 
   #deliver<T extends { cursor?: Cursor }>(

@@ -9,6 +9,7 @@
  */
 
 import type { Random } from "./backoff.js";
+import type { Cursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
 import { malformedGap, POSITION_ID } from "./frames.js";
 import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
@@ -120,13 +121,16 @@ export class Subscriptions {
         }
         return true;
       case "gap":
-        for (const each of this.#answeredAs(frame.scope)) each.handleSuperseded(frame);
-        return this.#eachLive(frame.scope, (subscription) => subscription.handleGap(frame));
+        for (const each of this.#answeredAs(frame.scope)) {
+          each.recordGap(frame);
+          each.handleSuperseded(frame);
+          if (each.phase === "live") each.handleGap(frame);
+          else if (each.needsReask) this.#flush(now);
+        }
+        return true;
       case "beat":
       case "reconnect":
-        for (const [scope, cursor] of frame.cursors) {
-          this.#eachLive(scope, (subscription) => subscription.handlePosition(cursor));
-        }
+        for (const [scope, cursor] of frame.cursors) this.#handlePosition(scope, cursor, now);
         return true;
       case "error":
         return this.#handleError(frame, now);
@@ -157,14 +161,27 @@ export class Subscriptions {
   #handleAck(frame: Extract<ServerFrame, { t: "ack" }>, now: number): boolean {
     const { scope, cursor } = frame;
     if (frame.id === POSITION_ID && scope && cursor) {
-      return this.#eachLive(scope, (subscription) => subscription.handlePosition(cursor));
+      this.#handlePosition(scope, cursor, now);
+      return true;
     }
     const subscription = this.#byId(frame.id);
     if (subscription === undefined) return false;
     subscription.handleAck(frame);
     if (subscription.answeredAs !== subscription.scope) this.#renamed.add(subscription);
+    // Only a probe stays in this phase. The position ends it if the channel reports no gaps.
+    if (subscription.phase === "asked" && subscription.id === frame.id) {
+      this.#send?.({ t: "subscribe", id: POSITION_ID, scope: subscription.scope });
+    }
     this.#flush(now);
     return true;
+  }
+
+  #handlePosition(scope: string, cursor: Cursor, now: number): void {
+    for (const each of this.#answeredAs(scope)) {
+      each.endProbe();
+      if (each.phase === "live") each.handlePosition(cursor);
+      else if (each.needsReask) this.#flush(now);
+    }
   }
 
   #handleError(frame: ErrorFrame, now: number): boolean {
@@ -174,7 +191,8 @@ export class Subscriptions {
     if (frame.id !== undefined) this.#asked.delete(frame.id);
     for (const subscription of concerned) {
       // A position request that crossed this frame has started a new subscription on the server.
-      if (frame.ended && isQuery(subscription.scope)) this.#unsubscribe(subscription);
+      const mayHaveCrossed = isQuery(subscription.scope) || subscription.phase === "asked";
+      if (frame.ended && mayHaveCrossed) this.#unsubscribe(subscription);
       subscription.handleError(frame, now, this.#random);
     }
     if (concerned.length > 0) this.#flush(now);

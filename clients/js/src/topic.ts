@@ -39,30 +39,35 @@ interface CatchUpBody {
   cursor?: string;
 }
 
+/** The complete records of one type at a position. */
+type Snapshot = [type: string, rows: Rows, seq: number];
+
+/** Supplies presence metadata. It is separate from the topic, so changing it keeps the records. */
+export function presence({ link }: Host, scope: string, meta: string): Resource<string> {
+  const take = () => true;
+  const follower: Follower = { scope, cursor: undefined, minGapMs: 0, meta, take, takeRows: take };
+  return { state: () => meta, load: () => link.join(follower), close: () => link.leave(follower) };
+}
+
 export class Topic implements Resource<ChannelState> {
   readonly #host: Host;
   readonly #follower: Follower;
   readonly #onEvent: (event: EventNotice) => void;
   readonly #lists = new Map<string, List>();
-  /** By type, the position of the last catch-up read, which includes all earlier frames. */
-  readonly #readSeqs = new Map<string, number>();
-  #catchUp: CatchUp<unknown, Notice | RowsFrame> | undefined;
+  /** By type, the version up to which frames are already included. */
+  readonly #versions = new Map<string, number>();
+  #catchUp: CatchUp<[unknown, Snapshot[]], Notice | RowsFrame> | undefined;
+  #isClosed = false;
   #gap: GapNotice | undefined;
   #state = { ...PENDING_CHANNEL };
 
-  constructor(
-    host: Host,
-    scope: string,
-    meta: string | undefined,
-    onEvent: (event: EventNotice) => void,
-  ) {
+  constructor(host: Host, scope: string, onEvent: (event: EventNotice) => void) {
     this.#host = host;
     this.#onEvent = onEvent;
     this.#follower = {
       scope,
       cursor: undefined,
       minGapMs: 0,
-      meta,
       take: (notices) => this.#take(notices),
       takeRows: (frame) => this.#take([frame]),
     };
@@ -83,6 +88,7 @@ export class Topic implements Resource<ChannelState> {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.#clear();
     this.#host.link.leave(this.#follower);
   }
@@ -97,6 +103,8 @@ export class Topic implements Resource<ChannelState> {
 
   #take(items: readonly (Notice | RowsFrame)[]): boolean {
     for (const item of items) {
+      // An event listener may have changed the user.
+      if (this.#isClosed) break;
       if (item.kind === "state") {
         if (item.state === "refused") this.#clear();
         // A channel with history resumes without a gap, even if a refusal cleared its records.
@@ -111,7 +119,7 @@ export class Topic implements Resource<ChannelState> {
         this.#beginCatchUp();
       } else if (this.#catchUp?.isRunning) this.#catchUp.hold([item]);
       else if (item.kind === "event") this.#onEvent(item);
-      else if (item.kind === "records" && item.body.type) this.#handleRecords(item.body);
+      else if (item.kind === "records") this.#handleRecords(item.body);
     }
     this.#host.commit();
     return true;
@@ -120,8 +128,7 @@ export class Topic implements Resource<ChannelState> {
   #handleRecords(body: Row): void {
     const [type, seq] = [String(body.type), Number(body.version)];
     // A reset always applies, because sequence numbers may have restarted.
-    if (body.reset) this.#readSeqs.delete(type);
-    if (seq <= (this.#readSeqs.get(type) ?? -1)) return;
+    if (!body.reset && seq <= (this.#versions.get(type) ?? -1)) return;
     const rows = (!body.reset && this.#lists.get(type)?.synced) || NO_ROWS;
     try {
       this.#sync(type, patch(rows, body.adopt, body.remove), seq);
@@ -134,14 +141,20 @@ export class Topic implements Resource<ChannelState> {
     if (!this.#gap) return;
     const { link } = this.#host;
     this.#catchUp ??= new CatchUp({
-      read: (gap, signal) => link.readJson(gap.catchUp ?? "", signal),
+      read: async (gap, signal) => {
+        const data = await link.readJson(gap.catchUp ?? "", signal);
+        return [data, isFields(data) ? this.#parse(data) : []];
+      },
       clock: link.clock,
       random: link.random,
-      onDone: (data, _gap, held) => {
-        if (isFields(data)) this.#replace(data);
+      onDone: ([data, snapshots], gap, held) => {
+        this.#versions.clear();
+        for (const snapshot of snapshots) this.#sync(...snapshot);
         this.#state.data = data;
         this.#state.error = undefined;
-        this.#take(held);
+        // A reset from before the last gap would undo the changes that were lost in that gap.
+        const gapIndex = held.lastIndexOf(gap);
+        this.#take(held.filter((item, index) => index > gapIndex || item.kind === "event"));
       },
       onFailed: (cause) => {
         const details = { cause, retry: true };
@@ -154,16 +167,20 @@ export class Topic implements Resource<ChannelState> {
       },
     });
     this.#catchUp.begin(this.#gap);
+    this.#catchUp.hold([this.#gap]);
   }
 
-  #replace({ records, versions, type, rows, cursor }: CatchUpBody): void {
-    const replace = (name: string, entries: unknown, seq: number) => {
-      this.#sync(name, patch(NO_ROWS, entries), seq);
-      this.#readSeqs.set(name, seq);
-    };
-    if (type && rows && cursor) replace(type, rows, this.#host.records.position(cursor));
-    if (!records) return;
-    for (const [name, seq] of Object.entries(versions ?? {})) replace(name, records[name], seq);
+  /** Throws on an invalid row, so that the read is retried. */
+  #parse({ records, versions, type, rows, cursor }: CatchUpBody): Snapshot[] {
+    if (type && rows && cursor) {
+      return [[type, patch(NO_ROWS, rows), this.#host.records.position(cursor)]];
+    }
+    if (!records || !versions) return [];
+    return Object.entries(versions).map(([name, seq]) => [
+      name,
+      patch(NO_ROWS, records[name]),
+      seq,
+    ]);
   }
 
   #sync(type: string, rows: Rows, seq: number): void {
@@ -174,6 +191,7 @@ export class Topic implements Resource<ChannelState> {
       seq,
     };
     this.#lists.set(type, list);
+    this.#versions.set(type, seq);
     this.#host.records.lists.add(list);
     this.#host.records.sync(list, rows, seq);
   }

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
+import { connect } from "@tidings/client";
 import { createStore } from "@tidings/client/store";
 import { WebSocket } from "ws";
 import { until } from "./support/clock.js";
@@ -65,6 +66,49 @@ for (const transport of ["socket", "sse"]) {
         "alter table tasks add note text; insert into tasks values (0, 1, 'one', 5, '')",
       );
       await until(() => state() === "0,2 5,0 0,2 3");
+    });
+
+    test("a channel loads its records on a subscription that was resumed", async (t) => {
+      const { store } = await start(t);
+      const { publish } = store.channel("log", { team: 2 }).get();
+      const { cursor: since } = await publish("ping", 1);
+      await publish("ping", 2);
+      const received = [];
+      const listener = ({ kind, data }) => ["event", "gap"].includes(kind) && received.push(data);
+      connect(store).channel("log", { team: 2 }, { since }, listener);
+      await until(() => received.length === 1);
+      const log = observe(store.channel("log", { team: 2 }));
+      await publish("ping", 3);
+      await until(() => log.get().data && received.includes(3));
+      assert.deepEqual([column(log.get().records.task), received], ["3", [2, 3]]);
+    });
+
+    test("channels without records resume, and replay their history", async (t) => {
+      const { server, store } = await start(t);
+      const received = [];
+      const chat = observe(store.channel("chat", {}, { onEvent: (it) => received.push(it.data) }));
+      const typing = observe(store.channel("typing"));
+      const isLive = () => [chat, typing].every((it) => it.get().status === "live");
+      await until(isLive);
+      const other = createStore({ url: server.url, transport, WebSocket, token: tokenOf("two") });
+      t.after(() => other.close());
+      store.connection().get().reconnect();
+      for (const data of [1, 2, 3]) await other.channel("chat").get().publish("ping", data);
+      await until(() => isLive() && received.includes(3));
+      assert.deepEqual(received, [1, 2, 3]);
+      // Only a WebSocket carries presence metadata.
+      if (transport === "sse") return;
+      observe(store.channel("typing", {}, { meta: "away" }));
+      await until(() => typing.get().members.some(({ meta }) => meta === "away"));
+    });
+
+    test("a channel delivers a change of more than 4 MiB", async (t) => {
+      const { server, store } = await start(t);
+      const log = observe(store.channel("log", { team: 1 }));
+      await until(() => log.get().data);
+      await server.sql("update tasks set owner = hex(zeroblob(1100000)) where team = 1");
+      await until(() => log.get().records.task[0].owner.length === 2_200_000);
+      assert.ok(log.seen.every(({ status }) => status !== "stale"));
     });
 
     test("increments count once, and a rejected write rolls back", async (t) => {

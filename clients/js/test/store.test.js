@@ -187,3 +187,50 @@ test("a channel catches up through a second gap and a failed read, on a shared s
   assert.deepEqual([board.get().status, board.get().records], ["live", { task: [A] }]);
   assert.equal(page.sockets.length, 1);
 });
+
+test("a query is stale if the connection drops during a refetch", async () => {
+  const page = new Page({ keepMs: 500 });
+  const list = await page.open("one", [A]);
+  list.get().refetch();
+  page.last.cut();
+  assert.equal(list.get().status, "stale");
+});
+
+test("a live list corrects the older values that a response gave a one-off result", async () => {
+  for (const responseIndex of [0, 1, 2]) {
+    const page = new Page();
+    await page.open("one", [A]);
+    const once = observe(page.store.query("detail", {}, { live: false }));
+    await page.respond({ cursor: "h.d:1", type: "task", rows: [entry(A)] });
+    page.store.mutate("m");
+    const steps = [
+      () => page.patch("one", 3, { set: [entry({ id: 1, title: "later" })] }),
+      () => page.last.say({ t: "beat", cursors: { "query:one": "h.r:4" } }),
+    ].toSpliced(responseIndex, 0, () =>
+      page.respond({ cursor: "h:4", records: { task: [entry({ id: 1, title: "mine" })] } }),
+    );
+    for (const step of steps) await step();
+    assert.equal(titles(once).at(-1), "later");
+  }
+});
+
+test("a large patch places rows as successive array splices do", async () => {
+  let state = 1;
+  const pick = (count) => {
+    state = (state * 48271) % 2147483647;
+    return state % count;
+  };
+  const expected = Array.from({ length: 1_024 }, (_, id) => ({ id }));
+  const page = new Page();
+  const list = await page.open("one", expected);
+  const set = Array.from({ length: 4_000 }, (_, step) => {
+    const row = { id: pick(3_000), step };
+    const index = expected.findIndex(({ id }) => id === row.id);
+    if (index >= 0) expected.splice(index, 1);
+    const at = [undefined, 0, expected.length, pick(expected.length)][pick(4)];
+    expected.splice(at ?? (index < 0 ? Infinity : index), 0, row);
+    return entry(row, at);
+  });
+  page.patch("one", 2, { set });
+  assert.deepEqual(list.get().rows, expected);
+});

@@ -35,6 +35,21 @@ publish = "true"
 events = ["ping"]
 presence = true
 records = ["task"]
+[channels.log]
+params = { team = "int" }
+policy = "true"
+publish = "true"
+events = ["ping"]
+history = 100
+records = ["task"]
+[channels.chat]
+policy = "true"
+publish = "true"
+events = ["ping"]
+history = 100
+[channels.typing]
+presence = true
+policy = "true"
 `;
 
 const SCHEMA = `

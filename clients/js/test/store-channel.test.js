@@ -1,0 +1,90 @@
+/** A channel's records, with frames and catch-up reads in a chosen order. */
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { POSITION_ID } from "../dist/frames.js";
+import { entry, observe, Page } from "./support/store.js";
+
+const scope = "channel:board";
+const GAP = { t: "gap", scope, reason: "too-old", cursor: "e:1", catch_up: "/state" };
+const [A, B] = [{ id: 1 }, { id: 2 }];
+
+async function join(options) {
+  const page = new Page();
+  page.heads.set(scope, "e:1");
+  const board = observe(page.store.channel("board", {}, options));
+  await page.clock.advance(1);
+  const send = (version, row, reset) =>
+    page.last.say({ t: "records", scope, type: "task", version, adopt: [entry(row)], reset });
+  const respond = async (version, record) => {
+    await page.clock.advance(1_000);
+    await page.respond({ records: { task: [record] }, versions: { task: version } });
+  };
+  return { page, board, send, respond };
+}
+
+test("the first catch-up survives a disconnect between the ack and the gap", async () => {
+  const { page, board, respond } = await join();
+  page.onFrame = (socket, { id, since }) => {
+    if (id === POSITION_ID) return true;
+    if (!since || since.startsWith("e:")) return false;
+    socket.say({ t: "ack", id, scope, cursor: "e:7" });
+    socket.say({ ...GAP, reason: "epoch", cursor: "e:7" });
+    return true;
+  };
+  page.last.cut();
+  await respond(1, entry(A));
+  assert.deepEqual([board.get().status, board.get().records], ["live", { task: [A] }]);
+  assert.equal(page.last.of("subscribe").at(-1).since, "e:1");
+});
+
+test("a reset includes older patches, and can restart the versions", async () => {
+  const { board, send } = await join();
+  send(9, A, true);
+  send(8, B);
+  assert.deepEqual(board.get().records.task, [A]);
+  send(2, B, true);
+  send(3, A);
+  assert.deepEqual(board.get().records.task, [B, A]);
+});
+
+test("a reset from before a gap does not replace the catch-up read", async () => {
+  const { page, board, send, respond } = await join();
+  page.last.say(GAP);
+  send(2, A, true);
+  page.last.say(GAP);
+  await respond(5, entry(B));
+  assert.deepEqual(board.get().records.task, [B]);
+});
+
+test("a catch-up read with an invalid row is retried", async () => {
+  const { page, board, respond } = await join();
+  page.last.say(GAP);
+  await respond(1, { row: 7 });
+  assert.equal(board.get().status, "catching-up");
+  await respond(1, entry(A));
+  assert.deepEqual(board.get().records.task, [A]);
+});
+
+test("changing the presence metadata keeps the records", async () => {
+  const { page, board, respond } = await join({ meta: 1 });
+  page.last.say(GAP);
+  await respond(1, entry(A));
+  board.stop();
+  const next = observe(page.store.channel("board", {}, { meta: 2 }));
+  await page.clock.advance(1);
+  assert.deepEqual([next.get().records.task, page.last.of("subscribe").at(-1).meta], [[A], 2]);
+  next.stop();
+  await page.clock.advance(1);
+  assert.equal(page.clock.pending, 0);
+});
+
+test("signing out in an event listener discards the records held behind the event", async () => {
+  const { page, send, respond } = await join({ onEvent: () => page.store.setToken(undefined) });
+  page.last.say(GAP);
+  page.last.say({ t: "events", scope, events: [{ event: "sign-out", data: null }] });
+  send(2, B);
+  await respond(1, entry(A));
+  assert.equal(page.store.record("task", 2).get(), undefined);
+});
