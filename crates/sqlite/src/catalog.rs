@@ -43,7 +43,7 @@ pub(crate) fn read(db: &Connection) -> Result<Catalog> {
                 "`{}` is a virtual table, which cannot have triggers; query an ordinary table",
                 table.name
             )),
-            Ok(()) => None,
+            Ok(()) => suppressing_trigger(db, &table.name)?,
             Err(Failure(Error::Sql(cause))) => Some(format!(
                 "`{}` cannot be read ({cause}); define it with existing tables and SQLite's \
                  built-in functions and collations",
@@ -75,7 +75,6 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
         return Ok(());
     }
     let name = table.name.as_str();
-    table.problem = suppressing_trigger(db, name)?;
     let is_utf8 = integer(db, "SELECT encoding = 'UTF-8' FROM pragma_encoding")? == 1;
     let is_keyed_by_rowid = key_collations(db, name)?.is_empty();
     for column in &mut table.columns {

@@ -274,8 +274,9 @@ mod tests {
         let schemas = document["components"]["schemas"].as_object().unwrap();
         assert_eq!(
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
-            "Anything Change Cursor Error Event Hash History HoldEvent HoldPublished Listing \
-             Matches Published Reading Roster WhoAmI Written"
+            "Anything Change ColumnInfo Cursor Declaration Error Event Hash History HoldEvent \
+             HoldPublished KeyedRow Listing Matches Mutated ParamInfo Parameters Published Queries \
+             QueryInfo Reading Roster Snapshot TopicRecords WhoAmI Written"
         );
     }
 
