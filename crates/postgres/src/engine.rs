@@ -1,23 +1,26 @@
 //! The implementation of [`Database`].
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Sink, Snapshot,
+    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Row, Sink, Snapshot,
     Statement, Write, Written,
 };
 use tokio::sync::watch;
 
 use crate::address::Address;
+use crate::connection::Connection;
 use crate::monitor::Monitor;
+use crate::pgoutput::Decoder;
 use crate::pool::{Pool, lock};
 use crate::publication::Coverage;
 use crate::replication::{Replication, Stream};
 use crate::schema::{self, Schema};
-use crate::snapshot::{Progress, not_running};
+use crate::snapshot::{Progress, flush, not_running};
 use crate::{receipts, setup, text, write};
 
 /// A Postgres database.
@@ -29,6 +32,22 @@ pub struct Postgres {
     control: Pool,
     progress: Mutex<Option<Arc<Progress>>>,
     health: Mutex<Health>,
+    /// The slot of a stream that a schema change ended. A new one would wait for every open write
+    /// transaction in the cluster.
+    parked: Mutex<Option<Slot>>,
+}
+
+/// A replication slot and its connection.
+struct Slot {
+    name: String,
+    history: String,
+    connection: Connection,
+    decoder: Decoder,
+    /// The fingerprint of the publication. The slot is complete only for those tables.
+    publication: [Vec<Row>; 2],
+    /// The position of a slot that was never read.
+    start: Option<u64>,
+    unseen: Arc<Mutex<Vec<u32>>>,
 }
 
 impl Debug for Postgres {
@@ -55,6 +74,7 @@ impl Postgres {
             replication: address,
             progress: Mutex::default(),
             health: Mutex::default(),
+            parked: Mutex::default(),
         })
     }
 
@@ -96,35 +116,88 @@ impl Postgres {
 
     async fn stream(&self, capture: &Capture, sink: &dyn Sink) -> Result<Infallible, Error> {
         self.check_server().await?;
-        let mut replication = Replication::connect(&self.replication).await?;
+        let replication = Replication::connect(&self.replication).await?;
         let monitor = self.install(capture).await?;
+        let parked = lock(&self.parked).take();
+        let mut slot = match parked
+            .filter(|it| it.publication == monitor.publication && it.history == replication.history)
+        {
+            Some(slot) => {
+                drop(replication);
+                slot
+            }
+            None => self.create_slot(replication, &monitor).await?,
+        };
+        let Err(error) = tokio::select! {
+            failed = self.deliver(&mut slot, &monitor, sink) => failed,
+            never = receipts::expire(&self.writes), if capture.needs_receipts => Ok(never),
+        };
+        *lock(&self.parked) = Some(slot);
+        Err(error)
+    }
+
+    async fn create_slot(
+        &self,
+        mut replication: Replication,
+        monitor: &Monitor<'_>,
+    ) -> Result<Slot, Error> {
         let random = getrandom::u64().map_err(|error| Error::Unavailable(error.to_string()))?;
-        let slot = format!("tidings_{random:016x}");
+        let name = format!("tidings_{random:016x}");
         let start = tokio::select! {
-            start = replication.create_slot(&slot) => start?,
-            failed = monitor.report_blockers(&slot) => return failed,
+            start = replication.create_slot(&name) => start?,
+            failed = monitor.report_blockers(&name) => match failed? {},
         };
         monitor.wait_for_writers().await?;
-        let history = replication.history.clone();
-        let connection = replication.start(&slot).await?;
-        let (position, receiver) = watch::channel(0);
+        Ok(Slot {
+            history: replication.history.clone(),
+            connection: replication.start(&name).await?,
+            name,
+            decoder: Decoder::new(BTreeMap::new(), self.reads.options.transaction_bytes),
+            publication: monitor.publication.clone(),
+            start: Some(start),
+            unseen: Arc::default(),
+        })
+    }
+
+    async fn deliver(
+        &self,
+        slot: &mut Slot,
+        monitor: &Monitor<'_>,
+        sink: &dyn Sink,
+    ) -> Result<Infallible, Error> {
+        let (position, receiver) = watch::channel(slot.start.unwrap_or(0));
         let relations = text::array(monitor.coverage.targets.keys());
-        let progress = Arc::new(Progress::new(slot, relations, receiver));
+        let progress = Arc::new(Progress::new(
+            slot.name.clone(),
+            relations,
+            receiver,
+            slot.unseen.clone(),
+        ));
         // Verifies that both addresses lead to the same database.
         progress.sample(&self.control, &[]).await?;
-        *lock(&self.progress) = Some(progress.clone());
-        sink.start(&history, start);
-        position.send_replace(start);
-        let stream = Stream {
-            connection,
-            sink,
+        let mut stream = Stream {
+            connection: &mut slot.connection,
+            sink: None,
             progress: &progress,
             position,
         };
+        if slot.start.take().is_none() {
+            // Skips everything that was written under the old schema.
+            let now = flush(&self.control, i64::MAX).await?;
+            slot.decoder.retarget(BTreeMap::new());
+            stream.run(&mut slot.decoder, monitor, now).await?;
+        }
+        slot.decoder.retarget(monitor.coverage.targets.clone());
+        *lock(&self.progress) = Some(progress.clone());
+        stream
+            .sink
+            .insert(sink)
+            .start(&slot.history, *stream.position.borrow());
         tokio::select! {
-            failed = stream.run(&monitor, self.reads.options.transaction_bytes) => failed,
+            failed = stream.run(&mut slot.decoder, monitor, u64::MAX) => {
+                Err(failed.err().unwrap_or_else(not_running))
+            }
             failed = monitor.run(&progress) => failed,
-            never = receipts::expire(&self.writes), if capture.needs_receipts => Ok(never),
         }
     }
 }
@@ -167,6 +240,7 @@ impl Database for Postgres {
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {
         let Err(error) = self.stream(&capture, &*sink).await;
         if error != Error::SchemaChanged {
+            lock(&self.parked).take();
             [&self.reads, &self.writes, &self.control]
                 .into_iter()
                 .for_each(Pool::clear);

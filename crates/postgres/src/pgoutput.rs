@@ -31,6 +31,8 @@ pub enum Event {
 #[derive(Debug)]
 pub struct Decoder {
     targets: BTreeMap<u32, Vec<Target>>,
+    /// The last Relation message of each relation, which Postgres does not repeat.
+    relations: BTreeMap<u32, Vec<u8>>,
     limit: usize,
     open: Option<Transaction>,
 }
@@ -55,8 +57,22 @@ impl Decoder {
     pub const fn new(targets: BTreeMap<u32, Vec<Target>>, limit: usize) -> Self {
         Self {
             targets,
+            relations: BTreeMap::new(),
             limit,
             open: None,
+        }
+    }
+
+    /// Continues with other targets.
+    pub(crate) fn retarget(&mut self, targets: BTreeMap<u32, Vec<Target>>) {
+        self.targets = targets;
+        for (oid, message) in &self.relations {
+            for target in self.targets.get_mut(oid).into_iter().flatten() {
+                // An outdated message is replaced before the relation's next change.
+                if target.describe(Reader(message)).is_err() {
+                    target.layout.clear();
+                }
+            }
         }
     }
 
@@ -79,12 +95,16 @@ impl Decoder {
                 commit.seq = body.u64()?;
                 return Ok(Some(Event::Commit(commit)));
             }
-            b'R' => match self.targets.get_mut(&body.u32()?) {
-                Some(targets) => targets
+            b'R' => {
+                let oid = body.u32()?;
+                self.relations.insert(oid, body.0.to_vec());
+                let Some(targets) = self.targets.get_mut(&oid) else {
+                    return Ok(Some(Event::UnknownRelation));
+                };
+                targets
                     .iter_mut()
-                    .try_for_each(|it| it.describe(Reader(body.0)))?,
-                None => return Ok(Some(Event::UnknownRelation)),
-            },
+                    .try_for_each(|it| it.describe(Reader(body.0)))?;
+            }
             tag @ (b'I' | b'U' | b'D') => {
                 let open = self.open.as_mut().ok_or(Malformed)?;
                 for target in self.targets.get(&body.u32()?).into_iter().flatten() {

@@ -1,6 +1,5 @@
 //! The replication connection: its slot, the stream and acknowledgements.
 
-use std::convert::Infallible;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::BufMut;
@@ -100,26 +99,29 @@ impl Replication {
 }
 
 pub(crate) struct Stream<'a> {
-    pub(crate) connection: Connection,
-    pub(crate) sink: &'a dyn Sink,
+    pub(crate) connection: &'a mut Connection,
+    /// Without one, commits are discarded.
+    pub(crate) sink: Option<&'a dyn Sink>,
     pub(crate) progress: &'a Progress,
     pub(crate) position: watch::Sender<u64>,
 }
 
 impl Stream<'_> {
+    /// Delivers commits until the position reaches `until`.
     pub(crate) async fn run(
-        mut self,
+        &mut self,
+        decoder: &mut Decoder,
         monitor: &Monitor<'_>,
-        limit: usize,
-    ) -> Result<Infallible, Error> {
-        let mut decoder = Decoder::new(monitor.coverage.targets.clone(), limit);
+        until: u64,
+    ) -> Result<(), Error> {
+        let limit = monitor.pool.options.transaction_bytes;
         let mut seconds = interval(Duration::from_secs(1));
         seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Counting ticks leaves out the time for which this process did not read.
         let mut silent_ticks = 0;
         while silent_ticks < SILENCE_SECONDS {
             while let Some(message) = self.connection.buffered(limit)? {
-                match self.decode(&mut decoder, &message) {
+                match self.decode(decoder, &message) {
                     Ok(None) => {}
                     Ok(Some(Event::Commit(commit))) => self.deliver(commit)?,
                     Ok(Some(Event::UnknownRelation)) => monitor.check().await?,
@@ -128,6 +130,9 @@ impl Stream<'_> {
                         return monitor.check().await.and(Err(Error::SchemaChanged));
                     }
                     Err(error) => return Err(error),
+                }
+                if !decoder.is_in_transaction() && *self.position.borrow() >= until {
+                    return Ok(());
                 }
             }
             tokio::select! {
@@ -185,7 +190,9 @@ impl Stream<'_> {
         if commit.xid != 0 {
             self.progress.record(commit.xid);
         }
-        self.sink.commit(commit);
+        if let Some(sink) = self.sink {
+            sink.commit(commit);
+        }
         self.position.send_replace(seq);
         Ok(())
     }

@@ -4,7 +4,7 @@
 //! it first. A read is repeated if it lacks a streamed commit, and then waits for the stream to
 //! pass the end of the log.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database::{Error, Snapshot, Statement, Value, Visibility};
@@ -47,7 +47,7 @@ pub(crate) struct Progress {
     /// The last position delivered to the sink. It closes when the stream ends.
     position: watch::Receiver<u64>,
     /// Streamed transactions that no snapshot has included yet.
-    unseen: Mutex<Vec<u32>>,
+    unseen: Arc<Mutex<Vec<u32>>>,
     /// A position that is known to be flushed. The lock coalesces flushes.
     flushed: tokio::sync::Mutex<u64>,
     /// When `sync` last asked for the end of the log, and the result. The lock coalesces calls.
@@ -67,12 +67,17 @@ pub(crate) fn not_running() -> Error {
 }
 
 impl Progress {
-    pub(crate) fn new(slot: String, relations: Value, position: watch::Receiver<u64>) -> Self {
+    pub(crate) fn new(
+        slot: String,
+        relations: Value,
+        position: watch::Receiver<u64>,
+        unseen: Arc<Mutex<Vec<u32>>>,
+    ) -> Self {
         Self {
             slot,
             relations,
             position,
-            unseen: Mutex::default(),
+            unseen,
             flushed: 0.into(),
             synced: (Instant::now(), Ok(0)).into(),
         }
@@ -181,10 +186,7 @@ impl Progress {
         let flush_and_wait = async {
             let mut flushed = self.flushed.lock().await;
             if target > *flushed && target > *self.position.borrow() {
-                let rows = control
-                    .query(FLUSH, &[Value::Int(target.cast_signed())])
-                    .await?;
-                *flushed = rows.concat().lsn(0)?;
+                *flushed = flush(control, target.cast_signed()).await?;
             }
             drop(flushed);
             self.wait_for(target).await
@@ -205,6 +207,12 @@ impl Progress {
             .filter(|_| self.is_running())
             .ok_or_else(not_running)
     }
+}
+
+/// Writes to the log unless it is flushed up to `target`, and returns a flushed position.
+pub(crate) async fn flush(control: &Pool, target: i64) -> Result<u64, Error> {
+    let rows = control.query(FLUSH, &[Value::Int(target)]).await?;
+    Ok(rows.concat().lsn(0)?)
 }
 
 /// Parses `xmin:xmax:xip,...` and drops the epochs.

@@ -59,6 +59,9 @@ pub struct ParamInfo {
     pub list: bool,
     /// True if it can be omitted.
     pub optional: bool,
+    /// True if a mutation stores it in a column that allows NULL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub nullable: bool,
 }
 
 /// A column of a result.
@@ -177,6 +180,7 @@ fn params(inputs: &Inputs) -> Vec<ParamInfo> {
         kind: type_name(it.kind),
         list: it.is_list,
         optional: it.is_optional,
+        nullable: it.is_nullable,
     });
     params.collect()
 }

@@ -144,6 +144,46 @@ impl Schema {
         Ok(loader.schema)
     }
 
+    /// Disables the queries on tables that the database does not let us capture, and returns what
+    /// to diagnose in order to notice a fix.
+    pub(crate) async fn exclude_blocked(
+        &mut self,
+        database: &dyn Database,
+    ) -> Result<Vec<Capture>, Error> {
+        let only = |capture: &Capture, table: Option<TableId>| Capture {
+            tables: table.into_iter().collect(),
+            ..capture.clone()
+        };
+        let mut blocked = Vec::new();
+        if !database
+            .diagnose(&only(&self.capture, None))
+            .await?
+            .is_empty()
+        {
+            return Ok(blocked);
+        }
+        for table in self.capture.tables.clone() {
+            let capture = only(&self.capture, Some(table));
+            let Some(message) = database.diagnose(&capture).await?.pop() else {
+                continue;
+            };
+            self.capture.tables.remove(&table);
+            for (name, _) in self
+                .queries
+                .extract_if(.., |_, it| it.plan.tables().any(|it| it == table))
+            {
+                self.problems.push(Problem {
+                    section: "queries",
+                    name,
+                    key: "sql",
+                    message: message.clone(),
+                });
+            }
+            blocked.push(capture);
+        }
+        Ok(blocked)
+    }
+
     /// The record type of a table.
     pub(crate) fn entity(&self, id: TableId) -> String {
         let table = &self.capture.catalog.tables[id];

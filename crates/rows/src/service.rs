@@ -1,12 +1,13 @@
 //! Follows the database, and serves results.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use auth::Claims;
 use bytes::Bytes;
-use database::{Commit, Database, Error, ResumeStore, Sink};
+use database::{Capture, Commit, Database, Error, ResumeStore, Sink};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
 use sql::Planner;
@@ -221,7 +222,7 @@ impl Rows {
         loop {
             let (config, began) = (configs.borrow_and_update().clone(), Instant::now());
             let error = tokio::select! {
-                error = self.stream(&config) => error,
+                Err(error) = self.stream(&config) => error,
                 _ = configs.changed() => Error::SchemaChanged,
             };
             shared.metrics.connected.set(0);
@@ -242,12 +243,20 @@ impl Rows {
         }
     }
 
-    async fn stream(&self, config: &Config) -> Error {
-        let shared = self.0.clone();
-        let schema = match Schema::load(&*shared.database, config, &shared.limits).await {
-            Ok(schema) => Arc::new(schema),
-            Err(error) => return error,
-        };
+    async fn stream(&self, config: &Config) -> Result<Infallible, Error> {
+        let (shared, mut blocked) = (self.0.clone(), Vec::new());
+        let mut schema = Schema::load(&*shared.database, config, &shared.limits).await?;
+        // At start-up a missing privilege is fatal. Later it must not stop the other queries.
+        if matches!(
+            *shared.status.borrow(),
+            Status {
+                stream: Some(_),
+                error: Some(Error::Setup(_))
+            }
+        ) {
+            blocked = schema.exclude_blocked(&*shared.database).await?;
+        }
+        let schema = Arc::new(schema);
         let (database, capture) = (shared.database.clone(), schema.capture.clone());
         let sink = Arc::new(StreamSink {
             shared,
@@ -258,8 +267,22 @@ impl Rows {
         // In a task, so that a panic restarts the stream instead of silencing it.
         let mut task = JoinSet::new();
         task.spawn(async move { database.follow(capture, sink).await });
-        let error = task.join_next().await.and_then(Result::ok);
-        error.unwrap_or_else(|| Error::Unavailable("internal error".to_owned()))
+        Err(tokio::select! {
+            Some(ended) = task.join_next() => {
+                ended.unwrap_or_else(|panic| Error::Unavailable(panic.to_string()))
+            }
+            () = self.unblocked(&blocked), if !blocked.is_empty() => Error::SchemaChanged,
+        })
+    }
+
+    /// Waits until one of `blocked` can be captured.
+    async fn unblocked(&self, blocked: &[Capture]) {
+        for capture in blocked.iter().cycle() {
+            sleep(RECONNECT_MAX).await;
+            if self.0.database.diagnose(capture).await == Ok(Vec::new()) {
+                return;
+            }
+        }
     }
 }
 
@@ -290,7 +313,7 @@ impl Sink for StreamSink {
             "following the database"
         );
         for problem in &self.schema.problems {
-            warn!("disabled until the database schema changes: {problem}");
+            warn!("disabled until the database is corrected: {problem}");
         }
     }
 

@@ -11,7 +11,7 @@ use sqlparser::ast::{
     TableObject, Value, Visit, Visitor, VisitorMut,
 };
 
-use crate::input::{Check, Inputs};
+use crate::input::{Check, Inputs, Source, index_of};
 use crate::relation::{Relation, arguments, factors, last, lower, selected};
 
 const TEXT_FUNCTIONS: &[&str] = &[
@@ -119,6 +119,9 @@ pub(crate) struct Inference<'a> {
     pub(crate) relations: Relations<'a>,
     pub(crate) inputs: &'a mut Inputs,
     pub(crate) limit_max: i64,
+    /// True for a SQLite query, where neither the URL nor the database says whether `10115` is a
+    /// number or text. An equality then accepts both.
+    pub(crate) has_untyped_params: bool,
 }
 
 impl Inference<'_> {
@@ -136,6 +139,14 @@ impl Inference<'_> {
     fn assign(&mut self, column: &ObjectName, value: &Expr) {
         if let Some(name) = last(column) {
             self.unify(&Expr::Identifier(name.clone()), value);
+            let column = self
+                .relations
+                .1
+                .first()
+                .and_then(|it| it.table.columns.get(it.named(name)?));
+            if let Some((input, column)) = self.inputs.get_mut(value).zip(column) {
+                input.is_nullable = column.is_nullable;
+            }
         }
     }
 
@@ -228,6 +239,31 @@ impl Inference<'_> {
 
     fn rewrite(&mut self, whole: &Expr) -> Option<Expr> {
         match whole {
+            Expr::BinaryOp {
+                left,
+                op: op @ (Op::Eq | Op::NotEq),
+                right,
+            } if self.has_untyped_params => {
+                let (expr, param) = if index_of(left).is_some() {
+                    (right, left)
+                } else {
+                    (left, right)
+                };
+                let input = self
+                    .inputs
+                    .get_mut(param)
+                    .filter(|it| it.kind == Type::Any)?;
+                let Source::Param(name) = input.source.clone() else {
+                    return None;
+                };
+                let text = Expr::value(Value::Placeholder(self.inputs.add(Source::Spelling(name))));
+                Some(Expr::In {
+                    expr: expr.clone(),
+                    target: InTarget::List(vec![*param.clone(), text]),
+                    negated: *op == Op::NotEq,
+                    global: false,
+                })
+            }
             // Postgres cannot infer a type for `$1 IS NULL`.
             Expr::IsNull(expr) | Expr::IsNotNull(expr) => {
                 let input = self.inputs.get_mut(expr)?;

@@ -29,6 +29,7 @@ pub(crate) struct Input {
     pub(crate) kind: Type,
     pub(crate) is_list: bool,
     pub(crate) is_optional: bool,
+    pub(crate) is_nullable: bool,
     /// The ceiling of a row count.
     pub(crate) max: Option<i64>,
     /// False if only policy checks read it. It then does not distinguish results.
@@ -38,6 +39,8 @@ pub(crate) struct Input {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Source {
     Param(String),
+    /// A parameter of unknown type, as the text that it was in the URL.
+    Spelling(String),
     Claim(Vec<String>),
     Check(Check),
 }
@@ -74,6 +77,8 @@ pub struct Param<'a> {
     pub is_list: bool,
     /// True if it defaults to NULL.
     pub is_optional: bool,
+    /// True if it is stored in a column that allows NULL.
+    pub is_nullable: bool,
 }
 
 /// A value that cannot be bound. The message names it.
@@ -102,6 +107,7 @@ impl Inputs {
                 kind: input.kind,
                 is_list: input.is_list,
                 is_optional: input.is_optional,
+                is_nullable: input.is_nullable,
             }),
             _ => None,
         })
@@ -166,6 +172,12 @@ impl Inputs {
             let json = match &input.source {
                 _ if !input.is_bound => return Ok(Row::default()),
                 Source::Param(name) => params.get(name),
+                Source::Spelling(name) => match params.get(name) {
+                    Some(json @ (Json::Number(_) | Json::Bool(_))) => {
+                        Some(&json.to_string().into())
+                    }
+                    other => other,
+                },
                 Source::Claim(path) => claims
                     .get(&path[0])
                     .and_then(|root| path[1..].iter().try_fold(root, |json, name| json.get(name))),
@@ -204,6 +216,7 @@ impl Inputs {
                 kind: if is_check { Type::Bool } else { Type::Any },
                 is_list: false,
                 is_optional: false,
+                is_nullable: false,
                 max: None,
                 is_bound: false,
             });
@@ -254,7 +267,7 @@ impl Input {
     /// Its spelling in the policy language, unless it is a check.
     pub(crate) fn path(&self) -> Option<String> {
         let (root, path) = match &self.source {
-            Source::Param(name) => ("params", std::slice::from_ref(name)),
+            Source::Param(name) | Source::Spelling(name) => ("params", std::slice::from_ref(name)),
             Source::Claim(path) => ("claims", &path[..]),
             Source::Check(_) => return None,
         };
@@ -289,7 +302,9 @@ impl Input {
 
     fn error(&self, problem: &str) -> BindError {
         match &self.source {
-            Source::Param(name) => BindError::Param(format!("`{name}` {problem}")),
+            Source::Param(name) | Source::Spelling(name) => {
+                BindError::Param(format!("`{name}` {problem}"))
+            }
             Source::Claim(path) => {
                 BindError::Claim(format!("`claims.{}` {problem}", path.join(".")))
             }

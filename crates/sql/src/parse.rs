@@ -1,9 +1,10 @@
 //! Parses declared SQL, with `:name`, `params.name` and `claims.name` replaced by inputs.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 
 use database::{Catalog, Dialect, TableId};
-use sqlparser::ast::{Expr, Statement};
+use sqlparser::ast::{Expr, Statement, Visit, Visitor};
 use sqlparser::dialect::{self, PostgreSqlDialect, SQLiteDialect};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
@@ -11,7 +12,8 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 use crate::input::{Inputs, MARK, Source};
 use crate::relation;
 
-/// Bounds the depth of a syntax tree, which is printed and visited recursively.
+/// Syntax trees are printed, copied and dropped recursively.
+const DEPTH_MAX: usize = 100;
 const TOKENS_MAX: usize = 8_000;
 
 /// The tables and views that `text` may refer to, directly or through views, in lower case.
@@ -224,7 +226,7 @@ fn tokenize(text: &str, dialect: Dialect) -> Result<Vec<TokenWithSpan>, String> 
     Ok(tokens)
 }
 
-fn parse<T>(
+fn parse<T: Visit>(
     tokens: Vec<TokenWithSpan>,
     dialect: Dialect,
     rule: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
@@ -240,6 +242,14 @@ fn parse<T>(
             next => parser.expected(expected, next),
         }
     });
+    if parsed
+        .as_ref()
+        .is_ok_and(|it| it.visit(&mut Depth(0)).is_break())
+    {
+        return Err(format!(
+            "an expression chains over {DEPTH_MAX} operators; use IN, or group them"
+        ));
+    }
     parsed.map_err(|error| {
         let message = error.to_string().replace("sql parser", "syntax");
         message
@@ -248,6 +258,26 @@ fn parse<T>(
             .collect::<Vec<_>>()
             .join("a parameter")
     })
+}
+
+struct Depth(usize);
+
+impl Visitor for Depth {
+    type Break = ();
+
+    fn pre_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
+        self.0 += 1;
+        if self.0 > DEPTH_MAX {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    }
+
+    fn post_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
+        self.0 -= 1;
+        ControlFlow::Continue(())
+    }
 }
 
 fn grammar(dialect: Dialect) -> &'static dyn dialect::Dialect {

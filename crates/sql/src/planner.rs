@@ -1,6 +1,6 @@
 //! What planning a query and a mutation have in common.
 
-use database::{Catalog, Database, Error, Type};
+use database::{Catalog, Database, Dialect, Error, Type};
 use sqlparser::ast::{Expr, Statement, VisitMut};
 
 use crate::error::{PlanError, suggest};
@@ -14,6 +14,7 @@ pub struct Planner<'a> {
     database: &'a dyn Database,
     pub(crate) catalog: &'a Catalog,
     pub(crate) inputs: Inputs,
+    pub(crate) is_query: bool,
     limit_max: usize,
 }
 
@@ -28,6 +29,7 @@ impl<'a> Planner<'a> {
             database,
             catalog,
             inputs,
+            is_query: false,
             limit_max,
         }
     }
@@ -43,6 +45,7 @@ impl<'a> Planner<'a> {
             relations,
             inputs: &mut self.inputs,
             limit_max,
+            has_untyped_params: self.is_query && self.catalog.dialect == Dialect::Sqlite,
         });
         let template = self.inputs.template(&statement.to_string());
         let description = match self.database.describe(&template.sql).await {
@@ -73,6 +76,9 @@ impl<'a> Planner<'a> {
             number.and_then(|it| self.inputs.all[*template.inputs.get(it.checked_sub(1)?)?].path())
         {
             return format!("{message}; give {path} a type, as in `cast(:name as text)`");
+        }
+        if words.contains(&"operator") && !template.inputs.is_empty() {
+            return format!("{message}; a parameter may need a type, as in `cast(:name as date)`");
         }
         if words.contains(&"ambiguous") {
             return format!("{message}; qualify the column with its table or alias");

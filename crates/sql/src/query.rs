@@ -73,6 +73,7 @@ impl Planner<'_> {
         policy: &str,
         key: Option<&[String]>,
     ) -> Result<QueryPlan, PlanError> {
+        self.is_query = true;
         let mut statement = parse::statement(sql, self.catalog, &mut self.inputs)?;
         let mut columns = self.validate(&mut statement).await?;
         let restricted = async {

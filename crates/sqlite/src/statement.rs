@@ -117,7 +117,7 @@ fn declared_type(declaration: &str) -> Type {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if name.starts_with("BOOL") {
         Type::Bool
-    } else if name == "JSON" {
+    } else if name.starts_with("JSON") {
         Type::Json
     } else if has(&["INT"]) {
         Type::Int

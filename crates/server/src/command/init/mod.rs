@@ -70,7 +70,7 @@ pub(super) async fn run(args: &InitArgs) -> Result<(), Failure> {
         say!("warning: {}", printable(&warning));
     }
     match queries.first() {
-        None => say!("It declares no queries yet; its comments show how to add one."),
+        None => say!("It declares no queries yet; its comments say why, and how to add one."),
         Some(first) => say!(
             "These queries are public until you change their `policy`: {}\n\n\
              Start the server, then watch a query in another terminal:\n\n  \

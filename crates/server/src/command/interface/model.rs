@@ -82,6 +82,7 @@ fn channel(declared: &channels::Declaration, config: &rows::Config) -> Item {
         },
         list: false,
         optional: false,
+        nullable: false,
     });
     let features = [
         declared.history().map(|_| "history"),

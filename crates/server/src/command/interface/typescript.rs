@@ -37,10 +37,12 @@ fn params(item: &Item) -> String {
     let members = item.params.iter().map(|param| {
         let kind = match (scalar(&param.kind), param.list) {
             (kind, true) => format!("readonly {kind}[]"),
+            _ if param.kind == "array" => "string | readonly unknown[]".to_owned(),
             (kind, false) => kind.to_owned(),
         };
         match param.optional {
             true => format!("{}?: {kind} | null", property(&param.name)),
+            false if param.nullable => format!("{}: {kind} | null", property(&param.name)),
             false => format!("{}: {kind}", property(&param.name)),
         }
     });

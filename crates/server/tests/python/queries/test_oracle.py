@@ -205,5 +205,7 @@ def test_reads_are_joined_to_concurrent_commits(app):
             writers = pool.map(write, [rng.random() for _ in range(4)])
             if app.is_postgres and n % 2:
                 app.sql("select pg_terminate_backend(active_pid) from pg_replication_slots")
+            elif app.is_postgres:
+                app.sql(f"alter table tasks add column c{n} text")
             list(writers)
         compare(app, clients)

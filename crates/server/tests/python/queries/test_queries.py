@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 
+import pytest
 from httpx_sse import connect_sse
 from live import Client, seq, token
 from waiting import wait_for
@@ -168,6 +169,13 @@ def test_a_claim_takes_the_type_of_the_nearest_column(app):
     assert [app.rows("q", sub=sub) for sub in ["7", "007", "x"]] == [[{"id": 4}], [], []]
 
 
+def test_text_that_looks_like_a_number_matches_a_json_member(app):
+    app.sql("""create table t (id int primary key, j jsonb);
+               insert into t values (1, '{"v":"10115"}'), (2, '{"v":7}'), (3, '{"v":"true"}')""")
+    app.start("""[queries.q]\nsql = "select id from t where j->>'v' = :v"\npolicy = "true"\n""")
+    assert [app.rows(f"q?v={v}") for v in [10115, 7, "true"]] == [[{"id": n}] for n in [1, 2, 3]]
+
+
 def test_values_and_names_are_the_same_in_snapshots_and_patches(app):
     blob, data, huge = (
         ("bytea", r"'\x00ff'", "'infinity'") if app.is_postgres else ("blob", "x'00ff'", "9e999")
@@ -222,6 +230,40 @@ def test_a_migration_ends_only_the_queries_that_it_breaks(app):
     wait_for(lambda: app.get(TOP).is_success)
 
 
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_a_migration_does_not_wait_for_open_transactions(app):
+    app.sql("create table notes (id int primary key)")
+    start(app, '[queries.notes]\nsql = "select id from notes"\npolicy = "true"')
+    client = Client(app, "notes", "mine", sub="b")
+    app.sql("insert into notes values (1)")
+    client.settle()
+    with app.connect() as other, other.transaction():
+        other.execute("insert into notes values (2)")
+        app.sql("alter table tasks add column n int; update tasks set n = 1")
+        assert client.next("snapshot")["rows"][0]["row"]["n"] == 1
+    app.sql("update tasks set n = 2")
+    notes, mine = client.settle()
+    assert (len(notes), mine[0]["n"], app.metric("database_interruptions_total")) == (2, 2, 1)
+
+
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_a_table_that_cannot_be_published_stops_only_its_queries(app):
+    app.sql("create table notes (id int primary key)")
+    start(app, '[queries.notes]\nsql = "select id from notes"\npolicy = "true"')
+    app.sql("create role limited login replication in role pg_read_all_data, pg_write_all_data")
+    app.stop()
+    app.database = app.database.replace("app@", "limited@")
+    app.start(CONFIG + '[queries.notes]\nsql = "select id from notes"\npolicy = "true"')
+    client = Client(app, "notes", TOP)
+    client.settle()
+    app.sql("drop table notes; create table notes (id int primary key)")
+    assert client.next("error")["code"] == "query-failed"
+    app.sql("delete from tasks where id = 1")
+    assert client.next("patch")["drop"] == [["1"]]
+    app.sql("alter publication tidings add table notes")
+    wait_for(lambda: app.get("notes").is_success)
+
+
 def test_sql_that_cannot_be_kept_live_stops_start_up(app):
     app.sql(SCHEMA + "create view shuffled as select id from tasks order by random()")
     cases = [
@@ -236,6 +278,7 @@ def test_sql_that_cannot_be_kept_live_stops_start_up(app):
         ("select id from shuffled", "true", "in the view `shuffled`: `random()`"),
         ("select id from tasks where id = $1", "true", "name the parameter"),
         ("select id, id from tasks", "true", "rename one with AS"),
+        ("select 1" + " + 1" * 3000, "true", "chains over 100 operators"),
         ("select 1; select 2", "true", "one statement"),
         ("delete from tasks", "true", "[mutations]"),
     ]
