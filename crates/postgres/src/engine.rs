@@ -110,7 +110,7 @@ impl Postgres {
             coverage,
             names: text::array(&capture.names),
             schema: schema.fingerprint,
-            must_withdraw: false.into(),
+            must_unpublish: false.into(),
         })
     }
 

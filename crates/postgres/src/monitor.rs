@@ -36,7 +36,7 @@ pub(crate) struct Monitor<'a> {
     pub(crate) schema: Vec<Row>,
     pub(crate) publication: [Vec<Row>; 2],
     /// True while a table without a replica identity cannot be unpublished.
-    pub(crate) must_withdraw: AtomicBool,
+    pub(crate) must_unpublish: AtomicBool,
 }
 
 impl Monitor<'_> {
@@ -44,14 +44,19 @@ impl Monitor<'_> {
     pub(crate) async fn check(&self) -> Result<(), Error> {
         let [state, members] = self.coverage.fingerprint();
         let relations = schema::relations(self.names.clone());
-        let queries = [publication::withdrawals(), relations, state, members];
-        let [withdrawals, schema, publication @ ..] = self.pool.read(queries).await?;
+        let queries = [
+            publication::unpublish_statements(),
+            relations,
+            state,
+            members,
+        ];
+        let [keyless, schema, publication @ ..] = self.pool.read(queries).await?;
         let mut failure = None;
-        if !withdrawals.is_empty() {
-            failure = publication::withdraw(self.pool).await.err();
+        if !keyless.is_empty() {
+            failure = publication::unpublish(self.pool).await.err();
         }
         if !self
-            .must_withdraw
+            .must_unpublish
             .swap(failure.is_some(), Ordering::Relaxed)
             && let Some(error) = failure
         {
@@ -77,7 +82,7 @@ impl Monitor<'_> {
             lock(self.health).retained_wal_bytes = sample.retained_bytes;
             // The catalogs can change only when a transaction completes.
             let current = Some(sample.snapshot.visibility);
-            if checked != current || self.must_withdraw.load(Ordering::Relaxed) {
+            if checked != current || self.must_unpublish.load(Ordering::Relaxed) {
                 self.check().await?;
                 checked = current;
             }

@@ -123,7 +123,7 @@ impl Coverage {
 }
 
 /// Lists a statement for each entry that makes the application's updates fail.
-pub(crate) fn withdrawals() -> Statement {
+pub(crate) fn unpublish_statements() -> Statement {
     let sql = format!(
         "with recursive published (entry, oid) as (
             select prrelid, prrelid from pg_publication_rel
@@ -138,9 +138,9 @@ pub(crate) fn withdrawals() -> Statement {
 }
 
 /// Removes the tables that lost their replica identity.
-pub(crate) async fn withdraw(pool: &Pool) -> Result<(), Error> {
+pub(crate) async fn unpublish(pool: &Pool) -> Result<(), Error> {
     let mut connection = pool.begin_ddl().await?;
-    for row in connection.query(&withdrawals().sql, &[]).await? {
+    for row in connection.query(&unpublish_statements().sql, &[]).await? {
         let sql = row.text(0);
         connection.query(sql, &[]).await.map_err(|failure| {
             Error::Setup(format!(

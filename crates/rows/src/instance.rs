@@ -166,7 +166,7 @@ impl Instance {
 
     /// Notes that a read included only part of `commit`. It may have seen a row pass a filter that
     /// the net effect never shows.
-    pub(crate) fn distrust_keys(&mut self, commit: &Commit, index: &mut Index) {
+    pub(crate) fn invalidate_if_dependent(&mut self, commit: &Commit, index: &mut Index) {
         let dependencies = &self.query.plan.dependencies;
         let is_dependency =
             |change: &Change| dependencies.iter().any(|it| it.table == change.table);

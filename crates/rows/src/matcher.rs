@@ -294,7 +294,7 @@ impl Matcher {
             later.filter(|(_, it)| !snapshot.visibility.includes(it.seq, it.xid))
         {
             if matches!(snapshot.visibility, Visibility::UpTo(seq) if seq > *before) {
-                instance.distrust_keys(commit, &mut self.index);
+                instance.invalidate_if_dependent(commit, &mut self.index);
             }
             let effect = instance.replay(commit, &self.limits, &mut self.index);
             valid_at = valid_at.or_else(|| (effect != Effect::None).then_some(*before));

@@ -260,11 +260,11 @@ impl Call<'_> {
     }
 }
 
-/// Finds the mutation, converts the parameters and applies the gate.
+/// Finds the mutation, converts the parameters and applies the caller policy.
 fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutation>, Fault> {
     let (name, claims) = (&request.name, request.claims.members());
     let mutation = match schema.mutations.get(name) {
-        Some(mutation) if mutation.plan.gate.admits(claims, None) => mutation,
+        Some(mutation) if mutation.plan.callers.admits(claims, None) => mutation,
         None if schema.is_broken("mutations", name) => return Err(Code::MutationFailed.into()),
         None if request.access.grants.is_dev() => return Err(fault::undeclared("mutations", name)),
         _ => return Err(Code::NotPermitted.into()),
@@ -281,7 +281,7 @@ fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutat
         .inputs
         .normalize(&mut request.params)
         .map_err(fault::unbound)?;
-    match mutation.plan.gate.admits(claims, Some(&request.params)) {
+    match mutation.plan.callers.admits(claims, Some(&request.params)) {
         true => Ok(mutation.clone()),
         false => Err(Code::NotPermitted.into()),
     }

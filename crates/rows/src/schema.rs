@@ -70,7 +70,7 @@ impl Query {
     /// False if no parameters give this caller access.
     pub(crate) fn is_usable(&self, claims: &Params, access: &Access) -> bool {
         let is_exposed = !self.is_channel && (!self.is_ad_hoc || access.grants.is_dev());
-        is_exposed && self.plan.gate.admits(claims, None)
+        is_exposed && self.plan.callers.admits(claims, None)
     }
 
     pub(crate) const fn plan_name(&self) -> &'static str {

@@ -192,7 +192,7 @@ impl Rows {
             inputs.parse_url(scope.params.iter().map(|(name, text)| (&**name, &**text)));
         inputs.check_names(&params).map_err(fault::unbound)?;
         inputs.normalize(&mut params).map_err(fault::unbound)?;
-        if !query.plan.gate.admits(claims, Some(&params)) {
+        if !query.plan.callers.admits(claims, Some(&params)) {
             return Err(Code::NotPermitted.into());
         }
         let bound = inputs.bind(claims, &params).map_err(fault::unbound)?;

@@ -256,7 +256,8 @@ impl Inference<'_> {
                 let Source::Param(name) = input.source.clone() else {
                     return None;
                 };
-                let text = Expr::value(Value::Placeholder(self.inputs.add(Source::Spelling(name))));
+                let text =
+                    Expr::value(Value::Placeholder(self.inputs.add(Source::ParamText(name))));
                 Some(Expr::In {
                     expr: expr.clone(),
                     target: InTarget::List(vec![*param.clone(), text]),

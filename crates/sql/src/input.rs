@@ -40,7 +40,7 @@ pub(crate) struct Input {
 pub(crate) enum Source {
     Param(String),
     /// A parameter of unknown type, as the text that it was in the URL.
-    Spelling(String),
+    ParamText(String),
     Claim(Vec<String>),
     Check(Check),
 }
@@ -172,7 +172,7 @@ impl Inputs {
             let json = match &input.source {
                 _ if !input.is_bound => return Ok(Row::default()),
                 Source::Param(name) => params.get(name),
-                Source::Spelling(name) => match params.get(name) {
+                Source::ParamText(name) => match params.get(name) {
                     Some(json @ (Json::Number(_) | Json::Bool(_))) => {
                         Some(&json.to_string().into())
                     }
@@ -267,7 +267,7 @@ impl Input {
     /// Its spelling in the policy language, unless it is a check.
     pub(crate) fn path(&self) -> Option<String> {
         let (root, path) = match &self.source {
-            Source::Param(name) | Source::Spelling(name) => ("params", std::slice::from_ref(name)),
+            Source::Param(name) | Source::ParamText(name) => ("params", std::slice::from_ref(name)),
             Source::Claim(path) => ("claims", &path[..]),
             Source::Check(_) => return None,
         };
@@ -302,7 +302,7 @@ impl Input {
 
     fn error(&self, problem: &str) -> BindError {
         match &self.source {
-            Source::Param(name) | Source::Spelling(name) => {
+            Source::Param(name) | Source::ParamText(name) => {
                 BindError::Param(format!("`{name}` {problem}"))
             }
             Source::Claim(path) => {

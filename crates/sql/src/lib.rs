@@ -27,7 +27,7 @@ pub use input::{BindError, Inputs, Param, Params, Template};
 pub use mutation::{MutationPlan, Returning, Step};
 pub use parse::{find_table, names};
 pub use planner::Planner;
-pub use policy::Gate;
+pub use policy::CallerPolicy;
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::{OutputColumn, QueryPlan};
 pub use window::WindowPlan;

@@ -10,7 +10,7 @@ use crate::infer::{Relations, assignments};
 use crate::input::{Inputs, Template};
 use crate::parse;
 use crate::planner::Planner;
-use crate::policy::{self, Gate};
+use crate::policy::{self, CallerPolicy};
 use crate::query::{OutputColumn, as_query, restrict};
 use crate::relation::{Relation, last, verbatim};
 
@@ -20,7 +20,7 @@ pub struct MutationPlan {
     /// What callers supply.
     pub inputs: Inputs,
     /// Decides who can use the mutation.
-    pub gate: Gate,
+    pub callers: CallerPolicy,
     /// Returns a row if the rest of the policy allows the call.
     pub guard: Option<Template>,
     /// The statements.
@@ -77,27 +77,27 @@ impl Planner<'_> {
                 returning,
             });
         }
-        let (gate, guard) = self
+        let (callers, guard) = self
             .guard(policy)
             .await
             .map_err(|error| error.at("policy"))?;
         Ok(MutationPlan {
             inputs: self.inputs,
-            gate,
+            callers,
             guard,
             steps,
         })
     }
 
-    async fn guard(&mut self, policy: &str) -> Result<(Gate, Option<Template>), PlanError> {
-        let (gate, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
+    async fn guard(&mut self, policy: &str) -> Result<(CallerPolicy, Option<Template>), PlanError> {
+        let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
         let Some(condition) = condition else {
-            return Ok((gate, None));
+            return Ok((callers, None));
         };
         let mut statement = parse::view("SELECT 1", self.catalog.dialect)?;
         restrict(&mut as_query(&mut statement)?.body, &condition)?;
         match self.prepare(&mut statement).await {
-            Ok((template, _)) => Ok((gate, Some(template))),
+            Ok((template, _)) => Ok((callers, Some(template))),
             Err(PlanError::Invalid(_, message)) => Err(format!(
                 "{message} (conditions on the changed row belong in the statement's WHERE)"
             )

@@ -17,7 +17,7 @@ use crate::relation::{and, conjuncts, string};
 
 /// The part of a policy that can be decided without the database.
 #[derive(Clone, Debug)]
-pub struct Gate(Node);
+pub struct CallerPolicy(Node);
 
 #[derive(Clone, Debug)]
 enum Node {
@@ -28,7 +28,7 @@ enum Node {
     Sql,
 }
 
-impl Gate {
+impl CallerPolicy {
     /// False if the policy denies every row. Without `params`: whatever they are.
     pub fn admits(&self, claims: &Params, params: Option<&Params>) -> bool {
         self.0.can_be(true, claims, params)
@@ -63,12 +63,12 @@ impl Node {
     }
 }
 
-/// Returns the gate, and the condition that rows must meet for a caller whom it admits.
+/// Returns the caller policy, and the condition that rows must meet for an admitted caller.
 pub(crate) fn compile(
     text: &str,
     catalog: &Catalog,
     inputs: &mut Inputs,
-) -> Result<(Gate, Option<Expr>), String> {
+) -> Result<(CallerPolicy, Option<Expr>), String> {
     parse::check_quotes(text, catalog)?;
     let parsed = parse::policy(text, catalog, inputs);
     // Escapes and nested parameters exist only in the policy language.
@@ -76,7 +76,7 @@ pub(crate) fn compile(
         && let Ok(check) = Check::parse(text)
     {
         check.holds.params().for_each(|name| inputs.require(name));
-        return Ok((Gate(Node::Check(check)), None));
+        return Ok((CallerPolicy(Node::Check(check)), None));
     }
     let (mut nodes, mut conditions) = (Vec::new(), Vec::new());
     for mut expr in conjuncts(&parsed?).into_iter().cloned() {
@@ -84,7 +84,10 @@ pub(crate) fn compile(
         conditions.extend(node.has_sql().then_some(expr));
         nodes.push(node);
     }
-    Ok((Gate(Node::All(nodes)), conditions.into_iter().reduce(and)))
+    Ok((
+        CallerPolicy(Node::All(nodes)),
+        conditions.into_iter().reduce(and),
+    ))
 }
 
 /// Replaces each check in `expr` with an input.

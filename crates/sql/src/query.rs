@@ -8,7 +8,7 @@ use crate::error::{PlanError, suggest};
 use crate::infer::Relations;
 use crate::input::{Inputs, Template};
 use crate::planner::Planner;
-use crate::policy::{self, Gate};
+use crate::policy::{self, CallerPolicy};
 use crate::relation::{and, lower, selected};
 use crate::window::{Scan, WindowPlan};
 use crate::{key, parse};
@@ -19,7 +19,7 @@ pub struct QueryPlan {
     /// What callers supply.
     pub inputs: Inputs,
     /// Decides who can use the query. The rest of the policy is part of the SQL.
-    pub gate: Gate,
+    pub callers: CallerPolicy,
     /// Reads the result. With a window it has no LIMIT.
     pub select: Template,
     /// The columns that clients receive.
@@ -77,15 +77,15 @@ impl Planner<'_> {
         let mut statement = parse::statement(sql, self.catalog, &mut self.inputs)?;
         let mut columns = self.validate(&mut statement).await?;
         let restricted = async {
-            let (gate, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
+            let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
             if let Some(condition) = condition {
                 restrict(&mut as_query(&mut statement)?.body, &condition)?;
                 columns = self.validate(&mut statement).await?;
             }
-            Ok::<_, PlanError>(gate)
+            Ok::<_, PlanError>(callers)
         };
-        let gate = restricted.await.map_err(|error| error.at("policy"))?;
-        self.choose_plan(as_query(&mut statement)?, gate, columns, key)
+        let callers = restricted.await.map_err(|error| error.at("policy"))?;
+        self.choose_plan(as_query(&mut statement)?, callers, columns, key)
     }
 
     /// Checks that `statement` can be kept live, and returns its columns.
@@ -126,7 +126,7 @@ impl Planner<'_> {
     fn choose_plan(
         mut self,
         query: &mut Query,
-        gate: Gate,
+        callers: CallerPolicy,
         mut columns: Vec<OutputColumn>,
         key: Option<&[String]>,
     ) -> Result<QueryPlan, PlanError> {
@@ -177,7 +177,7 @@ impl Planner<'_> {
         let select = self.inputs.template(&query.to_string());
         Ok(QueryPlan {
             inputs: self.inputs,
-            gate,
+            callers,
             select,
             columns,
             hidden,

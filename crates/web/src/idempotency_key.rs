@@ -11,7 +11,7 @@ pub(crate) const REPLAYED: HeaderName = HeaderName::from_static("idempotency-rep
 /// The longest key.
 const KEY_LEN_MAX: usize = 255;
 
-/// The digest of the key that was sent, if one was. Keys of one caller say nothing to another.
+/// The digest of the key that was sent, if one was. Keys are scoped to the caller.
 pub(crate) fn digest(call: &Call) -> Result<Option<Digest>, Fault> {
     let mut fields = call.headers().get_all(KEY).iter();
     let Some(field) = fields.next() else {

@@ -118,7 +118,10 @@ pub enum ScopeError {
     #[error(transparent)]
     Path(#[from] PathError),
     /// The kind is known, but nothing here serves it.
-    #[error("unsupported scope type; `query:` needs a server with `database.url`")]
+    #[error(
+        "unsupported scope type; use `doc:`, `channel:`, `hold:` or, with `database.url`, \
+         `query:`"
+    )]
     Unserved,
     /// A world is named where there is only one.
     #[error("named document stores are not supported; use doc:/path")]
