@@ -178,13 +178,9 @@ impl<'a> Client<'a> {
         }
         let ended = self.with_websocket(|socket, io| socket.session.handle_ended(watch, code, io));
         if ended.is_none() {
-            let is_failure = matches!(
-                code,
-                Code::DatabaseUnavailable | Code::QueryFailed | Code::ResultTooLarge
-            );
-            self.disconnect(match is_failure {
-                true => Disconnect::new("failed", Some(self.0.shared.context.reconnect_delay())),
-                false => Disconnect::new("revoked", None),
+            self.disconnect(match code.is_denial() {
+                true => Disconnect::new("revoked", None),
+                false => Disconnect::new("failed", Some(self.0.shared.context.reconnect_delay())),
             });
         }
         self.0.revoke(watch);

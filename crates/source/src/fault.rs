@@ -226,6 +226,13 @@ codes! {
         "shorten the path or the query string";
 }
 
+impl Code {
+    /// True if the caller lacks permission. That includes 404, which hides what it cannot read.
+    pub const fn is_denial(self) -> bool {
+        matches!(self.status().as_u16(), 401 | 403 | 404)
+    }
+}
+
 /// A refusal of one request.
 #[derive(Clone, Debug)]
 pub struct Fault {
