@@ -50,8 +50,6 @@ pub(crate) struct Progress {
     unseen: Arc<Mutex<Vec<u32>>>,
     /// A position that is known to be flushed. The lock coalesces flushes.
     flushed: tokio::sync::Mutex<u64>,
-    /// When `sync` last asked for the end of the log, and the result. The lock coalesces calls.
-    synced: tokio::sync::Mutex<(Instant, Result<u64, Error>)>,
 }
 
 /// A snapshot and the state of the server after it.
@@ -79,7 +77,6 @@ impl Progress {
             position,
             unseen,
             flushed: 0.into(),
-            synced: (Instant::now(), Ok(0)).into(),
         }
     }
 
@@ -165,16 +162,7 @@ impl Progress {
     }
 
     pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
-        let called = Instant::now();
-        let mut synced = self.synced.lock().await;
-        if synced.0 <= called {
-            *synced = (
-                Instant::now(),
-                self.sample(control, &[]).await.map(|it| it.wal_end),
-            );
-        }
-        let target = synced.1.clone()?;
-        drop(synced);
+        let target = self.sample(control, &[]).await?.wal_end;
         self.reach(control, target).await
     }
 

@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use database::{Change, Commit, Error, ResumeId, Row, Snapshot, Statement, Visibility};
-use sha2::{Digest, Sha256};
 use source::{Code, Fault, RETRY_SOON};
 
 use crate::config::{Limits, MemoryBudget};
@@ -104,14 +103,13 @@ impl Matcher {
         }
     }
 
-    /// Returns the result for these inputs, and true if it is new.
+    /// Returns the result that `resume_id` identifies, and true if it is new.
     pub(crate) fn acquire(
         &mut self,
         query: &Arc<Query>,
         inputs: Vec<Row>,
+        resume_id: ResumeId,
     ) -> Result<(Arc<Output>, bool), Fault> {
-        let hash = Sha256::digest(format!("{} {inputs:?}", query.name));
-        let resume_id = std::array::from_fn(|index| hash[index]);
         if let Some(instance) = self
             .ids
             .get(&resume_id)

@@ -98,7 +98,7 @@ impl RecordChannels {
                 .inputs
                 .bind(&Params::new(), topic.params())
                 .map_err(fault::unbound)?;
-            let acquired = self.rows.0.matcher(|it| it.acquire(query, bound))?;
+            let acquired = self.rows.0.acquire(query, bound)?;
             outputs.push(self.rows.current(acquired).await?);
         }
         Ok(outputs)

@@ -196,7 +196,7 @@ impl Rows {
             return Err(Code::NotPermitted.into());
         }
         let bound = inputs.bind(claims, &params).map_err(fault::unbound)?;
-        self.0.matcher(|it| it.acquire(query, bound))
+        self.0.acquire(query, bound)
     }
 
     /// Waits until an acquired result includes every earlier commit.

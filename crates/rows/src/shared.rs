@@ -5,15 +5,18 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use database::{Database, Error, ResumeId, ResumeStore};
+use database::{Database, Error, ResumeId, ResumeStore, Row};
 use source::Fault;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{sleep, timeout};
+use wire::ContentHash;
 
 use crate::config::{Config, Limits};
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
+use crate::output::Output;
 use crate::quota::Quota;
+use crate::schema::Query;
 use crate::{fault, lock};
 
 /// How long a request waits for a broken stream to start again.
@@ -86,6 +89,17 @@ impl Shared {
             self.has_unsaved.notify_one();
         }
         result
+    }
+
+    /// Returns the result for these inputs, and true if it is new.
+    pub(crate) fn acquire(
+        &self,
+        query: &Arc<Query>,
+        inputs: Vec<Row>,
+    ) -> Result<(Arc<Output>, bool), Fault> {
+        let hash = ContentHash::of(format!("{} {inputs:?}", query.name).as_bytes());
+        let resume_id = std::array::from_fn(|index| hash.as_bytes()[index]);
+        self.matcher(|it| it.acquire(query, inputs, resume_id))
     }
 
     pub(crate) fn stream(&self) -> Result<Arc<Stream>, Fault> {

@@ -19,7 +19,7 @@ async fn reading(sql: &str) -> (Matcher, Arc<Output>) {
     let schema = Arc::new(Schema::load(&db, &config.unwrap(), &limits).await.unwrap());
     let mut matcher = Matcher::new(limits, Metrics::default());
     let (output, _) = matcher
-        .acquire(&schema.queries["q"], vec![row(&[1])])
+        .acquire(&schema.queries["q"], vec![row(&[1])], [0; 16])
         .unwrap();
     matcher.start(
         Arc::new(Stream {
