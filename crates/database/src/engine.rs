@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde::Serialize;
 
 use crate::catalog::Catalog;
 use crate::error::Error;
@@ -150,7 +149,7 @@ pub struct Receipt {
 }
 
 /// The state of a stream.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default)]
 pub struct Health {
     /// The write-ahead log that Postgres keeps for the replication slot.
     pub retained_wal_bytes: u64,

@@ -4,14 +4,11 @@ use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use serde::Serialize;
-
 /// The values of one row, in column order.
 pub type Row = Box<[Value]>;
 
 /// How values are parsed from parameters and rendered as JSON.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
     /// [`Value::Int`], 0 or 1.
     Bool,

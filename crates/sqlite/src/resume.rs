@@ -49,6 +49,9 @@ pub struct ResumeFile {
 }
 
 impl ResumeFile {
+    /// The size limit that the server uses.
+    pub const BYTES_MAX: u64 = 256 << 20;
+
     /// Opens or creates a store for `bytes_max` of entries. A file that is corrupt, or has an
     /// unknown format version, is replaced.
     pub fn open(path: &Path, bytes_max: u64) -> Result<Self, Error> {

@@ -2,6 +2,7 @@
 //!
 //! Unpacking runs no maintainer scripts, so it starts no service.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
@@ -48,19 +49,32 @@ pub(crate) fn unpack(package: &str) -> io::Result<PathBuf> {
     let lock = File::create(cache.join("lock"))?;
     lock.lock()?;
     let root = cache.join(package);
-    if root.exists() {
-        return Ok(root);
-    }
-    let staging = tempfile::tempdir_in(&cache)?;
+    unpack_into(&root, &[package])?;
+    Ok(root)
+}
+
+/// Unpacks `packages` and their missing dependencies as the directory `root`, unless it exists.
+pub fn unpack_into(root: &Path, packages: &[&str]) -> io::Result<()> {
+    let Some(parent) = root.parent().filter(|_| !root.exists()) else {
+        return Ok(());
+    };
+    fs::create_dir_all(parent)?;
+    let staging = tempfile::tempdir_in(parent)?;
     let apt = |args: &[&str]| output(Command::new("apt-get").args(args).current_dir(&staging));
     if is_root() {
         apt(&["update"])?;
     }
-    let plan = apt(&["install", "--simulate", "--no-install-recommends", package])?;
+    let plan = apt(&[
+        &["install", "--simulate", "--no-install-recommends"],
+        packages,
+    ]
+    .concat())?;
     let missing = plan
         .lines()
         .filter_map(|line| line.strip_prefix("Inst ")?.split(' ').next());
-    apt(&["download"].into_iter().chain(missing).collect::<Vec<_>>())?;
+    // The plan omits packages that the machine already has.
+    let needed: BTreeSet<_> = missing.chain(packages.iter().copied()).collect();
+    apt(&["download"].into_iter().chain(needed).collect::<Vec<_>>())?;
     let unpacked = staging.path().join("root");
     for archive in fs::read_dir(&staging)?.collect::<Vec<_>>() {
         output(
@@ -70,8 +84,7 @@ pub(crate) fn unpack(package: &str) -> io::Result<PathBuf> {
                 .arg(&unpacked),
         )?;
     }
-    fs::rename(unpacked, &root)?;
-    Ok(root)
+    fs::rename(unpacked, root)
 }
 
 /// Runs `command` and returns its trimmed standard output.

@@ -1,6 +1,6 @@
 //! What the tests share: crashing storage, a lossy network, server processes, the silence checker.
 
-mod debian;
+pub mod debian;
 pub mod disk;
 pub mod link;
 pub mod postgres;

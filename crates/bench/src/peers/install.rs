@@ -3,7 +3,6 @@
 //! Everything goes below one directory and stays there for the next run. A peer that can't be had
 //! is an error with what was tried, which the results then say in its place.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -42,27 +41,7 @@ pub(crate) fn wheel(directory: &Path, package: &str, name: &str) -> anyhow::Resu
 /// installed on the machine.
 pub(crate) fn debian(directory: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
     let root = directory.join("debian");
-    let archives = directory.join("debian-archives");
-    if root.exists() {
-        return Ok(root);
-    }
-    fs::create_dir_all(&archives)?;
-    let mut command = Command::new("apt-get");
-    command.args(["install", "--simulate", "-qq", "--no-install-recommends"]);
-    let plan = run(command.args(packages))?;
-    let lines = plan.lines().filter_map(|line| line.strip_prefix("Inst "));
-    // What the machine has already isn't in the plan.
-    let mut needed: BTreeSet<&str> = packages.iter().copied().collect();
-    needed.extend(lines.filter_map(|line| line.split(' ').next()));
-    let mut command = Command::new("apt-get");
-    command.arg("download").args(needed).current_dir(&archives);
-    run(&mut command)?;
-    let unpacked = directory.join("debian-part");
-    for archive in fs::read_dir(&archives)? {
-        let mut command = Command::new("dpkg");
-        run(command.arg("-x").arg(archive?.path()).arg(&unpacked))?;
-    }
-    fs::rename(unpacked, &root)?;
+    testkit::debian::unpack_into(&root, packages)?;
     Ok(root)
 }
 

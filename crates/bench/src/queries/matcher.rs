@@ -26,9 +26,6 @@ use crate::report::{Figure, Section};
 const RESULTS: [u32; 4] = [100, 1_000, 10_000, 100_000];
 const RESULT_ROWS: u32 = 10;
 
-/// As in the server.
-const RESUME_BYTES_MAX: u64 = 256 << 20;
-
 /// A prime, so that changes visit every result, but not in the order of allocation.
 const STRIDE: i64 = 7_919;
 
@@ -78,7 +75,7 @@ pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
 /// Prints the number of changes, and the KiB per result without and with its reader.
 pub(crate) async fn run_trial(trial: Trial) -> anyhow::Result<()> {
     let directory = TempDir::new()?;
-    let store = ResumeFile::open(&directory.path().join("resume.db"), RESUME_BYTES_MAX)?;
+    let store = ResumeFile::open(&directory.path().join("resume.db"), ResumeFile::BYTES_MAX)?;
     let database = Arc::new(Synthetic {
         list_rows: trial.list_rows,
         sink: OnceLock::new(),

@@ -175,7 +175,7 @@ fn invalid(reason: impl Display) -> ApiError {
 }
 
 /// Percent-encodes a path segment or a parameter.
-pub(super) fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
         .remove(b'-')
         .remove(b'.')

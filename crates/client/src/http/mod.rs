@@ -21,7 +21,7 @@ mod query;
 mod rows;
 mod url;
 
-pub use api::{ApiError, HttpClient};
+pub use api::{ApiError, HttpClient, escaped};
 pub use lines::Lines;
 pub use query::{QueryUpdate, QueryWatch};
 pub use rows::{QueryResult, Record};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use client::http::escaped;
 use hyper::Request;
 use hyper::header::CONTENT_TYPE;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
@@ -43,16 +43,12 @@ struct Changed {
 }
 
 pub(super) async fn run(args: &MutateArgs) -> Result<(), Failure> {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
     let server = args.connection.web("mutate")?;
     let key = match &args.idempotency_key {
         Some(key) => key.clone(),
         None => format!("{:016x}", getrandom::u64().map_err(Failure::no)?),
     };
-    let path = format!(
-        "/v1/mutations/{}",
-        utf8_percent_encode(&args.name, RESERVED)
-    );
+    let path = format!("/v1/mutations/{}", escaped(&args.name));
     let request = Request::post("/")
         .header(CONTENT_TYPE, "application/json")
         .header("idempotency-key", &key);

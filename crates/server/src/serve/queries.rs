@@ -13,8 +13,6 @@ use crate::admin;
 use crate::config::Settings;
 use crate::engine::Checked;
 
-const RESUME_BYTES_MAX: u64 = 256 << 20;
-
 /// Creating a replication slot waits for all open transactions, which can take hours.
 const START_WAIT: Duration = Duration::from_secs(5);
 
@@ -28,7 +26,7 @@ pub(super) async fn start(
         return Ok(None);
     };
     let path = settings.private_dir().join("resume.db");
-    let resume = ResumeFile::open(&path, RESUME_BYTES_MAX)
+    let resume = ResumeFile::open(&path, ResumeFile::BYTES_MAX)
         .with_context(|| format!("open {}", path.display()))?;
     let rows = Rows::new(
         checked.database.clone(),
