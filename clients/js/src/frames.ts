@@ -141,6 +141,11 @@ export function decode(text: string, fallback?: ServerFrame): ServerFrame | unde
   } catch {
     return fallback;
   }
+  return readFrame(value, fallback);
+}
+
+/** Like `decode`, for JSON that is already parsed. */
+export function readFrame(value: unknown, fallback?: ServerFrame): ServerFrame | undefined {
   if (!isFields(value) || typeof value["t"] !== "string") return fallback;
   if (!Object.hasOwn(READERS, value["t"])) return undefined;
   return READERS[value["t"]]?.(value) ?? fallback;

@@ -2,7 +2,14 @@
 
 import { compare, epochOf, parse as parseCursor, type Cursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
-import { decode, isFields, malformedGap, readChange, readEvent, type ServerFrame } from "./frames.js";
+import {
+  isFields,
+  malformedGap,
+  readChange,
+  readEvent,
+  readFrame,
+  type ServerFrame,
+} from "./frames.js";
 import { covers } from "./scope.js";
 
 /** Names of SSE events that are known to carry a change. */
@@ -184,7 +191,7 @@ function frameOf(
   if (["gap", "presence", "snapshot", "patch", "records"].includes(event)) {
     const fields = isFields(value) ? value : {};
     const frame = { ...(id && { cursor: id }), ...fields, t: event, scope };
-    return decode(JSON.stringify(frame), malformedGap(scope));
+    return readFrame(frame, malformedGap(scope));
   }
   const change = readChange(value);
   if (change) return { t: "changes", scope, cursor: change.cursor, changes: [change] };

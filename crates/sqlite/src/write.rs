@@ -8,6 +8,9 @@ use crate::log;
 use crate::statement::{has_table, run, select};
 
 pub(crate) fn create_receipts(db: &Connection) -> Result<()> {
+    if has_table(db, "_tidings_mutations")? {
+        return Ok(());
+    }
     Ok(db.execute_batch(
         "CREATE TABLE IF NOT EXISTS _tidings_mutations \
             (key TEXT PRIMARY KEY, digest TEXT, response TEXT, expires_at INTEGER);
