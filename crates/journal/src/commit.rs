@@ -130,6 +130,16 @@ impl Writer {
         }
     }
 
+    /// The segment that is written to.
+    pub(crate) const fn segment(&self) -> &Segment {
+        &self.segment
+    }
+
+    /// Makes the next write begin a segment.
+    pub(crate) const fn request_roll(&mut self) {
+        self.roll_owed = true;
+    }
+
     /// Writes and syncs a batch; returns where a new segment begins if one was begun for it.
     pub(crate) fn write(
         &mut self,

@@ -4,6 +4,9 @@
 //! under a sequence number of its owner's; the numbers rise strictly and may skip. The bytes are
 //! drawn in `docs/formats.md`.
 //!
+//! [`Journal`] is replayed whole at every start. For records that are kept and read by position,
+//! see [`log`].
+//!
 //! # What it promises
 //! - *Durability.* [`Journal::wait`] returns `Ok` only after the record was synced. Whatever was
 //!   acknowledged is replayed by every later [`Journal::open`], in order, with nothing between that
@@ -36,6 +39,7 @@ mod create;
 mod error;
 mod format;
 mod journal;
+pub mod log;
 mod open;
 mod scan;
 mod segment;

@@ -179,7 +179,10 @@ pub fn inspect(storage: &dyn Storage, dir: &Path) -> Result<Inspected, OpenError
 
 /// The first sequence numbers of all segments in order, and the names of segments that never came
 /// to be. Other names are not ours. Without a directory there are none.
-fn segments(storage: &dyn Storage, dir: &Path) -> Result<(Vec<Seq>, Vec<OsString>), OpenError> {
+pub(crate) fn segments(
+    storage: &dyn Storage,
+    dir: &Path,
+) -> Result<(Vec<Seq>, Vec<OsString>), OpenError> {
     let mut found = Vec::new();
     let mut unborn = Vec::new();
     let listed = storage.read_dir(dir, &mut |entry| {
@@ -223,15 +226,27 @@ fn replay(
 }
 
 /// One segment whose header holds.
-struct Read {
-    header: Header,
-    len: u64,
-    scan: Scan,
+pub(crate) struct Read {
+    pub(crate) header: Header,
+    pub(crate) len: u64,
+    pub(crate) scan: Scan,
     /// The bytes of the batch that the last whole record belongs to.
     last_batch: Vec<u8>,
 }
 
 impl Read {
+    /// Visits the intact records of the segment `bytes`, which begins with `header`.
+    pub(crate) fn scan(header: Header, bytes: &[u8], visit: &mut dyn FnMut(Record<'_>)) -> Self {
+        let last = Seq::new(header.first_seq.get().saturating_sub(1));
+        let scan = scan::scan(bytes, header.salt(), last, visit);
+        Self {
+            header,
+            len: bytes.len() as u64,
+            scan,
+            last_batch: bytes[scan.last_batch as usize..scan.end as usize].to_vec(),
+        }
+    }
+
     fn position(&self) -> Replay {
         Replay {
             epoch: self.header.epoch.clone(),
@@ -269,17 +284,10 @@ fn read(
             segment: name(first_seq),
         }));
     }
-    let last = Seq::new(first_seq.get().saturating_sub(1));
-    let scan = scan::scan(&bytes, header.salt(), last, visit);
-    Ok(Read {
-        header,
-        len: bytes.len() as u64,
-        scan,
-        last_batch: bytes[scan.last_batch as usize..scan.end as usize].to_vec(),
-    })
+    Ok(Read::scan(header, &bytes, visit))
 }
 
-fn load(storage: &dyn Storage, path: &Path) -> io::Result<(Vec<u8>, Identity)> {
+pub(crate) fn load(storage: &dyn Storage, path: &Path) -> io::Result<(Vec<u8>, Identity)> {
     const FILE_BYTES_MAX: u64 = (BYTES_CEILING + HEADER_LEN) as u64;
 
     let file = storage.open(path)?;
@@ -293,7 +301,7 @@ fn load(storage: &dyn Storage, path: &Path) -> io::Result<(Vec<u8>, Identity)> {
 /// would look like damage. The last batch is written once more, with the same bytes: what was read
 /// may come from memory after a kill, or after a sync that failed and made the system forget that
 /// the bytes are not on the disk, and only bytes written again are sure to be synced.
-fn make_durable(
+pub(crate) fn make_durable(
     storage: &dyn Storage,
     dir: &Path,
     read: &Read,

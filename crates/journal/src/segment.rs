@@ -20,7 +20,7 @@ pub(crate) fn path(dir: &Path, first_seq: Seq) -> PathBuf {
     dir.join(format!("{:0DIGITS$}{SUFFIX}", first_seq.get()))
 }
 
-fn unborn_path(dir: &Path, first_seq: Seq) -> PathBuf {
+pub(crate) fn unborn_path(dir: &Path, first_seq: Seq) -> PathBuf {
     dir.join(format!("{:0DIGITS$}{UNBORN_SUFFIX}", first_seq.get()))
 }
 
