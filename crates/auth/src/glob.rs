@@ -35,6 +35,11 @@ impl Segment {
         Some(Self(pieces))
     }
 
+    /// True if it matches every name.
+    pub(crate) fn is_wildcard(&self) -> bool {
+        self.0 == [Piece::Any]
+    }
+
     /// True if `name` looks so.
     ///
     /// Only the last `*` is ever taken back, so the cost is the product of the two lengths at

@@ -40,11 +40,12 @@ impl Pattern {
     }
 
     /// True if it names a directory and matches none of the documents in it, as `/private/` and
-    /// `/private` do. Document names end in `.md`; the channels under `/.holds/` have any name.
+    /// `/private` do. Document names end in `.md`; hold channels and aggregates have any name.
     fn is_directory_only(&self) -> bool {
         let name = self.text.rsplit('/').next().unwrap_or_default();
         let is_document = name.ends_with(".md") || name.contains(['*', '?', '[']);
-        self.directory || !(is_document || self.text.starts_with("/.holds/"))
+        let is_aggregate = self.text.starts_with("/.events") && self.head.len() == 4;
+        self.directory || !(is_document || is_aggregate || self.text.starts_with("/.holds/"))
     }
 
     /// For a pattern that names only a directory, the pattern that includes its contents.
@@ -85,6 +86,22 @@ impl Pattern {
                 .head
                 .iter()
                 .all(|segment| names.next().is_some_and(|name| segment.matches(name)))
+    }
+
+    /// True if every path with these segments matches, where `None` stands for any name.
+    pub fn covers(&self, names: &[Option<&str>]) -> bool {
+        let covers = |(segment, name): (&Segment, &Option<&str>)| {
+            name.map_or_else(|| segment.is_wildcard(), |name| segment.matches(name))
+        };
+        let has_length = match &self.tail {
+            Some(tail) => names.len() >= self.head.len() + tail.len().max(1),
+            None => names.len() == self.head.len(),
+        };
+        let tail = self.tail.iter().flatten().rev();
+        has_length
+            && !self.directory
+            && self.head.iter().zip(names).all(covers)
+            && tail.zip(names.iter().rev()).all(covers)
     }
 
     /// True if anything that `scope` names could match.

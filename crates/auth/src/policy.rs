@@ -28,7 +28,8 @@ mod value;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use parser::Node;
+use parser::{Node, Params};
+use value::Term;
 
 /// Bytes of an expression: several screens of conditions, more than anybody can review.
 pub const EXPRESSION_LEN_MAX: usize = 4096;
@@ -51,7 +52,14 @@ impl Expression {
 
     /// True if the expression certainly holds.
     pub fn allows(&self, claims: &Map<String, Value>, params: &Map<String, Value>) -> bool {
-        self.0.truth(claims, params) == Some(true)
+        let (values, absent) = (params, Term::NULL);
+        self.0.truth(claims, Params { values, absent }) == Some(true)
+    }
+
+    /// True if the expression holds for every value of the params that `params` lacks.
+    pub fn allows_all(&self, claims: &Map<String, Value>, params: &Map<String, Value>) -> bool {
+        let (values, absent) = (params, Term::Senseless);
+        self.0.truth(claims, Params { values, absent }) == Some(true)
     }
 
     /// The params that the expression reads.

@@ -17,6 +17,14 @@ pub(super) enum Node {
     Not(Box<Self>),
 }
 
+/// The params of one evaluation.
+#[derive(Clone, Copy)]
+pub(super) struct Params<'a> {
+    pub(super) values: &'a Map<String, Value>,
+    /// What a param that is not in `values` evaluates to.
+    pub(super) absent: Term<'a>,
+}
+
 /// Where a member is looked up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Root {
@@ -37,11 +45,7 @@ pub(super) enum Comparison {
 
 impl Node {
     /// True, false, or neither: see the module above.
-    pub(super) fn truth(
-        &self,
-        claims: &Map<String, Value>,
-        params: &Map<String, Value>,
-    ) -> Option<bool> {
+    pub(super) fn truth(&self, claims: &Map<String, Value>, params: Params<'_>) -> Option<bool> {
         let truth = |node: &Self| node.truth(claims, params);
         match self {
             Self::All(nodes) => combine(nodes.iter().map(truth), false),
@@ -56,19 +60,12 @@ impl Node {
         }
     }
 
-    fn term<'a>(
-        &'a self,
-        claims: &'a Map<String, Value>,
-        params: &'a Map<String, Value>,
-    ) -> Term<'a> {
+    fn term<'a>(&'a self, claims: &'a Map<String, Value>, params: Params<'a>) -> Term<'a> {
         match self {
             Self::Literal(value) => Term::Of(value),
-            Self::Member(root, path) => {
-                let root = match root {
-                    Root::Claims => claims,
-                    Root::Params => params,
-                };
-                member(root, path).map_or(Term::NULL, Term::Of)
+            Self::Member(Root::Claims, path) => member(claims, path).map_or(Term::NULL, Term::Of),
+            Self::Member(Root::Params, path) => {
+                member(params.values, path).map_or(params.absent, Term::Of)
             }
             _ => Term::from_truth(self.truth(claims, params)),
         }
