@@ -17,6 +17,7 @@ const LAYERS: &[&str] = &[
     "tidings-documents",
     "tidings-channels",
     "tidings-holds",
+    "tidings-events",
     "tidings-database",
     "tidings-sql",
     "tidings-rows",

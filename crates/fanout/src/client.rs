@@ -178,12 +178,17 @@ impl<'a> Client<'a> {
         }
         let ended = self.with_websocket(|socket, io| socket.session.handle_ended(watch, code, io));
         if ended.is_none() {
-            self.disconnect(match code.is_denial() {
-                true => Disconnect::new("revoked", None),
-                false => Disconnect::new("failed", Some(self.0.shared.context.reconnect_delay())),
+            let delay = Some(self.0.shared.context.reconnect_delay());
+            self.disconnect(match code {
+                Code::TooSlow => Disconnect::new(code.as_str(), delay),
+                _ if code.is_denial() => Disconnect::new("revoked", None),
+                _ => Disconnect::new("failed", delay),
             });
         }
-        self.0.revoke(watch);
+        match code {
+            Code::TooSlow => self.0.remove(watch),
+            _ => self.0.revoke(watch),
+        }
     }
 
     /// Sends the reason and the position of each watch, and closes the connection.

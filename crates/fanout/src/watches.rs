@@ -252,9 +252,9 @@ impl Watches {
             return *key;
         }
         let default = || {
-            shared
-                .context
-                .jittered(shared.context.limits.streams.heartbeat)
+            let context = &shared.context;
+            let interval = context.jittered(context.limits.streams.heartbeat);
+            interval.min(subscription.heartbeat().unwrap_or(interval))
         };
         let heartbeat = format.heartbeat().unwrap_or_else(default);
         let reader = subscription.open_shared(&self.outlet);

@@ -7,14 +7,18 @@ use std::time::{Duration, Instant};
 use auth::Authority;
 use auth::jwt::Verifier;
 use gate::{Buckets, Memory, Network, Phase, Rate, Window, spread};
+use hyper::Response;
+use hyper::body::Body as _;
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
 use source::{Access, Client, Code, Fault, Principal, RETRY_SOON};
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::{Admission, Admitted};
+use crate::answer::{self, Body};
 use crate::limits::{Limit, Limits};
 use crate::metrics::Metrics;
 use crate::origin::Origins;
@@ -56,7 +60,7 @@ pub struct Signal {
 #[derive(Debug)]
 pub struct Context {
     /// Bytes of responses that may wait for their readers.
-    pub answers: Arc<Semaphore>,
+    answers: Arc<Semaphore>,
     /// Tokens and protected paths.
     pub authority: Authority,
     /// HTTP connections. A drain waits for them last.
@@ -149,6 +153,22 @@ impl Context {
             self.metrics.refused(limit);
             Fault::new(Code::Busy).retry_after(RETRY_SOON + spread(self.ticket(), OVERLOAD_SPREAD))
         })
+    }
+
+    /// Waits until `response` fits the memory budget of responses. It counts until it is sent.
+    ///
+    /// Cancel-safe.
+    pub async fn reserve(&self, response: Response<Body>) -> Result<Response<Body>, Fault> {
+        let len = response.body().size_hint().lower();
+        let bytes = len.min(self.limits.answer_bytes as u64);
+        let permit = self.answers.clone().acquire_many_owned(bytes as u32);
+        match timeout(self.limits.request_timeout, permit).await {
+            Ok(Ok(permit)) => Ok(response.map(|body| answer::keeping(body, permit))),
+            _ => {
+                self.metrics.refused(Limit::AnswerBytes);
+                Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
+            }
+        }
     }
 
     /// Counts a request against the rate limit of `network`. Returns false if it is exceeded.

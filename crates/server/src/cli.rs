@@ -10,7 +10,7 @@ use crate::doctor::DoctorArgs;
 use crate::serve::{DemoArgs, ProxyArgs, ServeArgs};
 use crate::token::TokenCommand;
 
-/// A realtime server for live SQL queries, versioned documents, channels and held HTTP streams.
+/// A realtime server for live SQL queries, event logs, documents, channels and held streams.
 #[derive(Debug, Parser)]
 #[command(name = "tidings", version)]
 pub(crate) struct Cli {

@@ -7,6 +7,7 @@
 mod channels;
 mod database_url;
 mod error;
+mod events;
 mod front;
 mod key;
 mod keys;
@@ -24,6 +25,7 @@ use clap::Args;
 pub(crate) use channels::ChannelTables;
 pub(crate) use database_url::DatabaseUrl;
 pub(crate) use error::ConfigError;
+use events::EventSettings;
 pub(crate) use front::{Front, Holds, NotifyRoot};
 pub(crate) use key::LogFormat;
 use key::{Key, Shown};
@@ -93,6 +95,7 @@ pub(crate) struct Settings {
     pub(crate) database_required: bool,
     pub(crate) query_limits: rows::Limits,
     pub(crate) queries: QueryTables,
+    pub(crate) events: EventSettings,
     /// What stands in front of back ends.
     pub(crate) front: Front,
     /// What is held for them.
@@ -151,6 +154,7 @@ impl Default for Settings {
             database_required: true,
             query_limits: rows::Limits::default(),
             queries: QueryTables::default(),
+            events: EventSettings::default(),
             front: Front::default(),
             holds: Holds::default(),
             configured: BTreeSet::new(),
@@ -449,6 +453,7 @@ impl Settings {
         self.web_limits.check()?;
         self.origins()?;
         self.channels.declarations()?;
+        self.events.config()?;
         self.front.routes()?;
         self.front.signed_urls()?;
         self.holds.database()?;

@@ -11,6 +11,7 @@ mod command;
 mod config;
 mod doctor;
 mod engine;
+mod event_log;
 mod holder;
 mod log;
 mod metrics;

@@ -6,6 +6,7 @@
 
 mod certificate;
 mod channels;
+mod events;
 mod holds;
 mod sources;
 
@@ -33,6 +34,8 @@ pub(crate) struct Sources {
     pub(crate) authority: Authority,
     pub(crate) certificate: Certificate,
     pub(crate) channels: Hub,
+    /// Absent if HTTP is off.
+    pub(crate) events: Option<::events::EventLog>,
     pub(crate) holds: ::holds::Hub,
     pub(crate) memory: Memory,
     /// How long the store took to open.
@@ -56,6 +59,10 @@ impl Sources {
         }));
         let channels = registry.sub_registry_with_prefix("tidings_channels");
         channels.register_collector(Box::new(ChannelMetrics(self.channels.clone())));
+        if let Some(log) = self.events.clone() {
+            let events = registry.sub_registry_with_prefix("tidings_events");
+            events.register_collector(Box::new(events::EventMetrics(log)));
+        }
         let holds = registry.sub_registry_with_prefix("tidings_holds");
         holds.register_collector(Box::new(HoldMetrics(self.holds.clone())));
         let feed = registry.sub_registry_with_prefix("tidings_feed");

@@ -38,6 +38,7 @@ use tokio::task::JoinSet;
 use crate::admin::{self, Parts, Status};
 use crate::config::{ConfigError, FileFlags, Flag, Settings};
 use crate::engine::{self, Checked};
+use crate::event_log;
 use crate::log;
 use crate::metrics::Sources;
 use crate::stderr::say;
@@ -74,6 +75,15 @@ pub(crate) struct ServeArgs {
     /// Messages kept per hold channel for reconnecting clients; 0 disables replay [default: 64].
     #[arg(long, value_name = "COUNT")]
     replay_frames: Option<String>,
+    /// Longest latency that an event watch may request [default: 2000].
+    #[arg(long, value_name = "MS")]
+    max_requested_latency_ms: Option<String>,
+    /// Maximum event watches per shard [default: 16384].
+    #[arg(long, value_name = "COUNT")]
+    max_watch_subscribers: Option<String>,
+    /// Disconnect an HTTP or WebSocket client that reads nothing for this long [default: 10000].
+    #[arg(long, value_name = "MS")]
+    client_connection_timeout_ms: Option<String>,
     /// Log filter, such as `info` or `warn,quic=debug` [default: info].
     #[arg(long, value_name = "FILTER")]
     log: Option<String>,
@@ -101,6 +111,21 @@ impl ServeArgs {
                 "--replay-frames",
                 "holds.replay_frames",
                 self.replay_frames.as_deref(),
+            ),
+            Flag::new(
+                "--max-requested-latency-ms",
+                "limits.events.latency_max_ms",
+                self.max_requested_latency_ms.as_deref(),
+            ),
+            Flag::new(
+                "--max-watch-subscribers",
+                "limits.events.subscribers",
+                self.max_watch_subscribers.as_deref(),
+            ),
+            Flag::new(
+                "--client-connection-timeout-ms",
+                "limits.web.write_stall_ms",
+                self.client_connection_timeout_ms.as_deref(),
             ),
             Flag::database(self.database.as_deref()),
             Flag::new("--mark", "serve.mark", self.mark.as_deref()),
@@ -272,15 +297,21 @@ async fn serve(
         store = open_store(settings, &status) => store?,
         () = signals.leave() => return Ok(()),
     };
+    let opening = began.elapsed();
+    let events = tokio::select! {
+        events = event_log::open_for_server(settings) => events?,
+        () = signals.leave() => return Ok(()),
+    };
     let sources = Sources {
         authority: authority.clone(),
         certificate: certificate.clone(),
         channels: web::hub(settings)?,
+        events,
         holds: holds::open(settings)?,
         memory: Memory::new(memory::budget_bytes(settings.memory_bytes)),
-        opening: began.elapsed(),
+        opening,
         rows: queries::start(checked, settings, &registry).await?,
-        store: store.clone(),
+        store,
     };
     let (authority_reloads, certificate_reloads) = sources.register(&mut admin::lock(&registry));
     let web_tokens = issuer.as_ref().map(|issuer| issuer.tokens.clone());
@@ -294,15 +325,7 @@ async fn serve(
         status.issuer(issuer.initial_problem());
         beside.spawn(issuer.follow(status.clone()));
     }
-    status.serve(Parts {
-        store: store.clone(),
-        authority: authority.clone(),
-        memory: sources.memory.clone(),
-        documents_required: settings.documents_required,
-        rows: sources.rows.clone(),
-        database_required: settings.database_required,
-        web: faces.web_server().cloned(),
-    });
+    status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
     banner::warn(&authority);
     announce(faces.addresses(admin));
     let reloaded = Reloaded {
@@ -313,8 +336,8 @@ async fn serve(
         status: status.clone(),
     };
     beside.spawn(reload::run(reloaded, hangup));
-    beside.spawn(memory::sample(sources.memory));
-    drain::serve_until(&signals, faces, store, sources.rows, &status).await
+    beside.spawn(memory::sample(sources.memory.clone()));
+    drain::serve_until(&signals, faces, sources, &status).await
 }
 
 /// Checks the declarations first, so that an invalid query does not stop the running server.
@@ -389,17 +412,10 @@ async fn open_store(settings: &Settings, status: &Arc<Status>) -> anyhow::Result
         ..documents::Config::default()
     };
     let opening = tokio::task::spawn_blocking(move || {
-        let bar = crate::stderr::progress("Opening documents");
+        let mut report = crate::stderr::reporter("Opening documents");
         FileStore::open(&root, config, &mut |progress| {
             status.opening(progress);
-            let documents::Progress { done, total } = progress;
-            bar.set_length(total as u64);
-            bar.set_position(done as u64);
-            // Without a terminal, a slow start prints two lines a second.
-            if bar.is_hidden() && bar.elapsed().as_millis() >= 500 {
-                say!("Opening documents: {done} of {total}");
-                bar.reset_elapsed();
-            }
+            report(progress.done as u64, progress.total as u64);
         })
     });
     let data = settings.data.display();

@@ -25,3 +25,17 @@ pub(crate) fn progress(label: &str) -> ProgressBar {
     let style = ProgressStyle::with_template(&format!("{label}: {{pos}} of {{len}}"));
     ProgressBar::no_length().with_style(style.expect("the label has no braces"))
 }
+
+/// Returns a function that shows `done` of `total`: as a counter, or without a terminal as two
+/// lines a second.
+pub(crate) fn reporter(label: &'static str) -> impl FnMut(u64, u64) {
+    let bar = progress(label);
+    move |done, total| {
+        bar.set_length(total);
+        bar.set_position(done);
+        if bar.is_hidden() && bar.elapsed().as_millis() >= 500 {
+            say!("{label}: {done} of {total}");
+            bar.reset_elapsed();
+        }
+    }
+}

@@ -10,7 +10,7 @@ use http::StatusCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use wire::ScopeError;
 
 /// The retry delay after a temporary failure.
@@ -50,6 +50,9 @@ macro_rules! codes {
 }
 
 codes! {
+    AggregateDeleted "aggregate-deleted" GONE
+        "the aggregate was deleted"
+        "use another id, or append to it if it was deleted with `recreate`";
     Archived "archived" CONFLICT
         "the document is archived"
         "unarchive it first with POST ?unarchive, or read a version with ?version=";
@@ -101,6 +104,9 @@ codes! {
     ConditionFailed "condition-failed" PRECONDITION_FAILED
         "the document is not at the expected version"
         "read the current version and reapply the change";
+    CursorInvalid "cursor-invalid" GONE
+        "the cursor is not a position in this shard of the event log"
+        "check the shard; if the log was restored or replaced, rebuild from the start";
     DatabaseUnavailable "database-unavailable" SERVICE_UNAVAILABLE
         "the database is unavailable"
         "retry; if it persists, check /readyz/database";
@@ -110,6 +116,9 @@ codes! {
     Encoded "encoded-body" UNSUPPORTED_MEDIA_TYPE
         "compressed request bodies are not supported"
         "send the body uncompressed, without Content-Encoding";
+    EventsTrimmed "events-trimmed" GONE
+        "the requested version was trimmed"
+        "read from the version in `floor`";
     ForeignHost "foreign-host" MISDIRECTED_REQUEST
         "a development server accepts only local host names"
         "use localhost or 127.0.0.1, or run with tokens instead of --dev";
@@ -138,18 +147,31 @@ codes! {
     IdempotencyKeyReused "idempotency-key-reused" CONFLICT
         "this Idempotency-Key was already used for a different request"
         "use a new key for each distinct request";
+    IdempotencyKeySuperseded "idempotency-key-superseded" CONFLICT
+        "this client has already appended a higher sequence number to the aggregate"
+        "send a client's appends in order, or use one client id per concurrent writer";
     Internal "internal" INTERNAL_SERVER_ERROR
         "internal server error"
         "check the server log";
     KeysUnavailable "keys-unavailable" SERVICE_UNAVAILABLE
         "the token's signing key has not been fetched from the identity provider yet"
         "retry after the time in Retry-After; if it persists, check /readyz/issuer";
+    LatencyTooHigh "latency-too-high" BAD_REQUEST
+        "the requested latency exceeds the limit"
+        "request less, or raise `--max-requested-latency-ms`";
+    LogDamaged "log-damaged" INTERNAL_SERVER_ERROR
+        "the event log's files are damaged"
+        "ask the operator to repair them; see docs/guide/operating-the-event-log.md";
     ManyFeeds "many-feeds" BAD_REQUEST
         "one stream cannot watch scopes from different feeds"
         "open one stream per feed, or use the WebSocket at /v1/socket";
     MethodNotAllowed "method-not-allowed" METHOD_NOT_ALLOWED
         "method not allowed on this route"
         "use a method listed in the Allow header";
+    MultipleShards "multiple-shards" BAD_REQUEST
+        "the aggregates are on more than one shard"
+        "append to one shard at a time; to read or watch, add `;shard=N` to the scope, once per \
+         shard";
     MutationFailed "mutation-failed" INTERNAL_SERVER_ERROR
         "the mutation failed"
         "check the server log, and retry with the same Idempotency-Key";
@@ -184,6 +206,9 @@ codes! {
     ResultTooLarge "result-too-large" UNPROCESSABLE_ENTITY
         "the query's result is too large"
         "add a LIMIT, or raise `limits.queries.result_rows` or `limits.queries.result_bytes`";
+    ShardRequired "shard-required" BAD_REQUEST
+        "the scope does not select a shard"
+        "name the key that the log is routed by, or add `;shard=N` to the scope, once per shard";
     SlowBody "slow-body" REQUEST_TIMEOUT
         "timed out reading the request body"
         "retry, or raise `limits.web.request_timeout_ms`";
@@ -200,6 +225,12 @@ codes! {
     TooLarge "too-large" PAYLOAD_TOO_LARGE
         "the body is too large"
         "reduce it to the limit given in `detail`";
+    TooManySubscribers "too-many-subscribers" TOO_MANY_REQUESTS
+        "the shard's subscriber limit is reached"
+        "retry later, or raise `--max-watch-subscribers`";
+    TooSlow "too-slow" TOO_MANY_REQUESTS
+        "the subscriber fell too far behind"
+        "subscribe again from the last cursor; nothing is lost";
     Unauthorized "unauthorized" UNAUTHORIZED
         "the token is missing or invalid"
         "send a valid token as `Authorization: Bearer TOKEN`";
@@ -224,6 +255,9 @@ codes! {
     UriTooLong "uri-too-long" URI_TOO_LONG
         "the request URI is too long"
         "shorten the path or the query string";
+    VersionConflict "version-conflict" CONFLICT
+        "the aggregate is not at the expected version"
+        "read the new events and retry with the current version";
 }
 
 impl Code {
@@ -244,6 +278,8 @@ pub struct Fault {
     pub retry_after: Option<Duration>,
     /// Header fields of the answer beyond the usual ones, such as `Allow`.
     pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// Further members of the error object, such as `current_version`.
+    pub members: Map<String, Value>,
 }
 
 /// The body of an error response.
@@ -266,6 +302,8 @@ struct ErrorObject<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "u64")]
     retry_after_ms: Option<u64>,
+    #[serde(flatten)]
+    members: &'a Map<String, Value>,
 }
 
 /// The longest detail. Whatever a client sent may stand in one, so it is cut.
@@ -281,6 +319,7 @@ impl Fault {
             detail: None,
             retry_after: None,
             headers: is_unknown.then(bearer).into_iter().collect(),
+            members: Map::new(),
         }
     }
 
@@ -307,6 +346,12 @@ impl Fault {
         self
     }
 
+    /// Adds a member to the error object.
+    pub fn member(mut self, name: &str, value: impl Serialize) -> Self {
+        self.members.insert(name.to_owned(), json!(value));
+        self
+    }
+
     /// True if the same request may succeed later.
     pub fn is_temporary(&self) -> bool {
         let status = self.code.status();
@@ -322,7 +367,7 @@ impl Fault {
     }
 
     /// The body of the answer.
-    pub fn body(&self) -> serde_json::Value {
+    pub fn body(&self) -> Value {
         let millis = |after: Duration| u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         let error = ErrorObject {
             code: self.code.as_str(),
@@ -330,6 +375,7 @@ impl Fault {
             fix: self.code.fix(),
             detail: self.detail.as_deref(),
             retry_after_ms: self.retry_after.map(millis),
+            members: &self.members,
         };
         json!(ErrorBody { error })
     }

@@ -33,7 +33,7 @@ pub enum ReadStatus {
     More,
     /// Items were lost. Reading continues after the cursor.
     Gap(GapReason, Cursor),
-    /// The subscriber is no longer authorised.
+    /// The subscription ends with this error, such as a loss of permission.
     Denied(Code),
     /// A publisher closed the streams that were open at this cursor.
     Ended(Cursor),

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use feed::Outlet;
 use wire::{Cursor, GapReason};
@@ -54,6 +55,11 @@ pub trait Subscription: Debug + Send + Sync {
     /// Starts a permission check that needs I/O: once a minute, and whenever the grants or the
     /// token change. [`reauthorize`](Self::reauthorize) is called when it completes.
     fn revalidate(&self) -> Option<BoxFuture<()>> {
+        None
+    }
+
+    /// The heartbeat interval, if the source wants a shorter one than the server's.
+    fn heartbeat(&self) -> Option<Duration> {
         None
     }
 

@@ -169,7 +169,11 @@ impl Session {
     /// Reports a subscription that the transport has dropped.
     pub fn handle_ended(&mut self, watch: Key, code: Code, io: &mut impl Transport) {
         for (scope, _) in self.active.extract_if(|_, own| *own == watch) {
-            send_error(&code.into(), Subject::Ended(&scope), io);
+            let mut fault = Fault::new(code);
+            if code == Code::TooSlow {
+                fault = fault.member("cursor", io.position(watch));
+            }
+            send_error(&fault, Subject::Ended(&scope), io);
         }
     }
 
@@ -434,5 +438,10 @@ fn send_error(fault: &Fault, subject: Subject<'_>, io: &mut impl Transport) {
         ended,
     };
     io.count_error(fault.code);
-    io.send(&encode(|out| error.encode_into(out)));
+    let mut frame = encode(|out| error.encode_into(out));
+    for (name, value) in &fault.members {
+        frame.pop();
+        frame.extend_from_slice(format!(",\"{name}\":{value}}}").as_bytes());
+    }
+    io.send(&frame);
 }

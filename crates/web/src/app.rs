@@ -23,6 +23,7 @@ pub(crate) struct App {
     pub(crate) channels: Option<ChannelSource>,
     pub(crate) context: Arc<Context>,
     pub(crate) documents: documents::Service,
+    pub(crate) events: Option<events::EventLog>,
     pub(crate) fanout: Arc<Fanout>,
     pub(crate) holds: Option<holds::Hub>,
     pub(crate) keys: Keys,

@@ -13,6 +13,11 @@ const KEY_LEN_MAX: usize = 255;
 
 /// The digest of the key that was sent, if one was. Keys are scoped to the caller.
 pub(crate) fn digest(call: &Call) -> Result<Option<Digest>, Fault> {
+    Ok(read(call)?.map(|(owner, key)| idempotency::key_digest(&owner, key)))
+}
+
+/// The caller's identity and the key, if one was sent.
+pub(crate) fn read(call: &Call) -> Result<Option<(String, &str)>, Fault> {
     let mut fields = call.headers().get_all(KEY).iter();
     let Some(field) = fields.next() else {
         return Ok(None);
@@ -33,5 +38,5 @@ pub(crate) fn digest(call: &Call) -> Result<Option<Digest>, Fault> {
         (None, Some(subject)) => format!("subject {subject}"),
         (None, None) => String::new(),
     };
-    Ok(Some(idempotency::key_digest(&owner, text)))
+    Ok(Some((owner, text)))
 }

@@ -7,6 +7,7 @@ mod app;
 mod auth_client;
 mod channel;
 mod documents;
+mod events;
 mod explorer;
 mod holds;
 mod idempotency_key;
@@ -23,7 +24,7 @@ mod whoami;
 
 pub use hold_proxy::{Front, SignedUrls};
 pub use idempotency::KeysError;
-pub use server::{BindError, Config, StreamConfig, WebServer};
+pub use server::{BindError, Config, OptionalSources, StreamConfig, WebServer};
 pub use tidings_http::WebTokens;
 pub use tidings_http::limits::{Limits, LimitsError, StreamLimits};
 pub use tidings_http::origin::{Origins, OriginsError};

@@ -2,13 +2,15 @@
 
 use crate::app::Route;
 use crate::{
-    channel, documents, explorer, holds, mutations, openapi, queries, socket, status, watch, whoami,
+    channel, documents, events, explorer, holds, mutations, openapi, queries, socket, status,
+    watch, whoami,
 };
 
 /// The rows by the noun they are about.
 const TABLES: &[&[Route]] = &[
     channel::ROUTES,
     documents::ROUTES,
+    events::ROUTES,
     explorer::ROUTES,
     holds::ROUTES,
     mutations::ROUTES,

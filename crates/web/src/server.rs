@@ -13,6 +13,7 @@ use std::{fmt, io};
 use auth::Authority;
 use channels::{ChannelSource, Hub, Refusal};
 use documents::{DocumentSource, FileStore, Service};
+use events::EventLog;
 use fanout::Fanout;
 use gate::{Admission, Certificate, CertificateError, Memory, Network, Phase, Verdict};
 use hold_proxy::{Front, HoldProxy, Publisher, serve_front, serve_publish};
@@ -94,6 +95,15 @@ pub struct StreamConfig {
     pub query_tokens: bool,
 }
 
+/// The sources that a listener can do without. The caller runs and closes them.
+#[derive(Clone, Debug, Default)]
+pub struct OptionalSources {
+    /// The event log.
+    pub events: Option<EventLog>,
+    /// Live queries and mutations.
+    pub rows: Option<Rows>,
+}
+
 /// A bound socket, and what is served on it.
 struct Listener {
     acceptor: Option<TlsAcceptor>,
@@ -154,24 +164,31 @@ impl WebServer {
         extend: impl FnOnce(&mut Sources),
     ) -> Result<Self, BindError> {
         Self::listen(
-            assemble(config.clone(), store, authority, registry, None, extend)?,
+            assemble(
+                config.clone(),
+                store,
+                authority,
+                registry,
+                OptionalSources::default(),
+                extend,
+            )?,
             config,
         )
     }
 
-    /// Like [`bind`](Self::bind), with live queries and mutations. The caller runs `rows`.
-    pub fn bind_with_rows(
+    /// Like [`bind`](Self::bind), with live queries or the event log.
+    pub fn bind_with_sources(
         config: Config,
         store: FileStore,
         authority: Authority,
         registry: &mut Registry,
-        rows: Option<Rows>,
+        sources: OptionalSources,
     ) -> Result<Self, BindError> {
-        if let Some(rows) = &rows {
+        if let Some(rows) = &sources.rows {
             rows.limit_memory(queries::Budget(config.memory.clone()));
         }
         Self::listen(
-            assemble(config.clone(), store, authority, registry, rows, |_| {})?,
+            assemble(config.clone(), store, authority, registry, sources, |_| {})?,
             config,
         )
     }
@@ -362,7 +379,7 @@ fn assemble(
     store: FileStore,
     authority: Authority,
     registry: &mut Registry,
-    rows: Option<Rows>,
+    OptionalSources { events, rows }: OptionalSources,
     extend: impl FnOnce(&mut Sources),
 ) -> Result<App, BindError> {
     config.limits.check()?;
@@ -409,6 +426,9 @@ fn assemble(
     if let Some(rows) = &rows {
         sources.register("query", Arc::new(rows.clone()));
     }
+    if let Some(events) = &events {
+        sources.register("events", Arc::new(events.clone()));
+    }
     extend(&mut sources);
 
     let fanout = Fanout::start(context.clone(), sources, registry);
@@ -418,6 +438,7 @@ fn assemble(
         channels,
         context,
         documents,
+        events,
         fanout,
         holds: streams.holds,
         keys,

@@ -112,15 +112,18 @@ pub enum ScopeError {
     #[error("hold channel name must be 1 to {HOLD_NAME_LEN_MAX} bytes without control characters")]
     Hold,
     /// The text is neither a path nor begins with a known kind.
-    #[error("scope must be a path such as /notes/ or start with `doc:`, `channel:` or `hold:`")]
+    #[error(
+        "scope must be a path such as /notes/ or start with `doc:`, `channel:`, `hold:`, \
+         `events:` or `query:`"
+    )]
     Kind,
     /// The path of a `doc:` scope is no path.
     #[error(transparent)]
     Path(#[from] PathError),
     /// The kind is known, but nothing here serves it.
     #[error(
-        "unsupported scope type; use `doc:`, `channel:`, `hold:` or, with `database.url`, \
-         `query:`"
+        "unsupported scope type; use `doc:`, `channel:`, `hold:`, `events:` or, with \
+         `database.url`, `query:`"
     )]
     Unserved,
     /// A world is named where there is only one.

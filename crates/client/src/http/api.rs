@@ -1,6 +1,7 @@
 //! Authenticated requests, and the server's error responses.
 
 use std::fmt::{self, Display};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -10,23 +11,25 @@ use hyper::http::request::Builder;
 use hyper::{Response, StatusCode};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use thiserror::Error;
 use wire::ContentHash;
 
-use super::url::{HttpError, HttpUrl};
+use super::url::{HttpError, HttpUrl, Pool};
 use crate::address::ServerAddress;
 use crate::trust::Trust;
 
 /// An error response is a few strings.
 const ERROR_LEN_MAX: usize = 64 << 10;
 
-/// A client of one server's HTTP API. Each request uses a new connection.
+/// A client of one server's HTTP API. Its clones share connections.
 #[derive(Clone)]
 pub struct HttpClient {
     url: HttpUrl,
     token: Option<String>,
     trust: Trust,
     on_first_use: fn(&ServerAddress, ContentHash),
+    pool: Arc<OnceLock<Pool>>,
 }
 
 /// A failed call of the HTTP API.
@@ -51,6 +54,8 @@ pub enum ApiError {
         message: String,
         /// What to do about it.
         fix: String,
+        /// Further members of the error, such as `current_version`.
+        members: Map<String, Value>,
     },
     /// An error response that is not from Tidings, such as a proxy's.
     #[error("unexpected {0} response from {1}")]
@@ -61,14 +66,34 @@ pub enum ApiError {
     /// A stream ended, or was silent for too long.
     #[error("the connection to the server was lost")]
     Disconnected,
+    /// The server ended a stream for this reason, such as `draining` or `too-slow`.
+    #[error("the server closed the stream: {0}")]
+    Closed(String),
 }
 
 impl ApiError {
+    /// The server's error code, such as `version-conflict`.
+    pub fn code(&self) -> Option<&str> {
+        match self {
+            Self::Rejected { code, .. } => Some(code),
+            _ => None,
+        }
+    }
+
+    /// An integer member of the server's error, such as `current_version` or `floor`.
+    pub fn integer(&self, name: &str) -> Option<u64> {
+        match self {
+            Self::Rejected { members, .. } => members.get(name)?.as_u64(),
+            _ => None,
+        }
+    }
+
     /// True if the same call may succeed later.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Request(_) | Self::Malformed(_) => false,
-            Self::Transport(_) | Self::Disconnected => true,
+            Self::Transport(_) | Self::Disconnected | Self::Closed(_) => true,
+            Self::Rejected { code, .. } if code == "log-damaged" => false,
             Self::Rejected { status, .. } | Self::Status(status, _) => {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
             }
@@ -88,6 +113,8 @@ struct Reason {
     message: String,
     fix: String,
     detail: Option<String>,
+    #[serde(flatten)]
+    members: Map<String, Value>,
 }
 
 impl HttpClient {
@@ -98,6 +125,7 @@ impl HttpClient {
             token: None,
             trust: Trust::Roots,
             on_first_use: |_, _| {},
+            pool: Arc::default(),
         }
     }
 
@@ -112,6 +140,7 @@ impl HttpClient {
     #[must_use]
     pub fn trust(mut self, trust: Trust, on_first_use: fn(&ServerAddress, ContentHash)) -> Self {
         (self.trust, self.on_first_use) = (trust, on_first_use);
+        self.pool = Arc::default();
         self
     }
 
@@ -141,9 +170,14 @@ impl HttpClient {
             request.headers_mut().insert(AUTHORIZATION, header);
         }
         let url = self.url.join(path).map_err(invalid)?;
-        let response = url
-            .send(request, self.trust.clone(), self.on_first_use)
-            .await?;
+        let pool = match self.pool.get() {
+            Some(pool) => pool,
+            None => {
+                let pool = url.pool(self.trust.clone(), self.on_first_use)?;
+                self.pool.get_or_init(|| pool)
+            }
+        };
+        let response = url.send_on(pool, request).await?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -160,6 +194,7 @@ impl HttpClient {
                 None => error.message,
             },
             fix: error.fix,
+            members: error.members,
         })
     }
 }

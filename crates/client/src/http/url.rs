@@ -12,8 +12,9 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::header::{HeaderValue, USER_AGENT};
 use hyper::{Request, Response, Uri};
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::client::legacy::{Client, connect::capture_connection};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::{HttpConnector, capture_connection};
 use hyper_util::rt::TokioExecutor;
 use rustls::ClientConfig;
 use thiserror::Error;
@@ -25,6 +26,11 @@ use crate::trust::Trust;
 
 /// Covers DNS, TCP and TLS, which take a few round trips.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Half of the server's default, so that a connection is not reused just as it is closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) type Pool = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// An `http://` or `https://` URL with a host and without credentials.
 #[derive(Clone, Debug)]
@@ -93,13 +99,20 @@ impl HttpUrl {
     /// Sends `request` to this URL on a new connection. Cancel-safe.
     pub async fn send(
         &self,
-        mut request: Request<Full<Bytes>>,
+        request: Request<Full<Bytes>>,
         trust: Trust,
         on_first_use: fn(&ServerAddress, ContentHash),
     ) -> Result<Response<Incoming>, HttpError> {
-        *request.uri_mut() = self.0.clone();
-        let agent = HeaderValue::from_static(concat!("tidings/", env!("CARGO_PKG_VERSION")));
-        request.headers_mut().insert(USER_AGENT, agent);
+        self.send_on(&self.pool(trust, on_first_use)?, request)
+            .await
+    }
+
+    /// An empty pool of connections to this URL's server.
+    pub(super) fn pool(
+        &self,
+        trust: Trust,
+        on_first_use: fn(&ServerAddress, ContentHash),
+    ) -> Result<Pool, HttpError> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let tls = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -107,9 +120,24 @@ impl HttpUrl {
             .dangerous()
             .with_custom_certificate_verifier(trust.verifier(self.server(), on_first_use))
             .with_no_client_auth();
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
-        let connector = connector.https_or_http().enable_http1().build();
-        let client = Client::builder(TokioExecutor::new()).build(connector);
+        let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
+        Ok(Client::builder(TokioExecutor::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build(connector))
+    }
+
+    pub(super) async fn send_on(
+        &self,
+        client: &Pool,
+        mut request: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, HttpError> {
+        *request.uri_mut() = self.0.clone();
+        let agent = HeaderValue::from_static(concat!("tidings/", env!("CARGO_PKG_VERSION")));
+        request.headers_mut().insert(USER_AGENT, agent);
         // The connector's own timeout would not cover the TLS handshake.
         let mut connection = capture_connection(&mut request);
         let connected = async { drop(connection.wait_for_connection_metadata().await) };

@@ -8,6 +8,9 @@ use gate::Memory;
 use serde_json::{Value, json};
 use web::WebServer;
 
+use crate::config::Settings;
+use crate::metrics::Sources;
+
 /// The state of the server, kept by `serve` and asked by probes.
 #[derive(Debug, Default)]
 pub(crate) struct Status(Mutex<State>);
@@ -48,10 +51,26 @@ pub(crate) struct Parts {
     pub(crate) memory: Memory,
     /// The server isn't ready without them.
     pub(crate) documents_required: bool,
+    pub(crate) events: Option<events::EventLog>,
     pub(crate) rows: Option<rows::Rows>,
     pub(crate) database_required: bool,
     /// The listener of the web faces, unless it is off.
     pub(crate) web: Option<Arc<WebServer>>,
+}
+
+impl Parts {
+    pub(crate) fn new(sources: &Sources, settings: &Settings, web: Option<Arc<WebServer>>) -> Self {
+        Self {
+            store: sources.store.clone(),
+            authority: sources.authority.clone(),
+            memory: sources.memory.clone(),
+            documents_required: settings.documents_required,
+            events: sources.events.clone(),
+            rows: sources.rows.clone(),
+            database_required: settings.database_required,
+            web,
+        }
+    }
 }
 
 /// A yes or no with its reasons.
@@ -117,7 +136,9 @@ impl Status {
         let required = state.parts.as_ref().is_none_or(|it| it.documents_required);
         let database = state.database();
         let needs_database = state.parts.as_ref().is_none_or(|it| it.database_required);
+        let events = state.events();
         let ready = state.phase == Phase::Serving
+            && events.ready
             && (documents.ready || !required)
             && (database.ready || !needs_database);
         Report {
@@ -129,6 +150,7 @@ impl Status {
                 "sources": {
                     "database": database.details,
                     "documents": documents.details,
+                    "events": events.details,
                     "tokens": state.tokens().details,
                     "certificate": state.problem(state.certificate.as_deref()).details,
                     "issuer": state.problem(state.issuer.as_deref()).details,
@@ -145,6 +167,7 @@ impl Status {
         match name {
             "database" => Some(state.database()),
             "documents" => Some(state.documents()),
+            "events" => Some(state.events()),
             "tokens" => Some(state.tokens()),
             "certificate" => Some(state.problem(state.certificate.as_deref())),
             "issuer" => Some(state.problem(state.issuer.as_deref())),
@@ -200,6 +223,12 @@ impl State {
     fn database(&self) -> Report {
         let rows = self.parts.as_ref().and_then(|parts| parts.rows.as_ref());
         self.problem(rows.and_then(rows::Rows::problem).as_deref())
+    }
+
+    fn events(&self) -> Report {
+        let log = self.parts.iter().flat_map(|parts| &parts.events);
+        let mut shards = log.flat_map(|log| log.stats().shards);
+        self.problem(shards.find_map(|shard| shard.problem).as_deref())
     }
 
     fn tokens(&self) -> Report {

@@ -8,6 +8,7 @@ mod archive;
 mod connect;
 mod edit;
 mod emit;
+mod events;
 mod export;
 mod failure;
 mod fetch;
@@ -47,6 +48,9 @@ pub(crate) enum ClientCommand {
     Edit(edit::EditArgs),
     /// Publish an event on a channel.
     Emit(emit::EmitArgs),
+    /// Append to, read, watch and maintain the event log.
+    #[command(subcommand)]
+    Events(events::EventsCommand),
     /// Export the current documents to a local directory as plain files.
     Export(export::ExportArgs),
     /// Print a document.
@@ -113,6 +117,7 @@ async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
         ClientCommand::Check(args) => interface::check(&args).await,
         ClientCommand::Edit(args) => edit::run(&args).await,
         ClientCommand::Emit(args) => emit::run(&args).await,
+        ClientCommand::Events(command) => events::run(command).await,
         ClientCommand::Export(args) => export::run(&args).await,
         ClientCommand::Fetch(args) => fetch::run(&args).await,
         ClientCommand::Hold(command) => hold::run(&command).await,

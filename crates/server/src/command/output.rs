@@ -25,7 +25,8 @@ impl Output {
     /// Prints `record` as an object, or `fields` separated by tabs, and flushes the line.
     pub(crate) fn line(&mut self, record: &impl Serialize, fields: &[&str]) -> Result<(), Failure> {
         let mut line = if self.json {
-            serde_json::to_string(record)?
+            // Line breaks can only be whitespace in JSON that is passed through.
+            serde_json::to_string(record)?.replace(['\n', '\r'], "")
         } else {
             let shown: Vec<String> = fields.iter().map(|field| printable(field)).collect();
             shown.join("\t")

@@ -27,28 +27,35 @@ use crate::stderr::say;
 #[derive(Args, Debug)]
 pub(crate) struct WatchArgs {
     /// Scopes to watch: a directory tree (/notes/), a document (/notes/tea.md), a channel
-    /// (channel:room?id=42) or a query (query:open_tasks?team=7).
+    /// (channel:room?id=42), a query (query:open_tasks?team=7) or aggregates (events:acme/orders).
     #[arg(required = true, value_name = "SCOPE", value_parser = parse_scope)]
     scopes: Vec<String>,
     /// Resume after this cursor [default: the current position].
     #[arg(long, value_name = "CURSOR")]
     since: Option<Cursor>,
-    /// Exit after this many changes.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    exit_after: Option<u64>,
-    /// Exit after printing all changes up to the current position.
-    #[arg(long)]
-    until_caught_up: bool,
-    /// Exit with code 5 if changes were missed.
-    #[arg(long)]
-    fail_on_gap: bool,
+    #[command(flatten)]
+    until: Until,
     #[command(flatten)]
     connection: Connection,
 }
 
-/// Returns the canonical form of a scope. The server validates those of queries.
+/// When a watch exits.
+#[derive(Args, Debug)]
+pub(super) struct Until {
+    /// Exit after this many changes.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(super) exit_after: Option<u64>,
+    /// Exit after printing all changes up to the current position.
+    #[arg(long)]
+    pub(super) until_caught_up: bool,
+    /// Exit with code 5 if changes were missed.
+    #[arg(long)]
+    pub(super) fail_on_gap: bool,
+}
+
+/// Returns the canonical form of a scope. The server validates those of queries and events.
 fn parse_scope(text: &str) -> Result<String, wire::ScopeError> {
-    match text.starts_with("query:") {
+    match text.starts_with("query:") || text.starts_with("events:") {
         true => Ok(text.to_owned()),
         false => Ok(text.parse::<Scope>()?.to_string()),
     }
@@ -56,6 +63,16 @@ fn parse_scope(text: &str) -> Result<String, wire::ScopeError> {
 
 pub(super) async fn run(args: &WatchArgs) -> Result<(), Failure> {
     args.scopes.iter().for_each(|scope| warn_of_silence(scope));
+    if args.scopes.iter().any(|it| it.starts_with("events:")) {
+        let [scope] = &args.scopes[..] else {
+            return Err(
+                Failure::usage("an `events:` scope cannot be combined with others")
+                    .fix("list alternatives with commas, as in events:acme/orders,carts"),
+            );
+        };
+        let since = args.since.clone().map(Into::into);
+        return super::events::watch(&args.connection, scope, since, &args.until).await;
+    }
     let needs_http = args.scopes.iter().any(|it| !it.starts_with("doc:"));
     if args.connection.is_web(needs_http) {
         let server = args.connection.web("watch")?;
@@ -97,9 +114,9 @@ impl WatchArgs {
         Wanted {
             scopes: &self.scopes,
             since: self.since.as_ref(),
-            exit_after: self.exit_after,
-            until_caught_up: self.until_caught_up,
-            fail_on_gap: self.fail_on_gap,
+            exit_after: self.until.exit_after,
+            until_caught_up: self.until.until_caught_up,
+            fail_on_gap: self.until.fail_on_gap,
             json: self.connection.json,
         }
     }
@@ -114,7 +131,7 @@ async fn follow(args: &WatchArgs, client: &Client) -> Result<(), Failure> {
             let told = "a mark:// URL can only watch documents";
             return Err(Failure::usage(told).fix("use --url http://HOST:8080"));
         };
-        let head = match args.until_caught_up {
+        let head = match args.until.until_caught_up {
             true => Some(head(client, scope).await?),
             false => None,
         };
@@ -126,8 +143,8 @@ async fn follow(args: &WatchArgs, client: &Client) -> Result<(), Failure> {
     drop(notices);
     let mut printer = Printer {
         output: Output::new(args.connection.json),
-        changes_left: args.exit_after,
-        fail_on_gap: args.fail_on_gap,
+        changes_left: args.until.exit_after,
+        fail_on_gap: args.until.fail_on_gap,
     };
     let mut standing = Standing::new(positions);
     while let Some((place, notice)) = told.recv().await {

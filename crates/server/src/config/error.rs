@@ -45,6 +45,9 @@ pub(crate) enum ConfigError {
     /// A channel that can't be served as it is declared.
     #[error("[channels]")]
     Declaration(#[from] channels::DeclarationError),
+    /// An invalid setting of the event log.
+    #[error("events.{key}: {message}")]
+    Events { key: String, message: String },
     /// A back end that is written as none can be.
     #[error("proxy.to: {text:?}: {message}")]
     BackEnd { text: String, message: String },

@@ -5,6 +5,7 @@
 
 mod channels;
 mod database;
+mod events;
 mod holds;
 mod limits;
 mod web;
@@ -21,6 +22,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Key> {
         web::KEYS,
         channels::KEYS,
         database::KEYS,
+        events::KEYS,
     ]
     .into_iter()
     .flatten()

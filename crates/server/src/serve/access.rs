@@ -52,7 +52,7 @@ impl Access {
             && !settings
                 .configured
                 .iter()
-                .any(|key| key.starts_with("auth."))
+                .any(|key| key.starts_with("auth.") || key.starts_with("events.policy."))
             && !tokens_required
             && !tokens.exists()
             && !settings.closed_path().exists();

@@ -9,12 +9,12 @@
 use std::io;
 
 use anyhow::Context;
-use documents::FileStore;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::faces::Faces;
 use crate::admin::Status;
+use crate::metrics::Sources;
 
 /// The exit code of a server that was told twice: it did not drain.
 const LEFT_AT_ONCE: i32 = 1;
@@ -59,8 +59,12 @@ async fn either(term: &mut Signal, int: &mut Signal) {
 pub(super) async fn serve_until(
     signals: &Signals,
     faces: Faces,
-    store: FileStore,
-    rows: Option<rows::Rows>,
+    Sources {
+        events,
+        rows,
+        store,
+        ..
+    }: Sources,
     status: &Status,
 ) -> anyhow::Result<()> {
     let stop = CancellationToken::new();
@@ -75,6 +79,10 @@ pub(super) async fn serve_until(
     serving.await;
     if let Some(rows) = rows {
         rows.save().await;
+    }
+    if let Some(events) = events {
+        let closing = tokio::task::spawn_blocking(move || events.close());
+        closing.await.context("close the event log")?;
     }
     tokio::task::spawn_blocking(move || store.close())
         .await

@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use storage::Disk;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
-use web::{BindError, Config, StreamConfig, WebServer, WebTokens};
+use web::{BindError, Config, OptionalSources, StreamConfig, WebServer, WebTokens};
 use wire::Epoch;
 
 use super::holds;
@@ -87,8 +87,9 @@ impl WebFaces {
             publish: settings.publish_listen(),
         };
         let (store, authority) = (sources.store.clone(), sources.authority.clone());
-        let rows = sources.rows.clone();
-        let bound = WebServer::bind_with_rows(config, store, authority, registry, rows);
+        let (events, rows) = (sources.events.clone(), sources.rows.clone());
+        let optional = OptionalSources { events, rows };
+        let bound = WebServer::bind_with_sources(config, store, authority, registry, optional);
         let server = bound.map_err(|error| {
             let way_out = way_out(&error, settings);
             anyhow::Error::new(error).context(way_out)

@@ -5,11 +5,9 @@ use hyper::header::{
     CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH,
 };
 use hyper::{Response, StatusCode};
-use source::{Code, Fault, RETRY_SOON};
+use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, Body, REVALIDATE};
 use tidings_http::blocking;
-use tidings_http::limits::Limit;
-use tokio::time::timeout;
 use wire::{Cursor, DocPath};
 
 use super::condition::etags;
@@ -48,7 +46,7 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
         }
     });
     let reply = reading.await??;
-    Ok(with_room(&context, reply).await?.into())
+    Ok(context.reserve(reply).await?.into())
 }
 
 fn wish(call: &Call, trailing_slash: bool) -> Result<Wish, Fault> {
@@ -117,22 +115,4 @@ fn fields(fetched: &Fetched, cursor: &Cursor) -> HeaderMap {
     headers.insert(CACHE_CONTROL, REVALIDATE);
     tags::add(&mut headers, &info.metadata);
     headers
-}
-
-/// Waits for room among the answers that are being sent; the room is given back with the body.
-async fn with_room(
-    context: &tidings_http::Context,
-    reply: Response<Body>,
-) -> Result<Response<Body>, Fault> {
-    use hyper::body::Body as _;
-    let len = reply.body().size_hint().lower();
-    let bytes = u32::try_from(len).unwrap_or(u32::MAX);
-    let room = context.answers.clone().acquire_many_owned(bytes);
-    match timeout(context.limits.request_timeout, room).await {
-        Ok(Ok(room)) => Ok(reply.map(|body| answer::keeping(body, room))),
-        _ => {
-            context.metrics.refused(Limit::AnswerBytes);
-            Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
-        }
-    }
 }

@@ -1,0 +1,44 @@
+//! How an event log is set up.
+
+use crate::limits::{Limits, PENDING_CHANGES_MAX};
+use crate::model::Routing;
+use crate::permission::Policies;
+
+/// The settings of an event log. The defaults are meant for production.
+#[derive(Clone, Debug, Default)]
+pub struct Config {
+    /// The number of shards. If unset, that of the existing log, or one.
+    pub shards: Option<usize>,
+    /// What selects an aggregate's shard. If unset, that of the existing log, or the id.
+    pub routing: Option<Routing>,
+    /// Who is authorised besides capability tokens.
+    pub policies: Policies,
+    /// The limits of watches.
+    pub limits: Limits,
+    /// Internal sizes.
+    pub tuning: Tuning,
+}
+
+/// Internal sizes, which tests lower.
+#[derive(Clone, Debug)]
+pub struct Tuning {
+    /// The size at which a segment is sealed. Opening reads the newest segment whole.
+    pub segment_bytes: u64,
+    /// Index updates that are buffered in memory, over all shards. They are replayed after a crash.
+    pub index_buffer_bytes: u64,
+    /// Compaction starts by itself once this much, and a fifth of the shard, is reclaimable.
+    pub compaction_bytes: u64,
+    /// See [`PENDING_CHANGES_MAX`].
+    pub pending_changes: usize,
+}
+
+impl Default for Tuning {
+    fn default() -> Self {
+        Self {
+            segment_bytes: 32 << 20,
+            index_buffer_bytes: 24 << 20,
+            compaction_bytes: 1 << 20,
+            pending_changes: PENDING_CHANGES_MAX,
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! The handle on a whole log: it routes each call to a shard, and owns the threads.
+
+use std::path::Path;
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread::{self, JoinHandle};
+
+use source::{Code, Fault};
+use storage::{Disk, Lock, Storage};
+use tokio::sync::oneshot;
+use tracing::warn;
+use wire::Seq;
+
+use crate::config::Config;
+use crate::limits::Limits;
+use crate::lock;
+use crate::model::{Command, Key, Layout, Scope, fault, segment};
+use crate::output::{AggregatePage, Committed, ListPage, LogPage, LogStats};
+use crate::permission::Policies;
+use crate::store::{
+    ListOptions, LogOptions, OpenError, Opener, Progress, ReadOptions, Recovery, Reply, Shard,
+    SharedCaches, Workers, Writer, merge_pages, read_layout, write_layout,
+};
+use crate::worker::Worker;
+
+/// The log's directory within a data directory.
+const DIR: &str = ".tidings/events";
+
+/// An open event log. Clones share it.
+///
+/// Its methods do not check permissions; see [`policies`](Self::policies). Those that are not
+/// async block on the disk. Dropping the last clone stops it like a crash, without a checkpoint.
+#[derive(Clone, Debug)]
+pub struct EventLog(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    layout: Layout,
+    shards: Vec<Arc<Shard>>,
+    policies: Arc<Policies>,
+    limits: Limits,
+    running: Mutex<Option<Running>>,
+}
+
+/// The threads and the lock of an open log. Dropping it ends the threads and then unlocks.
+#[derive(Debug)]
+struct Running {
+    writers: Vec<(Arc<Shard>, JoinHandle<()>)>,
+    workers: Vec<(Worker, JoinHandle<()>)>,
+    _lock: Box<dyn Lock>,
+}
+
+impl EventLog {
+    /// Opens or creates the log in the data directory `root`.
+    pub fn open(
+        root: &Path,
+        config: &Config,
+        recovery: Recovery,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Self, OpenError> {
+        let disk = Disk::open(root).map_err(journal::log::LogError::at(root))?;
+        Self::open_on(Arc::new(disk), root, config, recovery, progress)
+    }
+
+    /// Like [`open`](Self::open), with the journal in `storage` and only the index below `root`.
+    pub fn open_on(
+        storage: Arc<dyn Storage>,
+        root: &Path,
+        config: &Config,
+        recovery: Recovery,
+        progress: &mut dyn FnMut(Progress),
+    ) -> Result<Self, OpenError> {
+        let dir = Path::new(DIR);
+        Opener::ensure_dir(&*storage, dir.parent().unwrap_or(dir))?;
+        Opener::ensure_dir(&*storage, dir)?;
+        let mut running = Running {
+            _lock: storage.lock(&dir.join("lock")).map_err(OpenError::Locked)?,
+            writers: Vec::new(),
+            workers: Vec::new(),
+        };
+        let mut opener = Opener {
+            storage,
+            dir,
+            index_dir: &root.join(dir),
+            caches: SharedCaches::default(),
+            recovery,
+            workers: running.spawn_workers().map_err(spawn_failed)?,
+            progress,
+        };
+        let (layout, writers) = open_shards(&mut opener, config)?;
+        for writer in writers {
+            let (shard, builder) = (
+                writer.shard.clone(),
+                thread::Builder::new().name("events-write".into()),
+            );
+            running.writers.push((
+                shard,
+                builder.spawn(move || writer.run()).map_err(spawn_failed)?,
+            ));
+        }
+        Ok(Self(Arc::new(Inner {
+            layout,
+            shards: running
+                .writers
+                .iter()
+                .map(|(shard, _)| shard.clone())
+                .collect(),
+            policies: Arc::new(config.policies.clone()),
+            limits: config.limits.clone(),
+            running: Mutex::new(Some(running)),
+        })))
+    }
+
+    /// Executes `command`, and returns once it is durable.
+    ///
+    /// If the future is dropped after its first poll, the command is still executed.
+    pub async fn execute(&self, command: Command) -> Result<Committed, Fault> {
+        let (sender, result) = oneshot::channel();
+        self.submit(command, Box::new(move |result| drop(sender.send(result))))?;
+        result.await.map_err(|_| Code::Internal)?
+    }
+
+    /// Like [`execute`](Self::execute), but blocks.
+    pub fn execute_blocking(&self, command: Command) -> Result<Committed, Fault> {
+        let (sender, result) = mpsc::sync_channel(1);
+        self.submit(command, Box::new(move |result| drop(sender.send(result))))?;
+        result.recv().map_err(|_| Code::Internal)?
+    }
+
+    /// Reads a page of one aggregate.
+    pub fn read(&self, key: &Key, options: &ReadOptions) -> Result<AggregatePage, Fault> {
+        let shard = self.0.layout.route_keys([key.as_str()].into_iter())?;
+        self.0.shards[shard].read(key.as_str(), options)
+    }
+
+    /// Reads a page of the changes in `scope`, in commit order.
+    pub fn read_log(&self, scope: &Scope, options: &LogOptions) -> Result<LogPage, Fault> {
+        self.0.shards[self.0.layout.route_scope(scope)?].read_log(scope, options)
+    }
+
+    /// The scope of everything below `parent`: nothing, an org, or an org and a type.
+    pub fn list_scope(parent: &[&str]) -> Result<Scope, Fault> {
+        let mut scope = Scope::default();
+        for (names, name) in scope.names[..2].iter_mut().zip(parent) {
+            names.push(
+                segment(name)
+                    .map_err(|it| Fault::detailed(Code::BadParameter, it))?
+                    .into(),
+            );
+        }
+        Ok(scope)
+    }
+
+    /// Lists what is directly below a [`list_scope`](Self::list_scope).
+    pub fn list(&self, scope: &Scope, options: &ListOptions) -> Result<ListPage, Fault> {
+        let parent: Vec<&str> = scope.names[..2]
+            .iter()
+            .map_while(|it| Some(&**it.first()?))
+            .collect();
+        let shards = match self.0.layout.route_scope(scope) {
+            Ok(shard) => &self.0.shards[shard..=shard],
+            Err(_) => &self.0.shards,
+        };
+        let pages = shards.iter().map(|shard| shard.list(&parent, options));
+        Ok(merge_pages(pages.collect::<Result<_, _>>()?, options.limit))
+    }
+
+    /// Frees the payloads of everything that was trimmed or deleted. Returns the bytes saved.
+    pub fn compact(&self) -> Result<u64, Fault> {
+        self.0.shards.iter().map(|shard| shard.compact()).sum()
+    }
+
+    /// The layout and the figures of each shard. Does not block.
+    pub fn stats(&self) -> LogStats {
+        LogStats {
+            routing: self.0.layout.routing.to_string(),
+            shards: self.0.shards.iter().map(|shard| shard.stats()).collect(),
+        }
+    }
+
+    /// Decides who may call the other methods.
+    pub fn policies(&self) -> &Arc<Policies> {
+        &self.0.policies
+    }
+
+    /// Finishes the queued commands, ends the watches, checkpoints the index and unlocks.
+    pub fn close(&self) {
+        let Some(mut running) = lock(&self.0.running).take() else {
+            return;
+        };
+        running.stop();
+        for error in self
+            .0
+            .shards
+            .iter()
+            .filter_map(|shard| shard.checkpoint().err())
+        {
+            warn!(%error, "cannot checkpoint the event index; the next start replays the journal");
+        }
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.0.limits
+    }
+
+    /// The one shard that all `scopes` read.
+    pub(crate) fn shard_of_scopes(&self, scopes: &[Scope]) -> Result<&Arc<Shard>, Fault> {
+        let layout = self.0.layout;
+        let shards = scopes
+            .iter()
+            .map(|it| layout.route_scope(it))
+            .collect::<Result<Vec<_>, _>>()?;
+        match shards.iter().all(|shard| *shard == shards[0]) {
+            true => Ok(&self.0.shards[shards[0]]),
+            false => Err(fault::multiple_shards(layout)),
+        }
+    }
+
+    fn submit(&self, command: Command, reply: Reply) -> Result<(), Fault> {
+        let shard = self.0.layout.route_keys(command.keys())?;
+        self.0.shards[shard].queue.submit(command, reply)
+    }
+}
+
+/// Opens the stored shards. While they are all empty, the configuration can replace their layout.
+fn open_shards(
+    opener: &mut Opener<'_>,
+    config: &Config,
+) -> Result<(Layout, Vec<Writer>), OpenError> {
+    let stored = read_layout(&*opener.storage, opener.dir)?;
+    let wanted = Layout {
+        shards: config.shards.or_else(|| Some(stored?.shards)).unwrap_or(1),
+        routing: config
+            .routing
+            .or_else(|| Some(stored?.routing))
+            .unwrap_or_default(),
+    };
+    let open = |opener: &mut Opener<'_>, layout: Layout| {
+        let mut tuning = config.tuning.clone();
+        tuning.index_buffer_bytes /= layout.shards as u64;
+        (0..layout.shards)
+            .map(|number| opener.open(number, &tuning))
+            .collect::<Result<Vec<_>, _>>()
+    };
+    if let Some(stored) = stored {
+        let writers = open(opener, stored)?;
+        if stored == wanted {
+            return Ok((stored, writers));
+        }
+        if writers.iter().any(|writer| writer.shard.head() > Seq::ZERO) {
+            return Err(OpenError::Layout(stored.to_string()));
+        }
+    }
+    write_layout(&*opener.storage, opener.dir, wanted)?;
+    Ok((wanted, open(opener, wanted)?))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn spawn_failed(error: std::io::Error) -> OpenError {
+    OpenError::Other(format!("cannot start a thread: {error}"))
+}
+
+impl Running {
+    fn spawn_workers(&mut self) -> std::io::Result<Workers> {
+        let mut spawn = |name| {
+            let (worker, thread) = Worker::spawn(name)?;
+            self.workers.push((worker.clone(), thread));
+            std::io::Result::Ok(worker)
+        };
+        Ok(Workers {
+            flush: spawn("events-flush")?,
+            merge: spawn("events-merge")?,
+            compact: spawn("events-compact")?,
+            replay: spawn("events-replay")?,
+        })
+    }
+
+    /// A thread that panicked has reported that itself.
+    fn stop(&mut self) {
+        self.writers
+            .iter()
+            .for_each(|(shard, _)| shard.queue.close());
+        for (_, thread) in self.writers.drain(..) {
+            let _ = thread.join();
+        }
+        for (worker, thread) in self.workers.drain(..) {
+            worker.stop();
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

@@ -1,0 +1,133 @@
+//! The event log's errors, with the numbers and members that `docs/protocol/events.md` lists.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use source::{Code, Fault, RETRY_SOON};
+
+use super::aggregate::Aggregate;
+use super::layout::Layout;
+
+/// An expectation that failed.
+#[derive(Serialize)]
+pub(super) struct Mismatch<'a> {
+    pub(super) name: &'a str,
+    expected: u64,
+    /// 0 if the aggregate is missing or deleted.
+    current_version: u64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    deleted: bool,
+}
+
+impl<'a> Mismatch<'a> {
+    pub(super) const fn new(name: &'a str, expected: u64, aggregate: &Aggregate) -> Self {
+        Self {
+            name,
+            expected,
+            current_version: if aggregate.is_live() {
+                aggregate.version
+            } else {
+                0
+            },
+            deleted: aggregate.deleted.is_some(),
+        }
+    }
+
+    fn describe(&self) -> String {
+        let Self {
+            name,
+            expected,
+            current_version,
+            deleted,
+        } = self;
+        let state = match (deleted, current_version) {
+            (true, _) => " (deleted)",
+            (false, 0) => " (does not exist)",
+            _ => "",
+        };
+        format!("`{name}` is at version {current_version}{state}, expected {expected}")
+    }
+}
+
+/// `mismatches` must not be empty.
+pub(super) fn conflict(mut mismatches: Vec<Mismatch<'_>>) -> Fault {
+    mismatches.sort_by_key(|it| it.name);
+    let described: Vec<String> = mismatches.iter().map(Mismatch::describe).collect();
+    numbered(Code::VersionConflict, 2003, described.join("; "))
+        .member("current_version", mismatches[0].current_version)
+        .member("conflicts", mismatches)
+}
+
+pub(crate) fn require_live(key: &str, aggregate: &Aggregate) -> Result<(), Fault> {
+    match aggregate.deleted {
+        Some(_) => Err(deleted(key, aggregate)),
+        None if aggregate.is_live() => Ok(()),
+        None => Err(numbered(
+            Code::NotFound,
+            1001,
+            format!("no aggregate `{key}`"),
+        )),
+    }
+}
+
+pub(super) fn deleted(key: &str, aggregate: &Aggregate) -> Fault {
+    let recreate = aggregate.deleted.is_some_and(|it| it.recreate);
+    let (version, can) = (aggregate.version, if recreate { "can" } else { "cannot" });
+    let detail = format!("`{key}` ended at version {version} and {can} be recreated");
+    numbered(Code::AggregateDeleted, 2006, detail)
+        .member("incarnation", aggregate.incarnation)
+        .member("version", version)
+        .member("recreate", recreate)
+}
+
+pub(crate) fn trimmed(key: &str, floor: u64) -> Fault {
+    let detail = format!("the floor of `{key}` is version {floor}");
+    numbered(Code::EventsTrimmed, 1000, detail).member("floor", floor)
+}
+
+pub(super) fn trim_out_of_range(keep_from: u64, version: u64) -> Fault {
+    let detail = format!("`trim` must be a version from 1 to {version}, found {keep_from}");
+    numbered(Code::BadParameter, 3004, detail).member("current_version", version)
+}
+
+pub(super) fn superseded(key: &str, highest: u64) -> Fault {
+    let detail = format!("its last sequence number on `{key}` is {highest}; nothing was appended");
+    numbered(Code::IdempotencyKeySuperseded, 2002, detail).member("sequence", highest)
+}
+
+pub(crate) fn latency_too_high(max: Duration) -> Fault {
+    let max_ms = max.as_millis() as u64;
+    numbered(
+        Code::LatencyTooHigh,
+        8001,
+        format!("the limit is {max_ms} ms"),
+    )
+    .member("max_latency_ms", max_ms)
+}
+
+pub(crate) fn too_many_subscribers(limit: usize) -> Fault {
+    numbered(
+        Code::TooManySubscribers,
+        8005,
+        format!("the limit is {limit}"),
+    )
+    .member("limit", limit)
+    .retry_after(RETRY_SOON)
+}
+
+pub(crate) fn multiple_shards(layout: Layout) -> Fault {
+    routing(Code::MultipleShards, 9001, layout)
+}
+
+pub(super) fn shard_required(layout: Layout) -> Fault {
+    routing(Code::ShardRequired, 9002, layout)
+}
+
+fn routing(code: Code, number: u16, Layout { shards, routing }: Layout) -> Fault {
+    let detail = format!("the log has {shards} shards, routed by {routing}");
+    numbered(code, number, detail).member("num_shards", shards)
+}
+
+fn numbered(code: Code, number: u16, detail: String) -> Fault {
+    Fault::detailed(code, detail).member("number", number)
+}

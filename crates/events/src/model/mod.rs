@@ -1,0 +1,25 @@
+//! The pure core: no I/O, no clock and no threads.
+
+mod aggregate;
+mod command;
+mod decide;
+mod event;
+pub(crate) mod fault;
+mod key;
+mod layout;
+mod record;
+mod scope;
+mod transaction;
+
+pub(crate) use aggregate::{Aggregate, Chunk};
+pub use command::{Append, Command, IdempotencyKey};
+pub(crate) use decide::{Decision, decide};
+pub(crate) use event::encode;
+pub use event::{Data, Event, Events};
+pub use key::Key;
+pub(crate) use key::{segment, segments};
+pub(crate) use layout::Layout;
+pub use layout::Routing;
+pub(crate) use record::{Change, Entry, Record};
+pub use scope::{Op, Scope};
+pub(crate) use transaction::{Lookup, Receipt, Totals, Transaction, Updates, Written};

@@ -1,0 +1,180 @@
+//! What a watch or a read of the log selects: `events:ORG/TYPE/ID;op=…;latency=…;shard=…`.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use source::{Code, Fault};
+
+use super::key::{Key, segment, segments};
+use crate::limits::SCOPE_KEYS_MAX;
+
+/// A kind of change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Op {
+    /// An aggregate was deleted.
+    Delete = 0,
+    /// Batches were appended.
+    Write = 1,
+    /// The floor was raised.
+    Trim = 3,
+    /// An incarnation began. Its first write follows.
+    Create = 5,
+}
+
+impl Op {
+    const ALL: [Self; 4] = [Self::Delete, Self::Write, Self::Trim, Self::Create];
+
+    /// The name in scopes and notifications.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Delete => "delete",
+            Self::Write => "write",
+            Self::Trim => "trim",
+            Self::Create => "create",
+        }
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let is_it =
+            |op: &Self| text.eq_ignore_ascii_case(op.as_str()) || text.parse() == Ok(*op as u8);
+        let unknown = || format!("unknown op `{text}`; expected write, create, trim or delete");
+        Self::ALL.into_iter().find(is_it).ok_or_else(unknown)
+    }
+}
+
+/// A filter on changes. Every list is sorted, and an empty one does not restrict.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scope {
+    /// The orgs, types and ids.
+    pub(crate) names: [Vec<Box<str>>; 3],
+    pub(crate) ops: Vec<Op>,
+    pub(crate) latency: Duration,
+    pub(crate) shard: Option<usize>,
+}
+
+impl Scope {
+    /// Every combination of org, type and id, where `None` stands for any.
+    pub fn patterns(&self) -> impl Iterator<Item = [Option<&str>; 3]> {
+        let choices = |level: usize| {
+            let names = &self.names[level];
+            let any = names.is_empty().then_some(None);
+            names.iter().map(|name| Some(&**name)).chain(any)
+        };
+        choices(0).flat_map(move |org| {
+            choices(1).flat_map(move |kind| choices(2).map(move |id| [org, kind, id]))
+        })
+    }
+
+    pub(crate) fn has_key(&self, key: &str) -> bool {
+        let has = |(names, name): (&Vec<Box<str>>, &str)| {
+            names.is_empty() || names.binary_search_by(|own| (**own).cmp(name)).is_ok()
+        };
+        self.names.iter().zip(segments(key)).all(has)
+    }
+
+    pub(crate) fn has_op(&self, op: Op) -> bool {
+        self.ops.is_empty() || self.ops.contains(&op)
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut parts = text.strip_prefix("events:").unwrap_or(text).split(';');
+        let path = parts.next().unwrap_or_default().trim_end_matches('/');
+        let mut scope = Self::default();
+        for (level, list) in path.split_terminator('/').enumerate() {
+            let names = scope
+                .names
+                .get_mut(level)
+                .ok_or("expected events:ORG/TYPE/ID")?;
+            if list != "*" {
+                *names = sorted(list, |name| segment(name).map(Box::from))?;
+            }
+        }
+        let counts = scope.names.iter().map(|names| names.len().max(1));
+        if counts.fold(1, usize::saturating_mul) > SCOPE_KEYS_MAX {
+            return Err(format!("it lists more than {SCOPE_KEYS_MAX} combinations"));
+        }
+        let mut seen = Vec::new();
+        for option in parts.filter(|option| !option.is_empty()) {
+            let (name, value) = option.split_once('=').unwrap_or((option, ""));
+            match name {
+                _ if seen.contains(&name) => return Err(format!("`{name}` is given twice")),
+                "op" => scope.ops = sorted(value, Op::parse)?,
+                "latency" => scope.latency = latency(value)?,
+                "shard" => {
+                    let invalid = |_| format!("expected a shard number, found `{value}`");
+                    scope.shard = Some(value.parse().map_err(invalid)?);
+                }
+                _ => {
+                    return Err(format!(
+                        "unknown option `{name}`; expected op, latency or shard"
+                    ));
+                }
+            }
+            seen.push(name);
+        }
+        Ok(scope)
+    }
+}
+
+impl From<&Key> for Scope {
+    fn from(key: &Key) -> Self {
+        Self {
+            names: segments(key.as_str()).map(|name| vec![name.into()]),
+            ..Self::default()
+        }
+    }
+}
+
+/// Parses a scope, with or without `events:`.
+impl FromStr for Scope {
+    type Err = Fault;
+
+    fn from_str(text: &str) -> Result<Self, Fault> {
+        Self::parse(text).map_err(|detail| Fault::detailed(Code::BadScope, detail))
+    }
+}
+
+/// The canonical spelling.
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |names: &Vec<Box<str>>| match names.is_empty() {
+            true => "*".to_owned(),
+            false => names.join(","),
+        };
+        write!(f, "events:{}", self.names.each_ref().map(list).join("/"))?;
+        if !self.ops.is_empty() {
+            let ops: Vec<_> = self.ops.iter().map(|op| op.as_str()).collect();
+            write!(f, ";op={}", ops.join(","))?;
+        }
+        if !self.latency.is_zero() {
+            write!(f, ";latency={}ms", self.latency.as_millis())?;
+        }
+        self.shard
+            .map_or(Ok(()), |shard| write!(f, ";shard={shard}"))
+    }
+}
+
+fn sorted<T: Ord>(list: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {
+    let mut items = list.split(',').map(parse).collect::<Result<Vec<_>, _>>()?;
+    items.sort();
+    items.dedup();
+    Ok(items)
+}
+
+/// `500ms`, `2s`, `0.5s`, or milliseconds without a unit.
+fn latency(text: &str) -> Result<Duration, String> {
+    let (number, unit_ms) = match (text.strip_suffix("ms"), text.strip_suffix('s')) {
+        (None, Some(seconds)) => (seconds, 1_000.0),
+        (millis, _) => (millis.unwrap_or(text), 1.0),
+    };
+    match number.parse::<f64>() {
+        Ok(number) if number.is_finite() && number >= 0.0 => {
+            let millis = (number * unit_ms).round().min(u32::MAX.into());
+            Ok(Duration::from_millis(millis as u64))
+        }
+        _ => Err(format!(
+            "expected a latency such as 500ms or 2s, found `{text}`"
+        )),
+    }
+}

@@ -1,0 +1,188 @@
+//! The state of a shard after records that the index does not have yet.
+//!
+//! The writer decides a whole group of commands against one transaction. If the group cannot be
+//! synced, it drops the transaction. Recovery applies the journal's records in the same way.
+
+use std::collections::HashMap;
+
+use serde::{Deserialize, Serialize};
+use source::Fault;
+use wire::Seq;
+
+use super::aggregate::{Aggregate, Chunk};
+use super::command::IdempotencyKey;
+use super::record::{Change, Record};
+
+/// Reads committed state.
+pub(crate) trait Lookup {
+    fn aggregate(&self, key: &str) -> Result<Aggregate, Fault>;
+
+    fn receipt(&self, key: &str, id: IdempotencyKey) -> Result<Option<Receipt>, Fault>;
+
+    /// The highest sequence number that `client` has used on the aggregate.
+    fn highest_sequence(&self, key: &str, client: [u8; 16]) -> Result<Option<u64>, Fault>;
+}
+
+/// The result of an append with an idempotency key. It is filed under the first aggregate by name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Receipt {
+    pub(crate) digest: u64,
+    pub(crate) batches: Vec<Written>,
+}
+
+/// An aggregate's version, and the sequence number at which it was reached.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Written {
+    pub(crate) incarnation: u64,
+    pub(crate) version: u64,
+    pub(crate) seq: u64,
+}
+
+/// Figures of a whole shard.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Totals {
+    /// The sequence number of the last change.
+    pub(crate) last: u64,
+    /// Aggregates that are not deleted.
+    pub(crate) aggregates: u64,
+    /// An estimate of all payload bytes that were ever trimmed or deleted.
+    pub(crate) garbage_bytes: u64,
+    /// The sequence number of the last trim or delete. Every later batch is readable.
+    pub(crate) last_removal: u64,
+}
+
+/// What a transaction writes to the index.
+#[derive(Debug, Default)]
+pub(crate) struct Updates {
+    /// Those that were only read have a `seq` at or below `since`.
+    pub(crate) aggregates: HashMap<Box<str>, Aggregate>,
+    /// With their key and incarnation.
+    pub(crate) chunks: Vec<(Box<str>, u64, Chunk)>,
+    /// By key and client, in order.
+    pub(crate) receipts: HashMap<(Box<str>, [u8; 16]), Vec<(Option<u64>, Receipt)>>,
+    /// The last change before the transaction.
+    pub(crate) since: u64,
+    pub(crate) totals: Totals,
+}
+
+pub(crate) struct Transaction<'a> {
+    committed: &'a dyn Lookup,
+    updates: Updates,
+}
+
+impl<'a> Transaction<'a> {
+    pub(crate) fn new(committed: &'a dyn Lookup, totals: Totals) -> Self {
+        let updates = Updates {
+            since: totals.last,
+            totals,
+            ..Updates::default()
+        };
+        Self { committed, updates }
+    }
+
+    pub(crate) const fn last(&self) -> Seq {
+        Seq::new(self.updates.totals.last)
+    }
+
+    pub(crate) fn aggregate(&mut self, key: &str) -> Result<Aggregate, Fault> {
+        if let Some(aggregate) = self.updates.aggregates.get(key) {
+            return Ok(*aggregate);
+        }
+        let aggregate = self.committed.aggregate(key)?;
+        self.updates.aggregates.insert(key.into(), aggregate);
+        Ok(aggregate)
+    }
+
+    pub(super) fn receipt(&self, key: &str, id: IdempotencyKey) -> Result<Option<Receipt>, Fault> {
+        match self
+            .receipts(key, id)
+            .iter()
+            .find(|(own, _)| *own == id.sequence)
+        {
+            Some((_, receipt)) => Ok(Some(receipt.clone())),
+            None => self.committed.receipt(key, id),
+        }
+    }
+
+    pub(super) fn highest_sequence(
+        &self,
+        key: &str,
+        id: IdempotencyKey,
+    ) -> Result<Option<u64>, Fault> {
+        match self
+            .receipts(key, id)
+            .iter()
+            .rev()
+            .find_map(|(own, _)| *own)
+        {
+            Some(highest) => Ok(Some(highest)),
+            None => self.committed.highest_sequence(key, id.client),
+        }
+    }
+
+    /// Applies the next record. Returns the state after each entry other than a create.
+    ///
+    /// It cannot fail for a record that was decided in this transaction.
+    pub(crate) fn apply(&mut self, record: &Record<'_>) -> Result<Vec<Written>, Fault> {
+        let mut written = Vec::with_capacity(record.entries.len());
+        for entry in &record.entries {
+            let Updates {
+                aggregates,
+                chunks,
+                totals,
+                ..
+            } = &mut self.updates;
+            let aggregate = match aggregates.get_mut(entry.key) {
+                Some(aggregate) => aggregate,
+                None => {
+                    let committed = self.committed.aggregate(entry.key)?;
+                    aggregates.entry(entry.key.into()).or_insert(committed)
+                }
+            };
+            totals.last += 1;
+            totals.aggregates -= u64::from(aggregate.is_live());
+            let applied = aggregate.apply(entry, Seq::new(totals.last));
+            totals.aggregates += u64::from(aggregate.is_live());
+            totals.garbage_bytes += applied.garbage_bytes;
+            chunks.extend(
+                applied
+                    .completed
+                    .map(|it| (entry.key.into(), entry.incarnation, it)),
+            );
+            match entry.change {
+                Change::Create { .. } => continue,
+                Change::Write { .. } => {}
+                Change::Trim { .. } | Change::Delete { .. } => totals.last_removal = totals.last,
+            }
+            written.push(Written::from(&*aggregate));
+        }
+        let first = record.entries.iter().map(|entry| entry.key).min();
+        if let Some(((id, digest), key)) = record.idempotency.zip(first) {
+            let batches = written.clone();
+            let receipts = self.updates.receipts.entry((key.into(), id.client));
+            receipts
+                .or_default()
+                .push((id.sequence, Receipt { digest, batches }));
+        }
+        Ok(written)
+    }
+
+    pub(crate) fn finish(self) -> Updates {
+        self.updates
+    }
+
+    fn receipts(&self, key: &str, id: IdempotencyKey) -> &[(Option<u64>, Receipt)] {
+        let receipts = self.updates.receipts.get(&(key.into(), id.client));
+        receipts.map_or(&[], Vec::as_slice)
+    }
+}
+
+impl From<&Aggregate> for Written {
+    fn from(aggregate: &Aggregate) -> Self {
+        Self {
+            incarnation: aggregate.incarnation,
+            version: aggregate.version,
+            seq: aggregate.seq,
+        }
+    }
+}

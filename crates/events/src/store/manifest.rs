@@ -1,0 +1,160 @@
+//! The small JSON files: the log's layout, and each shard's epochs.
+
+use std::io;
+use std::path::Path;
+
+use journal::log::LogError;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use storage::{Mode, Storage};
+use wire::{Cursor, Epoch, GapReason, Seq};
+
+use crate::limits::SHARDS_MAX;
+use crate::model::Layout;
+
+const FORMAT: u32 = 1;
+const FILE_BYTES_MAX: u64 = 1 << 20;
+const LAYOUT_FILE: &str = "layout.json";
+const EPOCHS_FILE: &str = "epochs.json";
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    format: u32,
+    #[serde(flatten)]
+    content: T,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EpochsFile {
+    /// Each epoch and the last sequence number before it, oldest first.
+    epochs: Vec<(String, u64)>,
+}
+
+/// The history of a shard's epochs.
+///
+/// A restored backup gives out sequence numbers for the second time, so it starts an epoch. Cursors
+/// of earlier epochs stay valid up to the point where the two histories part.
+#[derive(Debug, Default)]
+pub(super) struct Epochs(Vec<(Epoch, Seq)>);
+
+impl Epochs {
+    pub(super) fn read(storage: &dyn Storage, dir: &Path) -> Result<Self, LogError> {
+        let path = dir.join(EPOCHS_FILE);
+        let epochs = read::<EpochsFile>(storage, &path)?.map_or_else(Vec::new, |it| it.epochs);
+        let parse = |(epoch, after): (String, u64)| match Epoch::new(&epoch) {
+            Ok(epoch) => Ok((epoch, Seq::new(after))),
+            Err(error) => Err(invalid(&path, error)),
+        };
+        epochs
+            .into_iter()
+            .map(parse)
+            .collect::<Result<_, _>>()
+            .map(Self)
+    }
+
+    /// Durably starts `epoch` after the change `last`.
+    pub(super) fn begin(
+        &mut self,
+        storage: &dyn Storage,
+        dir: &Path,
+        epoch: Epoch,
+        last: Seq,
+    ) -> Result<(), LogError> {
+        self.0.push((epoch, last));
+        let epochs = self
+            .0
+            .iter()
+            .map(|(epoch, after)| (epoch.to_string(), after.get()))
+            .collect();
+        write(storage, dir, EPOCHS_FILE, EpochsFile { epochs })
+    }
+
+    pub(super) fn current(&self) -> Option<&Epoch> {
+        self.0.last().map(|(epoch, _)| epoch)
+    }
+
+    /// The position of `cursor` in the current history, which ends at `head`.
+    pub(super) fn resolve(&self, cursor: &Cursor, head: Seq) -> Result<Seq, GapReason> {
+        let index = self.0.iter().position(|(epoch, _)| *epoch == cursor.epoch);
+        let later = &self.0[index.ok_or(GapReason::Epoch)? + 1..];
+        match later.iter().all(|(_, after)| cursor.seq <= *after) {
+            true if cursor.seq <= head => Ok(cursor.seq),
+            true => Err(GapReason::Ahead),
+            false => Err(GapReason::Epoch),
+        }
+    }
+}
+
+pub(crate) fn read_layout(storage: &dyn Storage, dir: &Path) -> Result<Option<Layout>, LogError> {
+    let path = dir.join(LAYOUT_FILE);
+    match read::<Layout>(storage, &path)? {
+        Some(layout) if !(1..=SHARDS_MAX).contains(&layout.shards) => {
+            Err(invalid(&path, "invalid number of shards"))
+        }
+        // A guess could route aggregates to the wrong shard.
+        None if storage.stat(&dir.join("0")).is_ok() => Err(invalid(
+            &path,
+            "the file is missing; restore it from a backup",
+        )),
+        layout => Ok(layout),
+    }
+}
+
+pub(crate) fn write_layout(
+    storage: &dyn Storage,
+    dir: &Path,
+    layout: Layout,
+) -> Result<(), LogError> {
+    write(storage, dir, LAYOUT_FILE, layout)
+}
+
+fn read<T: DeserializeOwned>(storage: &dyn Storage, path: &Path) -> Result<Option<T>, LogError> {
+    let bytes = match storage
+        .open(path)
+        .and_then(|file| file.read_all(FILE_BYTES_MAX))
+    {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read.map_err(LogError::at(path))?,
+    };
+    let file: Versioned<serde_json::Value> =
+        serde_json::from_slice(&bytes).map_err(|it| invalid(path, it))?;
+    if file.format != FORMAT {
+        return Err(invalid(
+            path,
+            format!("unsupported format version {}", file.format),
+        ));
+    }
+    serde_json::from_value(file.content).map_err(|it| invalid(path, it))
+}
+
+/// Replaces a file atomically and durably.
+fn write(
+    storage: &dyn Storage,
+    dir: &Path,
+    name: &str,
+    content: impl Serialize,
+) -> Result<(), LogError> {
+    let (path, temporary) = (dir.join(name), dir.join(format!("{name}.new")));
+    let write = || -> io::Result<()> {
+        let mut bytes = serde_json::to_vec(&Versioned {
+            format: FORMAT,
+            content,
+        })?;
+        bytes.push(b'\n');
+        // If a leftover cannot be removed, creating the file fails.
+        let _ = storage.remove_file(&temporary);
+        let file = storage.create_new(&temporary, Mode::Private)?;
+        file.write_at(0, &bytes)?;
+        file.sync_all()?;
+        storage.rename(&temporary, &path)?;
+        storage.sync_dir(dir)
+    };
+    write().map_err(LogError::at(&path))
+}
+
+fn invalid(path: &Path, cause: impl ToString) -> LogError {
+    LogError::at(path)(io::Error::new(
+        io::ErrorKind::InvalidData,
+        cause.to_string(),
+    ))
+}

@@ -1,0 +1,249 @@
+//! Opens a shard: repairs the journal's end, and brings the index up to date.
+
+use std::io;
+use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+
+use journal::log::{self, Log, LogError, Opened};
+use source::Fault;
+use storage::{LockError, Storage};
+use thiserror::Error;
+use tracing::{info, warn};
+use wire::{Epoch, Seq};
+
+use super::compact::Compaction;
+use super::index::{Checkpoint, Index, SharedCaches};
+use super::manifest::Epochs;
+use super::shard::{Shard, Workers};
+use super::writer::Writer;
+use crate::config::Tuning;
+use crate::model::{Record, Transaction};
+use crate::watch::Watchers;
+
+/// Changes that are replayed between two reports of progress.
+const REPLAY_STEP: u64 = 16_384;
+
+/// How much of a log is checked and rebuilt when it is opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Recovery {
+    /// Replay what the index lacks.
+    #[default]
+    Normal,
+    /// Check the whole journal, and then rebuild the index.
+    Reindex,
+    /// Like `Reindex`, but end a damaged shard just before the damage.
+    DiscardDamaged,
+}
+
+/// How far the index of a shard has been rebuilt.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The shard's number.
+    pub shard: usize,
+    /// The last change that was indexed.
+    pub done: u64,
+    /// The last change in the journal.
+    pub total: u64,
+}
+
+/// Why a log cannot be opened.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    /// Another process has it open.
+    #[error("cannot lock the event log: {0}")]
+    Locked(LockError),
+    /// The configuration contradicts a log that has data.
+    #[error(
+        "the event log was created with {0}, which cannot change; remove or correct `[events]`"
+    )]
+    Layout(String),
+    /// Acknowledged data is corrupt or missing.
+    #[error("{0}; restore a backup, or run `tidings events reindex --discard-damaged`")]
+    Damaged(LogError),
+    /// A file cannot be read or written, or has an unknown format.
+    #[error(transparent)]
+    File(LogError),
+    /// Any other failure.
+    #[error("{0}")]
+    Other(String),
+}
+
+/// What opening any shard of a log needs.
+pub(crate) struct Opener<'a> {
+    pub(crate) storage: Arc<dyn Storage>,
+    /// The log's directory within `storage`.
+    pub(crate) dir: &'a Path,
+    /// Where the indexes are, in the real file system.
+    pub(crate) index_dir: &'a Path,
+    pub(crate) caches: SharedCaches,
+    pub(crate) recovery: Recovery,
+    pub(crate) workers: Workers,
+    pub(crate) progress: &'a mut dyn FnMut(Progress),
+}
+
+impl Opener<'_> {
+    pub(crate) fn open(&mut self, number: usize, tuning: &Tuning) -> Result<Writer, OpenError> {
+        let (storage, dir) = (self.storage.clone(), self.dir.join(number.to_string()));
+        Self::ensure_dir(&*storage, &dir)?;
+        let index_dir: PathBuf = self.index_dir.join(format!("{number}/index"));
+        let failed = |error| OpenError::from(LogError::at(&index_dir)(error));
+        let (mut index, mut checkpoint) = Index::open(&index_dir, &self.caches).map_err(failed)?;
+        let mut epochs = Epochs::read(&*storage, &dir)?;
+        let is_indexed = |epoch: &Epoch| epoch.as_str() == checkpoint.epoch;
+        let synced = epochs
+            .current()
+            .filter(|it| is_indexed(it))
+            .map_or(0, |_| checkpoint.totals.last);
+        let fresh = random_epoch()?;
+        let (mut opened, is_cut) = self.open_journal(&dir, &fresh, tuning, Seq::new(synced))?;
+        if let Some(tail) = opened.repaired {
+            info!(
+                shard = number,
+                bytes = tail.bytes,
+                "removed an incomplete write from the event log"
+            );
+        }
+        let epoch = match epochs.current() {
+            Some(epoch) if !(is_cut || opened.is_copy || opened.is_new) => epoch.clone(),
+            _ => {
+                epochs.begin(&*storage, &dir, fresh.clone(), opened.log.last())?;
+                fresh
+            }
+        };
+        if opened.is_copy {
+            info!(shard = number, %epoch, "the event log was copied or restored; starting an epoch");
+            opened
+                .appender
+                .roll()
+                .map_err(|it| OpenError::Other(format!("{}: {it:?}", dir.display())))?;
+        }
+        if checkpoint.totals.last > 0 && (!is_indexed(&epoch) || self.recovery != Recovery::Normal)
+        {
+            drop(index);
+            index = Index::create(&index_dir, &self.caches).map_err(failed)?;
+            checkpoint = Checkpoint::default();
+        }
+        let total = opened.log.last().get();
+        while index.totals().last < total {
+            replay_step(&opened.log, &index)?;
+            if index.buffered_bytes() > tuning.index_buffer_bytes {
+                index.seal(epoch.as_str(), checkpoint.reclaimed_bytes);
+                index
+                    .flush()
+                    .and_then(|()| index.merge(|| false))
+                    .map_err(failed)?;
+            }
+            (self.progress)(Progress {
+                shard: number,
+                done: index.totals().last,
+                total,
+            });
+        }
+        let shard = Shard {
+            epoch,
+            epochs,
+            watchers: Watchers::new(opened.log.last()),
+            journal: opened.log,
+            index,
+            queue: Default::default(),
+            compaction: Compaction::new(checkpoint.reclaimed_bytes),
+            workers: self.workers.clone(),
+            tuning: tuning.clone(),
+            counters: Default::default(),
+            poison: OnceLock::new(),
+        };
+        Ok(Writer::new(shard.into(), opened.appender))
+    }
+
+    /// Durably creates `dir` unless it exists.
+    pub(crate) fn ensure_dir(storage: &dyn Storage, dir: &Path) -> Result<(), LogError> {
+        match storage.create_dir(dir) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+            _ => storage.sync_dir(dir.parent().unwrap_or(dir)),
+        }
+        .map_err(LogError::at(dir))
+    }
+
+    /// Also returns whether damaged data was discarded.
+    fn open_journal(
+        &self,
+        dir: &Path,
+        fresh: &Epoch,
+        tuning: &Tuning,
+        synced: Seq,
+    ) -> Result<(Opened, bool), LogError> {
+        let open = |synced| {
+            let opened = log::open(
+                self.storage.clone(),
+                dir,
+                fresh,
+                tuning.segment_bytes,
+                synced,
+            )?;
+            // Before the index is deleted, because it cannot be rebuilt from a damaged journal.
+            if self.recovery != Recovery::Normal {
+                opened
+                    .log
+                    .scan(Seq::new(1), &mut |_| ControlFlow::Continue(()))?;
+            }
+            Ok(opened)
+        };
+        let (mut result, mut discarded) = (open(synced), None);
+        while let Err(
+            damage @ &LogError::Damaged {
+                segment, offset, ..
+            },
+        ) = result.as_ref()
+            && self.recovery == Recovery::DiscardDamaged
+            && discarded.replace((segment, offset)) != Some((segment, offset))
+        {
+            warn!("{damage}; discarding it from there on");
+            log::discard_from(&*self.storage, dir, (segment, offset), fresh.as_str())?;
+            result = open(Seq::ZERO);
+        }
+        Ok((result?, discarded.is_some()))
+    }
+}
+
+/// Indexes the next `REPLAY_STEP` changes.
+fn replay_step(journal: &Log, index: &Index) -> Result<(), OpenError> {
+    let mut transaction = Transaction::new(index, index.totals());
+    let (from, mut failure) = (transaction.last().next(), None);
+    journal.scan(from, &mut |journal::Record { seq, payload }| {
+        let applied = Record::decode(payload).map(|record| transaction.apply(&record).map(drop));
+        failure = match applied {
+            Some(Ok(())) if transaction.last() == seq => None,
+            Some(Err(fault)) => Some(Fault::text(&fault)),
+            _ => Some(format!(
+                "{}: record {seq} is invalid, or from a newer release",
+                journal.path_of(seq).display()
+            )),
+        };
+        match failure.is_none() && seq.get() < from.get() + REPLAY_STEP {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
+    })?;
+    if let Some(failure) = failure {
+        return Err(OpenError::Other(failure));
+    }
+    index.apply(&transaction.finish());
+    Ok(())
+}
+
+fn random_epoch() -> Result<Epoch, OpenError> {
+    let mut random = [0; 6];
+    getrandom::fill(&mut random)
+        .map_err(|it| OpenError::Other(format!("no random bytes: {it}")))?;
+    Ok(Epoch::from_random(random))
+}
+
+impl From<LogError> for OpenError {
+    fn from(error: LogError) -> Self {
+        match error {
+            LogError::Damaged { .. } => Self::Damaged(error),
+            _ => Self::File(error),
+        }
+    }
+}

@@ -1,0 +1,292 @@
+//! Reads one aggregate by version, or a shard in commit order.
+
+use std::iter::Peekable;
+use std::ops::ControlFlow;
+
+use source::{Code, Fault};
+use wire::{Cursor, Seq};
+
+use super::shard::{Shard, journal_fault};
+use crate::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
+use crate::model::{Aggregate, Change, Chunk, Entry, Lookup, Op, Record, Scope, fault};
+use crate::output::{AggregatePage, EventBatch, Listed, LogEntry, LogPage, StoredEvent, rfc3339};
+
+/// For a scope of at most this many aggregates, the index shows whether any of them changed.
+const LOOKUPS_MAX: usize = 64;
+
+/// Which batches of an aggregate to read.
+#[derive(Clone, Debug, Default)]
+pub struct ReadOptions {
+    /// The first version. The default is the floor, or the last version if `backwards`.
+    pub from: Option<u64>,
+    /// The last version, inclusive.
+    pub to: Option<u64>,
+    /// Newest first.
+    pub backwards: bool,
+    /// The event types to return. Empty means all.
+    pub types: Vec<String>,
+    /// The most batches on the page.
+    pub limit: usize,
+}
+
+/// Which part of a shard to read.
+#[derive(Clone, Debug, Default)]
+pub struct LogOptions {
+    /// Read after this position, or from the start.
+    pub since: Option<Cursor>,
+    /// The event types to return. Empty means all.
+    pub types: Vec<String>,
+    /// The page ends with the command that brings it to this many entries.
+    pub limit: usize,
+}
+
+/// Versions to read, with their sequence numbers.
+type Locations<'a> = Peekable<Box<dyn Iterator<Item = Result<(u64, Seq), Fault>> + 'a>>;
+
+impl Shard {
+    pub(crate) fn read(&self, key: &str, options: &ReadOptions) -> Result<AggregatePage, Fault> {
+        let snapshot = self.index.snapshot();
+        let (aggregate, head) = (snapshot.aggregate(key)?, Seq::new(snapshot.totals.last));
+        drop(snapshot);
+        fault::require_live(key, &aggregate)?;
+        let mut locations = self.locate(key, &aggregate, options)?;
+        let (mut batches, mut bytes, mut examined) = (Vec::new(), 0, 0);
+        while let Some((_, seq)) = locations.peek().cloned().transpose()?
+            && batches.len() < options.limit
+            && bytes < PAGE_BYTES_MAX
+            && examined < PAGE_ITEMS_MAX
+        {
+            let (last, payload) = self.record_of(seq)?;
+            let record = Record::decode(&payload).ok_or_else(|| self.unreadable(seq))?;
+            let first = last
+                .next()
+                .get()
+                .saturating_sub(record.entries.len() as u64);
+            let is_here = |it: &Result<(u64, Seq), _>| {
+                it.as_ref()
+                    .is_ok_and(|it| (first..=last.get()).contains(&it.1.get()))
+            };
+            let before = examined;
+            while batches.len() < options.limit
+                && let Some(Ok((version, seq))) = locations.next_if(is_here)
+            {
+                let entry = &record.entries[(seq.get() - first) as usize];
+                let events = match entry.change {
+                    Change::Write {
+                        version: own,
+                        events,
+                    } if own == version && entry.key == key => events,
+                    _ => return Err(self.unreadable(seq)),
+                };
+                if events.is_empty() {
+                    // It was trimmed or deleted, and compacted, since the snapshot.
+                    return match self
+                        .index
+                        .aggregate(key)?
+                        .is_readable(entry.incarnation, version)
+                    {
+                        true => Err(self.unreadable(seq)),
+                        false => self.read(key, options),
+                    };
+                }
+                let events = StoredEvent::decode(events, &options.types)
+                    .ok_or_else(|| self.unreadable(seq))?;
+                if !events.is_empty() {
+                    let (cursor, at) = (self.cursor(seq), rfc3339(record.at_ms));
+                    batches.push(EventBatch {
+                        version,
+                        cursor,
+                        at,
+                        events,
+                    });
+                }
+                examined += 1;
+            }
+            if examined == before {
+                return Err(self.unreadable(seq));
+            }
+            bytes += payload.len();
+        }
+        Ok(AggregatePage {
+            next: locations.next().transpose()?.map(|(version, _)| version),
+            aggregate: Listed::aggregate(key.to_owned(), &aggregate),
+            cursor: self.cursor(head),
+            batches,
+        })
+    }
+
+    pub(crate) fn read_log(&self, scope: &Scope, options: &LogOptions) -> Result<LogPage, Fault> {
+        let after = options
+            .since
+            .as_ref()
+            .map_or(Ok(Seq::ZERO), |it| self.resolve(it));
+        let head = self.head();
+        let after = after.map_err(|reason| {
+            let detail = format!("{reason}; the head is {}", self.cursor(head));
+            Fault::detailed(Code::CursorInvalid, detail)
+                .member("reason", reason)
+                .member("head", self.cursor(head))
+        })?;
+        let is_wanted = |entry: &Entry<'_>| match &scope.ops[..] {
+            [] => entry.change.op() == Op::Write,
+            ops => ops.contains(&entry.change.op()),
+        };
+        let mut batches = Vec::new();
+        let reached = self.scan(
+            std::slice::from_ref(scope),
+            after,
+            head,
+            &mut |last, record| {
+                for (seq, entry) in record.numbered(last) {
+                    if seq > after && is_wanted(entry) && scope.has_key(entry.key) {
+                        batches.extend(self.log_entry(seq, entry, record.at_ms, &options.types)?);
+                    }
+                }
+                Ok(batches.len() < options.limit)
+            },
+        )?;
+        Ok(LogPage {
+            batches,
+            cursor: self.cursor(reached),
+            head: self.cursor(head),
+            next: (reached < head).then(|| self.cursor(reached)),
+        })
+    }
+
+    /// Passes a page's worth of the records in `after..=until` to `visit`, while that returns true.
+    /// It may skip records that are outside `scopes`. Returns the position that it reached.
+    pub(crate) fn scan(
+        &self,
+        scopes: &[Scope],
+        after: Seq,
+        until: Seq,
+        visit: &mut dyn FnMut(Seq, &Record<'_>) -> Result<bool, Fault>,
+    ) -> Result<Seq, Fault> {
+        let end = self
+            .last_change(scopes)?
+            .map_or(until, |last| last.min(until));
+        let (mut reached, mut bytes) = (Ok(after), 0);
+        if after < end {
+            let scanned =
+                self.journal
+                    .scan(after.next(), &mut |journal::Record { seq, payload }| {
+                        let record = Record::decode(payload).ok_or_else(|| self.unreadable(seq));
+                        let wants_more = record.and_then(|record| visit(seq, &record));
+                        bytes += payload.len();
+                        let has_more =
+                            matches!(wants_more, Ok(true)) && seq < end && bytes < PAGE_BYTES_MAX;
+                        reached = wants_more.map(|_| seq);
+                        if has_more {
+                            ControlFlow::Continue(())
+                        } else {
+                            ControlFlow::Break(())
+                        }
+                    });
+            // What precedes a damaged record is returned first. The next page reports the damage.
+            if let Err(error) = scanned
+                && bytes == 0
+            {
+                return Err(journal_fault(&error));
+            }
+        }
+        reached.map(|reached| if reached >= end { until } else { reached })
+    }
+
+    /// The last change in `scopes`, if they name few enough aggregates to look them up.
+    fn last_change(&self, scopes: &[Scope]) -> Result<Option<Seq>, Fault> {
+        let mut last = 0;
+        for (count, names) in scopes.iter().flat_map(Scope::patterns).enumerate() {
+            let ([Some(org), Some(kind), Some(id)], ..LOOKUPS_MAX) = (names, count) else {
+                return Ok(None);
+            };
+            last = last.max(self.index.aggregate(&[org, kind, id].join("/"))?.seq);
+        }
+        Ok(Some(Seq::new(last)))
+    }
+
+    /// `None` for a write that is no longer readable or has none of `types`.
+    fn log_entry(
+        &self,
+        seq: Seq,
+        entry: &Entry<'_>,
+        at_ms: i64,
+        types: &[String],
+    ) -> Result<Option<LogEntry>, Fault> {
+        let (mut version, mut keep_from, mut events) = (None, None, Vec::new());
+        match entry.change {
+            Change::Write {
+                version: own,
+                events: encoded,
+            } => {
+                let is_readable = seq.get() > self.index.totals().last_removal
+                    || self
+                        .index
+                        .aggregate(entry.key)?
+                        .is_readable(entry.incarnation, own);
+                if is_readable {
+                    events =
+                        StoredEvent::decode(encoded, types).ok_or_else(|| self.unreadable(seq))?;
+                }
+                if events.is_empty() {
+                    return Ok(None);
+                }
+                version = Some(own);
+            }
+            Change::Trim { keep_from: floor } => keep_from = Some(floor),
+            Change::Create { .. } | Change::Delete { .. } => {}
+        }
+        Ok(Some(LogEntry {
+            op: entry.change.op().as_str(),
+            name: entry.key.to_owned(),
+            incarnation: entry.incarnation,
+            version,
+            keep_from,
+            cursor: self.cursor(seq),
+            at: rfc3339(at_ms),
+            events,
+        }))
+    }
+
+    fn locate<'a>(
+        &'a self,
+        key: &'a str,
+        aggregate: &'a Aggregate,
+        options: &ReadOptions,
+    ) -> Result<Locations<'a>, Fault> {
+        let (floor, from) = (aggregate.floor, options.from.map(|from| from.max(1)));
+        if from.is_some_and(|from| from < floor) {
+            return Err(fault::trimmed(key, floor));
+        }
+        let (low, high) = if options.backwards {
+            (options.to, options.from)
+        } else {
+            (from, options.to)
+        };
+        let range = low.unwrap_or(0).max(floor)..=high.unwrap_or(u64::MAX).min(aggregate.version);
+        let mut chunk = aggregate.chunk;
+        let locate = move |version| {
+            match Chunk::number_of(version) {
+                number if number == chunk.number => {}
+                number if number == aggregate.chunk.number => chunk = aggregate.chunk,
+                number => chunk = self.index.chunk(key, aggregate.incarnation, number)?,
+            }
+            Ok((version, chunk.seq_of(version)))
+        };
+        let locations: Box<dyn Iterator<Item = _>> = match options.backwards {
+            true => Box::new(range.rev().map(locate)),
+            false => Box::new(range.map(locate)),
+        };
+        Ok(locations.peekable())
+    }
+
+    /// The record that holds the change `seq`, with the number of its last change.
+    fn record_of(&self, seq: Seq) -> Result<(Seq, Vec<u8>), Fault> {
+        let mut found = None;
+        let scanned = self.journal.scan(seq, &mut |record| {
+            found = Some((record.seq, record.payload.to_vec()));
+            ControlFlow::Break(())
+        });
+        scanned.map_err(|error| journal_fault(&error))?;
+        found.ok_or_else(|| self.unreadable(seq))
+    }
+}

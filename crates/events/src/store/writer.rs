@@ -1,0 +1,316 @@
+//! A shard's one writer, and the queue in front of it.
+//!
+//! The writer takes everything that is queued as one group. It decides the commands in order,
+//! writes their records with one sync, updates the index, notifies watchers and then replies. If
+//! the write fails, the whole group fails: a rejection may depend on a record that was lost.
+
+use std::fmt;
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+
+use jiff::Timestamp;
+use journal::JournalError;
+use journal::log::Appender;
+use source::{Code, Fault, RETRY_SOON};
+use tracing::{error, info, warn};
+use wire::Seq;
+
+use super::shard::Shard;
+use crate::limits::WRITE_QUEUE_BYTES_MAX;
+use crate::lock;
+use crate::model::{Command, Decision, Transaction, Written, decide};
+use crate::output::{AggregateVersion, Committed};
+
+/// The index is checkpointed after this much journal at the latest, which bounds recovery.
+const CHECKPOINT_JOURNAL_BYTES: u64 = 256 << 20;
+
+/// Receives a command's result, on the writer's thread. It must not block.
+pub(crate) type Reply = Box<dyn FnOnce(Result<Committed, Fault>) + Send>;
+
+/// Receives the result of sealing the active segment.
+type RollReply = Box<dyn FnOnce(Result<(), Fault>) + Send>;
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    state: Mutex<Queued>,
+    has_work: Condvar,
+}
+
+#[derive(Default)]
+struct Queued {
+    group: Group,
+    is_closed: bool,
+    is_writer_idle: bool,
+}
+
+#[derive(Default)]
+struct Group {
+    commands: Vec<Command>,
+    replies: Vec<Reply>,
+    bytes: usize,
+    rolls: Vec<RollReply>,
+}
+
+impl Queue {
+    pub(crate) fn submit(&self, command: Command, reply: Reply) -> Result<(), Fault> {
+        let bytes = command.bytes();
+        self.enqueue(|group| {
+            if group.bytes > WRITE_QUEUE_BYTES_MAX {
+                return Err(
+                    Fault::detailed(Code::Busy, "the event log's write queue is full")
+                        .retry_after(RETRY_SOON),
+                );
+            }
+            group.bytes += bytes;
+            group.commands.push(command);
+            group.replies.push(reply);
+            Ok(())
+        })
+    }
+
+    /// Asks the writer to seal the active segment.
+    pub(super) fn request_roll(&self, reply: RollReply) -> Result<(), Fault> {
+        self.enqueue(|group| {
+            group.rolls.push(reply);
+            Ok(())
+        })
+    }
+
+    /// Rejects further commands. The writer ends after those that are queued.
+    pub(crate) fn close(&self) {
+        lock(&self.state).is_closed = true;
+        self.has_work.notify_one();
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        lock(&self.state).is_closed
+    }
+
+    fn enqueue(&self, add: impl FnOnce(&mut Group) -> Result<(), Fault>) -> Result<(), Fault> {
+        let mut state = lock(&self.state);
+        if state.is_closed {
+            return Err(Fault::new(Code::Draining).retry_after(RETRY_SOON));
+        }
+        add(&mut state.group)?;
+        let must_wake = std::mem::take(&mut state.is_writer_idle);
+        drop(state);
+        if must_wake {
+            self.has_work.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Waits for the next group. Returns `None` once the queue is closed and empty.
+    fn take(&self) -> Option<Group> {
+        let mut state = lock(&self.state);
+        while state.group.commands.is_empty() && state.group.rolls.is_empty() {
+            if state.is_closed {
+                return None;
+            }
+            state.is_writer_idle = true;
+            state = self
+                .has_work
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
+        }
+        Some(std::mem::take(&mut state.group))
+    }
+}
+
+impl fmt::Debug for Queue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Queue").finish_non_exhaustive()
+    }
+}
+
+pub(crate) struct Writer {
+    pub(crate) shard: Arc<Shard>,
+    appender: Appender,
+    /// Journal bytes written since the last checkpoint.
+    unsealed_bytes: u64,
+    /// The last write failed. Only the first failure of a series is logged.
+    is_failing: bool,
+}
+
+impl Writer {
+    pub(super) const fn new(shard: Arc<Shard>, appender: Appender) -> Self {
+        Self {
+            shard,
+            appender,
+            unsealed_bytes: 0,
+            is_failing: false,
+        }
+    }
+
+    /// Commits groups until the queue is closed.
+    pub(crate) fn run(mut self) {
+        self.shard.compact_if_due();
+        while let Some(Group {
+            commands,
+            replies,
+            rolls,
+            ..
+        }) = self.shard.queue.take()
+        {
+            match self.commit(&commands) {
+                Ok(results) => replies
+                    .into_iter()
+                    .zip(results)
+                    .for_each(|(reply, it)| reply(it)),
+                Err(fault) => replies
+                    .into_iter()
+                    .for_each(|reply| reply(Err(fault.clone()))),
+            }
+            for reply in rolls {
+                reply(
+                    self.appender
+                        .roll()
+                        .map_err(|error| self.journal_failed(&error)),
+                );
+            }
+            self.checkpoint_if_due();
+        }
+    }
+
+    fn commit(&mut self, commands: &[Command]) -> Result<Vec<Result<Committed, Fault>>, Fault> {
+        let shard = self.shard.clone();
+        if shard.index.buffered_bytes() > 2 * shard.tuning.index_buffer_bytes {
+            // The background flush is slow or has failed, and memory must stay bounded.
+            shard
+                .index
+                .flush()
+                .map_err(|error| self.write_failed(&error))?;
+        }
+        let (before, at_ms) = (shard.index.totals(), Timestamp::now().as_millisecond());
+        let mut transaction = Transaction::new(&shard.index, before);
+        let (mut records, mut payload) = (Vec::with_capacity(commands.len()), Vec::new());
+        let results = commands.iter().map(|command| {
+            let (written, is_replayed) = match decide(command, &mut transaction, at_ms)? {
+                Decision::Commit(record) => {
+                    let written = transaction.apply(&record)?;
+                    payload.clear();
+                    record.encode_into(&mut payload);
+                    self.appender.push(transaction.last(), &payload);
+                    self.unsealed_bytes += payload.len() as u64;
+                    records.push((transaction.last(), record));
+                    (written, false)
+                }
+                Decision::Replayed(written) => (written, true),
+                Decision::Unchanged(written) => (written, false),
+            };
+            Ok(committed(&shard, &written, transaction.last(), is_replayed))
+        });
+        let results = results.collect();
+        if records.is_empty() {
+            return Ok(results);
+        }
+        self.appender
+            .commit()
+            .map_err(|error| self.journal_failed(&error))?;
+        if std::mem::take(&mut self.is_failing) {
+            info!("the event log accepts writes again");
+        }
+        let updates = transaction.finish();
+        shard.index.apply(&updates);
+        shard.watchers.publish(&records);
+        shard.counters.syncs.fetch_add(1, Ordering::Relaxed);
+        shard
+            .counters
+            .changes
+            .fetch_add(updates.totals.last - before.last, Ordering::Relaxed);
+        if updates.totals.garbage_bytes > before.garbage_bytes {
+            shard.compact_if_due();
+        }
+        Ok(results)
+    }
+
+    fn checkpoint_if_due(&mut self) {
+        let is_due = self.shard.index.buffered_bytes() > self.shard.tuning.index_buffer_bytes
+            || self.unsealed_bytes > CHECKPOINT_JOURNAL_BYTES;
+        if !is_due || self.shard.index.has_unflushed_seal() {
+            return;
+        }
+        self.unsealed_bytes = 0;
+        self.shard.seal_index();
+        let shard = self.shard.clone();
+        self.shard.workers.flush.run(move || {
+            let warn = |error| warn!(%error, "cannot write the event index; it will be retried");
+            shard.index.flush().unwrap_or_else(warn);
+            let merge = shard.workers.merge.clone();
+            merge.run(move || {
+                shard
+                    .index
+                    .merge(|| shard.queue.is_closed())
+                    .unwrap_or_else(warn)
+            });
+        });
+    }
+
+    fn journal_failed(&mut self, error: &JournalError) -> Fault {
+        match error {
+            JournalError::Write { cause } => self.write_failed(cause),
+            _ => {
+                self.shard.poison.get_or_init(|| {
+                    error!(?error, "the event log rejects writes until it is restarted");
+                    error.to_string()
+                });
+                Code::Unready.into()
+            }
+        }
+    }
+
+    fn write_failed(&mut self, error: &io::Error) -> Fault {
+        if !std::mem::replace(&mut self.is_failing, true) {
+            error!(%error, "cannot write to the event log");
+        }
+        match storage::is_full(error) {
+            true => Code::StorageFull.into(),
+            false => Code::Internal.into(),
+        }
+    }
+}
+
+/// Also runs if the writer panics, so that no caller waits forever.
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.shard.queue.close();
+        drop(self.shard.queue.take());
+        self.shard.watchers.close();
+        if std::thread::panicking() {
+            self.shard
+                .poison
+                .get_or_init(|| "the writer crashed; restart the server".into());
+        }
+    }
+}
+
+impl Shard {
+    /// Checkpoints the index, so that the next start replays nothing. The writer must have ended.
+    pub(crate) fn checkpoint(&self) -> io::Result<()> {
+        // After a panic, the write buffer may hold part of a group.
+        if self.head() == Seq::ZERO || self.poison.get().is_some() {
+            return Ok(());
+        }
+        self.seal_index();
+        self.index.flush()
+    }
+
+    fn seal_index(&self) {
+        self.index
+            .seal(self.epoch.as_str(), self.compaction.reclaimed_bytes());
+    }
+}
+
+fn committed(shard: &Shard, written: &[Written], last: Seq, is_replayed: bool) -> Committed {
+    let version = |written: &Written| AggregateVersion {
+        version: written.version,
+        incarnation: written.incarnation,
+        cursor: shard.cursor(Seq::new(written.seq)),
+    };
+    Committed {
+        versions: written.iter().map(version).collect(),
+        cursor: shard.cursor(written.last().map_or(last, |it| Seq::new(it.seq))),
+        is_replayed,
+    }
+}

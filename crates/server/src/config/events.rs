@@ -1,0 +1,59 @@
+//! The settings of the event log.
+
+use auth::policy::Expression;
+use events::{Action, Config, Limits, Policies};
+
+use super::ConfigError;
+
+/// `[events]`, `[events.policy]` and `[limits.events]`, as they were written.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct EventSettings {
+    pub(super) shards: Option<u64>,
+    pub(super) routing: Option<String>,
+    /// By `Action`.
+    pub(super) policies: [Option<String>; 4],
+    pub(super) limits: Limits,
+}
+
+impl EventSettings {
+    pub(crate) fn config(&self) -> Result<Config, ConfigError> {
+        let mut policies = Policies::default();
+        for (action, text) in Action::ALL.into_iter().zip(&self.policies) {
+            let Some(text) = text else { continue };
+            let key = format!("policy.{}", action.as_str());
+            policies.set(
+                action,
+                policy(text).map_err(|message| ConfigError::Events { key, message })?,
+            );
+        }
+        let routing = self.routing.as_ref().map(|text| {
+            text.parse().map_err(|()| ConfigError::Events {
+                key: "routing".into(),
+                message: format!(
+                    "expected org_id, aggregate_type_id or aggregate_id, not {text:?}"
+                ),
+            })
+        });
+        Ok(Config {
+            shards: self.shards.map(|shards| shards as usize),
+            routing: routing.transpose()?,
+            policies,
+            limits: self.limits.clone(),
+            ..Config::default()
+        })
+    }
+}
+
+fn policy(text: &str) -> Result<Expression, String> {
+    let (policy, known) = (
+        Expression::parse(text).map_err(|it| it.to_string())?,
+        Policies::PARAMS.concat(),
+    );
+    if let Some(name) = policy.params().find(|name| !known.contains(name)) {
+        return Err(format!(
+            "unknown `params.{name}`; the params are {}",
+            known.join(", ")
+        ));
+    }
+    Ok(policy)
+}

@@ -1,0 +1,36 @@
+//! Opens the event log of a data directory, and shows the progress of rebuilding its index.
+
+use std::path::Path;
+
+use anyhow::Context;
+use events::{Config, EventLog, OpenError, Progress, Recovery};
+
+use crate::config::Settings;
+use crate::stderr;
+
+/// Opens the log off the runtime, unless HTTP is off. Cancelling it leaves the opening running.
+pub(crate) async fn open_for_server(settings: &Settings) -> anyhow::Result<Option<EventLog>> {
+    if settings.http.is_none() {
+        return Ok(None);
+    }
+    let (data, config) = (settings.data.clone(), settings.events.config()?);
+    let opened =
+        tokio::task::spawn_blocking(move || open(&data, &config, Recovery::Normal)).await?;
+    opened
+        .map(Some)
+        .with_context(|| format!("open {}", settings.data.display()))
+}
+
+pub(crate) fn open(
+    data: &Path,
+    config: &Config,
+    recovery: Recovery,
+) -> Result<EventLog, OpenError> {
+    let mut report = stderr::reporter("Indexing events");
+    EventLog::open(
+        data,
+        config,
+        recovery,
+        &mut |Progress { done, total, .. }| report(done, total),
+    )
+}

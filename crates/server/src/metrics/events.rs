@@ -1,0 +1,47 @@
+//! The metrics of the event log, summed over its shards.
+
+use std::fmt;
+
+use events::EventLog;
+use events::output::ShardStats;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+
+use super::sources::Encoder;
+
+#[derive(Debug)]
+pub(super) struct EventMetrics(pub(super) EventLog);
+
+impl Collector for EventMetrics {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let (mut to, shards) = (Encoder(encoder), self.0.stats().shards);
+        let sum = |figure: fn(&ShardStats) -> u64| shards.iter().map(figure).sum();
+        to.gauge(
+            "aggregates",
+            "Aggregates that are not deleted.",
+            sum(|it| it.aggregates),
+        )?;
+        to.gauge(
+            "journal_bytes",
+            "Size of the journal.",
+            sum(|it| it.journal_bytes),
+        )?;
+        to.gauge(
+            "index_bytes",
+            "Size of the index.",
+            sum(|it| it.index_bytes),
+        )?;
+        let help = "Estimated bytes that compaction would free.";
+        to.gauge("reclaimable_bytes", help, sum(|it| it.reclaimable_bytes))?;
+        to.gauge("subscribers", "Open watches.", sum(|it| it.subscribers))?;
+        let help = "Shards that need a restart.";
+        to.gauge("failed_shards", help, sum(|it| it.problem.is_some().into()))?;
+        to.counter("changes", "Committed changes.", sum(|it| it.changes))?;
+        to.counter("syncs", "Group commits.", sum(|it| it.syncs))?;
+        to.counter(
+            "cut_off",
+            "Watches ended for being too slow.",
+            sum(|it| it.cut_off),
+        )
+    }
+}
