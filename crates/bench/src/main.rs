@@ -10,6 +10,7 @@ mod clock;
 mod comeback;
 mod compare;
 mod crowd;
+mod events;
 mod floor;
 mod forward;
 mod herd;
@@ -70,6 +71,12 @@ enum Part {
     Comeback,
     /// Fan-out CPU and idle memory against `--baseline`; not run by default.
     Compare,
+    /// Appends to the event log over HTTP, beside Postgres and JetStream.
+    EventsAppend,
+    /// The event log in process, with up to ten million aggregates.
+    EventsEmbedded,
+    /// The time from an append to its notification, with 10,000 watchers.
+    EventsWatch,
     Latency,
     FanOut,
     /// Streams that are held for a back end.
@@ -119,6 +126,10 @@ fn main() -> anyhow::Result<()> {
     match arguments.next().as_deref() {
         Some("blaster") => return blaster::blast(&Parser::parse_from(std::env::args().skip(1))),
         Some("crowd") => return crowd::follow(&Parser::parse_from(std::env::args().skip(1))),
+        Some("events-trial") => {
+            let trial = Parser::parse_from(std::env::args().skip(1));
+            return runtime()?.block_on(events::embedded::run_trial(trial));
+        }
         Some("flock") => {
             let flocking = Parser::parse_from(std::env::args().skip(1));
             return runtime()?.block_on(herd::flock(flocking));
@@ -145,6 +156,14 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
+}
+
+/// Runs a load generator that must not take more than one core from the server.
+fn on_one_thread<T>(load: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    tokio::task::block_in_place(|| {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        builder.enable_all().build()?.block_on(load)
+    })
 }
 
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
@@ -189,6 +208,9 @@ async fn measure(
             let largest = extent.shapes[extent.shapes.len() - 1];
             compare::compare([binary, baseline], largest, progress)?
         }
+        Part::EventsAppend => on_one_thread(events::append::measure(binary, is_quick))?,
+        Part::EventsEmbedded => events::embedded::measure(is_quick)?,
+        Part::EventsWatch => on_one_thread(events::watch::measure(binary, is_quick))?,
         Part::Latency => scenario::latency(binary, extent).await?,
         Part::FanOut => scenario::fan_out(binary, extent, progress).await?,
         Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,

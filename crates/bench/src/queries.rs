@@ -1,6 +1,6 @@
 //! Benchmarks of live queries. `bench/README.md` describes the method of each.
 
-mod fixture;
+pub(crate) mod fixture;
 pub(crate) mod latency;
 pub(crate) mod matcher;
 mod node;

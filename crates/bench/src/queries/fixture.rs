@@ -140,12 +140,12 @@ pub(super) fn series(count: u32) -> String {
     )
 }
 
-pub(super) fn metric(server: &ServerProcess, name: &str) -> anyhow::Result<u32> {
+pub(crate) fn metric(server: &ServerProcess, name: &str) -> anyhow::Result<u32> {
     number_after(&server.admin_get("/metrics")?.1, name)
 }
 
 /// Reads a memory `field` of `/proc/PID/FILE`, in MiB.
-pub(super) fn memory_mib(pid: u32, file: &str, field: &str) -> anyhow::Result<f64> {
+pub(crate) fn memory_mib(pid: u32, file: &str, field: &str) -> anyhow::Result<f64> {
     let text = fs::read_to_string(format!("/proc/{pid}/{file}"))?;
     Ok(f64::from(number_after(&text, field)?) / 1024.0)
 }

@@ -104,6 +104,7 @@ impl Client {
             .into_iter()
             .find_map(Value::as_str)
         {
+            Some("error") if record["code"] == "too-slow" => "error too-slow".into(),
             Some("error") => return format!("error {}", text(&record["code"])),
             Some("gap") => {
                 self.position = cursor.clone().unwrap();

@@ -1,7 +1,7 @@
 //! The contract between sources and transports. Each test runs every source on every transport.
 //!
 //! The client checks all cursors as it reads. The server shares the test's thread, so it runs only
-//! while the test awaits. To add a source, extend `SCOPES` and `Server::publish`.
+//! while the test awaits. To add a source, extend `scopes` and `Server::publish`.
 
 mod client;
 mod server;
@@ -13,7 +13,7 @@ use serde_json::json;
 use web::Limits;
 
 use client::{Client, Transport};
-use server::{RETAINED, SCOPES, Server};
+use server::{PENDING, RETAINED, Server, scopes};
 
 const LAPPED: &str = r#"gaps_total{reason="lapped"}"#;
 
@@ -27,6 +27,20 @@ impl Case {
         Client::subscribe(&self.server, self.transport, token, since)
             .await
             .unwrap()
+    }
+
+    /// True if the source can replay every item, and so never loses one.
+    const fn retains_all(&self) -> bool {
+        self.server.events.is_some()
+    }
+
+    /// Publishes more than a ring holds. `live` receives a gap, or everything from disk.
+    async fn burst(&self, live: &mut Client) {
+        self.server.publish(2 * RETAINED);
+        match self.retains_all() {
+            true => live.items(2 * RETAINED).await,
+            false => assert_eq!(live.next().await, "gap lapped"),
+        }
     }
 
     /// A subscriber that has stopped reading and left its cohort, and one that kept up meanwhile.
@@ -53,7 +67,7 @@ fn cases(configure: fn(&mut Limits)) -> impl Iterator<Item = Case> {
         .into_iter()
         .flat_map(over)
         .filter(|it| (it.name, it.alpn) != ("websocket", Some("h2")))
-        .flat_map(|transport| SCOPES.map(|scope| (scope, transport)))
+        .flat_map(|transport| scopes().map(|scope| (scope, transport)))
         .map(move |(scope, transport)| {
             println!("{scope} on {transport:?}");
             let server = Server::start(scope, transport.alpn.is_some(), limits.clone());
@@ -81,9 +95,8 @@ async fn a_subscriber_resumes_after_its_cursor_and_goes_live() {
 async fn whatever_cannot_be_delivered_is_a_gap_with_its_reason() {
     for case in cases(|_| {}) {
         let mut live = case.subscribe("first", None).await;
-        case.server.publish(2 * RETAINED);
-        assert_eq!(live.next().await, "gap lapped");
-        assert_eq!(case.server.metric(LAPPED), 1);
+        case.burst(&mut live).await;
+        assert_eq!(case.server.metric(LAPPED), u64::from(!case.retains_all()));
         let epoch = live.position.epoch.clone();
         for (since, reason) in [
             (format!("{epoch}:1"), "too-old"),
@@ -92,6 +105,10 @@ async fn whatever_cannot_be_delivered_is_a_gap_with_its_reason() {
             ("nonsense".into(), "malformed"),
         ] {
             let mut client = case.subscribe("first", Some(&since)).await;
+            if reason == "too-old" && case.retains_all() {
+                client.items(live.position.seq.get() as usize - 1).await;
+                continue;
+            }
             assert_eq!(client.next().await, format!("gap {reason}"));
             let series = format!("gaps_total{{reason={reason:?}}}");
             assert_eq!(case.server.metric(&series), 1);
@@ -149,7 +166,7 @@ async fn nothing_is_delivered_without_permission() {
 
 #[tokio::test]
 async fn a_slow_reader_delays_nobody_and_gets_a_gap() {
-    for case in cases(|_| {}) {
+    for case in cases(|_| {}).filter(|case| !case.retains_all()) {
         let (mut slow, mut fast) = case.slow_and_fast().await;
         // The kernel may enlarge its buffers once more, so end with a burst that laps any reader.
         for _ in 0..RETAINED {
@@ -163,6 +180,29 @@ async fn a_slow_reader_delays_nobody_and_gets_a_gap() {
         }
         case.server.publish(1);
         slow.items(1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_slow_reader_of_a_durable_source_is_cut_off_and_resumes_without_loss() {
+    for case in cases(|_| {}).filter(Case::retains_all) {
+        let (mut slow, mut fast) = case.slow_and_fast().await;
+        // The kernel may enlarge its buffers once more, so end with a burst above the limit.
+        for count in [2; RETAINED].into_iter().chain([PENDING + 1]) {
+            case.server.publish(count);
+            fast.items(count).await;
+        }
+        let expected = match case.transport.name {
+            "websocket" => "error too-slow",
+            _ => "closing too-slow",
+        };
+        assert_eq!(slow.after_items().await, expected);
+        let missed = fast.position.seq.get() - slow.position.seq.get();
+        let mut resumed = case
+            .subscribe("first", Some(&slow.position.to_string()))
+            .await;
+        case.server.publish(1);
+        resumed.items(missed as usize + 1).await;
     }
 }
 
@@ -183,8 +223,7 @@ async fn a_reader_that_has_stopped_is_disconnected() {
 async fn a_drain_ends_with_the_position_that_was_delivered() {
     for case in cases(|_| {}) {
         let (mut slow, mut fast) = case.slow_and_fast().await;
-        case.server.publish(2 * RETAINED);
-        assert_eq!(fast.next().await, "gap lapped");
+        case.burst(&mut fast).await;
         case.server.drain.cancel();
         for client in [&mut fast, &mut slow] {
             let mut message = client.after_items().await;

@@ -1,12 +1,13 @@
 //! A server with every source, and a uniform way to publish to each.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use auth::{Authority, Files};
 use channels::{Declaration, Declarations, Payload, Rule};
 use documents::{Change, FileStore, Op};
+use events::{Append, Command, EventLog};
 use feed::Feed;
 use gate::Certificate;
 use prometheus_client::registry::Registry;
@@ -19,10 +20,18 @@ use super::ticker::{Tick, Tickers};
 use crate::world::{token, within};
 
 /// One scope of each source.
-pub(super) const SCOPES: [&str; 4] = ["doc:/a.md", "channel:room", "hold:x", "ticker:x"];
+pub(super) fn scopes() -> [&'static str; 5] {
+    // A notification has no payload, so a long name has to fill the socket buffers.
+    static EVENTS: LazyLock<String> =
+        LazyLock::new(|| format!("events:{0}/{0}/{0}", "x".repeat(255)));
+    ["doc:/a.md", "channel:room", "hold:x", "ticker:x", &EVENTS]
+}
 
 /// How many items each source retains.
 pub(super) const RETAINED: usize = 64;
+
+/// The event log retains everything, and cuts off a subscriber that is further behind than this.
+pub(super) const PENDING: usize = 3 * RETAINED;
 
 pub(super) struct Server {
     pub(super) addr: SocketAddr,
@@ -35,6 +44,7 @@ pub(super) struct Server {
     store: FileStore,
     streams: StreamConfig,
     ticks: Feed<Tick>,
+    pub(super) events: Option<EventLog>,
 }
 
 impl Server {
@@ -67,13 +77,21 @@ impl Server {
             front: None,
             publish: None,
         };
+        let events = scope
+            .strip_prefix("events:")
+            .map(|name| event_log(&dir, name));
         let mut registry = Registry::default();
         let server = WebServer::bind_with(
             config.clone(),
             store.clone(),
             authority.clone(),
             &mut registry,
-            |sources| sources.register("ticker", Arc::new(Tickers(ticks.clone()))),
+            |sources| {
+                sources.register("ticker", Arc::new(Tickers(ticks.clone())));
+                events
+                    .iter()
+                    .for_each(|log| sources.register("events", Arc::new(log.clone())));
+            },
         )
         .unwrap();
         let (addr, drain) = (server.local_addr(), CancellationToken::new());
@@ -90,12 +108,16 @@ impl Server {
             store,
             streams: config.streams,
             ticks,
+            events,
         }
     }
 
-    /// Publishes `count` items of about 4 KiB without yielding to the server. Sequence numbers
-    /// start at 1.
+    /// Publishes `count` large items without yielding to the server. Their sequence numbers are
+    /// consecutive.
     pub(super) fn publish(&self, count: usize) {
+        if let Some((log, name)) = self.events.as_ref().zip(self.scope.strip_prefix("events:")) {
+            return append(log, name, count);
+        }
         for text in vec!["x".repeat(4_096); count] {
             match source::Sources::kind(self.scope) {
                 "doc" => {
@@ -128,6 +150,7 @@ impl Server {
         self.streams.channels.as_ref().unwrap().close();
         self.streams.holds.as_ref().unwrap().close();
         self.ticks.close();
+        self.events.iter().for_each(EventLog::close);
     }
 
     pub(super) fn revoke_first_token(&self) {
@@ -152,6 +175,35 @@ impl Server {
         })
         .await;
     }
+}
+
+/// A log in which `name` exists, so that each further batch is one change.
+fn event_log(dir: &TempDir, name: &str) -> EventLog {
+    let mut config = events::Config::default();
+    config.tuning.pending_changes = PENDING;
+    let log = EventLog::open(dir.path(), &config, Default::default(), &mut |_| {}).unwrap();
+    append(&log, name, 1);
+    log
+}
+
+fn append(log: &EventLog, name: &str, count: usize) {
+    let (key, events) = (
+        name.parse().unwrap(),
+        events::input::events(br#"{"type":"e"}"#).unwrap(),
+    );
+    let appends = vec![
+        Append {
+            key,
+            expect: None,
+            events
+        };
+        count
+    ];
+    log.execute_blocking(Command::Append {
+        appends,
+        idempotency: None,
+    })
+    .unwrap();
 }
 
 fn write_tokens(dir: &TempDir, readers: &[&str]) {

@@ -1,0 +1,153 @@
+//! Concurrent writers, readers and compaction.
+
+use std::sync::Barrier;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use events::{Append, Command, Config, EventLog, IdempotencyKey, ListOptions, ReadOptions};
+use source::{Code, Since};
+
+use crate::support::{Subscriber, append, batch, config, head, open};
+
+/// Runs `run` on `count` threads at once.
+fn race<T: Send>(count: usize, run: impl Fn(usize) -> T + Sync) -> Vec<T> {
+    let (barrier, run) = (&Barrier::new(count), &run);
+    thread::scope(|scope| {
+        let spawn = |number| scope.spawn(move || (barrier.wait(), run(number)).1);
+        let threads: Vec<_> = (0..count).map(spawn).collect();
+        threads.into_iter().map(|it| it.join().unwrap()).collect()
+    })
+}
+
+#[test]
+fn racing_appends_have_one_winner() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), &Config::default());
+    for version in 0..40 {
+        let command = Command::append("1/1/1".parse().unwrap(), Some(version), batch("1"));
+        let results = race(64, |_| log.execute_blocking(command.clone()));
+        assert_eq!(results.iter().flatten().count(), 1);
+        for fault in results.into_iter().filter_map(Result::err) {
+            assert_eq!(fault.members["current_version"], version + 1);
+        }
+    }
+    assert_eq!(head(&log).seq.get(), 41);
+}
+
+#[test]
+fn racing_retries_append_once_and_all_succeed() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), &Config::default());
+    for version in 0..40 {
+        let key = if version % 2 == 0 {
+            format!("client:{version}")
+        } else {
+            format!("key-{version}")
+        };
+        let command = Command::Append {
+            appends: vec![Append {
+                key: "1/1/1".parse().unwrap(),
+                expect: Some(version),
+                events: batch("1"),
+            }],
+            idempotency: Some(IdempotencyKey::new("", &key)),
+        };
+        let results = race(8, |_| log.execute_blocking(command.clone()).unwrap());
+        assert!(
+            results
+                .iter()
+                .all(|it| it.versions[0].version == version + 1)
+        );
+        assert_eq!(results.iter().filter(|it| !it.is_replayed).count(), 1);
+    }
+}
+
+#[test]
+fn a_list_and_a_watch_from_its_cursor_cover_every_aggregate_once() {
+    const COUNT: usize = 600;
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), &config());
+    race(3, |number| {
+        if number == 0 {
+            return (0..COUNT)
+                .for_each(|id| drop(append(&log, &format!("a/b/{id}"), "1").unwrap()));
+        }
+        let options = ListOptions {
+            limit: COUNT,
+            ..Default::default()
+        };
+        loop {
+            let page = log
+                .list(&EventLog::list_scope(&["a", "b"]).unwrap(), &options)
+                .unwrap();
+            if page.items.len() == COUNT {
+                return;
+            }
+            let mut subscriber =
+                Subscriber::open(&log, "a/b;op=write", &Since::After(page.cursor.unwrap()));
+            let next = std::iter::repeat_with(|| subscriber.read().0)
+                .flatten()
+                .next()
+                .unwrap();
+            let name = format!("a/b/{}", page.items.len());
+            assert_eq!(next["name"], name);
+            log.read(&name.parse().unwrap(), &ReadOptions::default())
+                .unwrap();
+        }
+    });
+}
+
+#[test]
+fn reads_stay_correct_while_batches_are_trimmed_and_compacted() {
+    let (dir, is_done) = (tempfile::tempdir().unwrap(), AtomicBool::new(false));
+    let (log, key) = (open(dir.path(), &config()), "a/b/c".parse().unwrap());
+    append(&log, "a/b/c", "1").unwrap();
+    race(3, |number| {
+        while !is_done.load(Ordering::Relaxed) && number > 0 {
+            let page = log
+                .read(
+                    &key,
+                    &ReadOptions {
+                        limit: 100,
+                        ..Default::default()
+                    },
+                )
+                .unwrap();
+            let read = page
+                .batches
+                .iter()
+                .map(|it| it.events[0].data.as_ref().unwrap().to_string());
+            let versions = page.aggregate.floor.unwrap()..=page.aggregate.version.unwrap();
+            assert_eq!(
+                read.collect::<Vec<_>>(),
+                versions.map(|it| it.to_string()).collect::<Vec<_>>()
+            );
+        }
+        for version in (2..200u64).filter(|_| number == 0) {
+            append(&log, "a/b/c", &version.to_string()).unwrap();
+            if version % 20 == 0 {
+                log.execute_blocking(Command::Trim {
+                    key: key.clone(),
+                    expect: None,
+                    keep_from: version - 5,
+                })
+                .unwrap();
+                assert!(log.compact().unwrap() > 0);
+            }
+        }
+        is_done.store(true, Ordering::Relaxed);
+    });
+    let fault = log
+        .read(
+            &key,
+            &ReadOptions {
+                from: Some(3),
+                ..Default::default()
+            },
+        )
+        .unwrap_err();
+    assert_eq!(
+        (fault.code, &fault.members["floor"]),
+        (Code::EventsTrimmed, &175.into())
+    );
+}
