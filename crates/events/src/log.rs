@@ -22,9 +22,6 @@ use crate::store::{
 };
 use crate::worker::Worker;
 
-/// The log's directory within a data directory.
-const DIR: &str = ".tidings/events";
-
 /// An open event log. Clones share it.
 ///
 /// Its methods do not check permissions; see [`policies`](Self::policies). Those that are not
@@ -50,6 +47,9 @@ struct Running {
 }
 
 impl EventLog {
+    /// The log's directory within a data directory.
+    pub const DIR: &str = ".tidings/events";
+
     /// Opens or creates the log in the data directory `root`.
     pub fn open(
         root: &Path,
@@ -69,7 +69,7 @@ impl EventLog {
         recovery: Recovery,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, OpenError> {
-        let dir = Path::new(DIR);
+        let dir = Path::new(Self::DIR);
         Opener::ensure_dir(&*storage, dir.parent().unwrap_or(dir))?;
         Opener::ensure_dir(&*storage, dir)?;
         let mut running = Running {

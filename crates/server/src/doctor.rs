@@ -151,6 +151,10 @@ fn begin_epoch(settings: &Settings) -> anyhow::Result<()> {
     crate::owner::warn_if_different(&settings.data);
     let documents = store.health().documents;
     let head = store.feed().head();
+    if crate::event_log::exists(settings) {
+        let config = settings.events.config()?;
+        crate::event_log::open(&settings.data, &config, events::Recovery::NewEpoch)?.close();
+    }
     store.close()?;
     say!("{data} contains {documents} documents; the current cursor is {head}.");
     say!("Started a new epoch: reconnecting watchers will receive a gap.");

@@ -21,6 +21,10 @@ pub(crate) async fn open_for_server(settings: &Settings) -> anyhow::Result<Optio
         .with_context(|| format!("open {}", settings.data.display()))
 }
 
+pub(crate) fn exists(settings: &Settings) -> bool {
+    settings.data.join(EventLog::DIR).is_dir()
+}
+
 pub(crate) fn open(
     data: &Path,
     config: &Config,

@@ -34,6 +34,8 @@ pub enum Recovery {
     Reindex,
     /// Like `Reindex`, but end a damaged shard just before the damage.
     DiscardDamaged,
+    /// Like `Reindex`, and start an epoch, because the files were rolled back in place.
+    NewEpoch,
 }
 
 /// How far the index of a shard has been rebuilt.
@@ -104,8 +106,10 @@ impl Opener<'_> {
                 "removed an incomplete write from the event log"
             );
         }
+        let may_reuse_numbers =
+            is_cut || opened.is_copy || opened.is_new || self.recovery == Recovery::NewEpoch;
         let epoch = match epochs.current() {
-            Some(epoch) if !(is_cut || opened.is_copy || opened.is_new) => epoch.clone(),
+            Some(epoch) if !may_reuse_numbers => epoch.clone(),
             _ => {
                 epochs.begin(&*storage, &dir, fresh.clone(), opened.log.last())?;
                 fresh

@@ -7,6 +7,7 @@ mod appends;
 mod cli;
 mod database;
 mod doctor;
+mod event_log;
 mod export;
 mod held_memory;
 mod herd;

@@ -14,7 +14,7 @@ use testkit::process::{ServerProcess, wait_for};
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 
-const SECRET: &str = "a secret of the issuer, long enough";
+pub(crate) const SECRET: &str = "a secret of the issuer, long enough";
 
 /// Two rooms: one for whoever has it in the claims, one whose back end decides.
 const CHANNELS: &str = r#"
@@ -34,7 +34,7 @@ pub(crate) fn start(dir: &TempDir, auth: &str) -> ServerProcess {
     ServerProcess::start(TIDINGS, &dir.path().join("data"), &flags)
 }
 
-fn web_token(secret: &str, claims: &Value) -> String {
+pub(crate) fn web_token(secret: &str, claims: &Value) -> String {
     // Only the first one counts; every test of this process may be first.
     let _ = jsonwebtoken::crypto::aws_lc::DEFAULT_PROVIDER.install_default();
     let key = EncodingKey::from_secret(secret.as_bytes()).unwrap();

@@ -63,7 +63,7 @@ pub(super) async fn compact(connection: &Connection) -> Result<(), Failure> {
 pub(super) fn reindex(args: &ReindexArgs) -> Result<(), Failure> {
     let settings = Settings::of_files(&args.files)?;
     let data = &settings.data;
-    if !settings.private_dir().join("events").is_dir() {
+    if !event_log::exists(&settings) {
         let text = format!("{} has no event log", data.display());
         return Err(Failure::no(text).fix("name the server's data directory with --data"));
     }

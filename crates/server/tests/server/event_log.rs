@@ -1,0 +1,253 @@
+//! The event log through the binary, with the Rust client. The guides cover the usual commands.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+use client::http::HttpClient;
+use client::http::events::{
+    AppendOptions, Event, EventLog, Op, Position, ReadOptions, WatchUpdate,
+};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use testkit::process::ServerProcess;
+use tokio::task::JoinSet;
+
+use crate::web_callers::{SECRET, in_an_hour, subscribe, web_token};
+
+const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
+
+fn start(config: &str, flags: &[&str]) -> (ServerProcess, EventLog, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("tidings.toml");
+    fs::write(&file, config).unwrap();
+    let flags = [&["--config", file.to_str().unwrap()], flags].concat();
+    let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &flags);
+    let log = HttpClient::new(server.http_url().parse().unwrap()).events();
+    (server, log, dir)
+}
+
+/// Appends the versions 1 to `count`, and retries each with its key until it is acknowledged.
+async fn write(log: EventLog, id: u64, count: u64) {
+    for version in 1..=count {
+        let (name, events) = (
+            format!("acme/orders/{id}"),
+            [Event::json("noted", &version).unwrap()],
+        );
+        let idempotency_key = Some(format!("writer:{version}"));
+        let options = AppendOptions {
+            expect: Some(version - 1),
+            idempotency_key,
+        };
+        let appended = loop {
+            match log.append(&name, &events, &options).await {
+                Err(error) if error.is_transient() => tokio::task::yield_now().await,
+                result => break result.unwrap(),
+            }
+        };
+        assert_eq!(appended.version, version);
+    }
+}
+
+/// Asserts that `version` is the one after the last of `name`.
+fn advance(versions: &mut BTreeMap<String, u64>, name: &str, version: Option<u64>) {
+    let last = versions.entry(name.to_owned()).or_default();
+    *last += 1;
+    assert_eq!(version, Some(*last), "{name}");
+}
+
+#[tokio::test]
+async fn writers_watches_and_projections_of_four_shards_survive_kills() {
+    const WRITERS: u64 = 8;
+    const VERSIONS: u64 = 100;
+    let (mut server, log, _dir) = start("[events]\nshards = 4", &["--dev"]);
+    let mut watch = log
+        .watch("acme;op=write", Position::default())
+        .await
+        .unwrap();
+    let writers: JoinSet<_> = (0..WRITERS)
+        .map(|id| write(log.clone(), id, VERSIONS))
+        .collect();
+    let (mut watched, mut projected) = (BTreeMap::new(), BTreeMap::new());
+    let (mut checkpoint, mut interruptions) = (String::new(), 0);
+    for quarter in 1..=4 {
+        let goal = WRITERS * VERSIONS * quarter / 4;
+        while watched.values().sum::<u64>() < goal {
+            match watch.next().await.unwrap() {
+                WatchUpdate::Change(change) => advance(&mut watched, &change.name, change.to),
+                WatchUpdate::Interrupted(_) => interruptions += 1,
+                other => assert!(matches!(other, WatchUpdate::Heartbeat), "{other:?}"),
+            }
+        }
+        let mut projection = log.project("acme", checkpoint.parse().unwrap());
+        while projected.values().sum::<u64>() < goal {
+            let step = projection.next().await.unwrap();
+            for entry in &step.entries {
+                advance(&mut projected, &entry.name, entry.version);
+                assert_eq!(
+                    (entry.op, entry.events[0].parse().ok()),
+                    (Op::Write, entry.version)
+                );
+            }
+            checkpoint = step.checkpoint.to_string();
+        }
+        server.kill();
+        server.restart();
+    }
+    writers.join_all().await;
+    assert!(interruptions > 0);
+    assert_eq!((checkpoint.split(',').count(), &watched), (4, &projected));
+    server.assert_quiet(&[]);
+}
+
+#[test]
+fn errors_carry_their_numbers_on_every_transport() {
+    let flags = ["--dev", "--max-requested-latency-ms", "100"];
+    let (server, _, _dir) = start("[events]\nshards = 2", &flags);
+    let error = |method: &str, path: &str, body: &str| {
+        let (status, body) = server.web(method, path, "", body).unwrap();
+        let error = serde_json::from_str::<Value>(&body).unwrap()["error"].take();
+        (status, error["number"].as_u64().unwrap_or(0), error)
+    };
+    for (scope, number) in [
+        ("a/b/1;latency=101ms", 8001),
+        ("a/b/1,2", 9001),
+        ("a/b", 9002),
+    ] {
+        for error in [
+            error("GET", &format!("/v1/watch?scope=events:{scope}"), "")
+                .2
+                .to_string(),
+            subscribe(&server, "", &format!("events:{scope}")),
+        ] {
+            assert!(error.contains(&format!(r#""number":{number}"#)), "{error}");
+            assert_eq!(error.contains(r#""num_shards":2"#), number > 9000);
+        }
+    }
+    let event = r#"{"type":"a"}"#;
+    for _ in 0..3 {
+        assert_eq!(
+            server.web("POST", "/v1/events/a/b/1", "", event).unwrap().0,
+            200
+        );
+    }
+    let (status, number, conflict) = error("POST", "/v1/events/a/b/1?expect=1", event);
+    assert_eq!(
+        (status, number, &conflict["current_version"]),
+        (409, 2003, &json!(3))
+    );
+    assert_eq!(
+        server
+            .web("POST", "/v1/events/a/b/1?trim=2", "", "")
+            .unwrap()
+            .0,
+        200
+    );
+    let (status, number, trimmed) = error("GET", "/v1/events/a/b/1?from=1", "");
+    assert_eq!((status, number, &trimmed["floor"]), (410, 1000, &json!(2)));
+    assert_eq!(
+        server.web("DELETE", "/v1/events/a/b/1", "", "").unwrap().0,
+        200
+    );
+    assert_eq!(error("POST", "/v1/events/a/b/1", event).1, 2006);
+    assert_eq!(error("GET", "/v1/events/a/b/2", "").1, 1001);
+    let guards =
+        json!({ "appends": vec![json!({ "name": "a/b/2", "expect": 0 }); 4_097] }).to_string();
+    let (status, _, oversized) = error("POST", "/v1/events", &guards);
+    assert!(
+        status == 413 && oversized.to_string().contains("4096"),
+        "{oversized}"
+    );
+    server.assert_quiet(&[]);
+}
+
+#[tokio::test]
+async fn the_subscriber_limit_is_per_shard() {
+    let (_server, log, _dir) = start(
+        "[events]\nshards = 2",
+        &["--dev", "--max-watch-subscribers", "1"],
+    );
+    let watch = |scope| log.watch(scope, Position::default());
+    let _open = [watch("a/b/0").await.unwrap(), watch("a/b/1").await.unwrap()];
+    assert_eq!(
+        watch("a/b/2").await.unwrap_err().integer("number"),
+        Some(8005)
+    );
+}
+
+#[test]
+fn every_route_needs_permission_outside_dev_mode() {
+    let policy = "claims.org == params.org";
+    let config = format!(
+        "[auth]\njwt_secret = {SECRET:?}\n[events.policy]\nread = {policy:?}\nappend = {policy:?}"
+    );
+    let (server, _, _dir) = start(&config, &[]);
+    let user = |org| web_token(SECRET, &json!({ "org": org, "exp": in_an_hour() }));
+    let batch = r#"[{"type":"a"}]"#;
+    let atomic = |other| {
+        format!(
+            r#"{{"appends":[{{"name":"acme/b/1","events":{batch}}},{{"name":"{other}/b/2","expect":0}}]}}"#
+        )
+    };
+    for (method, path, body, status) in [
+        ("POST", "events/acme/b/1", batch, 200),
+        ("POST", "events", &atomic("acme"), 200),
+        ("POST", "events", &atomic("third"), 403),
+        ("GET", "events/acme/b/1", "", 200),
+        ("GET", "events/acme/b", "", 200),
+        ("GET", "events/acme", "", 200),
+        ("GET", "events", "", 403),
+        ("GET", "event-log?scope=events:acme", "", 200),
+        ("GET", "event-log", "", 403),
+        ("HEAD", "watch?scope=events:acme", "", 200),
+        (
+            "HEAD",
+            "watch?scope=events:acme&scope=events:third",
+            "",
+            403,
+        ),
+        ("POST", "events/acme/b/1?trim=1", "", 403),
+        ("DELETE", "events/acme/b/1", "", 403),
+        ("GET", "event-log/stats", "", 403),
+        ("POST", "event-log/compact", "", 403),
+    ] {
+        let send = |token: &str| {
+            server
+                .web(method, &format!("/v1/{path}"), token, body)
+                .unwrap()
+                .0
+        };
+        let statuses = [send(""), send(&user("other")), send(&user("acme"))];
+        assert_eq!(statuses, [401, 403, status], "{method} {path}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_epoch_after_a_rollback_rejects_the_cursors_that_were_lost() {
+    let (mut server, log, dir) = start("", &["--dev"]);
+    let (events, options) = (
+        [Event::binary("scanned", &[0, 255])],
+        AppendOptions::default(),
+    );
+    let kept = log.append("a/b/c", &events, &options).await.unwrap().cursor;
+    assert!(server.stop().success());
+    let mut doctor = Command::new(TIDINGS);
+    doctor
+        .args(["doctor", "--new-epoch", "--data", "data"])
+        .current_dir(&dir);
+    assert!(doctor.output().unwrap().status.success());
+    server.restart();
+    let log = HttpClient::new(server.http_url().parse().unwrap()).events();
+    let mut lost = log.append("a/b/c", &events, &options).await.unwrap().cursor;
+    lost.epoch = kept.epoch.clone();
+    let mut watch = log.watch("*", kept.into()).await.unwrap();
+    assert!(matches!(watch.next().await.unwrap(), WatchUpdate::Change(it) if it.from == Some(2)));
+    let mut watch = log.watch("*", lost.clone().into()).await.unwrap();
+    assert!(
+        matches!(watch.next().await.unwrap(), WatchUpdate::Gap { reason, .. } if reason == "epoch")
+    );
+    let error = log.project("*", lost.into()).next().await.unwrap_err();
+    assert_eq!(error.code(), Some("cursor-invalid"));
+    let page = log.read("a/b/c", &ReadOptions::default()).await.unwrap();
+    assert_eq!(page.batches[0].events[0].bytes(), Some(vec![0, 255]));
+}
