@@ -1,0 +1,168 @@
+"""The exceptions that the client raises."""
+
+from dataclasses import dataclass
+from typing import Any
+
+
+class TidingsError(Exception):
+    """The base class of this package's exceptions."""
+
+    @property
+    def is_transient(self) -> bool:
+        """True if the same call may succeed later."""
+        return False
+
+
+class ConnectionFailed(TidingsError):
+    """No complete response arrived, or a stream ended. A write may have been applied."""
+
+    @property
+    def is_transient(self) -> bool:
+        return True
+
+
+class AggregateRecreated(TidingsError):
+    """The aggregate was deleted and created again between two pages of a read."""
+
+
+class ApiError(TidingsError):
+    """An error response. `members` is its whole `error` object.
+
+    `code` is empty if the response came from something else, such as a reverse proxy.
+    """
+
+    def __init__(self, status: int, members: dict[str, Any]) -> None:
+        super().__init__(status, members)
+        self.status = status
+        self.members = members
+        self.code: str = members.get("code", "")
+        self.number: int | None = members.get("number")
+
+    @property
+    def is_transient(self) -> bool:
+        return self.code != "log-damaged" and (self.status == 429 or self.status >= 500)
+
+    def __str__(self) -> str:
+        parts = (self.code, self.members.get("message"), self.members.get("detail"))
+        fix = f" ({self.members['fix']})" if self.members.get("fix") else ""
+        return f"HTTP {self.status} {': '.join(filter(None, parts))}{fix}"
+
+
+class NotFound(ApiError):
+    """The aggregate or the route does not exist."""
+
+
+class NotPermitted(ApiError):
+    """The token is missing, is invalid, or lacks the permission."""
+
+
+@dataclass(frozen=True, slots=True)
+class Conflict:
+    """An aggregate that was not at the expected version."""
+
+    name: str
+    expected: int
+    current_version: int
+    deleted: bool
+
+
+class VersionConflict(ApiError):
+    """An expected version did not match, and nothing was written."""
+
+    @property
+    def current_version(self) -> int:
+        """The version of the first of `conflicts`, or 0 if it does not exist."""
+        return int(self.members["current_version"])
+
+    @property
+    def conflicts(self) -> list[Conflict]:
+        """Every aggregate that did not match, ordered by name."""
+        return [
+            Conflict(it["name"], it["expected"], it["current_version"], it.get("deleted", False))
+            for it in self.members["conflicts"]
+        ]
+
+
+class EventsTrimmed(ApiError):
+    """The read starts at a version that was trimmed."""
+
+    @property
+    def floor(self) -> int:
+        """The lowest readable version."""
+        return int(self.members["floor"])
+
+
+class AggregateDeleted(ApiError):
+    """The aggregate was deleted."""
+
+    @property
+    def incarnation(self) -> int:
+        """The incarnation that was deleted."""
+        return int(self.members["incarnation"])
+
+    @property
+    def version(self) -> int:
+        """Its last version."""
+        return int(self.members["version"])
+
+    @property
+    def recreate(self) -> bool:
+        """True if an append can create it again."""
+        return bool(self.members["recreate"])
+
+
+class IdempotencyKeyReused(ApiError):
+    """The idempotency key was already used with other events."""
+
+
+class IdempotencyKeySuperseded(ApiError):
+    """A key of the form `CLIENT:SEQUENCE` arrived after a higher one."""
+
+    @property
+    def sequence(self) -> int:
+        """The client's highest sequence number."""
+        return int(self.members["sequence"])
+
+
+class MultipleShards(ApiError):
+    """The request must select exactly one shard, and does not."""
+
+    @property
+    def num_shards(self) -> int:
+        """The number of shards in the log."""
+        return int(self.members["num_shards"])
+
+
+class CursorInvalid(ApiError):
+    """The cursor is not a position in this shard."""
+
+    @property
+    def reason(self) -> str:
+        """`epoch` or `ahead`."""
+        return str(self.members["reason"])
+
+    @property
+    def head(self) -> str:
+        """The shard's newest cursor."""
+        return str(self.members["head"])
+
+
+_CLASSES: dict[str, type[ApiError]] = {
+    "aggregate-deleted": AggregateDeleted,
+    "cursor-invalid": CursorInvalid,
+    "events-trimmed": EventsTrimmed,
+    "idempotency-key-reused": IdempotencyKeyReused,
+    "idempotency-key-superseded": IdempotencyKeySuperseded,
+    "multiple-shards": MultipleShards,
+    "no-tokens": NotPermitted,
+    "not-found": NotFound,
+    "not-permitted": NotPermitted,
+    "shard-required": MultipleShards,
+    "unauthorized": NotPermitted,
+    "version-conflict": VersionConflict,
+}
+
+
+def api_error(status: int, members: dict[str, Any]) -> ApiError:
+    """Returns the most specific exception for an error response."""
+    return _CLASSES.get(members.get("code", ""), ApiError)(status, members)

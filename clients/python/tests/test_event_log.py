@@ -1,0 +1,112 @@
+"""Appending, reading, listing, trimming and deleting."""
+
+import pickle
+
+import pytest
+import tidings
+from tidings import Append, Client, Conflict, Event
+
+EVENT = Event("tick")
+
+
+@pytest.fixture
+def log(server):
+    return server.client.events
+
+
+def versions(batches):
+    return [batch.version for batch in batches]
+
+
+@pytest.mark.parametrize("id", [str(2**64), str(2**128 - 1), "0", "@007", "a b?c#d%2F+é\u2028"])
+def test_names_and_payloads_round_trip(log, id):
+    name = f"names/things/{id}"
+    events = [
+        Event("json", {"big": 2**100, "text": "é\n"}, meta={"by": 1}, time="2026-01-31T12:00:00Z"),
+        Event("bytes", bytes(range(256))),
+        Event("empty", b""),
+        Event("false", False),
+        Event("null"),
+    ]
+    with log.watch(f"{name};op=write") as watch:
+        appended = log.append(name, events, expect=0)
+        assert next(watch).name == name
+    [batch] = log.read(name)
+    assert (batch.version, batch.cursor, batch.events) == (1, appended.cursor, events)
+    assert [entry.events for entry in log.read_log(name).entries] == [events]
+    assert name in [item.name for item in log.list("names/things")]
+
+
+@pytest.mark.parametrize("name", ["a/b", "a/b/c/d", "a//c", "a/b/..", "a/./c"])
+def test_a_name_cannot_select_another_route(log, name):
+    with pytest.raises(ValueError):
+        log.delete(name)
+
+
+def test_a_failed_guard_rejects_the_whole_append(log):
+    log.append("guard/customers/7", [EVENT])
+    order = Append("guard/orders/1", [EVENT], expect=0)
+    with pytest.raises(tidings.VersionConflict) as raised:
+        log.append_atomically([order, Append("guard/customers/7", expect=5)])
+    error = pickle.loads(pickle.dumps(raised.value))
+    assert (error.code, error.number, error.current_version) == ("version-conflict", 2003, 1)
+    assert error.conflicts == [Conflict("guard/customers/7", 5, 1, False)]
+    with pytest.raises(tidings.NotFound):
+        log.read_page("guard/orders/1")
+    result = log.append_atomically([order, Append("guard/customers/7", expect=1)])
+    assert versions(result.appends) == [1]
+
+
+def test_idempotency_keys(log):
+    first = log.append("keys/a/1", [EVENT], expect=0, idempotency_key="me:5")
+    again = log.append("keys/a/1", [EVENT], expect=0, idempotency_key="me:5")
+    assert (first.replayed, again.replayed, again.cursor) == (False, True, first.cursor)
+    with pytest.raises(tidings.IdempotencyKeyReused):
+        log.append("keys/a/1", [Event("other")], idempotency_key="me:5")
+    with pytest.raises(tidings.IdempotencyKeySuperseded) as raised:
+        log.append("keys/a/1", [EVENT], idempotency_key="me:4")
+    assert raised.value.sequence == 5
+
+
+def test_reads_and_lists_continue_across_pages(log):
+    name = "pages/long/1"
+    log.append_atomically(Append(name, [Event("odd" if n % 2 else "even")]) for n in range(1, 2501))
+    assert versions(log.read(name)) == list(range(1, 2501))
+    assert versions(log.read(name, backwards=True, limit=1200)) == list(range(2500, 1300, -1))
+    assert versions(log.read(name, from_version=4, to_version=9, types=["odd"])) == [5, 7, 9]
+    names = [f"pages/many/n{n:04}" for n in range(1500)]
+    log.append_atomically(Append(it, [EVENT]) for it in names)
+    assert [item.name for item in log.list("pages/many")] == names
+
+    batches = log.read(name)
+    next(batches)
+    log.delete(name, recreate=True)
+    log.append(name, [EVENT])
+    with pytest.raises(tidings.AggregateRecreated):
+        list(batches)
+
+
+def test_trim_and_delete(log):
+    name = "trim/a/1"
+    log.append_atomically([Append(name, [EVENT])] * 3)
+    log.trim(name, 3, expect=3)
+    with pytest.raises(tidings.EventsTrimmed) as trimmed:
+        log.read_page(name, from_version=1)
+    assert trimmed.value.floor == 3
+    log.delete(name, continue_versions=True)
+    appended = log.append(name, [EVENT], expect=0)
+    assert (appended.incarnation, appended.version) == (2, 4)
+    log.delete(name)
+    with pytest.raises(tidings.AggregateDeleted) as deleted:
+        log.append(name, [EVENT])
+    assert (deleted.value.version, deleted.value.recreate) == (4, False)
+    assert [item.deleted for item in log.list("trim/a", deleted=True)] == [True]
+
+
+def test_url_and_token_default_to_the_environment(server, monkeypatch):
+    monkeypatch.setenv("TIDINGS_URL", server.url)
+    monkeypatch.setenv("TIDINGS_TOKEN", server.token)
+    with Client() as client:
+        assert client.events.append("env/a/1", [EVENT]).version == 1
+    with Client(token="") as client, pytest.raises(tidings.NotPermitted):
+        client.events.watch("env")

@@ -1,0 +1,73 @@
+"""Publishing to channels and to held streams."""
+
+import json
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from threading import Thread
+
+import httpx
+import pytest
+import tidings
+
+CHANNEL = """
+[channels.room]
+params = { id = "int" }
+policy = "true"
+events = ["message"]
+history = 10
+"""
+
+PROXY = """
+[proxy]
+listen = "127.0.0.1:0"
+to = ["http://127.0.0.1:{port}"]
+
+[holds]
+publish_listen = "off"
+"""
+
+
+class HoldingView(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("M0-Hold", "stream")
+        self.send_header("M0-Channel", "news")
+        self.send_header("Tidings-Session", 'user="42"')
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+
+@pytest.fixture
+def backend_port():
+    with ThreadingHTTPServer(("127.0.0.1", 0), HoldingView) as backend:
+        Thread(target=backend.serve_forever, args=(0.01,)).start()
+        yield backend.server_port
+        backend.shutdown()
+
+
+def test_publish_on_a_channel(start_server):
+    server = start_server(CHANNEL)
+    url = f"{server.url}/v1/watch?scope=channel:room%3Fid%3D42"
+    with httpx.stream("GET", url, headers={"Accept": "application/x-ndjson"}) as response:
+        cursor = server.client.publish("room", "message", {"text": "é"}, params={"id": 42})
+        event = next(it for it in map(json.loads, response.iter_lines()) if "event" in it)
+    assert (event["data"], event["cursor"]) == ({"text": "é"}, cursor)
+    with pytest.raises(tidings.ApiError, match="undeclared-event"):
+        server.client.publish("room", "typing", params={"id": 42})
+
+
+def test_publish_to_held_streams_and_end_them(start_server, backend_port):
+    server = start_server(PROXY.format(port=backend_port))
+    client = server.client
+    with pytest.raises(tidings.ApiError, match="nobody-listens"):
+        client.publish_hold("news", "unheard", must_reach=True)
+    since = client.hold_position("news")
+    client.publish_hold("news", "early")
+    with httpx.stream("GET", server.listener("(?i:proxy)"), params={"since": since}) as response:
+        client.end_holds("news", {"user": 7})
+        published = client.publish_hold("other", {"n": 1}, event="tick", id="a", also=["news"])
+        assert (published.receivers, published.repeated) == (1, False)
+        assert client.publish_hold("other", {"n": 1}, id="a", also=["news"]).repeated
+        client.end_holds("news", {"user": 42})
+        lines = list(response.iter_lines())
+    assert [it for it in lines if it.startswith("data: ")] == ["data: early", 'data: {"n":1}']
+    assert {"event: tick", f"id: {published.id}"} <= set(lines)
