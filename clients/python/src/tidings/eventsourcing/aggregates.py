@@ -1,0 +1,100 @@
+"""Records each stored event as one batch of its aggregate.
+
+Batch versions start at 1, and originator versions at 0 or 1. The difference is the aggregate's
+*offset*. It never changes, so it is cached, and an insert can then compute the expected version
+that makes the server reject a duplicate.
+"""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+from uuid import UUID
+
+from eventsourcing.application import LRUCache
+from eventsourcing.persistence import AggregateRecorder, IntegrityError, StoredEvent
+
+from ..messages import Append
+from .encoding import to_event, to_stored_event
+from .store import Plan, Store
+
+_OFFSETS_MAX = 10_000
+
+
+class TidingsAggregateRecorder(AggregateRecorder):
+    """Stores events with consecutive versions in `ORG/PURPOSE/ID`."""
+
+    def __init__(self, store: Store, purpose: str = "events") -> None:
+        self.store = store
+        self._purpose = purpose
+        self._offsets: LRUCache[str, int] = LRUCache(_OFFSETS_MAX)
+
+    def insert_events(
+        self, stored_events: Sequence[StoredEvent], **kwargs: Any
+    ) -> Sequence[int] | None:
+        self._insert(stored_events)
+        return None
+
+    def select_events(
+        self,
+        originator_id: UUID | str,
+        *,
+        gt: int | None = None,
+        lte: int | None = None,
+        desc: bool = False,
+        limit: int | None = None,
+    ) -> Sequence[StoredEvent]:
+        name = self.store.name(self._purpose, originator_id)
+        # These bounds hold for either offset, at the cost of one extra batch.
+        low = 1 if gt is None else max(gt + 1, 1)
+        high = None if lte is None else max(lte + 1, 1)
+        first, last = (high, low) if desc else (low, high)
+        extra_limit = None if limit is None else limit + 1
+        batches = self.store.read(name, first, last, backwards=desc, limit=extra_limit)
+        events = [to_stored_event(batch.events[0]) for batch in batches]
+        if events:
+            self._offsets.put(name, batches[0].version - events[0].originator_version)
+        return [
+            event
+            for event in events
+            if (gt is None or event.originator_version > gt)
+            and (lte is None or event.originator_version <= lte)
+        ][:limit]
+
+    def _insert(
+        self, stored_events: Sequence[StoredEvent], more: Plan = lambda _: []
+    ) -> list[tuple[int, int]]:
+        """Inserts the events, followed by the entries of `more`."""
+        names = [self.store.name(self._purpose, it.originator_id) for it in stored_events]
+        plan = partial(self._plan, names, stored_events)
+        results = self.store.insert(lambda conflicted: plan(conflicted) + more(conflicted))
+        for name, event, (version, _) in zip(names, stored_events, results, strict=False):
+            self._offsets.put(name, version - event.originator_version)
+        return results
+
+    def _plan(
+        self, names: list[str], stored_events: Sequence[StoredEvent], conflicted: Collection[str]
+    ) -> list[Append]:
+        offsets: dict[str, int] = {}
+        appends = []
+        for name, event in zip(names, stored_events, strict=True):
+            version = event.originator_version
+            if name not in offsets:
+                offsets[name] = self._offset(name, version, name in conflicted)
+            if (expect := version + offsets[name] - 1) < 0:
+                raise IntegrityError(f"version {version} precedes the first version of {name}")
+            appends.append(Append(name, [to_event(event)], expect))
+        return appends
+
+    def _offset(self, name: str, version: int, has_conflicted: bool) -> int:
+        with suppress(KeyError):
+            return self._offsets.get(name)
+        # Versions 0 and 1 usually begin an aggregate. If not, expecting 0 fails harmlessly.
+        if version > 1 or has_conflicted:
+            for batch in self.store.read(name, backwards=True, limit=1):
+                offset = batch.version - to_stored_event(batch.events[0]).originator_version
+                self._offsets.put(name, offset)
+                return offset
+        if version not in (0, 1):
+            raise IntegrityError(f"the first version of {name} must be 0 or 1, found {version}")
+        return 1 - version
