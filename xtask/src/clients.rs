@@ -11,9 +11,10 @@ use crate::steps::{is_there, root, run, target};
 
 const JS_DIR: &str = "clients/js";
 const PYTHON_DIR: &str = "crates/server/tests/python";
+const PYTHON_CLIENT_DIR: &str = "clients/python";
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
-/// Runs Biome, tsc and ruff.
+/// Runs Biome, tsc, ruff and mypy.
 pub(crate) fn lint() -> anyhow::Result<()> {
     if install_js()? {
         run(npm(&["run", "lint"]))?;
@@ -21,20 +22,26 @@ pub(crate) fn lint() -> anyhow::Result<()> {
     if install_python()? {
         run(python(&["ruff", "check", "--no-cache"]))?;
         run(python(&["ruff", "format", "--check", "--no-cache"]))?;
+        let mut mypy = python(&["mypy", "--cache-dir"]);
+        mypy.arg(target().join("mypy"))
+            .current_dir(root().join(PYTHON_CLIENT_DIR));
+        run(mypy)?;
     }
     Ok(())
 }
 
-/// Runs both suites against the debug build, which must be up to date.
+/// Runs the suites against the debug build, which must be up to date.
 pub(crate) fn test() -> anyhow::Result<()> {
     install_chromium()?;
     if install_js()? {
         run_suite(npm(&["test"]))?;
     }
     if install_python()? {
-        let mut pytest = python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
-        pytest.current_dir(root().join(PYTHON_DIR));
-        run_suite(pytest)?;
+        for dir in [PYTHON_DIR, PYTHON_CLIENT_DIR] {
+            let mut pytest = python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
+            pytest.current_dir(root().join(dir));
+            run_suite(pytest)?;
+        }
     }
     Ok(())
 }
