@@ -10,12 +10,18 @@ import { errorOf } from "./subscription.js";
 const RETRIES_MAX = 6;
 const TIMEOUT_MS = 30_000;
 
-/** Sends a request that is safe to repeat. Rejects with the reason of `signal` when it aborts. */
+export type Requester = Pick<Link, "clock" | "random" | "request">;
+
+/**
+ * Sends a request, which must be safe to repeat unless `retriesMax` is 0. Rejects with the reason
+ * of `signal` when it aborts.
+ */
 export async function request<T>(
-  link: Link,
+  link: Requester,
   path: string,
   signal: AbortSignal,
   init?: RequestInit,
+  retriesMax = RETRIES_MAX,
 ): Promise<T> {
   for (let failures = 0; ; failures++) {
     signal.throwIfAborted();
@@ -40,13 +46,18 @@ export async function request<T>(
       cancel();
     }
     signal.throwIfAborted();
-    if (!error.retry || failures === RETRIES_MAX) throw error;
+    if (!error.retry || failures === retriesMax) throw error;
     await new Promise<void>((resolve) => after(link, delayMs, signal, resolve));
   }
 }
 
 /** Calls `run` after the delay or when `signal` aborts. Returns a function that cancels both. */
-function after(link: Link, delayMs: number, signal: AbortSignal, run: () => void): () => void {
+export function after(
+  link: Requester,
+  delayMs: number,
+  signal: AbortSignal,
+  run: () => void,
+): () => void {
   const fire = () => {
     cancel();
     run();

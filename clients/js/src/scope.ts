@@ -103,7 +103,7 @@ function nameOf(pair: string): string {
   return pair.split("=", 1)[0] ?? pair;
 }
 
-function encode(text: string): string {
+export function encode(text: string): string {
   try {
     return encodeURIComponent(text);
   } catch (cause) {

@@ -64,6 +64,9 @@ export class Watch implements AsyncIterable<Notice> {
     this.#host = host;
     const list = [...new Set((typeof scopes === "string" ? [scopes] : scopes).map(canonical))];
     if (list.length === 0) throw new TidingsError("bad-request", "the scope list is empty");
+    if (list.some((scope) => scope.startsWith("events:"))) {
+      throw new TidingsError("bad-request", "watch events: scopes with @tidings/client/events");
+    }
     const minGapMs = checked("minGapMs", options.minGapMs ?? 0);
     const take: Take = (follower, notices) => this.#take(follower, notices);
     this.#followers = list.map((scope) => {

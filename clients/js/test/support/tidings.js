@@ -55,6 +55,11 @@ export class Tidings {
     return process.env.TIDINGS_BIN !== undefined;
   }
 
+  /** The data directory. */
+  get data() {
+    return join(this.#folder, "data");
+  }
+
   /** Runs `schema`, if given, on the configured database first. */
   async start(schema) {
     if (!this.isOwn) return this;

@@ -1,0 +1,323 @@
+/** The event log's client, against a server with four shards. Aggregate N is on shard N % 4. */
+
+import assert from "node:assert/strict";
+import { cp, rename, rm } from "node:fs/promises";
+import { test } from "node:test";
+
+import { connect } from "@tidings/client";
+import { connectEventLog } from "@tidings/client/events";
+import { WebSocket } from "ws";
+
+import { FakeClock, until } from "./support/clock.js";
+import { noBinary as skip, Tidings } from "./support/tidings.js";
+
+const TRANSPORTS = ["socket", "sse"];
+const EVENTS = [{ type: "counted" }];
+
+async function start(t) {
+  const server = await new Tidings("[events]\nshards = 4\n").start();
+  const controller = new AbortController();
+  t.after(() => {
+    controller.abort();
+    return server.stop();
+  });
+  const open = (options) => connectEventLog({ url: server.url, WebSocket, ...options });
+  return { server, open, log: open(), signal: controller.signal };
+}
+
+async function collect(iterable, items = []) {
+  for await (const item of iterable) items.push(item);
+  return items;
+}
+
+/** Reads in the background. `done` resolves with the error that ended the iteration, if any. */
+function follow(iterable) {
+  const items = [];
+  const done = collect(iterable, items).then(
+    () => undefined,
+    (error) => error,
+  );
+  return { items, done, of: (kind) => items.filter((item) => item.kind === kind) };
+}
+
+async function rejection(promise) {
+  const { code, number, members } = await promise.then(assert.fail, (error) => error);
+  return [code, number, members];
+}
+
+const cursorsOf = (items) => items.map(({ cursor }) => cursor).sort();
+const entriesOf = (steps) => steps.flatMap(({ entries }) => entries);
+
+test("names, payloads and pages make the round trip", { skip }, async (t) => {
+  const { log } = await start(t);
+  const ids = [0n, 1n, 2n ** 64n, 2n ** 128n - 1n, "é ?#%+&"];
+  const names = ids.map((id) => `acme/ids/${id}`);
+  const bytes = Uint8Array.from({ length: 200_000 }, (_, index) => index * 7).subarray(3);
+  const events = [
+    { type: "json", data: { snake_case: ["😀", null] }, meta: { by: "ada" } },
+    { type: "a&b", data: bytes },
+    { type: "empty", data: new Uint8Array() },
+  ];
+  for (const name of names) {
+    await log.append(name, events, { expect: 0 });
+    assert.deepEqual((await log.read(name)).batches[0].events, events);
+    const { entries } = await log.readLog(name);
+    assert.deepEqual([entries[0].name, entries[0].events], [name, events]);
+  }
+  const listed = await collect(log.listAll("acme/ids", { limit: 2 }));
+  assert.deepEqual(
+    listed.map(({ name }) => name),
+    names.toSorted(),
+  );
+  assert.deepEqual((await log.list()).items, [{ name: "acme" }]);
+
+  for (const type of ["b", "a&b", "b", "b"]) await log.append(names[0], [{ type }]);
+  const versions = async (options) =>
+    (await collect(log.readAll(names[0], { limit: 2, ...options }))).map((it) => it.version);
+  assert.deepEqual(await versions({}), [1, 2, 3, 4, 5]);
+  assert.deepEqual(await versions({ backwards: true, to: 2 }), [5, 4, 3, 2]);
+  assert.deepEqual(await versions({ types: ["a&b"] }), [1, 3]);
+
+  const reading = log.readAll(names[0], { limit: 1 });
+  await reading.next();
+  await log.delete(names[0], { recreate: "restart" });
+  assert.equal((await log.append(names[0], EVENTS)).version, 1);
+  await assert.rejects(reading.next(), { code: "aggregate-recreated" });
+});
+
+test("rejections carry their number and members", { skip }, async (t) => {
+  const { log } = await start(t);
+  const [name, guarded] = ["a/b/0", "a/b/4"];
+  const appendBoth = (expect) =>
+    log.appendAtomically([
+      { name, events: EVENTS },
+      { name: guarded, expect },
+    ]);
+  assert.equal((await appendBoth(0)).appends.length, 1);
+  const conflicts = [{ name: guarded, expected: 3, currentVersion: 0 }];
+  assert.deepEqual(await rejection(appendBoth(3)), [
+    "version-conflict",
+    2003,
+    { currentVersion: 0, conflicts },
+  ]);
+  await log.append(name, EVENTS, { expect: 1 });
+  await log.trim(name, 2, { expect: 2 });
+  assert.deepEqual(await rejection(log.read(name, { from: 1 })), [
+    "events-trimmed",
+    1000,
+    { floor: 2 },
+  ]);
+  await log.delete(name, { recreate: "continue" });
+  assert.equal((await log.append(name, EVENTS)).version, 3);
+  await log.delete(name);
+  const deleted = { incarnation: 2, version: 3, recreate: false };
+  assert.deepEqual(await rejection(log.append(name, EVENTS)), ["aggregate-deleted", 2006, deleted]);
+  assert.deepEqual(await rejection(log.watch("a;latency=9s")), [
+    "latency-too-high",
+    8001,
+    { maxLatencyMs: 2000 },
+  ]);
+
+  for (const call of [
+    () => log.delete("a/b/.."),
+    () => log.append("a/b", EVENTS),
+    () => log.append(guarded, EVENTS, { idempotencyKey: "" }),
+    () => appendBoth(Number.NaN),
+    () => log.watch("a", { since: "e:1,e:2" }),
+    () => log.project("a", { checkpoint: "e:1" }).next(),
+  ]) {
+    await assert.rejects(call, { code: "bad-request" }, String(call));
+  }
+});
+
+test("after a lost response, only an append with a key is sent again", { skip }, async (t) => {
+  const { log, open } = await start(t);
+  let isLost;
+  const lossy = open({
+    async fetch(...request) {
+      const response = await fetch(...request);
+      isLost = !isLost;
+      if (isLost) throw new TypeError("connection reset");
+      return response;
+    },
+  });
+  assert.equal((await lossy.append("a/b/1", EVENTS, { idempotencyKey: "me:1" })).replayed, true);
+  await assert.rejects(lossy.append("a/b/1", EVENTS), { code: "connection-lost" });
+  assert.equal((await log.read("a/b/1")).version, 2);
+});
+
+test("watches and projections of four shards survive two crashes", { skip }, async (t) => {
+  const { server, log, open, signal } = await start(t);
+  const written = [];
+  async function write() {
+    for (const id of [0, 1, 2, 3]) {
+      const batches = [id, id + 4, id + 8].map((it) => ({ name: `a/b/${it}`, events: EVENTS }));
+      written.push(...(await log.appendAtomically(batches)).appends);
+    }
+  }
+  const { position: since } = await log.list("a/b");
+  await write();
+  const stop = new AbortController();
+  const followers = [];
+  for (const transport of TRANSPORTS) {
+    const client = open({ transport });
+    const watch = await client.watch("a;op=write", { since, signal });
+    const steps = follow(
+      client.project("a", { limit: 2, signal: AbortSignal.any([signal, stop.signal]) }),
+    );
+    followers.push({ watch, notices: follow(watch), steps });
+  }
+  const caughtUp = () =>
+    until(() =>
+      followers.every(
+        ({ notices, steps }) =>
+          notices.of("change").length >= written.length &&
+          entriesOf(steps.items).length >= written.length,
+      ),
+    );
+  await caughtUp();
+  for (let crash = 0; crash < 2; crash++) {
+    await write();
+    const before = followers.map(({ notices }) => notices.of("interrupted").length);
+    await server.kill();
+    await until(() =>
+      followers.every(({ notices }, at) => notices.of("interrupted").length > before[at]),
+    );
+    await server.restart();
+    await write();
+    await caughtUp();
+  }
+
+  stop.abort();
+  const { position } = await log.list("a/b");
+  for (const { watch, notices, steps } of followers) {
+    watch.close();
+    assert.deepEqual([await notices.done, await steps.done], [undefined, undefined]);
+    assert.deepEqual(cursorsOf(notices.of("change")), cursorsOf(written));
+    assert.deepEqual(cursorsOf(entriesOf(steps.items)), cursorsOf(written));
+    assert.ok(steps.items.every(({ entries }) => entries.length % 3 === 0));
+    assert.deepEqual([watch.position, steps.items.at(-1).checkpoint], [position, position]);
+  }
+});
+
+for (const transport of TRANSPORTS) {
+  test(`an unread watch disconnects, and loses nothing (${transport})`, { skip }, async (t) => {
+    const { server, log, open, signal } = await start(t);
+    const watch = await open({ transport }).watch("a;op=write", { queueLengthMax: 10, signal });
+    const acknowledged = watch.position;
+    const written = [];
+    for (let id = 0; id < 40; id++) written.push(await log.append(`a/b/${id}`, EVENTS));
+    await until(async () => {
+      const { shards } = await (await fetch(`${server.url}/v1/event-log/stats`)).json();
+      return shards.every(({ subscribers }) => subscribers === 0);
+    });
+    assert.equal(watch.position, acknowledged);
+
+    const changes = [];
+    async function readUntil(source, count) {
+      for await (const notice of source) {
+        if (notice.kind === "change" && changes.push(notice) === count) break;
+      }
+    }
+    await readUntil(watch, 25);
+    await readUntil(await log.watch("a;op=write", { since: watch.position, signal }), 40);
+    assert.deepEqual(cursorsOf(changes), cursorsOf(written));
+  });
+}
+
+test("a permanent failure of one shard ends the whole watch", { skip }, async (t) => {
+  const { open, signal } = await start(t);
+  const [cut, streams] = [new AbortController(), []];
+  const log = open({
+    transport: "sse",
+    async fetch(url, init) {
+      streams.push(init.signal);
+      if (!url.searchParams.get("scope").endsWith("shard=2")) return fetch(url, init);
+      const error = { code: "not-permitted" };
+      if (cut.signal.aborted) return Response.json({ error }, { status: 403 });
+      return fetch(url, { ...init, signal: AbortSignal.any([init.signal, cut.signal]) });
+    },
+  });
+  const notices = follow(await log.watch("a", { signal }));
+  cut.abort();
+  assert.equal((await notices.done).code, "not-permitted");
+  assert.deepEqual(
+    notices.items.map(({ kind }) => kind),
+    ["interrupted"],
+  );
+  assert.ok(streams.every(({ aborted }) => aborted));
+});
+
+test("a restored backup keeps the cursors that it contains, and no later one", {
+  skip,
+}, async (t) => {
+  const { server, log, open, signal } = await start(t);
+  const { cursor: kept } = await log.append("a/b/0", EVENTS);
+  await server.kill("SIGTERM");
+  await cp(server.data, `${server.data}.backup`, { recursive: true });
+  await server.restart();
+  const { cursor: lost } = await log.append("a/b/0", EVENTS);
+  const running = follow(log.project("a/b/0", { checkpoint: lost, signal }));
+  await until(() => running.items.length > 0);
+  await server.kill();
+  await rm(server.data, { recursive: true });
+  await rename(`${server.data}.backup`, server.data);
+  await server.restart();
+  assert.equal((await running.done).code, "cursor-invalid");
+
+  const { cursor } = await log.append("a/b/0", EVENTS);
+  const restored = cursor.replace(/:.*/, ":2");
+  assert.notEqual(restored, kept);
+  for (const transport of TRANSPORTS) {
+    const client = open({ transport });
+    const valid = follow(await client.watch("a/b/0", { since: kept, signal }));
+    await until(() => valid.of("change").length > 0);
+    assert.deepEqual(
+      valid.items.map((it) => [it.kind, it.cursor]),
+      [
+        ["position", restored],
+        ["change", cursor],
+      ],
+    );
+    const invalid = await client.watch("a/b/0", { since: lost, signal });
+    assert.equal(invalid.position, lost);
+    const { value } = await invalid[Symbol.asyncIterator]().next();
+    assert.deepEqual(value, { kind: "gap", shard: 0, cursor, reason: "epoch" });
+  }
+  const { value } = await log.project("a/b/0", { checkpoint: kept, signal }).next();
+  assert.deepEqual([cursorsOf(value.entries), value.checkpoint], [[cursor], cursor]);
+});
+
+test("a watch falls back to SSE, and fails if it is never acknowledged", async () => {
+  const clock = new FakeClock();
+  const Blocked = class {
+    constructor() {
+      throw new Error("blocked");
+    }
+  };
+  const fetch = async () => new Response(new ReadableStream());
+  const log = connectEventLog({ url: "http://127.0.0.1", WebSocket: Blocked, fetch, clock });
+  const failed = assert.rejects(log.watch("a"), { code: "timeout" });
+  await clock.advance(20_000);
+  await failed;
+  assert.equal(clock.pending, 0);
+});
+
+test("a rejected token is renewed once", async () => {
+  const sent = [];
+  const log = connectEventLog({
+    url: "http://127.0.0.1",
+    token: () => `token-${sent.length}`,
+    async fetch(_, { headers }) {
+      sent.push(headers.get("Authorization"));
+      return new Response(null, { status: 401 });
+    },
+  });
+  await assert.rejects(log.append("a/b/1", EVENTS), { code: "unauthorized" });
+  assert.deepEqual(sent, ["Bearer token-0", "Bearer token-1"]);
+});
+
+test("the generic watch rejects an events: scope, and names the entry for it", () => {
+  const client = connect({ url: "http://127.0.0.1" });
+  assert.throws(() => client.watch(["/notes/", "events:a"]), /@tidings\/client\/events/);
+});
