@@ -1,51 +1,18 @@
 /** The task board, started by its own command, in two Chromium tabs. */
 
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
-import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 
 import { launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { freePort } from "./support/tidings.js";
-
-const BOARD = fileURLToPath(new URL("../../../examples/board", import.meta.url));
-
-/** Makes the kernel stop the board if the test process is killed at its deadline. */
-const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "TERM"] : [];
+import { startExample } from "./support/example.js";
 
 async function startBoard(t) {
-  const folder = await mkdtemp(join(tmpdir(), "tidings-board-"));
-  const env = {
-    ...process.env,
-    PORT: await freePort(),
-    TIDINGS_BIN: resolve(process.env.TIDINGS_BIN),
-    TIDINGS_DATABASE_URL: process.env.BOARD_TEST_DATABASE ?? `sqlite:${join(folder, "board.db")}`,
-    TIDINGS_SERVE_DATA: join(folder, "data"),
-    TIDINGS_SERVE_HTTP: `127.0.0.1:${await freePort()}`,
-    TIDINGS_SERVE_MARK: "127.0.0.1:0",
-    TIDINGS_SERVE_ADMIN: "127.0.0.1:0",
-  };
-  const [program, ...args] = [...LAUNCHER, join(BOARD, "run")];
-  const run = spawn(program, args, { env, stdio: ["ignore", "pipe", "inherit"] });
-  const exited = once(run, "exit");
-  t.after(async () => {
-    run.kill();
-    await exited;
-    await rm(folder, { recursive: true });
-  });
-  const url = `http://127.0.0.1:${env.PORT}/`;
-  let output = "";
-  run.stdout.on("data", (chunk) => {
-    output += chunk;
-  });
-  await until(() => output.includes(url) || run.exitCode !== null);
-  assert.equal(run.exitCode, null, output);
-  return { url, sql: (text) => execFileSync(env.TIDINGS_BIN, ["sql", text], { env, cwd: BOARD }) };
+  const database = process.env.BOARD_TEST_DATABASE;
+  const settings = database ? { TIDINGS_DATABASE_URL: database } : {};
+  const { url, env, cwd } = await startExample(t, "board", settings);
+  return { url, sql: (text) => execFileSync(env.TIDINGS_BIN, ["sql", text], { env, cwd }) };
 }
 
 /** Runs in the page. Each column is its count and its cards' IDs, with `*` for a generated one. */
