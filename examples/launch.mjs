@@ -53,7 +53,10 @@ export function install(...names) {
 /** @returns an esbuild context that bundles sources of `folder` in memory */
 export function bundler(folder, options) {
   install("esbuild", "react-dom");
-  return createRequire(join(CLIENT, "package.json"))("esbuild").context({
+  const esbuild = createRequire(join(CLIENT, "package.json"))("esbuild");
+  // Otherwise its process can outlive this one, and keep the page's port.
+  process.on("exit", () => esbuild.stop());
+  return esbuild.context({
     absWorkingDir: folder,
     nodePaths: [join(CLIENT, "node_modules")],
     bundle: true,
