@@ -104,6 +104,17 @@ pub struct OptionalSources {
     pub rows: Option<Rows>,
 }
 
+impl OptionalSources {
+    fn register(&self, sources: &mut Sources) {
+        if let Some(rows) = &self.rows {
+            sources.register("query", Arc::new(rows.clone()));
+        }
+        if let Some(events) = &self.events {
+            sources.register("events", Arc::new(events.clone()));
+        }
+    }
+}
+
 /// A bound socket, and what is served on it.
 struct Listener {
     acceptor: Option<TlsAcceptor>,
@@ -379,7 +390,7 @@ fn assemble(
     store: FileStore,
     authority: Authority,
     registry: &mut Registry,
-    OptionalSources { events, rows }: OptionalSources,
+    optional: OptionalSources,
     extend: impl FnOnce(&mut Sources),
 ) -> Result<App, BindError> {
     config.limits.check()?;
@@ -412,7 +423,7 @@ fn assemble(
 
     let mut sources = Sources::default();
     sources.register("doc", Arc::new(DocumentSource(store)));
-    let both = rows.clone().zip(channels.clone());
+    let both = optional.rows.clone().zip(channels.clone());
     let record_channels = both.map(|(rows, channels)| RecordChannels::new(rows, channels));
     match (&record_channels, &channels) {
         (Some(channels), _) => sources.register("channel", Arc::new(channels.clone())),
@@ -423,12 +434,7 @@ fn assemble(
         Some(hub) => sources.register("hold", Arc::new(hub.clone())),
         None => sources.disable("hold", Code::NotFound.into()),
     }
-    if let Some(rows) = &rows {
-        sources.register("query", Arc::new(rows.clone()));
-    }
-    if let Some(events) = &events {
-        sources.register("events", Arc::new(events.clone()));
-    }
+    optional.register(&mut sources);
     extend(&mut sources);
 
     let fanout = Fanout::start(context.clone(), sources, registry);
@@ -438,12 +444,12 @@ fn assemble(
         channels,
         context,
         documents,
-        events,
+        events: optional.events,
         fanout,
         holds: streams.holds,
         keys,
         record_channels,
-        rows,
+        rows: optional.rows,
         routes: routes::all(),
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
     })

@@ -136,9 +136,14 @@ class EventLog:
         *,
         types: Sequence[str] = (),
         limit: int | None = None,
+        split: bool = False,
     ) -> LogPage:
-        """Reads a page of one shard in commit order, after the cursor `since` or from the start."""
-        params = {"scope": scope, "since": since or None, "type": types, "limit": limit}
+        """Reads a page of one shard in commit order, after the cursor `since` or from the start.
+
+        The page includes the whole of its last atomic append, unless `split` is set.
+        """
+        since = since or None
+        params = {"scope": scope, "since": since, "type": types, "limit": limit, "split": split}
         return LogPage._from_json(self._transport.request("GET", "/v1/event-log", params))
 
     def list(

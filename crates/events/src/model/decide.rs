@@ -85,7 +85,7 @@ pub(crate) fn decide<'c>(
 }
 
 fn append<'c>(appends: &'c [Append], state: &mut Transaction<'_>) -> Result<Vec<Entry<'c>>, Fault> {
-    let (mut entries, mut mismatches) = (Vec::new(), Vec::<Mismatch<'_>>::new());
+    let (mut entries, mut mismatches) = (Vec::new(), Vec::new());
     // The aggregates after the earlier batches of this command.
     let mut changed: HashMap<&str, Aggregate> = HashMap::new();
     for (
@@ -106,9 +106,9 @@ fn append<'c>(appends: &'c [Append], state: &mut Transaction<'_>) -> Result<Vec<
             return Err(fault::deleted(key, &aggregate));
         }
         if let Some(expected) = expect.filter(|it| !is_expected(&aggregate, *it, is_guard)) {
-            if mismatches.iter().all(|it| it.name != key) {
-                mismatches.push(Mismatch::new(key, expected, &state.aggregate(key)?));
-            }
+            let mut mismatch = Mismatch::new(key, expected, &state.aggregate(key)?);
+            mismatch.pending_version = changed.get(key).map(|it| it.version);
+            mismatches.push(mismatch);
             continue;
         }
         if is_guard {

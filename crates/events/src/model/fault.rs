@@ -11,12 +11,15 @@ use super::layout::Layout;
 /// An expectation that failed.
 #[derive(Serialize)]
 pub(super) struct Mismatch<'a> {
-    pub(super) name: &'a str,
+    name: &'a str,
     expected: u64,
     /// 0 if the aggregate is missing or deleted.
     current_version: u64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deleted: bool,
+    /// The version after the earlier entries of the same request, if they changed it.
+    #[serde(skip)]
+    pub(super) pending_version: Option<u64>,
 }
 
 impl<'a> Mismatch<'a> {
@@ -30,28 +33,26 @@ impl<'a> Mismatch<'a> {
                 0
             },
             deleted: aggregate.deleted.is_some(),
+            pending_version: None,
         }
     }
 
     fn describe(&self) -> String {
-        let Self {
-            name,
-            expected,
-            current_version,
-            deleted,
-        } = self;
-        let state = match (deleted, current_version) {
-            (true, _) => " (deleted)",
-            (false, 0) => " (does not exist)",
-            _ => "",
+        let (version, state) = match (self.pending_version, self.current_version) {
+            (Some(version), _) => (version, " (after the earlier entries)"),
+            _ if self.deleted => (0, " (deleted)"),
+            (None, 0) => (0, " (does not exist)"),
+            (None, version) => (version, ""),
         };
-        format!("`{name}` is at version {current_version}{state}, expected {expected}")
+        let (name, expected) = (self.name, self.expected);
+        format!("`{name}` is at version {version}{state}, expected {expected}")
     }
 }
 
 /// `mismatches` must not be empty.
 pub(super) fn conflict(mut mismatches: Vec<Mismatch<'_>>) -> Fault {
     mismatches.sort_by_key(|it| it.name);
+    mismatches.dedup_by_key(|it| it.name);
     let described: Vec<String> = mismatches.iter().map(Mismatch::describe).collect();
     numbered(Code::VersionConflict, 2003, described.join("; "))
         .member("current_version", mismatches[0].current_version)

@@ -51,6 +51,9 @@ pub(crate) struct Totals {
     pub(crate) last_removal: u64,
 }
 
+/// One client's receipts for one aggregate, in order, with their sequence numbers.
+type Receipts = Vec<(Option<u64>, Receipt)>;
+
 /// What a transaction writes to the index.
 #[derive(Debug, Default)]
 pub(crate) struct Updates {
@@ -58,8 +61,8 @@ pub(crate) struct Updates {
     pub(crate) aggregates: HashMap<Box<str>, Aggregate>,
     /// With their key and incarnation.
     pub(crate) chunks: Vec<(Box<str>, u64, Chunk)>,
-    /// By key and client, in order.
-    pub(crate) receipts: HashMap<(Box<str>, [u8; 16]), Vec<(Option<u64>, Receipt)>>,
+    /// By key and client.
+    pub(crate) receipts: HashMap<(Box<str>, [u8; 16]), Receipts>,
     /// The last change before the transaction.
     pub(crate) since: u64,
     pub(crate) totals: Totals,

@@ -1,5 +1,6 @@
 //! The small JSON files: the log's layout, and each shard's epochs.
 
+use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
@@ -152,7 +153,7 @@ fn write(
     write().map_err(LogError::at(&path))
 }
 
-fn invalid(path: &Path, cause: impl ToString) -> LogError {
+fn invalid(path: &Path, cause: impl Display) -> LogError {
     LogError::at(path)(io::Error::new(
         io::ErrorKind::InvalidData,
         cause.to_string(),

@@ -2,9 +2,10 @@
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use journal::TornTail;
 use journal::log::{self, Log, LogError, Opened};
 use source::Fault;
 use storage::{LockError, Storage};
@@ -88,40 +89,16 @@ impl Opener<'_> {
     pub(crate) fn open(&mut self, number: usize, tuning: &Tuning) -> Result<Writer, OpenError> {
         let (storage, dir) = (self.storage.clone(), self.dir.join(number.to_string()));
         Self::ensure_dir(&*storage, &dir)?;
-        let index_dir: PathBuf = self.index_dir.join(format!("{number}/index"));
+        let index_dir = self.index_dir.join(format!("{number}/index"));
         let failed = |error| OpenError::from(LogError::at(&index_dir)(error));
         let (mut index, mut checkpoint) = Index::open(&index_dir, &self.caches).map_err(failed)?;
         let mut epochs = Epochs::read(&*storage, &dir)?;
         let is_indexed = |epoch: &Epoch| epoch.as_str() == checkpoint.epoch;
-        let synced = epochs
-            .current()
-            .filter(|it| is_indexed(it))
-            .map_or(0, |_| checkpoint.totals.last);
-        let fresh = random_epoch()?;
-        let (mut opened, is_cut) = self.open_journal(&dir, &fresh, tuning, Seq::new(synced))?;
-        if let Some(tail) = opened.repaired {
-            info!(
-                shard = number,
-                bytes = tail.bytes,
-                "removed an incomplete write from the event log"
-            );
-        }
-        let may_reuse_numbers =
-            is_cut || opened.is_copy || opened.is_new || self.recovery == Recovery::NewEpoch;
-        let epoch = match epochs.current() {
-            Some(epoch) if !may_reuse_numbers => epoch.clone(),
-            _ => {
-                epochs.begin(&*storage, &dir, fresh.clone(), opened.log.last())?;
-                fresh
-            }
+        let synced = match epochs.current() {
+            Some(epoch) if is_indexed(epoch) => Seq::new(checkpoint.totals.last),
+            _ => Seq::ZERO,
         };
-        if opened.is_copy {
-            info!(shard = number, %epoch, "the event log was copied or restored; starting an epoch");
-            opened
-                .appender
-                .roll()
-                .map_err(|it| OpenError::Other(format!("{}: {it:?}", dir.display())))?;
-        }
+        let (opened, epoch) = self.recover_journal(&dir, &mut epochs, tuning, synced)?;
         if checkpoint.totals.last > 0 && (!is_indexed(&epoch) || self.recovery != Recovery::Normal)
         {
             drop(index);
@@ -133,16 +110,11 @@ impl Opener<'_> {
             replay_step(&opened.log, &index)?;
             if index.buffered_bytes() > tuning.index_buffer_bytes {
                 index.seal(epoch.as_str(), checkpoint.reclaimed_bytes);
-                index
-                    .flush()
-                    .and_then(|()| index.merge(|| false))
-                    .map_err(failed)?;
+                index.flush().map_err(failed)?;
+                index.merge(|| false).map_err(failed)?;
             }
-            (self.progress)(Progress {
-                shard: number,
-                done: index.totals().last,
-                total,
-            });
+            let (shard, done) = (number, index.totals().last);
+            (self.progress)(Progress { shard, done, total });
         }
         let shard = Shard {
             epoch,
@@ -167,6 +139,35 @@ impl Opener<'_> {
             _ => storage.sync_dir(dir.parent().unwrap_or(dir)),
         }
         .map_err(LogError::at(dir))
+    }
+
+    /// Opens the journal, and starts an epoch if it might reuse sequence numbers.
+    fn recover_journal(
+        &self,
+        dir: &Path,
+        epochs: &mut Epochs,
+        tuning: &Tuning,
+        synced: Seq,
+    ) -> Result<(Opened, Epoch), OpenError> {
+        let fresh = random_epoch()?;
+        let (mut opened, is_cut) = self.open_journal(dir, &fresh, tuning, synced)?;
+        if let Some(TornTail { bytes, .. }) = opened.repaired {
+            info!(dir = %dir.display(), bytes, "removed an incomplete write from the event log");
+        }
+        let is_intact = !(is_cut || opened.is_copy || opened.is_new);
+        if let Some(epoch) = epochs.current()
+            && is_intact
+            && self.recovery != Recovery::NewEpoch
+        {
+            return Ok((opened, epoch.clone()));
+        }
+        epochs.begin(&*self.storage, dir, fresh.clone(), opened.log.last())?;
+        if opened.is_copy {
+            info!(dir = %dir.display(), epoch = %fresh, "the event log was copied or restored");
+            let failed = |error| OpenError::Other(format!("{}: {error:?}", dir.display()));
+            opened.appender.roll().map_err(failed)?;
+        }
+        Ok((opened, fresh))
     }
 
     /// Also returns whether damaged data was discarded.

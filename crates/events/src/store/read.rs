@@ -38,6 +38,8 @@ pub struct LogOptions {
     pub types: Vec<String>,
     /// The page ends with the command that brings it to this many entries.
     pub limit: usize,
+    /// End the page at `limit`, even within a command.
+    pub split: bool,
 }
 
 /// Versions to read, with their sequence numbers.
@@ -131,20 +133,21 @@ impl Shard {
             [] => entry.change.op() == Op::Write,
             ops => ops.contains(&entry.change.op()),
         };
-        let mut batches = Vec::new();
-        let reached = self.scan(
-            std::slice::from_ref(scope),
-            after,
-            head,
-            &mut |last, record| {
-                for (seq, entry) in record.numbered(last) {
-                    if seq > after && is_wanted(entry) && scope.has_key(entry.key) {
-                        batches.extend(self.log_entry(seq, entry, record.at_ms, &options.types)?);
+        let (mut batches, mut split_at) = (Vec::new(), None);
+        let mut visit = |last, record: &Record<'_>| {
+            for (seq, entry) in record.numbered(last) {
+                if seq > after && is_wanted(entry) && scope.has_key(entry.key) {
+                    batches.extend(self.log_entry(seq, entry, record.at_ms, &options.types)?);
+                    if options.split && batches.len() >= options.limit {
+                        split_at = Some(seq);
+                        break;
                     }
                 }
-                Ok(batches.len() < options.limit)
-            },
-        )?;
+            }
+            Ok(batches.len() < options.limit)
+        };
+        let reached = self.scan(std::slice::from_ref(scope), after, head, &mut visit)?;
+        let reached = split_at.unwrap_or(reached);
         Ok(LogPage {
             batches,
             cursor: self.cursor(reached),

@@ -135,7 +135,7 @@ impl ShardReader {
         self.fetched < self.replay_until
     }
 
-    /// Returns the page after `fetched` if it has been read, and otherwise makes sure that it will be.
+    /// Returns the page after `fetched` if it has been read, and otherwise requests it.
     fn poll_page(&mut self) -> Option<Page> {
         if let Some(page) = &self.page {
             let page = page.get()?.clone();

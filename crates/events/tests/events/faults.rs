@@ -60,7 +60,7 @@ fn read_to_end(log: &EventLog, since: Option<Cursor>) -> Result<(), Fault> {
         &LogOptions {
             since,
             limit: 100,
-            types: Vec::new(),
+            ..Default::default()
         },
     )?;
     page.next

@@ -29,7 +29,7 @@ fn format_1_keeps_its_events_cursors_and_idempotency_keys() {
         let options = LogOptions {
             since: format!("{old}:0").parse().ok(),
             limit: 100,
-            types: Vec::new(),
+            ..Default::default()
         };
         let scope = format!("*;op=create,write,trim,delete;shard={shard}")
             .parse()

@@ -94,10 +94,15 @@ fn a_bad_event_rejects_the_batch_and_names_its_line() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::with_cases(2_000) })]
+    #![proptest_config(ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(2_000)
+    })]
 
     #[test]
-    fn a_canonical_scope_parses_to_itself(text in "([a0@*,/é]|;op=|;latency=|;shard=|write|5|ms|s|e9|\\.){0,12}") {
+    fn a_canonical_scope_parses_to_itself(
+        text in "([a0@*,/é]|;op=|;latency=|;shard=|write|5|ms|s|e9|\\.){0,12}"
+    ) {
         if let Ok(scope) = text.parse::<Scope>() {
             assert_eq!(scope.to_string().parse::<Scope>().unwrap(), scope);
         }

@@ -168,7 +168,9 @@ impl Model {
                 );
             }
         }
-        assert_eq!(read_log(log), in_order.into_values().collect::<Vec<_>>());
+        let in_order: Vec<_> = in_order.into_values().collect();
+        assert_eq!(read_log(log, false), in_order);
+        assert_eq!(read_log(log, true), in_order);
         live.sort();
         assert_eq!(list(log, &[]), live);
         assert_eq!(log.stats().shards[0].aggregates, live.len() as u64);
@@ -284,16 +286,18 @@ fn read(log: &EventLog, name: &str, backwards: bool) -> Result<Batches, &'static
     }
 }
 
-fn read_log(log: &EventLog) -> Vec<String> {
+fn read_log(log: &EventLog, split: bool) -> Vec<String> {
     let (mut options, mut entries) = (
         LogOptions {
             limit: 3,
+            split,
             ..Default::default()
         },
         Vec::new(),
     );
     loop {
         let page = log.read_log(&"*".parse().unwrap(), &options).unwrap();
+        assert!(!split || page.batches.len() <= 3);
         for entry in &page.batches {
             entries.push(format!(
                 "{} {}",

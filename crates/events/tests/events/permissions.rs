@@ -16,7 +16,7 @@ fn access(pattern: &str) -> Access {
         wire::ContentHash::of(b"secret"),
     );
     let text = format!(
-        "[tokens.app]\nhash = \"{hash}\"\npaths = [{pattern:?}]\noperations = [\"read\", \"publish\"]\n"
+        "[tokens.app]\nhash = '{hash}'\npaths = ['{pattern}']\noperations = ['read', 'publish']"
     );
     std::fs::write(&tokens, text).unwrap();
     let files = Files {

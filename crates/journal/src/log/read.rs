@@ -110,7 +110,7 @@ impl Log {
             header,
             offsets: OnceLock::new(),
         };
-        Ok(files.entry(first).or_insert(segment.into()).clone())
+        Ok(files.entry(first).or_insert_with(|| segment.into()).clone())
     }
 
     fn load_offsets(&self, segment: &OpenSegment) -> Result<Offsets, LogError> {

@@ -185,9 +185,8 @@ fn every_route_needs_permission_outside_dev_mode() {
     let user = |org| web_token(SECRET, &json!({ "org": org, "exp": in_an_hour() }));
     let batch = r#"[{"type":"a"}]"#;
     let atomic = |other| {
-        format!(
-            r#"{{"appends":[{{"name":"acme/b/1","events":{batch}}},{{"name":"{other}/b/2","expect":0}}]}}"#
-        )
+        let append = json!({ "name": "acme/b/1", "events": [{ "type": "a" }] });
+        json!({ "appends": [append, { "name": format!("{other}/b/2"), "expect": 0 }] }).to_string()
     };
     for (method, path, body, status) in [
         ("POST", "events/acme/b/1", batch, 200),

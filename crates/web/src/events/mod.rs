@@ -195,7 +195,7 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/v1/event-log",
         id: "readEventLog",
         summary: "Read a shard in commit order",
-        about: "Returns writes with their events, and other changes if the scope's `op` names them.",
+        about: "Returns writes with their events, and other changes if `op` names them.",
         parameters: &[
             Parameter::query(
                 "scope",
@@ -206,6 +206,11 @@ pub(crate) const ROUTES: &[Route] = &[
                 "since",
                 Shape::Text,
                 "Read after this cursor. The default is the start.",
+            ),
+            Parameter::query(
+                "split",
+                Shape::Flag,
+                "Keep to `limit` even within an atomic append.",
             ),
             TYPES,
             LIMIT,

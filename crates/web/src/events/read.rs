@@ -61,6 +61,7 @@ pub(super) async fn log(call: Call) -> Result<Answer, Fault> {
         since,
         types: types(&call),
         limit: limit(&call)?,
+        split: call.query.flag("split")?,
     };
     let scope = call.query.one("scope")?.unwrap_or_default().parse()?;
     respond(&call, scope, move |log, scope| {

@@ -62,7 +62,9 @@ class TidingsApplicationRecorder(TidingsAggregateRecorder, ApplicationRecorder):
     def _entries(
         self, after: int, stop: int | None, topics: Sequence[str], page_len: int
     ) -> Iterator[LogEntry]:
-        read = partial(self.store.log.read_log, self._scope, types=_filter(topics), limit=page_len)
+        read = partial(
+            self.store.log.read_log, self._scope, types=_filter(topics), limit=page_len, split=True
+        )
         while stop is None or after < stop:
             with persistence_errors():
                 try:

@@ -3,18 +3,13 @@
 //! The tree has no write-ahead log of its own. Its write buffer is sealed only between groups,
 //! together with a checkpoint, and recovery replays the journal from the last flushed checkpoint.
 //! An index that cannot be opened or verified is deleted and rebuilt.
-//!
-//! | key | value |
-//! |---|---|
-//! | `a` KEY | `Aggregate` |
-//! | `c` KEY 0 INCARNATION NUMBER | a complete `Chunk` |
-//! | `h` KEY 0 CLIENT | the client's highest sequence number |
-//! | `r` KEY 0 CLIENT \[SEQUENCE\] | `Receipt` |
-//! | `z` | `Checkpoint` |
+
+mod keys;
+mod verify;
 
 use std::fmt;
 use std::fs;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
@@ -27,7 +22,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
 use tracing::{error, warn};
-use xxhash_rust::xxh3::{Xxh3, xxh3_128};
+
+use keys::{AGGREGATE, CHECKPOINT, aggregate_key, chunk_key, highest_key, receipt_key};
+use verify::{DAMAGE_MARKER, into_io, invalid, verify_manifest, verify_tables};
 
 use crate::lock;
 use crate::model::{Aggregate, Chunk, IdempotencyKey, Lookup, Receipt, Totals, Updates, encode};
@@ -39,17 +36,8 @@ const FORMAT: u8 = 1;
 const CACHE_BYTES: u64 = 64 << 20;
 const OPEN_FILES_MAX: usize = 128;
 
-/// How much is checksummed at start-up. Each block is also checked whenever it is read.
-const VERIFIED_BYTES_MAX: u64 = 512 << 20;
-
 /// The tree's manifest cannot list more than 255 runs in a level.
 const UNMERGED_RUNS_MAX: usize = 200;
-
-/// Its presence makes the next start rebuild the index.
-const DAMAGE_MARKER: &str = "damaged";
-
-const AGGREGATE: u8 = b'a';
-const CHECKPOINT: &[u8] = b"z";
 
 /// What the indexes of all shards share.
 #[derive(Clone)]
@@ -359,80 +347,4 @@ impl fmt::Debug for Index {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Index({})", self.dir.display())
     }
-}
-
-fn aggregate_key(key: &str) -> Vec<u8> {
-    [&[AGGREGATE], key.as_bytes()].concat()
-}
-
-fn chunk_key(key: &str, incarnation: u64, number: u64) -> Vec<u8> {
-    [
-        b"c",
-        key.as_bytes(),
-        &[0],
-        &incarnation.to_be_bytes(),
-        &number.to_be_bytes(),
-    ]
-    .concat()
-}
-
-fn highest_key(key: &str, client: [u8; 16]) -> Vec<u8> {
-    [b"h", key.as_bytes(), &[0], &client].concat()
-}
-
-fn receipt_key(key: &str, client: [u8; 16], sequence: Option<u64>) -> Vec<u8> {
-    let sequence = sequence.map(u64::to_be_bytes);
-    [
-        b"r",
-        key.as_bytes(),
-        &[0],
-        &client,
-        sequence.as_slice().as_flattened(),
-    ]
-    .concat()
-}
-
-/// The tree stores its manifest's checksum in `current`, but does not check it.
-fn verify_manifest(dir: &Path) -> io::Result<()> {
-    if dir.join(DAMAGE_MARKER).exists() {
-        return Err(invalid("a read failed its checksum"));
-    }
-    let current = fs::read(dir.join("current"))?;
-    let (version, checksum) = current
-        .split_first_chunk()
-        .ok_or(io::ErrorKind::UnexpectedEof)?;
-    let manifest = fs::read(dir.join(format!("v{}", u64::from_le_bytes(*version))))?;
-    match checksum.starts_with(&xxh3_128(&manifest).to_le_bytes()) {
-        true => Ok(()),
-        false => Err(invalid("its manifest fails its checksum")),
-    }
-}
-
-fn verify_tables(tree: &AnyTree) -> io::Result<()> {
-    let (mut verified, mut buffer) = (0, vec![0; 256 << 10]);
-    for table in tree.current_version().iter_tables() {
-        let (mut file, mut hasher) = (fs::File::open(&*table.path)?, Xxh3::new());
-        while let len @ 1.. = file.read(&mut buffer)? {
-            hasher.update(&buffer[..len]);
-            verified += len as u64;
-        }
-        if hasher.digest128() != table.checksum().into_u128() {
-            return Err(invalid(format!("table {} fails its checksum", table.id())));
-        }
-        if verified >= VERIFIED_BYTES_MAX {
-            break;
-        }
-    }
-    Ok(())
-}
-
-fn into_io(error: lsm_tree::Error) -> io::Error {
-    match error {
-        lsm_tree::Error::Io(error) => error,
-        corruption => invalid(corruption),
-    }
-}
-
-fn invalid(cause: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
 }

@@ -1,0 +1,43 @@
+//! The keys of the index. Numbers are big-endian.
+//!
+//! | key | value |
+//! |---|---|
+//! | `a` KEY | `Aggregate` |
+//! | `c` KEY 0 INCARNATION NUMBER | a complete `Chunk` |
+//! | `h` KEY 0 CLIENT | the client's highest sequence number |
+//! | `r` KEY 0 CLIENT \[SEQUENCE\] | `Receipt` |
+//! | `z` | `Checkpoint` |
+
+pub(super) const AGGREGATE: u8 = b'a';
+pub(super) const CHECKPOINT: &[u8] = b"z";
+
+pub(super) fn aggregate_key(key: &str) -> Vec<u8> {
+    [&[AGGREGATE], key.as_bytes()].concat()
+}
+
+pub(super) fn chunk_key(key: &str, incarnation: u64, number: u64) -> Vec<u8> {
+    [
+        b"c",
+        key.as_bytes(),
+        &[0],
+        &incarnation.to_be_bytes(),
+        &number.to_be_bytes(),
+    ]
+    .concat()
+}
+
+pub(super) fn highest_key(key: &str, client: [u8; 16]) -> Vec<u8> {
+    [b"h", key.as_bytes(), &[0], &client].concat()
+}
+
+pub(super) fn receipt_key(key: &str, client: [u8; 16], sequence: Option<u64>) -> Vec<u8> {
+    let sequence = sequence.map(u64::to_be_bytes);
+    [
+        b"r",
+        key.as_bytes(),
+        &[0],
+        &client,
+        sequence.as_slice().as_flattened(),
+    ]
+    .concat()
+}
