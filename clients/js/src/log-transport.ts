@@ -162,9 +162,10 @@ function watchdog(http: LogHttp, signal: AbortSignal, fail: (error: Error) => vo
   };
 }
 
-/** If the reason is permanent, such as a revoked token, the next request fails with it. */
+/** After a permanent reason other than damage, such as a revoked token, the next request fails. */
 function closing(reason: unknown, delayMs: unknown): EventLogError {
   const message = `the server closed the watch (${reason})`;
-  const code = reason === "too-slow" ? reason : "connection-lost";
-  return new EventLogError({ code, message, retry: true, retry_after_ms: delayMs });
+  const code = reason === "too-slow" || reason === "log-damaged" ? reason : "connection-lost";
+  const retry = code !== "log-damaged";
+  return new EventLogError({ code, message, retry, retry_after_ms: delayMs });
 }

@@ -181,12 +181,13 @@ impl<'a> Client<'a> {
             let delay = Some(self.0.shared.context.reconnect_delay());
             self.disconnect(match code {
                 Code::TooSlow => Disconnect::new(code.as_str(), delay),
+                Code::LogDamaged => Disconnect::new(code.as_str(), None),
                 _ if code.is_denial() => Disconnect::new("revoked", None),
                 _ => Disconnect::new("failed", delay),
             });
         }
         match code {
-            Code::TooSlow => self.0.remove(watch),
+            Code::TooSlow | Code::LogDamaged => self.0.remove(watch),
             _ => self.0.revoke(watch),
         }
     }

@@ -228,6 +228,12 @@ impl<S> Route<S> {
         rest.trim_start_matches('/').is_empty().then_some(params)
     }
 
+    /// A quick test that rules out most routes, for a path without empty segments.
+    pub(crate) fn shares_prefix(&self, path: &str) -> bool {
+        let literal = self.template.bytes().take_while(|byte| *byte != b'{');
+        literal.zip(path.bytes()).all(|(own, given)| own == given)
+    }
+
     /// True if a query may have `name`.
     pub fn takes(&self, name: &str) -> bool {
         let own = |it: &&Parameter| it.place == Place::Query && it.name == name;

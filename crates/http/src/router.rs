@@ -93,7 +93,12 @@ async fn answer<S: Routed>(
     admit(&context, &head)?;
     let path = query::decode(head.uri.path())?;
     let fit = |route: &&'static Route<S>| Some((*route, route.fit(&path)?));
-    let fits: Vec<_> = app.routes().iter().filter_map(fit).collect();
+    let is_plain = path.starts_with('/') && !path.contains("//");
+    let candidates = app
+        .routes()
+        .iter()
+        .filter(|it| !is_plain || it.shares_prefix(&path));
+    let fits: Vec<_> = candidates.filter_map(fit).collect();
     if fits.is_empty() {
         return Err(Code::NotFound.into());
     }

@@ -355,7 +355,8 @@ impl Fault {
     /// True if the same request may succeed later.
     pub fn is_temporary(&self) -> bool {
         let status = self.code.status();
-        status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS
+        status.is_server_error() && self.code != Code::LogDamaged
+            || status == StatusCode::TOO_MANY_REQUESTS
     }
 
     /// What is wrong, in one line.

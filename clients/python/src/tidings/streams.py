@@ -136,8 +136,12 @@ class ShardStreams:
         with closing(streams[shard]) as stream:
             try:
                 while self._enqueue(streams, shard, frame := stream.read()):
-                    if frame["op"] == "closing":
-                        raise ConnectionFailed(f"the server closed the stream: {frame['reason']}")
+                    if frame["op"] != "closing":
+                        continue
+                    message = f"the server closed the stream: {frame['reason']}"
+                    if frame["reason"] == "log-damaged":
+                        raise ApiError(500, {"code": frame["reason"], "message": message})
+                    raise ConnectionFailed(message)
             except Exception as error:
                 self._enqueue(streams, shard, error)
 

@@ -21,6 +21,8 @@ use crate::spread::Spread;
 
 /// Concurrent callers, each with one append outstanding.
 const CALLERS: usize = 256;
+/// As many as the HTTP benchmark has connections.
+const FEW_CALLERS: usize = 64;
 const LONE_APPENDS: u64 = 400;
 const SMALL: u64 = 10_000;
 
@@ -35,7 +37,7 @@ pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
     let (large, seconds) = if is_quick {
         (100_000, 1)
     } else {
-        (10_000_000, 20)
+        (10_000_000, 15)
     };
     let trial = |aggregates: u64| -> anyhow::Result<Value> {
         let mut process = Process::new(std::env::current_exe()?);
@@ -55,6 +57,7 @@ pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
         )
     };
     let rate = figure(&small_run, SMALL, "appends", "/s").larger_is_better();
+    let few = |run, count| figure(run, count, "appends by 64 callers", "/s").larger_is_better();
     let (lone, sync) = lone_append()?;
     let figures = vec![
         Figure::new("one append alone, p50", "ms", lone)
@@ -62,11 +65,13 @@ pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
             .aim(2.0 * sync),
         rate.clone().aim(100_000.0),
         figure(&small_run, SMALL, "p99", "ms").aim(50.0),
+        few(&small_run, SMALL),
         figure(&large_run, large, "creation", "/s").larger_is_better(),
         figure(&large_run, large, "appends", "/s")
             .larger_is_better()
             .aim(rate.value / 2.0),
         figure(&large_run, large, "p99", "ms").aim(50.0),
+        few(&large_run, large).aim(few(&small_run, SMALL).value / 2.0),
         figure(&large_run, large, "peak memory", "MiB").aim(512.0),
         figure(&large_run, large, "reopening after a crash", "s").aim(5.0),
         figure(&large_run, large, "rebuilding the index", "s"),
@@ -87,9 +92,10 @@ pub(crate) async fn run_trial(
 ) -> anyhow::Result<()> {
     let dir = tempfile::tempdir()?;
     let (log, _) = open(dir.path(), Recovery::Normal)?;
-    let (creation, _) = load(&log, aggregates, aggregates, Duration::MAX).await?;
-    let (appends, latencies) =
-        load(&log, aggregates, u64::MAX, Duration::from_secs(seconds)).await?;
+    let (creation, _) = load(&log, CALLERS, aggregates, aggregates, Duration::MAX).await?;
+    let duration = Duration::from_secs(seconds);
+    let (appends, latencies) = load(&log, CALLERS, aggregates, u64::MAX, duration).await?;
+    let (few, _) = load(&log, FEW_CALLERS, aggregates, u64::MAX, duration).await?;
     let stored = log.stats().shards.remove(0);
     ensure!(stored.aggregates == aggregates, "{stored:?}");
     let memory = memory_mib(std::process::id(), "status", "VmHWM:")?;
@@ -107,6 +113,7 @@ pub(crate) async fn run_trial(
     let figures = json!({
         "creation": creation,
         "appends": appends,
+        "appends by 64 callers": few,
         "p99": millis(latencies.p99()),
         "peak memory": memory,
         "reopening after a crash": seconds[0],
@@ -119,6 +126,7 @@ pub(crate) async fn run_trial(
 /// Appends to scattered aggregates, `count` times or for `duration`. Returns the rate.
 async fn load(
     log: &EventLog,
+    callers: usize,
     aggregates: u64,
     count: u64,
     duration: Duration,
@@ -144,7 +152,7 @@ async fn load(
         }
     };
     let mut latencies = Spread::new();
-    for result in (0..CALLERS)
+    for result in (0..callers)
         .map(caller)
         .collect::<JoinSet<_>>()
         .join_all()

@@ -92,8 +92,8 @@ impl ApiError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Request(_) | Self::Malformed(_) => false,
+            Self::Closed(code) | Self::Rejected { code, .. } if code == "log-damaged" => false,
             Self::Transport(_) | Self::Disconnected | Self::Closed(_) => true,
-            Self::Rejected { code, .. } if code == "log-damaged" => false,
             Self::Rejected { status, .. } | Self::Status(status, _) => {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
             }

@@ -109,8 +109,9 @@ impl Opener<'_> {
         while index.totals().last < total {
             replay_step(&opened.log, &index)?;
             if index.buffered_bytes() > tuning.index_buffer_bytes {
-                index.seal(epoch.as_str(), checkpoint.reclaimed_bytes);
-                index.flush().map_err(failed)?;
+                index
+                    .flush(epoch.as_str(), checkpoint.reclaimed_bytes)
+                    .map_err(failed)?;
                 index.merge(|| false).map_err(failed)?;
             }
             let (shard, done) = (number, index.totals().last);
@@ -233,7 +234,7 @@ fn replay_step(journal: &Log, index: &Index) -> Result<(), OpenError> {
     if let Some(failure) = failure {
         return Err(OpenError::Other(failure));
     }
-    index.apply(&transaction.finish());
+    index.apply(transaction.finish());
     Ok(())
 }
 

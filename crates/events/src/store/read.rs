@@ -47,9 +47,8 @@ type Locations<'a> = Peekable<Box<dyn Iterator<Item = Result<(u64, Seq), Fault>>
 
 impl Shard {
     pub(crate) fn read(&self, key: &str, options: &ReadOptions) -> Result<AggregatePage, Fault> {
-        let snapshot = self.index.snapshot();
-        let (aggregate, head) = (snapshot.aggregate(key)?, Seq::new(snapshot.totals.last));
-        drop(snapshot);
+        let (before, aggregate) = (self.head(), self.index.aggregate(key)?);
+        let head = before.max(Seq::new(aggregate.seq));
         fault::require_live(key, &aggregate)?;
         let mut locations = self.locate(key, &aggregate, options)?;
         let (mut batches, mut bytes, mut examined) = (Vec::new(), 0, 0);
@@ -81,7 +80,7 @@ impl Shard {
                     _ => return Err(self.unreadable(seq)),
                 };
                 if events.is_empty() {
-                    // It was trimmed or deleted, and compacted, since the snapshot.
+                    // It was trimmed or deleted, and compacted, since `aggregate` was read.
                     return match self
                         .index
                         .aggregate(key)?

@@ -6,7 +6,7 @@
 
 use std::fmt;
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
 use jiff::Timestamp;
@@ -128,17 +128,20 @@ pub(crate) struct Writer {
     pub(crate) shard: Arc<Shard>,
     appender: Appender,
     /// Journal bytes written since the last checkpoint.
-    unsealed_bytes: u64,
+    unflushed_bytes: u64,
+    /// A background flush is running or has failed.
+    is_flushing: Arc<AtomicBool>,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
 }
 
 impl Writer {
-    pub(super) const fn new(shard: Arc<Shard>, appender: Appender) -> Self {
+    pub(super) fn new(shard: Arc<Shard>, appender: Appender) -> Self {
         Self {
             shard,
             appender,
-            unsealed_bytes: 0,
+            unflushed_bytes: 0,
+            is_flushing: Arc::default(),
             is_failing: false,
         }
     }
@@ -175,12 +178,12 @@ impl Writer {
 
     fn commit(&mut self, commands: &[Command]) -> Result<Vec<Result<Committed, Fault>>, Fault> {
         let shard = self.shard.clone();
-        if shard.index.buffered_bytes() > 2 * shard.tuning.index_buffer_bytes {
+        if shard.index.buffered_bytes() > 3 * shard.tuning.index_buffer_bytes {
             // The background flush is slow or has failed, and memory must stay bounded.
             shard
-                .index
-                .flush()
+                .checkpoint()
                 .map_err(|error| self.write_failed(&error))?;
+            self.is_flushing.store(false, Ordering::SeqCst);
         }
         let (before, at_ms) = (shard.index.totals(), Timestamp::now().as_millisecond());
         let mut transaction = Transaction::new(&shard.index, before);
@@ -192,7 +195,7 @@ impl Writer {
                     payload.clear();
                     record.encode_into(&mut payload);
                     self.appender.push(transaction.last(), &payload);
-                    self.unsealed_bytes += payload.len() as u64;
+                    self.unflushed_bytes += payload.len() as u64;
                     records.push((transaction.last(), record));
                     (written, false)
                 }
@@ -211,15 +214,15 @@ impl Writer {
         if std::mem::take(&mut self.is_failing) {
             info!("the event log accepts writes again");
         }
-        let updates = transaction.finish();
-        shard.index.apply(&updates);
+        shard.index.apply(transaction.finish());
+        let after = shard.index.totals();
         shard.watchers.publish(&records);
         shard.counters.syncs.fetch_add(1, Ordering::Relaxed);
         shard
             .counters
             .changes
-            .fetch_add(updates.totals.last - before.last, Ordering::Relaxed);
-        if updates.totals.garbage_bytes > before.garbage_bytes {
+            .fetch_add(after.last - before.last, Ordering::Relaxed);
+        if after.garbage_bytes > before.garbage_bytes {
             shard.compact_if_due();
         }
         Ok(results)
@@ -227,16 +230,18 @@ impl Writer {
 
     fn checkpoint_if_due(&mut self) {
         let is_due = self.shard.index.buffered_bytes() > self.shard.tuning.index_buffer_bytes
-            || self.unsealed_bytes > CHECKPOINT_JOURNAL_BYTES;
-        if !is_due || self.shard.index.has_unflushed_seal() {
+            || self.unflushed_bytes > CHECKPOINT_JOURNAL_BYTES;
+        if !is_due || self.is_flushing.swap(true, Ordering::SeqCst) {
             return;
         }
-        self.unsealed_bytes = 0;
-        self.shard.seal_index();
-        let shard = self.shard.clone();
+        self.unflushed_bytes = 0;
+        let (shard, is_flushing) = (self.shard.clone(), self.is_flushing.clone());
         self.shard.workers.flush.run(move || {
             let warn = |error| warn!(%error, "cannot write the event index; it will be retried");
-            shard.index.flush().unwrap_or_else(warn);
+            let flushed = shard.checkpoint();
+            // After a failure, the writer retries once the buffer is full.
+            is_flushing.store(flushed.is_err(), Ordering::SeqCst);
+            flushed.unwrap_or_else(warn);
             let merge = shard.workers.merge.clone();
             merge.run(move || {
                 shard
@@ -286,19 +291,14 @@ impl Drop for Writer {
 }
 
 impl Shard {
-    /// Checkpoints the index, so that the next start replays nothing. The writer must have ended.
+    /// Flushes the index, so that the next start need not replay what was committed so far.
     pub(crate) fn checkpoint(&self) -> io::Result<()> {
-        // After a panic, the write buffer may hold part of a group.
+        // After a panic, the index may hold part of a group.
         if self.head() == Seq::ZERO || self.poison.get().is_some() {
             return Ok(());
         }
-        self.seal_index();
-        self.index.flush()
-    }
-
-    fn seal_index(&self) {
         self.index
-            .seal(self.epoch.as_str(), self.compaction.reclaimed_bytes());
+            .flush(self.epoch.as_str(), self.compaction.reclaimed_bytes())
     }
 }
 

@@ -81,14 +81,15 @@ impl Log {
             return Ok(Some(span(&segments.active, segments.last)));
         };
         drop(segments);
+        let last = Seq::new(next.get() - 1);
         let offsets = match segment.offsets.get() {
             Some(offsets) => offsets,
             None => {
-                let offsets = self.load_offsets(&segment)?;
+                let offsets = self.load_offsets(&segment, last)?;
                 segment.offsets.get_or_init(|| offsets)
             }
         };
-        Ok(Some(span(offsets, Seq::new(next.get() - 1))))
+        Ok(Some(span(offsets, last)))
     }
 
     fn open_segment(&self, first: Seq) -> Result<Arc<OpenSegment>, LogError> {
@@ -113,7 +114,7 @@ impl Log {
         Ok(files.entry(first).or_insert_with(|| segment.into()).clone())
     }
 
-    fn load_offsets(&self, segment: &OpenSegment) -> Result<Offsets, LogError> {
+    fn load_offsets(&self, segment: &OpenSegment, last: Seq) -> Result<Offsets, LogError> {
         let (storage, file) = (&*self.storage, &segment.file);
         let path = segment::path(&self.dir, segment.header.first_seq);
         let len = file.stat().map_err(LogError::at(&path))?.len;
@@ -122,14 +123,14 @@ impl Log {
         }
         let bytes = file.read_all(BYTES_CEILING as u64);
         let (bytes, mut offsets) = (bytes.map_err(LogError::at(&path))?, Offsets::new());
-        Read::scan(segment.header.clone(), &bytes, &mut |record| {
+        let read = Read::scan(segment.header.clone(), &bytes, &mut |record| {
             offsets.push(record.seq, record.payload.len())
         });
-        if offsets.len == len {
+        offsets.len = len;
+        // Otherwise the segment is damaged, which the read that gets there reports.
+        if read.scan.last == last {
             offsets.store(storage, &path, segment.salt);
         }
-        // Otherwise the segment is damaged, which the read that gets there reports.
-        offsets.len = len;
         Ok(offsets)
     }
 }

@@ -68,6 +68,9 @@ pub fn open(
         return Err(LogError::damaged(dir, newest, read.scan.end));
     }
     let (segment, repaired) = make_durable(&*storage, dir, &read)?;
+    let is_padding = bytes[read.scan.end as usize..]
+        .iter()
+        .all(|byte| *byte == 0);
     let mut sealed_bytes = 0;
     for path in sealed.iter().map(|first| segment::path(dir, *first)) {
         sealed_bytes += storage.stat(&path).map_err(LogError::at(&path))?.len;
@@ -89,7 +92,7 @@ pub fn open(
         is_new,
         appender: Appender::new(log.clone(), writer, read.header.epoch, segment_bytes_max),
         log,
-        repaired,
+        repaired: repaired.filter(|_| !is_padding),
     })
 }
 

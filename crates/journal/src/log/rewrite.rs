@@ -10,7 +10,6 @@ use super::read::decode_header;
 use super::{Log, LogError};
 use crate::format::{self, HEADER_LEN, Header, Identity};
 use crate::open::{Read, load};
-use crate::scan::Tail;
 use crate::{Record, segment};
 
 impl Log {
@@ -35,7 +34,14 @@ impl Log {
             format::push_record(&mut records, record.seq, payload, crc32c::crc32c(payload));
             offsets.push(record.seq, payload.len());
         });
-        if read.scan.tail != Tail::None {
+        // What follows the last record is padding or a failed write.
+        if self
+            .segments()
+            .firsts
+            .binary_search(&read.scan.last.next())
+            .is_err()
+            || read.scan.last < first
+        {
             return Err(LogError::damaged(&self.dir, first, read.scan.end));
         }
         if !is_changed {

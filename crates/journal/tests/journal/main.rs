@@ -4,5 +4,6 @@
 
 mod commit;
 mod crash;
+mod log;
 mod replay;
 mod support;

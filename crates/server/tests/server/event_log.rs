@@ -23,8 +23,12 @@ fn start(config: &str, flags: &[&str]) -> (ServerProcess, EventLog, TempDir) {
     fs::write(&file, config).unwrap();
     let flags = [&["--config", file.to_str().unwrap()], flags].concat();
     let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &flags);
-    let log = HttpClient::new(server.http_url().parse().unwrap()).events();
+    let log = connect(&server);
     (server, log, dir)
+}
+
+fn connect(server: &ServerProcess) -> EventLog {
+    HttpClient::new(server.http_url().parse().unwrap()).events()
 }
 
 /// Appends the versions 1 to `count`, and retries each with its key until it is acknowledged.
@@ -79,7 +83,7 @@ async fn writers_watches_and_projections_of_four_shards_survive_kills() {
                 other => assert!(matches!(other, WatchUpdate::Heartbeat), "{other:?}"),
             }
         }
-        let mut projection = log.project("acme", checkpoint.parse().unwrap());
+        let mut projection = connect(&server).project("acme", checkpoint.parse().unwrap());
         while projected.values().sum::<u64>() < goal {
             let step = projection.next().await.unwrap();
             for entry in &step.entries {
@@ -222,6 +226,44 @@ fn every_route_needs_permission_outside_dev_mode() {
 }
 
 #[tokio::test]
+async fn damage_ends_reads_watches_and_projections_instead_of_being_skipped() {
+    let (_server, log, dir) = start("", &["--dev"]);
+    let events = [Event::json("noted", &"intact").unwrap()];
+    let mut start = log
+        .append("a/b/c", &events, &AppendOptions::default())
+        .await
+        .unwrap()
+        .cursor;
+    start.seq = wire::Seq::ZERO;
+    let name = "00000000000000000001.seg";
+    let segment = dir.path().join("data/.tidings/events/0").join(name);
+    let mut bytes = fs::read(&segment).unwrap();
+    bytes[160] ^= 1;
+    fs::write(segment, bytes).unwrap();
+    let error = log
+        .read("a/b/c", &ReadOptions::default())
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains(name), "{error}");
+    let error = log
+        .project("*", Position::default())
+        .next()
+        .await
+        .unwrap_err();
+    assert_eq!(error.code(), Some("log-damaged"));
+    let mut watch = log.watch("*", start.clone().into()).await.unwrap();
+    assert!(
+        watch
+            .next()
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("log-damaged")
+    );
+    assert_eq!(*watch.position(), start.into());
+}
+
+#[tokio::test]
 async fn a_new_epoch_after_a_rollback_rejects_the_cursors_that_were_lost() {
     let (mut server, log, dir) = start("", &["--dev"]);
     let (events, options) = (
@@ -236,7 +278,7 @@ async fn a_new_epoch_after_a_rollback_rejects_the_cursors_that_were_lost() {
         .current_dir(&dir);
     assert!(doctor.output().unwrap().status.success());
     server.restart();
-    let log = HttpClient::new(server.http_url().parse().unwrap()).events();
+    let log = connect(&server);
     let mut lost = log.append("a/b/c", &events, &options).await.unwrap().cursor;
     lost.epoch = kept.epoch.clone();
     let mut watch = log.watch("*", kept.into()).await.unwrap();

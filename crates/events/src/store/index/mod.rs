@@ -1,20 +1,25 @@
 //! A shard's index: an LSM tree that is derived from the journal.
 //!
-//! The tree has no write-ahead log of its own. Its write buffer is sealed only between groups,
-//! together with a checkpoint, and recovery replays the journal from the last flushed checkpoint.
-//! An index that cannot be opened or verified is deleted and rebuilt.
+//! The tree has no write-ahead log of its own. Each flush stores a checkpoint, and recovery replays
+//! the journal from there. An index that cannot be opened or verified is deleted and rebuilt.
+//!
+//! Changed aggregates wait in a hash map until a flush or a list needs them in the tree. The tree's
+//! own buffer is a skip list, which would take most of the writer's time.
 
 mod keys;
 mod verify;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::fs;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use lsm_tree::compaction::Leveled;
+use lsm_tree::config::BlockSizePolicy;
 use lsm_tree::{
     AbstractTree, AnyTree, Cache, DescriptorTable, Guard, SeqNo, SequenceNumberCounter,
 };
@@ -36,6 +41,9 @@ const FORMAT: u8 = 1;
 const CACHE_BYTES: u64 = 64 << 20;
 const OPEN_FILES_MAX: usize = 128;
 
+/// Looking up an aggregate that is not cached reads and checksums one block.
+const BLOCK_BYTES: u32 = 2 << 10;
+
 /// The tree's manifest cannot list more than 255 runs in a level.
 const UNMERGED_RUNS_MAX: usize = 200;
 
@@ -53,18 +61,31 @@ pub(super) struct Checkpoint {
     pub(super) reclaimed_bytes: u64,
 }
 
+/// The state that is newer than the tree.
+#[derive(Default)]
+struct Recent {
+    aggregates: HashMap<Box<str>, Aggregate>,
+    /// Older than `aggregates`, and being moved to the tree.
+    moving: Arc<HashMap<Box<str>, Aggregate>>,
+}
+
 pub(super) struct Index {
     tree: AnyTree,
     dir: PathBuf,
     seqno: SequenceNumberCounter,
-    /// The newest snapshot.
-    visible: Mutex<(SeqNo, Totals)>,
+    /// Held while aggregates are moved to the tree. Locked before `recent`.
+    mover: Mutex<()>,
+    recent: Mutex<Recent>,
+    /// Changed only while `recent` is locked.
+    totals: Mutex<Totals>,
+    /// The tree's sequence number for the newest snapshot.
+    visible: AtomicU64,
     /// Held shared by snapshots, so that the versions they read are not collected.
     snapshots: RwLock<()>,
     damage: OnceLock<String>,
 }
 
-/// The index at one position. It delays flushes, so it is held only briefly.
+/// All aggregates at one position. It delays flushes, so it is held only briefly.
 pub(super) struct Snapshot<'a> {
     index: &'a Index,
     seqno: SeqNo,
@@ -103,6 +124,7 @@ impl Index {
     fn new(dir: &Path, SharedCaches(cache, files): &SharedCaches) -> io::Result<Self> {
         let seqno = SequenceNumberCounter::default();
         let config = lsm_tree::Config::new(dir, seqno.clone(), SequenceNumberCounter::default())
+            .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
             .use_cache(cache.clone())
             .use_descriptor_table(Some(files.clone()));
         let tree = config.open().map_err(into_io)?;
@@ -110,7 +132,10 @@ impl Index {
         Ok(Self {
             tree,
             dir: dir.to_owned(),
-            visible: Mutex::new((seqno.get(), Totals::default())),
+            mover: Mutex::default(),
+            recent: Mutex::default(),
+            totals: Mutex::default(),
+            visible: seqno.get().into(),
             seqno,
             snapshots: RwLock::default(),
             damage: OnceLock::new(),
@@ -129,58 +154,53 @@ impl Index {
                 Some(_) => return Err(invalid("it has another format version")),
                 None => Checkpoint::default(),
             };
-        lock(&index.visible).1 = checkpoint.totals;
+        *lock(&index.totals) = checkpoint.totals;
         Ok((index, checkpoint))
     }
 
-    /// Adds `updates`, and makes them visible to snapshots all at once. For the writer only.
-    pub(super) fn apply(&self, updates: &Updates) {
-        let (seqno, mut value) = (self.seqno.next(), Vec::new());
+    /// Adds `updates`, which become visible all at once. For the writer only.
+    pub(super) fn apply(&self, updates: Updates) {
+        // Nothing refers to these entries until the aggregates are updated.
+        let (seqno, mut buffer) = (self.seqno.next(), Vec::new());
         for (key, incarnation, chunk) in &updates.chunks {
-            self.put(
-                &chunk_key(key, *incarnation, chunk.number),
-                chunk,
-                seqno,
-                &mut value,
-            );
-        }
-        for (key, aggregate) in updates
-            .aggregates
-            .iter()
-            .filter(|(_, it)| it.seq > updates.since)
-        {
-            self.put(&aggregate_key(key), aggregate, seqno, &mut value);
+            let key = chunk_key(key, *incarnation, chunk.number);
+            self.put(&key, chunk, seqno, &mut buffer);
         }
         for ((key, client), receipts) in &updates.receipts {
             for (sequence, receipt) in receipts {
-                self.put(
-                    &receipt_key(key, *client, *sequence),
-                    receipt,
-                    seqno,
-                    &mut value,
-                );
+                let key = receipt_key(key, *client, *sequence);
+                self.put(&key, receipt, seqno, &mut buffer);
             }
             if let Some(highest) = receipts.iter().rev().find_map(|(sequence, _)| *sequence) {
-                self.put(&highest_key(key, *client), &highest, seqno, &mut value);
+                self.put(&highest_key(key, *client), &highest, seqno, &mut buffer);
             }
         }
-        *lock(&self.visible) = (seqno + 1, updates.totals);
+        let (mut recent, aggregates) = (lock(&self.recent), updates.aggregates.into_iter());
+        recent
+            .aggregates
+            .extend(aggregates.filter(|(_, it)| it.seq > updates.since));
+        *lock(&self.totals) = updates.totals;
     }
 
-    /// Ends the write buffer with a checkpoint, ready for [`Self::flush`]. For the writer only.
-    pub(super) fn seal(&self, epoch: &str, reclaimed_bytes: u64) {
+    /// Writes everything that was applied to disk, with a checkpoint. It runs beside the writer.
+    pub(super) fn flush(&self, epoch: &str, reclaimed_bytes: u64) -> io::Result<()> {
+        // After a failure, the tree's buffer is full already and must not grow further.
+        self.flush_sealed()?;
+        let mover = lock(&self.mover);
         let checkpoint = Checkpoint {
             format: FORMAT,
             epoch: epoch.to_owned(),
-            totals: self.totals(),
+            totals: self.move_to_tree(&mover).1,
             reclaimed_bytes,
         };
         self.put(CHECKPOINT, &checkpoint, self.seqno.next(), &mut Vec::new());
+        // This may include chunks and receipts of later changes. A replay writes them again.
         self.tree.rotate_memtable();
+        drop(mover);
+        self.flush_sealed()
     }
 
-    /// Writes the sealed buffers to disk.
-    pub(super) fn flush(&self) -> io::Result<()> {
+    fn flush_sealed(&self) -> io::Result<()> {
         if self.tree.l0_run_count() >= UNMERGED_RUNS_MAX {
             self.merge(|| false)?;
         }
@@ -211,7 +231,7 @@ impl Index {
             .snapshots
             .read()
             .unwrap_or_else(PoisonError::into_inner);
-        let (seqno, totals) = *lock(&self.visible);
+        let (seqno, totals) = self.move_to_tree(&lock(&self.mover));
         Snapshot {
             index: self,
             seqno,
@@ -221,7 +241,7 @@ impl Index {
     }
 
     pub(super) fn totals(&self) -> Totals {
-        lock(&self.visible).1
+        *lock(&self.totals)
     }
 
     /// A complete chunk. These never change.
@@ -230,13 +250,10 @@ impl Index {
         chunk.ok_or_else(|| self.fault(&invalid("an entry is missing")))
     }
 
-    /// The size of the buffer that is not sealed yet.
+    /// The size of the buffer that no flush has taken yet.
     pub(super) fn buffered_bytes(&self) -> u64 {
-        self.tree.active_memtable().size()
-    }
-
-    pub(super) fn has_unflushed_seal(&self) -> bool {
-        self.tree.sealed_memtable_count() > 0
+        let recent = lock(&self.recent).aggregates.len() * size_of::<Aggregate>();
+        self.tree.active_memtable().size() + recent as u64
     }
 
     pub(super) fn disk_bytes(&self) -> u64 {
@@ -251,7 +268,28 @@ impl Index {
     /// No snapshot that is open or will be opened is older than this.
     fn watermark(&self) -> SeqNo {
         let _none_open = self.snapshots.write();
-        lock(&self.visible).0
+        self.visible.load(Ordering::Acquire)
+    }
+
+    /// Returns the sequence number of a snapshot that has every aggregate, and its totals.
+    fn move_to_tree(&self, _mover: &MutexGuard<'_, ()>) -> (SeqNo, Totals) {
+        let mut recent = lock(&self.recent);
+        let (moving, totals) = (
+            Arc::new(std::mem::take(&mut recent.aggregates)),
+            self.totals(),
+        );
+        recent.moving = moving.clone();
+        drop(recent);
+        // Neighbours share their path through the skip list, which then stays in the CPU cache.
+        let mut sorted: Vec<_> = moving.iter().collect();
+        sorted.sort_unstable_by_key(|(key, _)| *key);
+        let (seqno, mut buffer) = (self.seqno.next(), Vec::new());
+        for (key, aggregate) in sorted {
+            self.put(&aggregate_key(key), aggregate, seqno, &mut buffer);
+        }
+        lock(&self.recent).moving = Arc::default();
+        self.visible.store(seqno + 1, Ordering::Release);
+        (seqno + 1, totals)
     }
 
     fn put(&self, key: &[u8], value: &impl Serialize, seqno: SeqNo, buffer: &mut Vec<u8>) {
@@ -295,9 +333,18 @@ impl Index {
     }
 }
 
-/// Reads the newest state, which may be ahead of every snapshot.
+/// Reads the newest state.
 impl Lookup for Index {
     fn aggregate(&self, key: &str) -> Result<Aggregate, Fault> {
+        let recent = lock(&self.recent);
+        if let Some(aggregate) = recent
+            .aggregates
+            .get(key)
+            .or_else(|| recent.moving.get(key))
+        {
+            return Ok(*aggregate);
+        }
+        drop(recent);
         Ok(self
             .get(&aggregate_key(key), SeqNo::MAX)?
             .unwrap_or_default())
@@ -313,13 +360,6 @@ impl Lookup for Index {
 }
 
 impl Snapshot<'_> {
-    pub(super) fn aggregate(&self, key: &str) -> Result<Aggregate, Fault> {
-        Ok(self
-            .index
-            .get(&aggregate_key(key), self.seqno)?
-            .unwrap_or_default())
-    }
-
     /// The aggregates whose key is `from` or sorts after it, in order.
     pub(super) fn aggregates(
         &self,
