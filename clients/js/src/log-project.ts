@@ -29,7 +29,7 @@ export interface Step<E = AnyEvent> {
   entries: LogEntry<E>[];
   /** The position after them. Store it in the same transaction as their effects. */
   checkpoint: Position;
-  /** True if no further change is known. The first such step is yielded even if it is empty. */
+  /** True if no further change is known. A step that only reports this has no entries. */
   isCaughtUp: boolean;
 }
 
@@ -62,16 +62,19 @@ export async function* project<E extends AnyEvent>(
     let hasCaughtUp = false;
 
     /** Reads these shards to their heads, a page from each in turn. */
-    async function* catchUp(behind: number[]): AsyncGenerator<Step<E>, void> {
-      for (let shard = behind.shift(); shard !== undefined; shard = behind.shift()) {
+    async function* catchUp(shards: number[]): AsyncGenerator<Step<E>, void> {
+      let behind = shards;
+      while (behind.length > 0) {
+        const shard = behind.shift() as number;
         const { entries, cursor, next } = await read(scopes[shard] as string, cursors[shard]);
         cursors[shard] = cursor;
-        if (next !== undefined) behind.push(shard);
+        // The watch is not read meanwhile, so the other shards get their turn regardless.
+        if (next !== undefined) behind = scopes.map((_, at) => (shard + 1 + at) % scopes.length);
         const isCaughtUp = behind.length === 0;
         if (entries.length > 0 || (isCaughtUp && !hasCaughtUp)) {
           yield { entries, checkpoint: cursors.join(","), isCaughtUp };
+          hasCaughtUp = isCaughtUp;
         }
-        hasCaughtUp ||= isCaughtUp;
       }
     }
 

@@ -1,15 +1,18 @@
 //! Parses the JSON bodies of appends. Any error rejects the whole body.
 
 use std::borrow::Cow;
+use std::fmt;
+use std::marker::PhantomData;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_PAD_INDIFFERENT;
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::de::{SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use source::{Code, Fault};
 
-use crate::limits::{APPENDS_MAX, EVENT_NAME_LEN_MAX};
+use crate::limits::{APPENDS_MAX, EVENT_NAME_LEN_MAX, EVENTS_MAX};
 use crate::model::{Append, Data, Event, Events};
 
 /// An event to append.
@@ -37,9 +40,9 @@ pub struct NewEvent<'a> {
 /// An atomic append to several aggregates.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, expecting = "an object with `appends`")]
-pub struct AtomicAppend<'a> {
-    #[serde(borrow)]
-    appends: Vec<NewBatch<'a>>,
+pub struct AtomicAppend {
+    #[serde(deserialize_with = "first_batches")]
+    appends: Vec<NewBatch>,
 }
 
 /// A batch for one aggregate. Without events, it is a guard.
@@ -48,39 +51,37 @@ pub struct AtomicAppend<'a> {
     deny_unknown_fields,
     expecting = "an object with `name`, `expect` and `events`"
 )]
-struct NewBatch<'a> {
+struct NewBatch {
     /// The aggregate, as `ORG/TYPE/ID`.
     name: String,
     /// The version that it must have.
     expect: Option<u64>,
-    #[serde(borrow, default)]
-    events: Vec<NewEvent<'a>>,
+    #[serde(default)]
+    #[schemars(with = "Vec<NewEvent<'static>>")]
+    events: Encoded,
 }
+
+/// Events that are encoded as they are parsed, so that they take no more memory than their text.
+#[derive(Debug, Default)]
+struct Encoded {
+    events: Events,
+    count: usize,
+}
+
+/// Passes each element of an array to a function.
+struct Elements<T, F>(F, PhantomData<T>);
 
 /// Parses one batch: a JSON array of events, or a sequence of event objects such as NDJSON.
 pub fn events(body: &[u8]) -> Result<Events, Fault> {
-    let (text, mut events) = (text(body)?, Events::default());
-    if text.trim_start().starts_with('[') {
-        let array: Vec<NewEvent<'_>> = serde_json::from_str(text).map_err(bad)?;
-        events = encode(&array).map_err(bad)?;
-    } else {
-        let mut stream = serde_json::Deserializer::from_str(text).into_iter::<NewEvent<'_>>();
-        loop {
-            let rest = text[stream.byte_offset()..].trim_start();
-            let Some(event) = stream.next() else { break };
-            let event = event.map_err(|error| error.to_string());
-            // The parser reports where it gave up, which may be lines after a truncated event.
-            event
-                .and_then(|it| it.encode_into(&mut events))
-                .map_err(|error| {
-                    let line = text[..text.len() - rest.len()].matches('\n').count() + 1;
-                    bad(format!("line {line}: {error}"))
-                })?;
-        }
-    }
-    match events.is_empty() {
-        true => Err(bad("the batch has no events").member("number", 2000)),
-        false => Ok(events),
+    let text = text(body)?;
+    let Encoded { events, count } = match text.trim_start().starts_with('[') {
+        true => serde_json::from_str(text).map_err(bad)?,
+        false => lines(text)?,
+    };
+    check_count(count, EVENTS_MAX, "events")?;
+    match count {
+        0 => Err(bad("the batch has no events").member("number", 2000)),
+        _ => Ok(events),
     }
 }
 
@@ -90,33 +91,99 @@ pub fn appends(body: &[u8]) -> Result<Vec<Append>, Fault> {
     if appends.is_empty() {
         return Err(bad("`appends` is empty").member("number", 2000));
     }
-    if appends.len() > APPENDS_MAX {
-        let detail = format!(
-            "the limit is {APPENDS_MAX} appends, found {}",
-            appends.len()
-        );
-        return Err(Fault::detailed(Code::TooLarge, detail));
-    }
-    let parse = |(number, batch): (usize, &NewBatch<'_>)| {
+    check_count(appends.len(), APPENDS_MAX, "appends")?;
+    check_count(
+        appends.iter().map(|it| it.events.count).sum(),
+        EVENTS_MAX,
+        "events",
+    )?;
+    let parse = |(number, batch): (usize, NewBatch)| {
         batch
-            .to_append()
+            .into_append()
             .map_err(|error| bad(format!("append {number}: {error}")))
     };
-    (1..).zip(&appends).map(parse).collect()
+    (1..).zip(appends).map(parse).collect()
 }
 
-impl NewBatch<'_> {
-    fn to_append(&self) -> Result<Append, String> {
-        if self.events.is_empty() && self.expect.is_none() {
+fn lines(text: &str) -> Result<Encoded, Fault> {
+    let mut stream = serde_json::Deserializer::from_str(text).into_iter::<NewEvent<'_>>();
+    let mut encoded = Encoded::default();
+    loop {
+        let rest = text[stream.byte_offset()..].trim_start();
+        let Some(event) = stream.next() else {
+            return Ok(encoded);
+        };
+        let pushed = event
+            .map_err(|it| it.to_string())
+            .and_then(|it| encoded.push(&it));
+        // The parser reports where it gave up, which may be lines after a truncated event.
+        pushed.map_err(|error| {
+            let line = text[..text.len() - rest.len()].matches('\n').count() + 1;
+            bad(format!("line {line}: {error}"))
+        })?;
+    }
+}
+
+/// Keeps one batch more than the limit, which is enough to reject the request.
+fn first_batches<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<NewBatch>, D::Error> {
+    let mut batches = Vec::new();
+    let keep = |batch| {
+        batches.extend((batches.len() <= APPENDS_MAX).then_some(batch));
+        Ok(())
+    };
+    deserializer.deserialize_seq(Elements(keep, PhantomData))?;
+    Ok(batches)
+}
+
+impl<'de> Deserialize<'de> for Encoded {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut encoded = Self::default();
+        let push = |event| {
+            encoded
+                .push(&event)
+                .map_err(|it| format!("event {}: {it}", encoded.count))
+        };
+        deserializer.deserialize_seq(Elements(push, PhantomData))?;
+        Ok(encoded)
+    }
+}
+
+impl<'de, T: Deserialize<'de>, F: FnMut(T) -> Result<(), String>> Visitor<'de> for Elements<T, F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an array")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(mut self, mut array: A) -> Result<(), A::Error> {
+        while let Some(element) = array.next_element()? {
+            self.0(element).map_err(serde::de::Error::custom)?;
+        }
+        Ok(())
+    }
+}
+
+impl Encoded {
+    fn push(&mut self, event: &NewEvent<'_>) -> Result<(), String> {
+        self.count += 1;
+        event.encode_into(&mut self.events)
+    }
+}
+
+impl NewBatch {
+    fn into_append(self) -> Result<Append, String> {
+        let (expect, events) = (self.expect, self.events.events);
+        if events.is_empty() && expect.is_none() {
             return Err("it needs `events`, or `expect` to be a guard".into());
         }
+        let key = self
+            .name
+            .parse()
+            .map_err(|it: Fault| it.detail.unwrap_or_default())?;
         Ok(Append {
-            key: self
-                .name
-                .parse()
-                .map_err(|it: Fault| it.detail.unwrap_or_default())?,
-            expect: self.expect,
-            events: encode(&self.events)?,
+            key,
+            expect,
+            events,
         })
     }
 }
@@ -155,14 +222,14 @@ impl NewEvent<'_> {
     }
 }
 
-fn encode(array: &[NewEvent<'_>]) -> Result<Events, String> {
-    let mut events = Events::default();
-    for (number, event) in (1..).zip(array) {
-        event
-            .encode_into(&mut events)
-            .map_err(|error| format!("event {number}: {error}"))?;
+fn check_count(count: usize, max: usize, what: &str) -> Result<(), Fault> {
+    match count > max {
+        true => Err(Fault::detailed(
+            Code::TooLarge,
+            format!("the limit is {max} {what} per request"),
+        )),
+        false => Ok(()),
     }
-    Ok(events)
 }
 
 fn text(body: &[u8]) -> Result<&str, Fault> {
@@ -177,6 +244,6 @@ fn text(body: &[u8]) -> Result<&str, Fault> {
     Ok(text.trim_start_matches('\u{feff}'))
 }
 
-fn bad(error: impl std::fmt::Display) -> Fault {
+fn bad(error: impl fmt::Display) -> Fault {
     Fault::detailed(Code::BadBody, error.to_string())
 }

@@ -26,10 +26,13 @@ pub const APPEND_BYTES_MAX: usize = 16 << 20;
 /// Batches and guards in one atomic append. Its notifications stay below `PENDING_CHANGES_MAX`.
 pub const APPENDS_MAX: usize = 4_096;
 
+/// Events in one append request. A page also ends once it has this many.
+pub const EVENTS_MAX: usize = 100_000;
+
 /// An org, a type, an id or an event type, in bytes.
 pub const EVENT_NAME_LEN_MAX: usize = 255;
 
-/// Combinations of the orgs, types and ids that one scope lists.
+/// Combinations of the orgs, types and ids that the scopes of one request list.
 pub const SCOPE_KEYS_MAX: usize = 4_096;
 
 /// Shards of one log. Each has a writer thread.

@@ -166,10 +166,12 @@ impl EventLog {
 
     /// Frees the payloads of everything that was trimmed or deleted. Returns the bytes saved.
     pub fn compact(&self) -> Result<u64, Fault> {
-        self.0.shards.iter().map(|shard| shard.compact()).sum()
+        // A shard that fails must not keep the others from being compacted.
+        let results: Vec<_> = self.0.shards.iter().map(|shard| shard.compact()).collect();
+        results.into_iter().sum()
     }
 
-    /// The layout and the figures of each shard. Does not block.
+    /// The layout and the statistics of each shard. Does not block.
     pub fn stats(&self) -> LogStats {
         LogStats {
             routing: self.0.layout.routing.to_string(),

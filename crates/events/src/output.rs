@@ -129,7 +129,7 @@ pub struct LogEntry {
 /// A page of orgs, types or aggregates.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ListPage {
-    /// In byte order.
+    /// Sorted by name.
     pub items: Vec<Listed>,
     /// The position at which the page is true, if it comes from one shard.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -171,7 +171,7 @@ pub struct LogStats {
     pub shards: Vec<ShardStats>,
 }
 
-/// The figures of one shard.
+/// The statistics of one shard.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct ShardStats {
     /// The newest position.
@@ -195,7 +195,7 @@ pub struct ShardStats {
     pub gaps: u64,
     /// Subscribers that were cut off for being slow, since start-up.
     pub cut_off: u64,
-    /// Why the shard rejects writes, if it does.
+    /// Why the shard needs a restart, if it does.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }

@@ -259,6 +259,7 @@ impl<'a> Client<'a> {
             };
             let cohort = &watches.cohorts[watch.cohort];
             let cohort_position = cohort.reader.position();
+            reader.stop_at(&cohort_position);
             let mut status = ReadStatus::Idle;
             connection.queue(|out| status = cohort.encoder.read(&mut **reader, shared, batch, out));
             let (transport, copies) = (connection.state().transport, batch.span().is_some().into());

@@ -19,6 +19,11 @@ pub trait Reader: Debug + Send + Sync {
     /// Everything up to this cursor was read, reported as a gap, or is out of scope.
     fn position(&self) -> Cursor;
 
+    /// Asks a subscriber's own reader to report [`ReadStatus::Idle`] once it has reached `cohort`.
+    /// Only a source that merges changes must comply: a subscriber that passed a throttled cohort
+    /// would fall out of it again at every delivery.
+    fn stop_at(&mut self, _cohort: &Cursor) {}
+
     /// The tokens by which the outlet wakes this reader. They never change.
     fn tokens(&self) -> Vec<Token>;
 }

@@ -95,7 +95,7 @@ pub struct StreamConfig {
     pub query_tokens: bool,
 }
 
-/// The sources that a listener can do without. The caller runs and closes them.
+/// The optional sources of a listener. The caller runs and closes them.
 #[derive(Clone, Debug, Default)]
 pub struct OptionalSources {
     /// The event log.

@@ -91,10 +91,11 @@ class Projection:
         self._cursors[shard] = page.cursor
         self._behind.popleft()
         if page.next is not None:
-            self._behind.append(shard)
+            # The watch is not read meanwhile, so the other shards get their turn regardless.
+            self._behind = deque(range(len(self._cursors)))
+            self._behind.rotate(-shard - 1)
         is_caught_up = not self._behind
-        is_first = is_caught_up and not self._has_caught_up
-        self._has_caught_up |= is_caught_up
-        if page.entries or is_first:
+        if page.entries or (is_caught_up and not self._has_caught_up):
+            self._has_caught_up = is_caught_up
             return Step(page.entries, ",".join(self._cursors), is_caught_up)
         return None

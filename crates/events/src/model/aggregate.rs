@@ -76,12 +76,16 @@ impl Aggregate {
                 self.chunk.seqs[Chunk::slot(version)] = seq.get();
                 self.version = version;
                 self.bytes += events.len() as u64;
+                if events.is_empty() {
+                    // It was compacted. The trim or delete follows, unless a repair discarded it.
+                    self.floor = version + 1;
+                }
             }
             Change::Trim { keep_from } => {
                 let batches = (self.version + 1).saturating_sub(self.floor).max(1);
                 let trimmed = keep_from.saturating_sub(self.floor).min(batches);
                 applied.garbage_bytes = self.bytes / batches * trimmed;
-                self.floor = keep_from;
+                self.floor = self.floor.max(keep_from);
             }
             Change::Delete {
                 recreate,

@@ -1,7 +1,7 @@
 //! The journal record of one accepted command. `docs/formats.md` describes its bytes.
 //!
 //! A record states results rather than the command, so replaying it needs no decision. Each of its
-//! changes has a sequence number, and the journal files it under the last of them.
+//! changes has a sequence number, and the record has the last of them.
 
 use serde::{Deserialize, Serialize};
 use wire::Seq;

@@ -56,8 +56,22 @@ pub struct Scope {
 impl Scope {
     /// Every combination of org, type and id, where `None` stands for any.
     pub fn patterns(&self) -> impl Iterator<Item = [Option<&str>; 3]> {
-        let choices = |level: usize| {
-            let names = &self.names[level];
+        self.combinations([true; 3])
+    }
+
+    /// Patterns that include the scope, and are no more numerous than its longest list.
+    pub(crate) fn index_patterns(&self) -> impl Iterator<Item = [Option<&str>; 3]> {
+        let longest = (0..3).max_by_key(|level| self.names[*level].len());
+        self.combinations([0, 1, 2].map(|it| Some(it) == longest || self.names[it].len() == 1))
+    }
+
+    fn combinations(&self, uses: [bool; 3]) -> impl Iterator<Item = [Option<&str>; 3]> {
+        let choices = move |level: usize| {
+            let names = if uses[level] {
+                &self.names[level][..]
+            } else {
+                &[]
+            };
             let any = names.is_empty().then_some(None);
             names.iter().map(|name| Some(&**name)).chain(any)
         };

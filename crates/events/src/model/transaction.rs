@@ -23,7 +23,7 @@ pub(crate) trait Lookup {
     fn highest_sequence(&self, key: &str, client: [u8; 16]) -> Result<Option<u64>, Fault>;
 }
 
-/// The result of an append with an idempotency key. It is filed under the first aggregate by name.
+/// The result of an append with an idempotency key. It is keyed by the first aggregate by name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Receipt {
     pub(crate) digest: u64,
@@ -38,7 +38,7 @@ pub(crate) struct Written {
     pub(crate) seq: u64,
 }
 
-/// Figures of a whole shard.
+/// Statistics of a whole shard.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Totals {
     /// The sequence number of the last change.
@@ -154,8 +154,10 @@ impl<'a> Transaction<'a> {
             );
             match entry.change {
                 Change::Create { .. } => continue,
-                Change::Write { .. } => {}
-                Change::Trim { .. } | Change::Delete { .. } => totals.last_removal = totals.last,
+                Change::Write {
+                    events: [_, ..], ..
+                } => {}
+                _ => totals.last_removal = totals.last,
             }
             written.push(Written::from(&*aggregate));
         }

@@ -34,7 +34,7 @@ struct EpochsFile {
 /// The history of a shard's epochs.
 ///
 /// A restored backup gives out sequence numbers for the second time, so it starts an epoch. Cursors
-/// of earlier epochs stay valid up to the point where the two histories part.
+/// of earlier epochs stay valid up to the point where the two histories diverge.
 #[derive(Debug, Default)]
 pub(super) struct Epochs(Vec<(Epoch, Seq)>);
 

@@ -95,6 +95,7 @@ impl Opener<'_> {
         let mut epochs = Epochs::read(&*storage, &dir)?;
         let is_indexed = |epoch: &Epoch| epoch.as_str() == checkpoint.epoch;
         let synced = match epochs.current() {
+            _ if self.recovery == Recovery::NewEpoch => Seq::ZERO,
             Some(epoch) if is_indexed(epoch) => Seq::new(checkpoint.totals.last),
             _ => Seq::ZERO,
         };
@@ -105,14 +106,15 @@ impl Opener<'_> {
             index = Index::create(&index_dir, &self.caches).map_err(failed)?;
             checkpoint = Checkpoint::default();
         }
-        let total = opened.log.last().get();
+        let (total, mut unflushed_bytes) = (opened.log.last().get(), 0);
         while index.totals().last < total {
-            replay_step(&opened.log, &index)?;
+            unflushed_bytes += replay_step(&opened.log, &index)?;
             if index.buffered_bytes() > tuning.index_buffer_bytes {
                 index
                     .flush(epoch.as_str(), checkpoint.reclaimed_bytes)
                     .map_err(failed)?;
                 index.merge(|| false).map_err(failed)?;
+                unflushed_bytes = 0;
             }
             let (shard, done) = (number, index.totals().last);
             (self.progress)(Progress { shard, done, total });
@@ -130,7 +132,7 @@ impl Opener<'_> {
             counters: Default::default(),
             poison: OnceLock::new(),
         };
-        Ok(Writer::new(shard.into(), opened.appender))
+        Ok(Writer::new(shard.into(), opened.appender, unflushed_bytes))
     }
 
     /// Durably creates `dir` unless it exists.
@@ -212,11 +214,12 @@ impl Opener<'_> {
     }
 }
 
-/// Indexes the next `REPLAY_STEP` changes.
-fn replay_step(journal: &Log, index: &Index) -> Result<(), OpenError> {
+/// Indexes the next `REPLAY_STEP` changes. Returns their size.
+fn replay_step(journal: &Log, index: &Index) -> Result<u64, OpenError> {
     let mut transaction = Transaction::new(index, index.totals());
-    let (from, mut failure) = (transaction.last().next(), None);
+    let (from, mut failure, mut bytes) = (transaction.last().next(), None, 0);
     journal.scan(from, &mut |journal::Record { seq, payload }| {
+        bytes += payload.len() as u64;
         let applied = Record::decode(payload).map(|record| transaction.apply(&record).map(drop));
         failure = match applied {
             Some(Ok(())) if transaction.last() == seq => None,
@@ -235,7 +238,7 @@ fn replay_step(journal: &Log, index: &Index) -> Result<(), OpenError> {
         return Err(OpenError::Other(failure));
     }
     index.apply(transaction.finish());
-    Ok(())
+    Ok(bytes)
 }
 
 fn random_epoch() -> Result<Epoch, OpenError> {

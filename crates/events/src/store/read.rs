@@ -7,7 +7,7 @@ use source::{Code, Fault};
 use wire::{Cursor, Seq};
 
 use super::shard::{Shard, journal_fault};
-use crate::limits::{PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
+use crate::limits::{EVENTS_MAX, PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use crate::model::{Aggregate, Change, Chunk, Entry, Lookup, Op, Record, Scope, fault};
 use crate::output::{AggregatePage, EventBatch, Listed, LogEntry, LogPage, StoredEvent, rfc3339};
 
@@ -51,11 +51,12 @@ impl Shard {
         let head = before.max(Seq::new(aggregate.seq));
         fault::require_live(key, &aggregate)?;
         let mut locations = self.locate(key, &aggregate, options)?;
-        let (mut batches, mut bytes, mut examined) = (Vec::new(), 0, 0);
+        let (mut batches, mut bytes, mut examined, mut count) = (Vec::new(), 0, 0, 0);
         while let Some((_, seq)) = locations.peek().cloned().transpose()?
             && batches.len() < options.limit
             && bytes < PAGE_BYTES_MAX
             && examined < PAGE_ITEMS_MAX
+            && count < EVENTS_MAX
         {
             let (last, payload) = self.record_of(seq)?;
             let record = Record::decode(&payload).ok_or_else(|| self.unreadable(seq))?;
@@ -92,6 +93,7 @@ impl Shard {
                 }
                 let events = StoredEvent::decode(events, &options.types)
                     .ok_or_else(|| self.unreadable(seq))?;
+                count += events.len();
                 if !events.is_empty() {
                     let (cursor, at) = (self.cursor(seq), rfc3339(record.at_ms));
                     batches.push(EventBatch {
@@ -132,18 +134,20 @@ impl Shard {
             [] => entry.change.op() == Op::Write,
             ops => ops.contains(&entry.change.op()),
         };
-        let (mut batches, mut split_at) = (Vec::new(), None);
+        let (mut batches, mut split_at, mut count) = (Vec::new(), None, 0);
         let mut visit = |last, record: &Record<'_>| {
             for (seq, entry) in record.numbered(last) {
                 if seq > after && is_wanted(entry) && scope.has_key(entry.key) {
-                    batches.extend(self.log_entry(seq, entry, record.at_ms, &options.types)?);
+                    let entry = self.log_entry(seq, entry, record.at_ms, &options.types)?;
+                    count += entry.as_ref().map_or(0, |it| it.events.len());
+                    batches.extend(entry);
                     if options.split && batches.len() >= options.limit {
                         split_at = Some(seq);
                         break;
                     }
                 }
             }
-            Ok(batches.len() < options.limit)
+            Ok(batches.len() < options.limit && count < EVENTS_MAX)
         };
         let reached = self.scan(std::slice::from_ref(scope), after, head, &mut visit)?;
         let reached = split_at.unwrap_or(reached);
@@ -256,7 +260,8 @@ impl Shard {
         options: &ReadOptions,
     ) -> Result<Locations<'a>, Fault> {
         let (floor, from) = (aggregate.floor, options.from.map(|from| from.max(1)));
-        if from.is_some_and(|from| from < floor) {
+        let last = options.to.filter(|_| !options.backwards);
+        if from.or(last).is_some_and(|version| version.max(1) < floor) {
             return Err(fault::trimmed(key, floor));
         }
         let (low, high) = if options.backwards {

@@ -136,11 +136,11 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    pub(super) fn new(shard: Arc<Shard>, appender: Appender) -> Self {
+    pub(super) fn new(shard: Arc<Shard>, appender: Appender, unflushed_bytes: u64) -> Self {
         Self {
             shard,
             appender,
-            unflushed_bytes: 0,
+            unflushed_bytes,
             is_flushing: Arc::default(),
             is_failing: false,
         }

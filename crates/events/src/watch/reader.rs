@@ -48,6 +48,8 @@ pub(super) struct ShardReader {
     fetched: Seq,
     /// Changes up to here come from the journal, and later ones from the queue.
     replay_until: Seq,
+    /// Changes after this are left to the cohort.
+    stop: Seq,
     /// The page that is being read.
     page: Option<Arc<OnceLock<Page>>>,
     /// Where the queue began, and how many of the changes since were consumed.
@@ -82,6 +84,7 @@ impl ShardReader {
             backlog: VecDeque::new(),
             fetched: after,
             replay_until: registered,
+            stop: Seq::new(u64::MAX),
             page: None,
             registered,
             consumed: 0,
@@ -99,12 +102,18 @@ impl ShardReader {
         let mut has_taken = false;
         loop {
             while let Some(notice) = self.backlog.front() {
+                if notice.seq > self.stop {
+                    return ReadStatus::Idle;
+                }
                 if self.window.is_full(len_max, notice) {
                     return ReadStatus::More;
                 }
                 self.window.push(notice, merges);
                 self.consumed += u64::from(notice.seq > self.registered);
                 self.backlog.pop_front();
+            }
+            if self.fetched >= self.stop {
+                return ReadStatus::Idle;
             }
             if self.is_replaying() {
                 match self.poll_page() {
@@ -148,7 +157,7 @@ impl ShardReader {
             self.filter.clone(),
             self.notifier.clone(),
         );
-        let (after, until) = (self.fetched, self.replay_until);
+        let (after, until) = (self.fetched, self.replay_until.min(self.stop));
         self.shard.workers.replay.run(move || {
             if let Some(slot) = slot.upgrade() {
                 slot.get_or_init(|| replay(&shard, &filter, after, until));
@@ -173,7 +182,7 @@ impl Reader for ShardReader {
         }
         let status = self.fill();
         // A window is delivered once, so it waits for the rest of its changes.
-        let is_incomplete = status == ReadStatus::Idle && self.is_replaying();
+        let is_incomplete = status == ReadStatus::Idle && self.page.is_some();
         if !(is_incomplete && self.filter.merges) {
             self.window
                 .drain_into(batch, &self.filter.scopes, &self.shard.epoch);
@@ -194,6 +203,12 @@ impl Reader for ShardReader {
             None if self.is_replaying() => self.fetched,
             None => self.shard.watchers.position(self.id),
         })
+    }
+
+    fn stop_at(&mut self, cohort: &Cursor) {
+        if self.filter.merges {
+            self.stop = cohort.seq;
+        }
     }
 
     fn tokens(&self) -> Vec<Token> {

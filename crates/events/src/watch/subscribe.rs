@@ -14,6 +14,7 @@ use wire::{Cursor, GapReason};
 
 use super::reader::{Role, ShardReader};
 use super::watchers::Filter;
+use crate::limits::SCOPE_KEYS_MAX;
 use crate::log::EventLog;
 use crate::model::{Scope, fault};
 use crate::permission::Policies;
@@ -37,6 +38,15 @@ impl Source for EventLog {
             .iter()
             .map(|it| it.parse())
             .collect::<Result<Vec<Scope>, _>>()?;
+        if scopes
+            .iter()
+            .flat_map(Scope::patterns)
+            .nth(SCOPE_KEYS_MAX)
+            .is_some()
+        {
+            let detail = format!("the scopes list more than {SCOPE_KEYS_MAX} combinations");
+            return Err(Fault::detailed(Code::BadScope, detail));
+        }
         let (policies, limits) = (self.policies().clone(), self.limits());
         scopes
             .iter()

@@ -121,7 +121,7 @@ impl Watchers {
         // Reads see a group just before it is published, so `after` can be above the head.
         let (id, last) = (state.next_id, state.head.max(after));
         state.next_id += 1;
-        for pattern in filter.scopes.iter().flat_map(Scope::patterns) {
+        for pattern in filter.scopes.iter().flat_map(Scope::index_patterns) {
             state.shapes[shape(pattern)] += 1;
             state
                 .by_pattern
@@ -147,7 +147,7 @@ impl Watchers {
         let Some(queue) = state.queues.remove(&id) else {
             return;
         };
-        for pattern in queue.filter.scopes.iter().flat_map(Scope::patterns) {
+        for pattern in queue.filter.scopes.iter().flat_map(Scope::index_patterns) {
             state.shapes[shape(pattern)] -= 1;
             let hash = state.hasher.hash_one(pattern);
             if let Some(ids) = state.by_pattern.get_mut(&hash)

@@ -186,6 +186,61 @@ fn a_damaged_end_is_discarded_only_on_request() {
 }
 
 #[test]
+fn compacted_batches_stay_trimmed_if_their_trim_is_discarded() {
+    let (dir, key) = (tempfile::tempdir().unwrap(), || "a/b/c".parse().unwrap());
+    let log = open(dir.path(), &config());
+    (0..3).for_each(|_| drop(append(&log, "a/b/c", "1").unwrap()));
+    log.compact().unwrap();
+    log.execute_blocking(Command::Trim {
+        key: key(),
+        expect: None,
+        keep_from: 3,
+    })
+    .unwrap();
+    log.compact().unwrap();
+    drop(log);
+    flip(&segments(&dir)[1], 130);
+    let log = recover(dir.path(), &config(), Recovery::DiscardDamaged).unwrap();
+    let page = log
+        .read(
+            &key(),
+            &events::ReadOptions {
+                limit: 9,
+                ..Default::default()
+            },
+        )
+        .unwrap();
+    assert_eq!(
+        (
+            page.cursor.seq.get(),
+            page.aggregate.floor,
+            page.batches.len()
+        ),
+        (4, Some(3), 1)
+    );
+}
+
+#[test]
+fn a_new_epoch_accepts_a_journal_that_was_overwritten_with_an_older_one() {
+    let (dir, model) = written(12);
+    let newest = segments(&dir).pop().unwrap();
+    let (backup, log) = (
+        fs::read(&newest).unwrap(),
+        open(dir.path(), &Default::default()),
+    );
+    let lost = append(&log, "x/y/z", "1").unwrap();
+    log.close();
+    fs::write(newest, backup).unwrap();
+    let log = recover(dir.path(), &config(), Recovery::NewEpoch).unwrap();
+    model.check(&log);
+    append(&log, "x/y/z", "2").unwrap();
+    assert_eq!(
+        read_to_end(&log, Some(lost)).unwrap_err().code,
+        Code::CursorInvalid
+    );
+}
+
+#[test]
 fn a_restored_backup_accepts_only_the_cursors_that_it_contains() {
     let ((dir, model), backup) = (written(20), tempfile::tempdir().unwrap());
     let mut copy = Process::new("cp");

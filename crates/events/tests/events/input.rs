@@ -85,6 +85,8 @@ fn a_bad_event_rejects_the_batch_and_names_its_line() {
         let text = input::events(&body).unwrap_err().text();
         assert!(text.contains("line 3: ") && text.contains(cause), "{text}");
     }
+    let oversized = input::events(r#"{"type":"a"}"#.repeat(100_001).as_bytes()).unwrap_err();
+    assert!(oversized.text().contains("100000 events"));
     for empty in ["", "[]", "\n"] {
         assert_eq!(
             input::events(empty.as_bytes()).unwrap_err().members["number"],

@@ -104,6 +104,36 @@ async fn writers_watches_and_projections_of_four_shards_survive_kills() {
     server.assert_quiet(&[]);
 }
 
+#[tokio::test]
+async fn watchers_that_join_a_busy_latency_window_get_each_version_once_and_stay_live() {
+    const WATCHERS: u32 = 5;
+    let (server, log, _dir) = start("", &["--dev"]);
+    let _writers: JoinSet<_> = (0..4).map(|id| write(log.clone(), id, u64::MAX)).collect();
+    let mut watches = Vec::new();
+    for _ in 0..WATCHERS {
+        let watch = log
+            .watch("acme;op=write;latency=20ms", Position::default())
+            .await;
+        watches.push((watch.unwrap(), BTreeMap::new()));
+        for (watch, versions) in &mut watches {
+            for _ in 0..24 {
+                if let WatchUpdate::Change(change) = watch.next().await.unwrap() {
+                    let previous = versions.insert(change.name, change.to.unwrap());
+                    assert!(previous.is_none_or(|it| change.from == Some(it + 1)));
+                }
+            }
+        }
+    }
+    let metrics = server.admin_get("/metrics").unwrap().1;
+    let departed = metrics
+        .lines()
+        .find_map(|it| it.strip_prefix("tidings_stream_departed_total "));
+    assert!(
+        departed.unwrap().parse::<u32>().unwrap() <= WATCHERS,
+        "{departed:?}"
+    );
+}
+
 #[test]
 fn errors_carry_their_numbers_on_every_transport() {
     let flags = ["--dev", "--max-requested-latency-ms", "100"];

@@ -161,7 +161,7 @@ pub(crate) const ROUTES: &[Route] = &[
         summary: "Append to several aggregates atomically",
         about: "They must be on one shard. An entry without events is a guard.",
         parameters: &[KEY],
-        body: Some(Content::of::<AtomicAppend<'static>>()),
+        body: Some(Content::of::<AtomicAppend>()),
         answers: &ok(
             "Synced to disk.",
             &[Content::of::<write::AppendedAtomically>()],
@@ -234,7 +234,10 @@ pub(crate) const ROUTES: &[Route] = &[
         id: "eventLogStats",
         summary: "Get the event log's layout and size",
         about: "Requires permission to read every aggregate.",
-        answers: &ok("The figures of each shard.", &[Content::of::<LogStats>()]),
+        answers: &ok(
+            "The statistics of each shard.",
+            &[Content::of::<LogStats>()],
+        ),
         errors: &[Code::NotFound, Code::NotPermitted],
         handler: |call| Box::pin(async move { read::stats(&call) }),
         ..Route::BLANK

@@ -198,7 +198,7 @@ pub struct LogEntry {
 #[derive(Clone, Debug, Deserialize)]
 #[non_exhaustive]
 pub struct ListPage {
-    /// The names, in byte order.
+    /// Sorted by name.
     pub items: Vec<Listed>,
     /// The position in each shard at which the page is true.
     pub cursors: Vec<Cursor>,

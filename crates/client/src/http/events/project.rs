@@ -25,6 +25,7 @@ pub struct Projection {
     watch: Option<EventWatch>,
     /// The shards that may have changes after the checkpoint.
     behind: VecDeque<usize>,
+    /// Whether the last step was caught up.
     has_caught_up: bool,
     backoff: Backoff,
 }
@@ -37,7 +38,7 @@ pub struct Step {
     pub entries: Vec<LogEntry>,
     /// The position after them. Store it in the same transaction as their effects.
     pub checkpoint: Position,
-    /// True if no further change is known. The first such step is returned even if it is empty.
+    /// True if no further change is known. A step that only reports this has no entries.
     pub is_caught_up: bool,
 }
 
@@ -111,10 +112,17 @@ impl Projection {
             .await?;
         self.checkpoint.0[shard] = Some(page.cursor);
         self.behind.pop_front();
-        self.behind.extend(page.next.map(|_| shard));
+        if page.next.is_some() {
+            // The watch is not read meanwhile, so the other shards get their turn regardless.
+            let shards = watch.scopes.len();
+            self.behind = (1..=shards).map(|turn| (shard + turn) % shards).collect();
+        }
         let is_caught_up = self.behind.is_empty();
-        let is_first = is_caught_up && !std::mem::replace(&mut self.has_caught_up, true);
-        Ok((is_first || !page.batches.is_empty()).then(|| Step {
+        let is_due = !page.batches.is_empty() || is_caught_up && !self.has_caught_up;
+        if is_due {
+            self.has_caught_up = is_caught_up;
+        }
+        Ok(is_due.then(|| Step {
             entries: page.batches,
             checkpoint: self.checkpoint.clone(),
             is_caught_up,

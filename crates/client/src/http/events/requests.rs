@@ -183,7 +183,7 @@ impl EventLog {
         .await
     }
 
-    /// The routing rule and the figures of each shard.
+    /// The routing rule and the statistics of each shard.
     pub async fn stats(&self) -> Result<Value, ApiError> {
         self.send(Method::GET, Target("/v1/event-log/stats".into()))
             .await

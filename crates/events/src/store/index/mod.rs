@@ -16,7 +16,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::BlockSizePolicy;
@@ -80,17 +80,16 @@ pub(super) struct Index {
     totals: Mutex<Totals>,
     /// The tree's sequence number for the newest snapshot.
     visible: AtomicU64,
-    /// Held shared by snapshots, so that the versions they read are not collected.
-    snapshots: RwLock<()>,
+    /// The open snapshots, whose versions must not be collected.
+    snapshots: Mutex<Vec<SeqNo>>,
     damage: OnceLock<String>,
 }
 
-/// All aggregates at one position. It delays flushes, so it is held only briefly.
+/// All aggregates at one position.
 pub(super) struct Snapshot<'a> {
     index: &'a Index,
     seqno: SeqNo,
     pub(super) totals: Totals,
-    _guard: RwLockReadGuard<'a, ()>,
 }
 
 impl Index {
@@ -137,7 +136,7 @@ impl Index {
             totals: Mutex::default(),
             visible: seqno.get().into(),
             seqno,
-            snapshots: RwLock::default(),
+            snapshots: Mutex::default(),
             damage: OnceLock::new(),
         })
     }
@@ -211,7 +210,7 @@ impl Index {
             .map_err(into_io)
     }
 
-    /// Merges the tree's files until they are in shape or `should_stop`.
+    /// Merges the tree's files until no merge is due, or `should_stop`.
     pub(super) fn merge(&self, should_stop: impl Fn() -> bool) -> io::Result<()> {
         let mut before = None;
         while !should_stop() && before != Some(self.tree.current_version().id()) {
@@ -227,16 +226,14 @@ impl Index {
     }
 
     pub(super) fn snapshot(&self) -> Snapshot<'_> {
-        let guard = self
-            .snapshots
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
-        let (seqno, totals) = self.move_to_tree(&lock(&self.mover));
+        let mover = lock(&self.mover);
+        let (seqno, totals) = self.move_to_tree(&mover);
+        // Before `visible` can advance again.
+        lock(&self.snapshots).push(seqno);
         Snapshot {
             index: self,
             seqno,
             totals,
-            _guard: guard,
         }
     }
 
@@ -267,8 +264,11 @@ impl Index {
 
     /// No snapshot that is open or will be opened is older than this.
     fn watermark(&self) -> SeqNo {
-        let _none_open = self.snapshots.write();
-        self.visible.load(Ordering::Acquire)
+        let visible = self.visible.load(Ordering::Acquire);
+        lock(&self.snapshots)
+            .iter()
+            .copied()
+            .fold(visible, SeqNo::min)
     }
 
     /// Returns the sequence number of a snapshot that has every aggregate, and its totals.
@@ -373,6 +373,13 @@ impl Snapshot<'_> {
                 index.decode(&value)?,
             ))
         })
+    }
+}
+
+impl Drop for Snapshot<'_> {
+    fn drop(&mut self) {
+        // Each snapshot has a sequence number of its own.
+        lock(&self.index.snapshots).retain(|seqno| *seqno != self.seqno);
     }
 }
 
