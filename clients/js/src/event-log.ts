@@ -6,6 +6,7 @@ import { jsonOf } from "./limits.js";
 import {
   aggregatePath,
   checkExpect,
+  checkOptions,
   decodeBatch,
   encodeEvent,
   eventsScope,
@@ -62,6 +63,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
     events: readonly LogEvent<E>[],
     options: AppendOptions = {},
   ): Promise<Appended> {
+    checkOptions(options, "expect", "idempotencyKey");
     const path = withQuery(aggregatePath(name), { expect: checkExpect(options.expect) });
     return this.#append(path, events.map(encodeEvent), options);
   }
@@ -71,6 +73,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
     appends: readonly Append<E>[],
     options: AtomicAppendOptions = {},
   ): Promise<AppendedAtomically> {
+    checkOptions(options, "idempotencyKey");
     const encoded = appends.map((append) => ({
       ...append,
       expect: checkExpect(append.expect),
@@ -81,12 +84,14 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
 
   /** Drops the versions below `keepFrom`. */
   async trim(name: string, keepFrom: number, options: WriteOptions = {}): Promise<Appended> {
+    checkOptions(options, "expect");
     const query = { trim: String(keepFrom), expect: checkExpect(options.expect) };
     return this.#send(withQuery(aggregatePath(name), query), options, { method: "POST" }, 0);
   }
 
   /** Deletes an aggregate. Without `recreate`, its name can never be used again. */
   async delete(name: string, options: DeleteOptions = {}): Promise<Appended> {
+    checkOptions(options, "expect", "recreate");
     const path = withQuery(aggregatePath(name), {
       expect: checkExpect(options.expect),
       recreate: Boolean(options.recreate),
@@ -97,6 +102,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
 
   /** Reads one page of an aggregate. */
   async read(name: string, options: ReadOptions = {}): Promise<AggregatePage<E>> {
+    checkOptions(options, "from", "to", "backwards", "types", "limit");
     const { from, to, backwards, types, limit } = options;
     const path = withQuery(aggregatePath(name), { from, to, backwards, type: types, limit });
     const page = await this.#send<AggregatePage>(path, options);
@@ -117,6 +123,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
 
   /** Lists one page of the orgs, of the types in `ORG`, or of the aggregates in `ORG/TYPE`. */
   async list(parent = "", options: ListOptions = {}): Promise<ListPage> {
+    checkOptions(options, "after", "deleted", "limit");
     const { after, deleted, limit } = options;
     const path = withQuery(listPath(parent), { after, deleted, limit });
     const { items, cursors, next } = await this.#send<ListPage & { cursors: string[] }>(
@@ -138,6 +145,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
 
   /** Reads one page of one shard in commit order. {@link project} reads all pages of all shards. */
   async readLog(scope: string, options: ReadLogOptions = {}): Promise<LogPage<E>> {
+    checkOptions(options, "since", "types", "limit");
     const { since, types, limit } = options;
     const path = withQuery("event-log", { scope: eventsScope(scope), since, type: types, limit });
     const { batches, ...page } = await this.#send<LogPage & { batches: Batch[] }>(path, options);
@@ -148,7 +156,8 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
    * Watches a scope, such as `acme/orders`, in all its shards. Resolves once the server has
    * acknowledged it; every later change is delivered. A failure before that is not retried.
    */
-  watch(scope: string, options: EventWatchOptions = {}): Promise<EventWatch> {
+  async watch(scope: string, options: EventWatchOptions = {}): Promise<EventWatch> {
+    checkOptions(options, "since", "queueLengthMax");
     return EventWatch.open(this.#http, eventsScope(scope), options);
   }
 
@@ -160,6 +169,7 @@ export class EventLog<E extends AnyEvent = AnyEvent> {
    * means that the log was replaced: rebuild the read model without a checkpoint.
    */
   project(scope: string, options: ProjectOptions = {}): AsyncGenerator<Step<E>, void> {
+    checkOptions(options, "checkpoint", "limit", "onInterrupted");
     return project(this, this.#http, scope, options);
   }
 

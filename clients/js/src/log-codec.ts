@@ -47,6 +47,14 @@ export function checkExpect(expect: number | undefined): number | undefined {
   throw new TidingsError("bad-request", `expect must be an integer >= 0, got ${String(expect)}`);
 }
 
+/** Rejects other options than `signal` and `known`: a misspelt one would drop a safeguard. */
+export function checkOptions(options: object, ...known: string[]): void {
+  const unknown = Object.keys(options).find((name) => name !== "signal" && !known.includes(name));
+  if (unknown === undefined) return;
+  const message = `unknown option ${JSON.stringify(unknown)}; expected ${known.join(", ")} or signal`;
+  throw new TidingsError("bad-request", message);
+}
+
 export function encodeEvent(event: AnyEvent): WireEvent {
   const { data, ...rest } = event;
   const view = data instanceof ArrayBuffer ? new Uint8Array(data) : data;

@@ -47,8 +47,8 @@ export class LogConnection {
         : readStreams(http, token, this.#requests, receiver);
     reading.catch((cause) => {
       if (signal.aborted) return;
-      this.error =
-        cause instanceof TidingsError ? cause : connectionLost("the watch failed", cause);
+      const message = `no response from ${http.endpoint.base.origin}; check that the server is running`;
+      this.error = cause instanceof TidingsError ? cause : connectionLost(message, cause);
       this.close();
     });
     return opened;

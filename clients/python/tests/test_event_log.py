@@ -1,6 +1,7 @@
 """Appending, reading, listing, trimming and deleting."""
 
 import pickle
+from datetime import datetime
 
 import pytest
 import tidings
@@ -41,6 +42,17 @@ def test_names_and_payloads_round_trip(log, id):
 def test_a_name_cannot_select_another_route(log, name):
     with pytest.raises(ValueError):
         log.delete(name)
+
+
+def test_arguments_are_converted_or_rejected_with_the_cause(log):
+    name, time = "arguments/things/1", "2026-01-31T12:00:00+00:00"
+    with pytest.raises(TypeError, match=r"tidings\.Event"):
+        log.append(name, [{"type": "a"}])
+    with pytest.raises(ValueError, match="must be ASCII"):
+        log.append(name, [EVENT], idempotency_key="é")
+    log.append(name, [Event("a", time=datetime.fromisoformat(time))], expect=0)
+    [batch] = log.read(name)
+    assert datetime.fromisoformat(batch.events[0].time) == datetime.fromisoformat(time)
 
 
 def test_a_failed_guard_rejects_the_whole_append(log):

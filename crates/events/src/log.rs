@@ -228,7 +228,8 @@ fn open_shards(
     opener: &mut Opener<'_>,
     config: &Config,
 ) -> Result<(Layout, Vec<Writer>), OpenError> {
-    let stored = read_layout(&*opener.storage, opener.dir)?;
+    let file = read_layout(&*opener.storage, opener.dir)?;
+    let stored = file.map(|it| it.layout);
     let wanted = Layout {
         shards: config.shards.or_else(|| Some(stored?.shards)).unwrap_or(1),
         routing: config
@@ -243,7 +244,8 @@ fn open_shards(
             .map(|number| opener.open(number, &tuning))
             .collect::<Result<Vec<_>, _>>()
     };
-    if let Some(stored) = stored {
+    if let Some(stored) = file.filter(|it| !it.creating).map(|it| it.layout) {
+        opener.require_shards(stored.shards)?;
         let writers = open(opener, stored)?;
         if stored == wanted {
             return Ok((stored, writers));
@@ -252,8 +254,10 @@ fn open_shards(
             return Err(OpenError::Layout(stored.to_string()));
         }
     }
-    write_layout(&*opener.storage, opener.dir, wanted)?;
-    Ok((wanted, open(opener, wanted)?))
+    write_layout(&*opener.storage, opener.dir, wanted, true)?;
+    let writers = open(opener, wanted)?;
+    write_layout(&*opener.storage, opener.dir, wanted, false)?;
+    Ok((wanted, writers))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]

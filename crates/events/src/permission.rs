@@ -130,8 +130,9 @@ impl Policies {
             path.map(|name| name.unwrap_or("*")).join("/"),
             action.as_str(),
         );
-        let detail =
-            format!("this needs a token with `{flag} '/{path}'`, or `events.policy.{key}`");
+        let detail = format!(
+            "this needs a token with `{flag} '/{path}'`, or claims that satisfy `events.policy.{key}`"
+        );
         Err(match principal.token {
             Some(_) => Fault::detailed(Code::NotPermitted, detail),
             None => Fault::detailed(Code::Unauthorized, detail),

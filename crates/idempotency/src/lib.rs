@@ -138,7 +138,7 @@ impl Keys {
             Opened::Ready { journal, .. } => journal,
             other => {
                 if let Opened::Unusable { reason } = other {
-                    warn!(%reason, "idempotency journal is unusable; discarding all keys");
+                    warn!(%reason, "idempotency journal is unusable; discarding all keys, except those of the event log");
                 }
                 replay = Replay::default();
                 Journal::create(storage, config, epoch, Seq::ZERO.next())?

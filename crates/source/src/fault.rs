@@ -94,7 +94,7 @@ codes! {
         "check the client and any proxy that rewrites its requests";
     BadScope "bad-scope" BAD_REQUEST
         "invalid scope"
-        "use the form `doc:/notes/` or `channel:room?id=42`";
+        "use a form such as `doc:/notes/`, `channel:room?id=42` or `events:acme/orders`";
     Busy "busy" SERVICE_UNAVAILABLE
         "the server is at capacity"
         "retry after the delay in Retry-After";
@@ -118,7 +118,7 @@ codes! {
         "send the body uncompressed, without Content-Encoding";
     EventsTrimmed "events-trimmed" GONE
         "the requested version was trimmed"
-        "read from the version in `floor`";
+        "read from the floor or a later version";
     ForeignHost "foreign-host" MISDIRECTED_REQUEST
         "a development server accepts only local host names"
         "use localhost or 127.0.0.1, or run with tokens instead of --dev";
@@ -158,7 +158,7 @@ codes! {
         "retry after the time in Retry-After; if it persists, check /readyz/issuer";
     LatencyTooHigh "latency-too-high" BAD_REQUEST
         "the requested latency exceeds the limit"
-        "request less, or raise `--max-requested-latency-ms`";
+        "request a shorter latency, or raise `--max-requested-latency-ms`";
     LogDamaged "log-damaged" INTERNAL_SERVER_ERROR
         "the event log's files are damaged"
         "ask the operator to repair them; see docs/guide/operating-the-event-log.md";
@@ -242,7 +242,7 @@ codes! {
         "see docs/protocol/sync.md for the frame types";
     UnknownParameter "unknown-parameter" BAD_REQUEST
         "unknown parameter"
-        "remove it; /v1/docs lists the parameters of each route";
+        "correct or remove it; /v1/docs lists the parameters of each route";
     UnknownVersion "unknown-version" BAD_REQUEST
         "unsupported sync protocol version"
         "use version 1";

@@ -15,6 +15,7 @@ from .messages import (
     Listed,
     ListPage,
     LogPage,
+    encode_events,
 )
 from .projection import Projection
 from .streams import OnInterrupt, ShardStreams
@@ -45,7 +46,7 @@ class EventLog:
         idempotency_key: str | None = None,
     ) -> Appended:
         """Appends one batch, if the aggregate is at version `expect`. 0 means that it is new."""
-        path, body = _aggregate_path(name), [event._to_json() for event in events]
+        path, body = _aggregate_path(name), encode_events(events)
         result = self._transport.request("POST", path, {"expect": expect}, body, idempotency_key)
         return Appended._from_json(result)
 

@@ -1,7 +1,7 @@
 """The request and response bodies of the event log."""
 
 from base64 import b64decode, b64encode
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal, Self
@@ -13,15 +13,19 @@ Op = Literal["create", "write", "trim", "delete"]
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """An event. `data` is a JSON value or `bytes`, `meta` a JSON value, and `time` RFC 3339."""
+    """An event. `data` is a JSON value or `bytes`, and `meta` a JSON value.
+
+    `time` is RFC 3339 text or a `datetime` with a time zone. It is read back as text.
+    """
 
     type: str
     data: Any = None
     meta: Any = None
-    time: str | None = None
+    time: str | datetime | None = None
 
     def _to_json(self) -> Json:
-        json = {"type": self.type, "data": self.data, "meta": self.meta, "time": self.time}
+        time = self.time.isoformat() if isinstance(self.time, datetime) else self.time
+        json = {"type": self.type, "data": self.data, "meta": self.meta, "time": time}
         if isinstance(self.data, bytes | bytearray | memoryview):
             json["data_base64"] = b64encode(json.pop("data")).decode()
         return {name: value for name, value in json.items() if value is not None}
@@ -30,6 +34,15 @@ class Event:
     def _from_json(cls, json: Json) -> Self:
         data = b64decode(json["data_base64"]) if "data_base64" in json else json.get("data")
         return cls(json["type"], data, json.get("meta"), json.get("time"))
+
+
+def encode_events(events: Iterable[Event]) -> list[Json]:
+    """The body of one batch."""
+    batch = list(events)
+    for event in batch:
+        if not isinstance(event, Event):
+            raise TypeError(f"expected tidings.Event(type, data), found {type(event).__name__}")
+    return [event._to_json() for event in batch]
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,8 +54,7 @@ class Append:
     expect: int | None = None
 
     def _to_json(self) -> Json:
-        events = [event._to_json() for event in self.events]
-        return {"name": self.name, "expect": self.expect, "events": events}
+        return {"name": self.name, "expect": self.expect, "events": encode_events(self.events)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -176,7 +188,7 @@ class Listed:
 
 @dataclass(frozen=True, slots=True)
 class ListPage:
-    """A page of names, true at `position`. `next` is the `after` of the following page, if any."""
+    """A page of names, as of `position`. `next` is the `after` of the following page, if any."""
 
     items: list[Listed]
     position: str

@@ -19,8 +19,8 @@ from .streams import ShardStreams
 class Step:
     """Changes of one shard. Store `checkpoint` in the same transaction as their effects.
 
-    An atomic append is never split. `is_caught_up` is true if no further change is known, and the
-    first such step is returned even if it has no entries.
+    An atomic append is never split. `is_caught_up` is true if no further change is known. A step
+    that only reports this has no entries.
     """
 
     entries: list[LogEntry]

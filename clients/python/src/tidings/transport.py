@@ -52,6 +52,8 @@ class Transport:
         idempotency_key: str | None = None,
     ) -> Json:
         """Returns the JSON response. Parameters that are `None` are omitted."""
+        if idempotency_key and not idempotency_key.isascii():
+            raise ValueError(f"an idempotency key must be ASCII, found {idempotency_key!r}")
         headers = {} if idempotency_key is None else {"Idempotency-Key": idempotency_key}
         query, http = _query(params or {}), self._acquire()
         try:

@@ -64,8 +64,16 @@ pub(crate) fn segment(text: &str) -> Result<Cow<'_, str>, String> {
             "an org, type or id must have 1 to {EVENT_NAME_LEN_MAX} bytes, found {len}"
         ));
     }
-    if matches!(text, "*" | "." | "..") {
+    if matches!(text, "." | "..") {
         return Err(format!("`{text}` cannot be an org, type or id"));
+    }
+    if text.contains('*') {
+        return Err(format!(
+            "`{text}` cannot be an org, type or id; only a scope can have `*`, as a whole segment"
+        ));
+    }
+    if text.starts_with(' ') || text.ends_with(' ') {
+        return Err(format!("remove the space at the start or end of `{text}`"));
     }
     if let Some(bad) = text.chars().find(|c| c.is_control() || "/,;".contains(*c)) {
         return Err(format!(

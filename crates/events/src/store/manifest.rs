@@ -25,6 +25,15 @@ struct Versioned<T> {
     content: T,
 }
 
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct LayoutFile {
+    #[serde(flatten)]
+    pub(crate) layout: Layout,
+    /// Not all shards exist yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) creating: bool,
+}
+
 #[derive(Serialize, Deserialize)]
 struct EpochsFile {
     /// Each epoch and the last sequence number before it, oldest first.
@@ -86,10 +95,13 @@ impl Epochs {
     }
 }
 
-pub(crate) fn read_layout(storage: &dyn Storage, dir: &Path) -> Result<Option<Layout>, LogError> {
+pub(crate) fn read_layout(
+    storage: &dyn Storage,
+    dir: &Path,
+) -> Result<Option<LayoutFile>, LogError> {
     let path = dir.join(LAYOUT_FILE);
-    match read::<Layout>(storage, &path)? {
-        Some(layout) if !(1..=SHARDS_MAX).contains(&layout.shards) => {
+    match read::<LayoutFile>(storage, &path)? {
+        Some(file) if !(1..=SHARDS_MAX).contains(&file.layout.shards) => {
             Err(invalid(&path, "invalid number of shards"))
         }
         // A guess could route aggregates to the wrong shard.
@@ -105,8 +117,9 @@ pub(crate) fn write_layout(
     storage: &dyn Storage,
     dir: &Path,
     layout: Layout,
+    creating: bool,
 ) -> Result<(), LogError> {
-    write(storage, dir, LAYOUT_FILE, layout)
+    write(storage, dir, LAYOUT_FILE, LayoutFile { layout, creating })
 }
 
 fn read<T: DeserializeOwned>(storage: &dyn Storage, path: &Path) -> Result<Option<T>, LogError> {

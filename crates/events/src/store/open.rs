@@ -10,7 +10,7 @@ use journal::log::{self, Log, LogError, Opened};
 use source::Fault;
 use storage::{LockError, Storage};
 use thiserror::Error;
-use tracing::{info, warn};
+use tracing::warn;
 use wire::{Epoch, Seq};
 
 use super::compact::Compaction;
@@ -33,7 +33,7 @@ pub enum Recovery {
     Normal,
     /// Check the whole journal, and then rebuild the index.
     Reindex,
-    /// Like `Reindex`, but end a damaged shard just before the damage.
+    /// Like `Reindex`, but truncate a shard at its first damage.
     DiscardDamaged,
     /// Like `Reindex`, and start an epoch, because the files were rolled back in place.
     NewEpoch,
@@ -135,6 +135,19 @@ impl Opener<'_> {
         Ok(Writer::new(shard.into(), opened.appender, unflushed_bytes))
     }
 
+    /// Fails if a shard is missing, because it would be recreated empty.
+    pub(crate) fn require_shards(&self, shards: usize) -> Result<(), LogError> {
+        for dir in (0..shards).map(|number| self.dir.join(number.to_string())) {
+            match log::require(&*self.storage, &dir) {
+                Err(error @ LogError::Missing(_)) if self.recovery == Recovery::DiscardDamaged => {
+                    warn!("{error}; the shard restarts empty");
+                }
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
     /// Durably creates `dir` unless it exists.
     pub(crate) fn ensure_dir(storage: &dyn Storage, dir: &Path) -> Result<(), LogError> {
         match storage.create_dir(dir) {
@@ -155,7 +168,12 @@ impl Opener<'_> {
         let fresh = random_epoch()?;
         let (mut opened, is_cut) = self.open_journal(dir, &fresh, tuning, synced)?;
         if let Some(TornTail { bytes, .. }) = opened.repaired {
-            info!(dir = %dir.display(), bytes, "removed an incomplete write from the event log");
+            let cause = match opened.is_copy {
+                true => "if this copy was not taken during a write, it is truncated",
+                false => "it was never acknowledged",
+            };
+            let dir = dir.display();
+            warn!("removed an incomplete write of {bytes} bytes from {dir}: {cause}");
         }
         let is_intact = !(is_cut || opened.is_copy || opened.is_new);
         if let Some(epoch) = epochs.current()
@@ -166,7 +184,7 @@ impl Opener<'_> {
         }
         epochs.begin(&*self.storage, dir, fresh.clone(), opened.log.last())?;
         if opened.is_copy {
-            info!(dir = %dir.display(), epoch = %fresh, "the event log was copied or restored");
+            warn!(dir = %dir.display(), epoch = %fresh, "the event log was copied or restored");
             let failed = |error| OpenError::Other(format!("{}: {error:?}", dir.display()));
             opened.appender.roll().map_err(failed)?;
         }
@@ -206,7 +224,7 @@ impl Opener<'_> {
             && self.recovery == Recovery::DiscardDamaged
             && discarded.replace((segment, offset)) != Some((segment, offset))
         {
-            warn!("{damage}; discarding it from there on");
+            warn!("{damage}; dropping every later change, but keeping *.discarded-{fresh}");
             log::discard_from(&*self.storage, dir, (segment, offset), fresh.as_str())?;
             result = open(Seq::ZERO);
         }
@@ -251,7 +269,7 @@ fn random_epoch() -> Result<Epoch, OpenError> {
 impl From<LogError> for OpenError {
     fn from(error: LogError) -> Self {
         match error {
-            LogError::Damaged { .. } => Self::Damaged(error),
+            LogError::Damaged { .. } | LogError::Missing(_) => Self::Damaged(error),
             _ => Self::File(error),
         }
     }

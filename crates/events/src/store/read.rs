@@ -4,7 +4,7 @@ use std::iter::Peekable;
 use std::ops::ControlFlow;
 
 use source::{Code, Fault};
-use wire::{Cursor, Seq};
+use wire::{Cursor, GapReason, Seq};
 
 use super::shard::{Shard, journal_fault};
 use crate::limits::{EVENTS_MAX, PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
@@ -125,7 +125,11 @@ impl Shard {
             .map_or(Ok(Seq::ZERO), |it| self.resolve(it));
         let head = self.head();
         let after = after.map_err(|reason| {
-            let detail = format!("{reason}; the head is {}", self.cursor(head));
+            let cause = match reason {
+                GapReason::Ahead => "it is beyond the end",
+                _ => "it is from another shard or log, or was lost in a restore",
+            };
+            let detail = format!("{cause}; the head is {}", self.cursor(head));
             Fault::detailed(Code::CursorInvalid, detail)
                 .member("reason", reason)
                 .member("head", self.cursor(head))

@@ -1,7 +1,7 @@
 //! The changes of one delivery, merged if the watch requested a latency.
 //!
-//! A merged notification stands where its first change stood, and has that change's cursor. A
-//! client that resumes in the middle of a delivery may so see a version twice, but misses none.
+//! A merged notification takes the position and the cursor of its first change, so a
+//! client that resumes in the middle of a delivery may see a version twice, but misses none.
 //! The last notification has the cursor of the delivery's last change.
 
 use std::collections::HashMap;

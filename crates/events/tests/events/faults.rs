@@ -95,12 +95,12 @@ fn a_flipped_bit_anywhere_is_reported_with_its_segment() {
 
 #[test]
 fn a_missing_or_shortened_segment_is_reported() {
-    for (which, keep) in [
-        (0, None),
-        (1, None),
-        (usize::MAX, None),
-        (1, Some(300)),
-        (usize::MAX, Some(128)),
+    for (which, keep, message) in [
+        (0, None, "01.seg is missing"),
+        (1, None, "the next segment is missing"),
+        (usize::MAX, None, "the next segment is missing"),
+        (1, Some(300), "is damaged at byte"),
+        (usize::MAX, Some(128), "it was truncated"),
     ] {
         let (dir, _) = written(40);
         let segments = segments(&dir);
@@ -109,11 +109,21 @@ fn a_missing_or_shortened_segment_is_reported() {
             Some(len) => fs::write(segment, &fs::read(segment).unwrap()[..len]).unwrap(),
             None => fs::remove_file(segment).unwrap(),
         }
-        assert!(
-            damage(&dir).contains("is damaged at byte"),
-            "{which} {keep:?}"
-        );
+        let damage = damage(&dir);
+        assert!(damage.contains(message), "{which} {keep:?}: {damage}");
     }
+}
+
+#[test]
+fn a_missing_shard_is_recreated_only_on_request() {
+    let (dir, _) = written(12);
+    fs::remove_dir_all(shard_dir(&dir)).unwrap();
+    for recovery in [Recovery::Normal, Recovery::Reindex, Recovery::Normal] {
+        let error = recover(dir.path(), &config(), recovery).unwrap_err();
+        assert!(error.to_string().contains("is missing"), "{error}");
+    }
+    drop(recover(dir.path(), &config(), Recovery::DiscardDamaged).unwrap());
+    assert_eq!(head(&open(dir.path(), &config())).seq.get(), 0);
 }
 
 #[test]

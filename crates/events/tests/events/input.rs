@@ -37,6 +37,10 @@ fn scopes_are_normalised_or_rejected_with_the_cause() {
     );
     for (scope, cause) in [
         ("a/b/c/d", "ORG/TYPE/ID"),
+        ("a/**", "whole segment"),
+        ("a/ord*", "whole segment"),
+        ("a/b, c", "remove the space"),
+        ("a/b?op=write", "`;op=`"),
         ("a;latency=-1", "such as 500ms"),
         ("a;latency=fast", "such as 500ms"),
         ("a;op=read", "unknown op"),

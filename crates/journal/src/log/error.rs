@@ -12,7 +12,11 @@ use crate::OpenError;
 #[derive(Debug, Error)]
 pub enum LogError {
     /// Synced records are corrupt or missing.
-    #[error("segment {} is damaged at byte {offset}", path.display())]
+    #[error("segment {} is damaged at byte {offset}{}", path.display(), if *is_at_end {
+        ", where it ends: it was truncated, or the next segment is missing"
+    } else {
+        ""
+    })]
     Damaged {
         /// The segment file.
         path: PathBuf,
@@ -20,7 +24,12 @@ pub enum LogError {
         segment: Seq,
         /// Where the first corrupt or missing record begins.
         offset: u64,
+        /// The file ends there.
+        is_at_end: bool,
     },
+    /// A segment that must exist does not.
+    #[error("segment {} is missing", .0.display())]
+    Missing(PathBuf),
     /// A segment was written by a newer release.
     #[error("segment {} has unsupported format version {format}", path.display())]
     Format {
@@ -45,7 +54,16 @@ impl LogError {
             path: crate::segment::path(dir, segment),
             segment,
             offset,
+            is_at_end: false,
         }
+    }
+
+    /// Records whether the file ends at the damage.
+    pub(super) const fn at_end(mut self, is_true: bool) -> Self {
+        if let Self::Damaged { is_at_end, .. } = &mut self {
+            *is_at_end = is_true;
+        }
+        self
     }
 
     /// For `map_err`: names the path that failed.

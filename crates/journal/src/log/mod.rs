@@ -28,7 +28,7 @@ pub use appender::Appender;
 pub use error::LogError;
 use offsets::Offsets;
 use read::OpenSegment;
-pub use recovery::{Opened, discard_from, open};
+pub use recovery::{Opened, discard_from, open, require};
 
 use crate::segment;
 

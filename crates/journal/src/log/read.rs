@@ -153,7 +153,7 @@ impl Span {
             let len = read_up_to(&*segment.file, at, &mut buffer)
                 .map_err(|it| LogError::at(&segment::path(dir, segment.header.first_seq))(it))?;
             if len < needed {
-                return Err(damaged(at));
+                return Err(damaged(at).at_end(len == 0));
             }
             let mut rest = &buffer[..len];
             loop {

@@ -34,6 +34,15 @@ pub struct Opened {
     pub repaired: Option<TornTail>,
 }
 
+/// Fails unless `dir` has a log. [`open`] would start an empty one.
+pub fn require(storage: &dyn Storage, dir: &Path) -> Result<(), LogError> {
+    let path = segment::path(dir, FIRST);
+    match storage.stat(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(LogError::Missing(path)),
+        result => result.map(drop).map_err(LogError::at(&path)),
+    }
+}
+
 /// Opens the log in the existing directory `dir`, or starts one labelled `id`.
 ///
 /// `synced` is a record that is known to have been synced. If it is missing, that is reported as
@@ -65,7 +74,8 @@ pub fn open(
     });
     let is_copy = read.header.identity != identity;
     if read.scan.tail == Tail::Damaged || read.scan.last < synced && !is_copy {
-        return Err(LogError::damaged(dir, newest, read.scan.end));
+        let is_at_end = read.scan.tail != Tail::Damaged;
+        return Err(LogError::damaged(dir, newest, read.scan.end).at_end(is_at_end));
     }
     let (segment, repaired) = make_durable(&*storage, dir, &read)?;
     let is_padding = bytes[read.scan.end as usize..]

@@ -66,7 +66,7 @@ const fn ok(about: &'static str, content: &'static [Content]) -> [Reply; 1] {
 }
 
 const LIST: Route = Route {
-    about: "The page is true at its `cursor`: watch from there to follow it.",
+    about: "The page is a snapshot at its `cursor`: watch from there to follow it.",
     answers: &ok("A page of names.", &[Content::of::<ListPage>()]),
     errors: &[
         Code::BadParameter,

@@ -13,7 +13,7 @@ use crate::{event_log, owner};
 
 #[derive(Args, Debug)]
 pub(crate) struct ReindexArgs {
-    /// End a damaged shard just before the damage. The rest is kept in *.discarded-* files.
+    /// Truncate a shard at its first damage. The rest is kept in *.discarded-* files.
     #[arg(long)]
     discard_damaged: bool,
     #[command(flatten)]
