@@ -274,9 +274,11 @@ mod tests {
         let schemas = document["components"]["schemas"].as_object().unwrap();
         assert_eq!(
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
-            "Anything Change ColumnInfo Cursor Declaration Error Event Hash History HoldEvent \
-             HoldPublished KeyedRow Listing Matches Mutated ParamInfo Parameters Published Queries \
-             QueryInfo Reading Roster Snapshot TopicRecords WhoAmI Written"
+            "AggregatePage Anything Appended AppendedAtomically AppendedBatch AtomicAppend Change \
+             ColumnInfo Compacted Cursor Declaration Error Event EventBatch Hash History HoldEvent \
+             HoldPublished KeyedRow ListPage Listed Listing LogEntry LogPage LogStats Matches \
+             Mutated NewBatch NewEvent ParamInfo Parameters Published Queries QueryInfo Reading \
+             Roster ShardStats Snapshot StoredEvent TopicRecords WhoAmI Written"
         );
     }
 
