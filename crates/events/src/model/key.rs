@@ -72,6 +72,16 @@ pub(crate) fn segment(text: &str) -> Result<Cow<'_, str>, String> {
             "`{text}` cannot be an org, type or id; only a scope can have `*`, as a whole segment"
         ));
     }
+    let is_option = |rest: &&str| {
+        ["op=", "latency=", "shard="]
+            .iter()
+            .any(|it| rest.starts_with(it))
+    };
+    if let Some(option) = text.split('?').skip(1).find(is_option) {
+        return Err(format!(
+            "`?{option}` cannot be part of a name; in a scope, write `;{option}`"
+        ));
+    }
     if text.starts_with(' ') || text.ends_with(' ') {
         return Err(format!("remove the space at the start or end of `{text}`"));
     }

@@ -94,10 +94,6 @@ impl Scope {
     fn parse(text: &str) -> Result<Self, String> {
         let mut parts = text.strip_prefix("events:").unwrap_or(text).split(';');
         let path = parts.next().unwrap_or_default().trim_end_matches('/');
-        let query = ["?op=", "?latency=", "?shard="];
-        if let Some(option) = query.into_iter().find(|it| path.contains(it)) {
-            return Err(format!("write `;{}` instead of `{option}`", &option[1..]));
-        }
         let mut scope = Self::default();
         for (level, list) in path.split_terminator('/').enumerate() {
             let names = scope

@@ -40,7 +40,7 @@ fn scopes_are_normalised_or_rejected_with_the_cause() {
         ("a/**", "whole segment"),
         ("a/ord*", "whole segment"),
         ("a/b, c", "remove the space"),
-        ("a/b?op=write", "`;op=`"),
+        ("a/b?op=write", "`;op=write`"),
         ("a;latency=-1", "such as 500ms"),
         ("a;latency=fast", "such as 500ms"),
         ("a;op=read", "unknown op"),
