@@ -131,7 +131,8 @@ impl Policies {
             action.as_str(),
         );
         let detail = format!(
-            "this needs a token with `{flag} '/{path}'`, or claims that satisfy `events.policy.{key}`"
+            "this needs a token with `{flag} '/{path}'`, or \
+             claims that satisfy `events.policy.{key}`"
         );
         Err(match principal.token {
             Some(_) => Fault::detailed(Code::NotPermitted, detail),

@@ -138,7 +138,10 @@ impl Keys {
             Opened::Ready { journal, .. } => journal,
             other => {
                 if let Opened::Unusable { reason } = other {
-                    warn!(%reason, "idempotency journal is unusable; discarding all keys, except those of the event log");
+                    warn!(
+                        %reason,
+                        "idempotency journal is unusable; discarding all but the event log's keys"
+                    );
                 }
                 replay = Replay::default();
                 Journal::create(storage, config, epoch, Seq::ZERO.next())?
