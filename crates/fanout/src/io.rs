@@ -4,7 +4,6 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::upgrade::Upgraded;
@@ -14,15 +13,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::body::BodyPipe;
-
-/// A peer whose packets vanish is given up after what was sent stays unacknowledged for so long.
-/// With a heartbeat of 15 s that is within a minute (T23).
-const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(40);
-
-/// Bytes that the kernel may hold and not yet have sent. Beyond it nothing more is taken, so what
-/// is urgent waits behind no more than this (T24), and a client that isn't read costs no megabytes
-/// of the kernel's.
-const UNSENT_MAX: u32 = 64 << 10;
 
 /// A socket that is polled and never waited for.
 #[derive(Debug)]
@@ -34,9 +24,8 @@ pub(crate) enum Io {
 
 impl Io {
     pub(crate) fn plain(stream: TcpStream) -> Self {
-        let socket = SockRef::from(&stream);
-        let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
-        let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
+        #[cfg(target_os = "linux")]
+        limit_kernel_queue(&stream);
         Self::Plain(stream)
     }
 
@@ -103,4 +92,20 @@ impl Io {
             Self::Upgraded(stream) => _ = Pin::new(&mut **stream).poll_shutdown(cx),
         }
     }
+}
+
+/// Bounds how long and how much the kernel queues for a peer. socket2 has neither option on macOS,
+/// where the system's retransmission timeout and send buffer size apply.
+#[cfg(target_os = "linux")]
+fn limit_kernel_queue(stream: &TcpStream) {
+    /// With a heartbeat of 15 s, an unreachable peer is disconnected within a minute.
+    const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(40);
+
+    /// An urgent frame waits behind at most this many bytes, and a client that does not read costs
+    /// little kernel memory.
+    const UNSENT_MAX: u32 = 64 << 10;
+
+    let socket = SockRef::from(stream);
+    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
+    let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
 }

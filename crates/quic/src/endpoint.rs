@@ -78,8 +78,9 @@ fn socket(addr: SocketAddr, buffer_bytes: usize) -> io::Result<UdpSocket> {
     if addr.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    socket.set_recv_buffer_size(buffer_bytes)?;
-    socket.set_send_buffer_size(buffer_bytes)?;
+    // Linux caps a size that is too large; macOS can reject it and keep the default.
+    let _ = socket.set_recv_buffer_size(buffer_bytes);
+    let _ = socket.set_send_buffer_size(buffer_bytes);
     socket.bind(&addr.into())?;
     info!(
         %addr,

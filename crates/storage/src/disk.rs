@@ -21,7 +21,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Dir, FileType, OFlags};
+use rustix::fs::{AtFlags, Dir, FileType, OFlags, RawMode};
 use rustix::io::Errno;
 
 use crate::{Entry, File, Kind, Lock, LockError, Mode, Refusal, Stat, Storage};
@@ -54,7 +54,8 @@ impl Disk {
             .open_at(path, access | OFlags::NONBLOCK | OFlags::NOCTTY, 0)
             .map_err(|error| match Errno::from_io_error(&error) {
                 // A socket, or a FIFO without a reader; a directory opened for writing.
-                Some(Errno::NXIO | Errno::ISDIR) => Refusal::NotRegular.into(),
+                // macOS reports a socket as `EOPNOTSUPP`.
+                Some(Errno::NXIO | Errno::ISDIR | Errno::OPNOTSUPP) => Refusal::NotRegular.into(),
                 _ => error,
             })?;
         let handle = Handle::new(fd);
@@ -168,7 +169,7 @@ impl Storage for Disk {
 }
 
 /// Readable and searchable by everyone, written by its owner.
-const DIR_MODE: u32 = 0o755;
+const DIR_MODE: RawMode = 0o755;
 
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn rename_noreplace(

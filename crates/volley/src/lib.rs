@@ -56,6 +56,8 @@ impl Volley {
 
     /// Hands `frame` to each of `sockets`, and puts into `taken`, in their order, how many bytes
     /// the kernel took of it. A socket that has no room is [`io::ErrorKind::WouldBlock`].
+    ///
+    /// Outside Linux the sockets must be non-blocking: macOS can block despite `MSG_DONTWAIT`.
     pub fn send<'s>(
         &mut self,
         frame: &[u8],
@@ -63,6 +65,7 @@ impl Volley {
         taken: &mut Vec<io::Result<usize>>,
     ) {
         taken.clear();
+        #[cfg_attr(not(target_os = "linux"), expect(unused_mut))]
         let mut sockets = sockets.into_iter();
         #[cfg(target_os = "linux")]
         if let Some(ring) = &mut self.ring {
@@ -76,7 +79,8 @@ impl Volley {
     }
 }
 
+/// Omits `MSG_NOSIGNAL`, which rustix lacks on macOS. The Rust runtime ignores `SIGPIPE`, so a send
+/// to a closed socket still fails with `EPIPE`.
 fn send_one(socket: BorrowedFd<'_>, frame: &[u8]) -> io::Result<usize> {
-    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    Ok(rustix::net::send(socket, frame, flags)?)
+    Ok(rustix::net::send(socket, frame, SendFlags::DONTWAIT)?)
 }

@@ -12,6 +12,7 @@ use super::socket_table::{Transport, owner};
 
 const PORTS: &str = "ports";
 const BUFFERS: &str = "buffers";
+const IS_LINUX: bool = cfg!(target_os = "linux");
 
 pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let settings = around.settings;
@@ -42,7 +43,12 @@ fn port(key: &str, transport: Transport, address: SocketAddr, holder: Option<u32
         ErrorKind::AddrInUse => taken(key, &port, owner(transport, address.port()), holder),
         ErrorKind::AddrNotAvailable => {
             let what = format!("{port} is not a local address");
-            let mend = format!("ip -brief address   # and set {key} to one of these");
+            let list = if IS_LINUX {
+                "ip -brief address"
+            } else {
+                "ifconfig"
+            };
+            let mend = format!("{list}   # and set {key} to one of these");
             Finding::bad(PORTS, what, mend)
         }
         ErrorKind::PermissionDenied => {
@@ -65,10 +71,14 @@ fn taken(key: &str, port: &str, owner: Option<u32>, holder: Option<u32>) -> Find
             let mend = format!("kill {pid}   # or set {key} to another port");
             Finding::bad(PORTS, what, mend)
         }
+        // Without /proc the owner is never known.
+        None if !IS_LINUX && holder.is_some() => {
+            Finding::ok(PORTS, format!("{port} is in use, probably by the server"))
+        }
         None => {
+            let list = if IS_LINUX { "ss -lnptu" } else { "lsof -nP -i" };
             let what = format!("{port} is in use by an unidentified process");
-            let mend =
-                format!("sudo ss -lnptu   # shows the process; or set {key} to another port");
+            let mend = format!("sudo {list}   # shows the process; or set {key} to another port");
             Finding::bad(PORTS, what, mend)
         }
     }
@@ -87,8 +97,11 @@ fn buffers(address: SocketAddr, asked: usize) -> Finding {
                 "UDP buffers are {receive} bytes (receive) and {send} (send), below the requested \
                  {asked}; the kernel may drop bursts of packets"
             );
-            let mend =
-                format!("sudo sysctl -w net.core.rmem_max={asked} net.core.wmem_max={asked}");
+            let mend = if IS_LINUX {
+                format!("sudo sysctl -w net.core.rmem_max={asked} net.core.wmem_max={asked}")
+            } else {
+                format!("sudo sysctl -w kern.ipc.maxsockbuf={}", 2 * asked)
+            };
             Finding::warn(BUFFERS, what, mend)
         }
         Ok(_) => Finding::ok(
@@ -106,15 +119,16 @@ fn buffers(address: SocketAddr, asked: usize) -> Finding {
 /// What a socket gets of `asked` bytes to receive and to send.
 fn granted(address: SocketAddr, asked: usize) -> io::Result<(usize, usize)> {
     // Linux reports twice what it grants: the other half is for its own bookkeeping.
-    const REPORTED: usize = if cfg!(target_os = "linux") { 2 } else { 1 };
+    const REPORTED: usize = if IS_LINUX { 2 } else { 1 };
 
     let socket = Socket::new(
         Domain::for_address(address),
         Type::DGRAM,
         Some(Protocol::UDP),
     )?;
-    socket.set_recv_buffer_size(asked)?;
-    socket.set_send_buffer_size(asked)?;
+    // As in the server, a rejected size leaves the default.
+    let _ = socket.set_recv_buffer_size(asked);
+    let _ = socket.set_send_buffer_size(asked);
     let receive = socket.recv_buffer_size()? / REPORTED;
     Ok((receive, socket.send_buffer_size()? / REPORTED))
 }

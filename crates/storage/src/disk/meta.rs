@@ -76,3 +76,23 @@ fn plain(found: &rustix::fs::Stat) -> Stat {
 
 /// What `chmod` sets; the rest of the mode is the kind.
 const PERMISSION_BITS: u32 = 0o7777;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_portable_stat_matches_statx_except_for_the_birth_time() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("file"), "text").unwrap();
+        std::fs::create_dir(dir.path().join("dir")).unwrap();
+        std::os::unix::fs::symlink("file", dir.path().join("link")).unwrap();
+        let dir = std::fs::File::open(dir.path()).unwrap();
+        for name in ["file", "dir", "link"] {
+            let portable = rustix::fs::statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW).unwrap();
+            let mut expected = of_name(&dir, OsStr::new(name)).unwrap();
+            expected.born = None;
+            assert_eq!(plain(&portable), expected, "{name}");
+        }
+    }
+}

@@ -4,9 +4,11 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Component, Path};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
+#[cfg(target_os = "linux")]
+use std::sync::atomic::Ordering;
 
-use rustix::fs::{CWD, Mode, OFlags};
+use rustix::fs::{CWD, Mode, OFlags, RawMode};
 use rustix::io::Errno;
 
 use super::meta;
@@ -54,9 +56,11 @@ impl Walk {
             return Err(Refusal::Outside.into());
         }
         let flags = flags | OFlags::CLOEXEC | OFlags::NOFOLLOW;
+        // `mode_t` has 16 bits on macOS, which is enough for permissions.
+        let mode = Mode::from_raw_mode(mode as RawMode);
         #[cfg(target_os = "linux")]
         if !self.stepwise.load(Ordering::Relaxed) {
-            match self.open_whole(path, flags, mode.into()) {
+            match self.open_whole(path, flags, mode) {
                 Err(Errno::NOSYS) => self.stepwise.store(true, Ordering::Relaxed),
                 // A sandbox that forbids the call says this, but so does a file that may not be
                 // opened: only a second way of opening can tell.
@@ -69,7 +73,7 @@ impl Walk {
                 other => return Ok(other?),
             }
         }
-        self.open_by_steps(path, flags, mode.into())
+        self.open_by_steps(path, flags, mode)
     }
 
     #[cfg(target_os = "linux")]
