@@ -12,6 +12,7 @@ use rusqlite::{Connection, OpenFlags};
 use tokio::sync::Semaphore;
 
 use crate::error::Result;
+use crate::math;
 
 /// The device and inode, which change when a file is replaced.
 pub(crate) type FileId = (u64, u64);
@@ -35,7 +36,9 @@ pub(crate) fn connect(path: &Path, timeout: Duration) -> Result<Connection> {
     db.busy_timeout(timeout.min(Duration::from_hours(24)))?;
     db.set_prepared_statement_cache_capacity(256);
     db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
-    db.execute_batch("PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL")?;
+    // On macOS only `fullfsync` flushes the drive's cache. Other systems ignore it.
+    db.execute_batch("PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON")?;
+    math::register_if_missing(&db)?;
     Ok(db)
 }
 

@@ -14,6 +14,7 @@ mod error;
 mod follower;
 mod install;
 mod log;
+mod math;
 mod resume;
 mod statement;
 mod stream;
