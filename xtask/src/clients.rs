@@ -11,7 +11,7 @@ use crate::steps::{is_there, root, run, target};
 
 const JS_DIR: &str = "clients/js";
 const PYTHON_DIR: &str = "crates/server/tests/python";
-const PYTHON_CLIENT_DIR: &str = "clients/python";
+pub(crate) const PYTHON_CLIENT_DIR: &str = "clients/python";
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
 /// Runs Biome, tsc, ruff and mypy.
@@ -52,12 +52,13 @@ fn run_suite(mut suite: Command) -> anyhow::Result<()> {
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("TIDINGS_BIN", target().join("debug/tidings"))
         .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
+        .env("TIDINGS_XTASK", std::env::current_exe()?)
         .env("TIDINGS_SKIPPED", skipped::path());
     run(suite)
 }
 
 /// Installs the npm packages. Returns false if npm is missing.
-fn install_js() -> anyhow::Result<bool> {
+pub(crate) fn install_js() -> anyhow::Result<bool> {
     if !is_there("npm")? {
         skipped::record("the JavaScript checks: install Node.js 20 or later, with npm")?;
         return Ok(false);
@@ -125,7 +126,7 @@ fn install_chromium() -> anyhow::Result<()> {
     apt(&["install", "--yes", "--no-install-recommends", "chromium"])
 }
 
-fn npm(arguments: &[&str]) -> Command {
+pub(crate) fn npm(arguments: &[&str]) -> Command {
     let mut command = Command::new("npm");
     command.args(arguments).current_dir(root().join(JS_DIR));
     command

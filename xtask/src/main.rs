@@ -2,8 +2,12 @@
 
 mod clients;
 mod deadline;
+mod dist;
+mod macos;
 mod skipped;
 mod steps;
+
+use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 
@@ -23,6 +27,15 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
     },
+    /// Build a server archive, an npm tarball and a Python wheel.
+    Dist {
+        /// Archive this server binary instead of a new release build.
+        #[arg(long, value_name = "PATH")]
+        binary: Option<PathBuf>,
+        /// Where to write the files [default: target/dist].
+        #[arg(long, value_name = "DIR")]
+        out: Option<PathBuf>,
+    },
     /// Format and lint checks, as CI runs them.
     Lint,
     /// All tests. Installs and starts what they need.
@@ -36,6 +49,12 @@ enum Command {
     },
     /// Only the tests that bring clients: the TypeScript one, a browser, and those of others.
     Clients,
+    /// Type-check for macOS from Linux. Needs Rust's aarch64-apple-darwin target.
+    Macos {
+        /// A compiler that has the target, if the default one does not.
+        #[arg(long, value_name = "PATH")]
+        rustc: Option<PathBuf>,
+    },
     /// Run every fuzz target for a while. Needs cargo-fuzz.
     Fuzz {
         /// Seconds for each target.
@@ -53,9 +72,11 @@ enum Command {
 fn main() -> anyhow::Result<()> {
     let result = match Arguments::parse().command {
         Command::Bench { rest } => steps::bench(&rest),
+        Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
         Command::Lint => steps::lint(),
         Command::Test { package, rest } => steps::test(&package, &rest),
         Command::Clients => steps::clients(),
+        Command::Macos { rustc } => macos::check(rustc.as_deref()),
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),
     };

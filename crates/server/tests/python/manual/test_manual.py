@@ -68,11 +68,15 @@ STEP = re.compile(
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_page(page, session):
+    follow(page, session)
+
+
+def follow(page, session):
     text = page.read_text()
     assert not re.search(r"```|~~~|<!--\s*test", STEP.sub("", text)), "malformed block or marker"
     for step in STEP.finditer(text):
         line = text.count("\n", 0, step.start()) + 1
-        print(f"{page.relative_to(ROOT)}:{line}")  # On failure, the last line is the failed step.
+        print(f"{page}:{line}")  # On failure, the last line is the failed step.
         session.step(*(session.substitute(part or "") for part in step.groups()))
 
 
