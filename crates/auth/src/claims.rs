@@ -47,6 +47,15 @@ impl Claims {
         self.members.get("sub").and_then(Value::as_str)
     }
 
+    /// The value of `claim` as an id: a non-empty string, or an integer in decimal.
+    pub fn id(&self, claim: &str) -> Option<String> {
+        match self.members.get(claim)? {
+            Value::String(text) if !text.is_empty() => Some(text.clone()),
+            Value::Number(number) => number.as_i128().map(|it| it.to_string()),
+            _ => None,
+        }
+    }
+
     /// From when on the claims are void.
     pub const fn expires(&self) -> Option<Timestamp> {
         self.expires

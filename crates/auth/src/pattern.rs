@@ -40,12 +40,13 @@ impl Pattern {
     }
 
     /// True if it names a directory and matches none of the documents in it, as `/private/` and
-    /// `/private` do. Document names end in `.md`; hold channels and aggregates have any name.
+    /// `/private` do. Document names end in `.md`; channels and aggregates have any name.
     fn is_directory_only(&self) -> bool {
         let name = self.text.rsplit('/').next().unwrap_or_default();
         let is_document = name.ends_with(".md") || name.contains(['*', '?', '[']);
         let is_aggregate = self.text.starts_with("/.events") && self.head.len() == 4;
-        self.directory || !(is_document || is_aggregate || self.text.starts_with("/.holds/"))
+        let is_channel = self.text.starts_with("/.holds/") || self.text.starts_with("/.channels/");
+        self.directory || !(is_document || is_aggregate || is_channel)
     }
 
     /// For a pattern that names only a directory, the pattern that includes its contents.

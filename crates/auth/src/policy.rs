@@ -1,14 +1,14 @@
 //! Policies: expressions over a caller's claims and the params of what they ask for.
 //!
 //! `claims.rooms contains params.id and not claims.banned` is parsed once, when the server starts,
-//! and evaluated as often as somebody asks. Evaluation is total: it never fails, allocates nothing
+//! and evaluated as often as somebody asks. Evaluation is total: it never fails,
 //! and takes time in proportion to the expression and the claims that it names.
 //!
 //! | form | is |
 //! |---|---|
 //! | `null` `true` `false` `7` `-1.5` `"text"` `'text'` | a literal |
 //! | `claims.team.id` `claims["https://a/b"]` `params.id` | a member, or null where there is none |
-//! | `a == b` `a != b` | equality of JSON values; numbers by value, never across types |
+//! | `a == b` `a != b` | equality of JSON values; numbers by value; a param `7` also equals `"7"` |
 //! | `a < b` `a <= b` `a > b` `a >= b` | order of two numbers or two texts |
 //! | `a contains b` | a list has the element `b`, an object the member `b`, a text the word `b` |
 //! | `not a` `a and b` `a or b` `( … )` | in this order of strength |

@@ -63,6 +63,10 @@ counters! {
     refused_socket_topics,
     /// Joins refused because the node follows as many topics as it may.
     refused_node_topics,
+    /// Joins refused because the user or address subscribes to too many topics.
+    refused_user_topics,
+    /// Subscriptions that the application ended.
+    disconnected,
     /// Joins refused because another of the same topic was being decided.
     refused_taken,
     /// Joins refused because the node is leaving.

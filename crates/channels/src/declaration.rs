@@ -34,6 +34,10 @@ pub struct Declaration {
     has_presence: bool,
     admits_anonymous: bool,
     catch_up: Option<String>,
+    /// Events of which a subscriber needs only each sender's latest.
+    conflated: BTreeSet<String>,
+    forwarded_cookies: Vec<String>,
+    forwards_token: bool,
 }
 
 impl Declaration {
@@ -71,12 +75,31 @@ impl Declaration {
 
     /// True if a back end or a closure is asked about the anonymous too.
     pub const fn admits_anonymous(&self) -> bool {
-        self.admits_anonymous
+        self.admits_anonymous || self.forwards_credentials()
     }
 
     /// True if somebody may publish from a socket.
     pub const fn is_open_to_sockets(&self) -> bool {
         self.publish.is_some()
+    }
+
+    /// The cookies that its authorisation endpoints receive.
+    pub fn forwarded_cookies(&self) -> &[String] {
+        &self.forwarded_cookies
+    }
+
+    /// True if its authorisation endpoints receive tokens that this server cannot verify.
+    pub const fn forwards_token(&self) -> bool {
+        self.forwards_token
+    }
+
+    /// True if its authorisation endpoints authenticate callers, and so can name the user.
+    pub const fn forwards_credentials(&self) -> bool {
+        self.forwards_token || !self.forwarded_cookies.is_empty()
+    }
+
+    pub(crate) const fn conflated(&self) -> &BTreeSet<String> {
+        &self.conflated
     }
 
     pub(crate) const fn join_policy(&self) -> &Policy {
@@ -108,7 +131,7 @@ impl Declaration {
 pub enum ParamKind {
     /// A whole number of 64 bits, as a policy's number.
     Int,
-    /// Letters, digits, `_` and `-`.
+    /// A non-empty string without control characters.
     Text,
 }
 
@@ -180,6 +203,15 @@ pub enum Fault {
     /// The place to catch up at is none, or names a param that is not declared.
     #[error("catch_up `{0}` must be a path or URL that uses only declared params")]
     CatchUp(String),
+    /// A conflated event is not declared.
+    #[error("conflate names the undeclared event `{0}`; add it to `events`")]
+    Conflate(String),
+    /// A forwarded cookie has an invalid name.
+    #[error("forward_cookies must list cookie names, such as \"sessionid\", not `{0}`")]
+    CookieName(String),
+    /// Credentials are forwarded, but there is no endpoint to receive them.
+    #[error("forward_cookies and forward_token need a policy of the form {{ ask = \"URL\" }}")]
+    ForwardWithoutAsk,
     /// An event has a bad name.
     #[error("event `{0}` must be 1 to 64 characters of A-Z a-z 0-9 . _ -")]
     EventName(String),

@@ -21,6 +21,10 @@ pub struct Event(Arc<Inner>);
 /// The name of a message that holds a `records` frame. No channel can declare it.
 pub(crate) const RECORDS: &str = "$records";
 
+/// The name of a message that makes a topic's readers notice disconnected members. It is neither
+/// retained nor delivered.
+pub(crate) const DISCONNECT: &str = "$disconnect";
+
 /// One for each kind of face.
 const ENCODINGS: usize = 3;
 
@@ -34,7 +38,22 @@ struct Inner {
     topic: Topic,
     cursor: Cursor,
     content: Content,
+    sender: Sender,
     encodings: [OnceLock<Bytes>; ENCODINGS],
+}
+
+/// Who published an event. The default is the backend.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Sender {
+    /// The verified user id.
+    pub actor: Option<Arc<str>>,
+    /// The id in the topic's roster.
+    pub member: Option<Arc<str>>,
+    /// The connection or client, which tells senders apart for conflation. Never delivered.
+    pub origin: Option<Arc<str>>,
+    /// The client that must not receive the event. Never delivered.
+    pub exclude: Option<Arc<str>>,
 }
 
 /// What happened.
@@ -58,11 +77,12 @@ pub struct Message {
 }
 
 impl Event {
-    pub(crate) fn new(topic: Topic, cursor: Cursor, content: Content) -> Self {
+    pub(crate) fn new(topic: Topic, cursor: Cursor, content: Content, sender: Sender) -> Self {
         Self(Arc::new(Inner {
             topic,
             cursor,
             content,
+            sender,
             encodings: [const { OnceLock::new() }; ENCODINGS],
         }))
     }
@@ -86,6 +106,16 @@ impl Event {
     /// What happened.
     pub fn content(&self) -> &Content {
         &self.0.content
+    }
+
+    /// Who published it.
+    pub fn sender(&self) -> &Sender {
+        &self.0.sender
+    }
+
+    /// True if it is a message with this name.
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        self.message().is_some_and(|it| &*it.name == name)
     }
 
     /// The message, if it is one.
@@ -144,7 +174,8 @@ impl Kept for Event {
         let data = self
             .message()
             .map_or(0, |message| message.data.as_str().len());
-        OVERHEAD_BYTES + COPIES * data
+        let actor = self.sender().actor.as_deref().map_or(0, str::len);
+        OVERHEAD_BYTES + COPIES * (data + actor)
     }
 }
 

@@ -1,6 +1,9 @@
 //! The channels of one node.
 
+mod backend;
+
 use std::fmt;
+use std::slice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,7 +13,7 @@ use wire::{ChannelScope, Cursor, Epoch};
 
 use crate::counters::{Counters, Stats};
 use crate::declaration::Declarations;
-use crate::event::{Content, Event, Message, RECORDS};
+use crate::event::{Content, Event, Message, RECORDS, Sender};
 use crate::limits::Limits;
 use crate::member::{Delta, Roster};
 use crate::moment::Now;
@@ -21,6 +24,7 @@ use crate::rooms::Rooms;
 use crate::socket::Socket;
 use crate::timeline::Timeline;
 use crate::topic::Topic;
+use crate::users::{UserSettings, Users};
 use crate::watch::Watch;
 
 /// The channels of one node. A cheap handle: clones share it.
@@ -39,6 +43,7 @@ struct Shared {
     limits: Limits,
     timeline: Timeline,
     rooms: Mutex<Rooms>,
+    users: Users,
     counters: Counters,
     is_draining: AtomicBool,
     sockets: AtomicU64,
@@ -62,10 +67,21 @@ impl Hub {
     ///
     /// If the length of the ring is no power of two.
     pub fn new(declarations: Declarations, epoch: Epoch, limits: Limits) -> Self {
+        Self::with_users(declarations, epoch, limits, UserSettings::default())
+    }
+
+    /// Like [`new`](Self::new), with settings for identifying and limiting users.
+    pub fn with_users(
+        declarations: Declarations,
+        epoch: Epoch,
+        limits: Limits,
+        users: UserSettings,
+    ) -> Self {
         Self {
             shared: Arc::new(Shared {
                 timeline: Timeline::new(epoch, &limits),
                 rooms: Mutex::new(Rooms::new(limits.topics)),
+                users: Users::new(users),
                 declarations,
                 limits,
                 counters: Counters::default(),
@@ -128,7 +144,18 @@ impl Hub {
         data: Payload,
         now: Now,
     ) -> Result<Published, Refusal> {
-        let topic = self.topic(scope)?;
+        self.publish_as(self.topic(scope)?, event, data, Sender::default(), now)
+    }
+
+    /// Like [`publish`](Self::publish), on behalf of `sender`.
+    pub fn publish_as(
+        &self,
+        topic: Topic,
+        event: &str,
+        data: Payload,
+        sender: Sender,
+        now: Now,
+    ) -> Result<Published, Refusal> {
         let Some(name) = topic.declaration().event(event).cloned() else {
             self.counters().refused_events.add(1);
             return Err(Refusal::UndeclaredEvent);
@@ -138,7 +165,8 @@ impl Hub {
             data,
             at_ms: now.unix_ms,
         };
-        let (cursor, evicted) = self.timeline().publish(&topic, Content::Message(message));
+        let content = Content::Message(message);
+        let (cursor, evicted) = self.timeline().publish_as(&topic, content, sender);
         self.counters().published.add(1);
         self.counters().history_evicted.add(evicted);
         let keeps = topic.declaration().history().is_some();
@@ -217,7 +245,7 @@ impl Hub {
     /// A watch of `topic` without a seat, from after `from`: for whoever fans it out to many
     /// seats. It checks no right and never ends by itself.
     pub fn follow(&self, topic: &Topic, from: &Cursor, outlet: &Arc<Outlet>) -> Watch {
-        Watch::resume(self, topic, Arc::default(), from, outlet)
+        Watch::resume(self, slice::from_ref(topic), &[], from, outlet)
     }
 
     /// The position of the newest change of any topic.
@@ -278,6 +306,15 @@ impl Hub {
 
     pub(crate) fn timeline(&self) -> &Timeline {
         &self.shared.timeline
+    }
+
+    pub(crate) fn users(&self) -> &Users {
+        &self.shared.users
+    }
+
+    /// The user that `claims` identify.
+    pub(crate) fn user(&self, claims: &Claims) -> Option<Arc<str>> {
+        claims.id(self.users().claim()).map(Arc::from)
     }
 
     pub(crate) fn counters(&self) -> &Counters {

@@ -42,23 +42,29 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+mod connection;
 mod counters;
 mod declaration;
 mod event;
+mod grant;
 mod hub;
 mod member;
+mod membership;
 mod moment;
 mod payload;
 mod policy;
 mod presence;
+mod publish;
 mod reader;
 mod refusal;
+mod registration;
 mod rooms;
 mod seat;
 mod socket;
 mod subscribe;
 mod timeline;
 mod topic;
+mod users;
 mod watch;
 
 pub mod limits;
@@ -67,16 +73,19 @@ pub use counters::Stats;
 pub use declaration::{
     AskSpec, Builder, Declaration, DeclarationError, Declarations, Fault, ParamKind, RuleSpec, Spec,
 };
-pub use event::{Content, Event, Message};
+pub use event::{Content, Event, Message, Sender};
+pub use grant::Grant;
 pub use hub::{Hub, Published};
 pub use limits::Limits;
 pub use member::{Delta, Member, Movement, Roster};
 pub use moment::Now;
 pub use payload::{Payload, PayloadError};
 pub use policy::{Check, Decision, Question, Right, Rule, Undecided, Verdict};
+pub use publish::{PUBLISH_DENIED, Publisher};
 pub use refusal::Refusal;
 pub use seat::Settled;
 pub use socket::{Joined, Recheck, Reservation, Reserved, Socket, Start};
-pub use subscribe::{ChannelSource, Environment};
+pub use subscribe::{ChannelSource, Environment, Outcome};
 pub use topic::Topic;
+pub use users::UserSettings;
 pub use watch::{Next, Watch};

@@ -56,6 +56,12 @@ pub const SOCKET_TOPICS_DEFAULT: usize = 64;
 /// person of a large site, at a few kilobytes each when quiet.
 pub const NODE_TOPICS_DEFAULT: usize = 10_000;
 
+/// The most topics that one user may subscribe to by default, however large the node.
+pub const USER_TOPICS_DEFAULT_MAX: usize = 10_000;
+
+/// Bytes of the id that a client chooses: room for a UUID or a hash.
+pub const CLIENT_ID_LEN_MAX: usize = 64;
+
 /// Bytes of all histories together: a hundred kept events of some hundred bytes in each of a
 /// thousand topics.
 pub const HISTORY_BYTES_DEFAULT: usize = 128 * 1024 * 1024;

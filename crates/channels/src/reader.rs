@@ -1,8 +1,12 @@
 //! Encodes a topic's events and presence changes for delivery.
 
+use std::collections::HashMap;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use feed::{Encoding, Token};
-use source::{Access, Batch, Code, Item, Kind, ReadStatus, Reader};
+use serde_json::json;
+use source::{Access, Batch, Item, Kind, ReadStatus, Reader};
 use wire::Cursor;
 use wire::sync::{self, Member, PresenceKind};
 
@@ -12,40 +16,56 @@ use crate::watch::{Next, Watch};
 
 pub(crate) const PRESENCE: &str = "presence";
 
+/// What distinguishes the events of one reader from those of its topics.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Audience {
+    /// The subscriber's client id. A cohort has none.
+    pub(crate) client: Option<Arc<str>>,
+    /// Observers bypass the policy, so they receive no database records.
+    pub(crate) is_observer: bool,
+}
+
+impl Audience {
+    fn includes(&self, event: &Event) -> bool {
+        let is_excluded = self.client.is_some() && self.client == event.sender().exclude;
+        !(is_excluded || self.is_observer && event.is_named(RECORDS))
+    }
+}
+
 impl Reader for Watch {
     fn read(&mut self, _: &Access, batch: &mut Batch) -> ReadStatus {
-        while !batch.is_full() {
-            let (kind, cursor, data) = match self.next() {
-                Next::Closed => return ReadStatus::Closed,
-                Next::Ended => return ReadStatus::Denied(Code::NotPermitted),
-                Next::Gap { reason, cursor } => return ReadStatus::Gap(reason, cursor),
-                Next::Idle => return ReadStatus::Idle,
-                Next::Roster(roster) => (
-                    Kind::Frame(PRESENCE),
-                    Self::position(self),
-                    roster.to_json(),
-                ),
-                Next::Event(event) => {
-                    let kind = match event.content() {
-                        Content::Message(it) if &*it.name == RECORDS => Kind::Frame("records"),
-                        Content::Message(_) => Kind::Event,
-                        Content::Presence(_) => Kind::Frame(PRESENCE),
-                    };
-                    (
-                        kind,
-                        event.cursor().clone(),
-                        event.encoded(Encoding::Json, encode),
-                    )
+        let mut latest = HashMap::new();
+        let status = loop {
+            if batch.is_full() {
+                break ReadStatus::More;
+            }
+            match self.next_in_topic() {
+                (_, Next::Closed) => break ReadStatus::Closed,
+                (_, Next::Ended) => break ReadStatus::Denied(self.end_code()),
+                (_, Next::Gap { reason, cursor }) => break ReadStatus::Gap(reason, cursor),
+                (_, Next::Idle) => break ReadStatus::Idle,
+                (scope, Next::Roster(roster)) => {
+                    batch.push(Item {
+                        kind: Kind::Frame(PRESENCE),
+                        cursor: Self::position(self),
+                        data: roster.to_json(),
+                        scope,
+                    });
                 }
-            };
-            batch.push(Item {
-                kind,
-                cursor,
-                data,
-                scope: 0,
-            });
-        }
-        ReadStatus::More
+                (_, Next::Event(event)) if !self.audience.includes(&event) => {}
+                (scope, Next::Event(event)) => {
+                    let index = batch.push(item(&event, scope));
+                    batch.excluded.extend(event.sender().exclude.clone());
+                    if let Some(key) = conflation_key(&event)
+                        && let Some(previous) = latest.insert((scope, key), index)
+                    {
+                        batch.supersede(previous);
+                    }
+                }
+            }
+        };
+        batch.is_selective = std::mem::take(&mut self.saw_disconnect) || !batch.excluded.is_empty();
+        status
     }
 
     fn position(&self) -> Cursor {
@@ -53,7 +73,46 @@ impl Reader for Watch {
     }
 
     fn tokens(&self) -> Vec<Token> {
-        vec![self.token()]
+        self.all_tokens()
+    }
+}
+
+fn item(event: &Event, scope: usize) -> Item {
+    Item {
+        kind: match event.content() {
+            Content::Message(_) if event.is_named(RECORDS) => Kind::Frame("records"),
+            Content::Message(_) => Kind::Event,
+            Content::Presence(_) => Kind::Frame(PRESENCE),
+        },
+        cursor: event.cursor().clone(),
+        data: event.to_json(),
+        scope,
+    }
+}
+
+/// Within a topic, an event replaces an undelivered one with the same key.
+fn conflation_key(event: &Event) -> Option<[Option<Arc<str>>; 3]> {
+    let (name, sender) = (&event.message()?.name, event.sender());
+    let is_conflated = event.topic().declaration().conflated().contains(&**name);
+    is_conflated.then(|| {
+        [
+            Some(name.clone()),
+            sender.actor.clone(),
+            sender.origin.clone(),
+        ]
+    })
+}
+
+/// Adds a string member to a JSON object that has others.
+pub(crate) fn add_member(object: &mut Vec<u8>, name: &str, value: &str) {
+    object.pop();
+    object.extend_from_slice(format!(r#","{name}":{}}}"#, json!(value)).as_bytes());
+}
+
+impl Event {
+    /// The object that subscribers receive, without `scope`.
+    pub fn to_json(&self) -> Bytes {
+        self.encoded(Encoding::Json, encode)
     }
 }
 
@@ -69,6 +128,10 @@ fn encode(event: &Event) -> Bytes {
             let cursor = keeps.then(|| event.cursor());
             let data = message.data.as_str();
             sync::event(&message.name, data, cursor, Some(message.at_ms), &mut json);
+            let sender = event.sender();
+            for (name, value) in [("actor", &sender.actor), ("member", &sender.member)] {
+                value.iter().for_each(|it| add_member(&mut json, name, it));
+            }
         }
         Content::Presence(delta) => {
             let kind = match delta.movement {

@@ -205,6 +205,13 @@ impl Rooms {
         }
     }
 
+    /// Each subscribed topic with the number of its subscriptions.
+    pub(crate) fn occupancy(&self) -> impl Iterator<Item = (&Topic, usize)> {
+        self.topics
+            .iter()
+            .map(|(topic, room)| (topic, room.holders))
+    }
+
     pub(crate) fn topics(&self) -> usize {
         self.topics.len()
     }

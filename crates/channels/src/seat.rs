@@ -1,6 +1,10 @@
 //! What a socket and its watch of one topic share: whether the watch may tell anything.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use source::Code;
+use wire::Seq;
 
 use crate::payload::Payload;
 
@@ -11,6 +15,12 @@ use crate::payload::Payload;
 pub(crate) struct Seat {
     /// What the member said about itself when it joined; it comes back with that after a silence.
     meta: Option<Payload>,
+    /// It belongs to a backend, which no policy applies to and no roster lists.
+    pub(crate) is_observer: bool,
+    /// The user as named by the authorisation endpoint.
+    user: Mutex<Option<Arc<str>>>,
+    /// The head when the application disconnected it. Earlier events are still delivered.
+    pub(crate) disconnected_at: OnceLock<Seq>,
     has_ended: AtomicBool,
     is_suspended: AtomicBool,
     /// There was a suspension whose gap was not told. It may have been lifted already.
@@ -20,15 +30,27 @@ pub(crate) struct Seat {
 }
 
 impl Seat {
-    pub(crate) fn new(meta: Option<Payload>) -> Self {
+    pub(crate) fn new(meta: Option<Payload>, is_observer: bool) -> Self {
         Self {
             meta,
+            is_observer,
             ..Self::default()
         }
     }
 
     pub(crate) fn meta(&self) -> Option<Payload> {
         self.meta.clone()
+    }
+
+    pub(crate) fn user(&self) -> Option<Arc<str>> {
+        self.user
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(crate) fn set_user(&self, user: Option<Arc<str>>) {
+        *self.user.lock().unwrap_or_else(PoisonError::into_inner) = user;
     }
 
     pub(crate) fn end(&self) {
@@ -49,6 +71,14 @@ impl Seat {
 
     pub(crate) fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::Acquire)
+    }
+
+    /// The error that it ended with, if it has ended.
+    pub(crate) fn end_code(&self) -> Option<Code> {
+        self.has_ended().then(|| match self.disconnected_at.get() {
+            Some(_) => Code::Disconnected,
+            None => Code::NotPermitted,
+        })
     }
 
     pub(crate) fn is_suspended(&self) -> bool {

@@ -16,12 +16,14 @@ mod reservation;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::slice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use auth::Claims;
 use feed::Outlet;
 use wire::{ChannelScope, Cursor};
 
+use crate::event::Sender;
 use crate::hub::Hub;
 use crate::limits::META_LEN_MAX;
 use crate::member::Member;
@@ -34,6 +36,7 @@ use crate::seat::{Seat, Settled};
 use crate::topic::Topic;
 use crate::watch::Watch;
 
+pub(crate) use reservation::Entered;
 pub use reservation::{Joined, Reservation, Start};
 
 /// One connection. It ends its seats when dropped.
@@ -152,7 +155,13 @@ impl Socket {
             Place::Reserved { .. } => return None,
             Place::Taken(seat) => seat.clone(),
         };
-        Some(Watch::resume(&self.shared.hub, topic, seat, from, outlet))
+        Some(Watch::resume(
+            &self.shared.hub,
+            slice::from_ref(topic),
+            &[seat],
+            from,
+            outlet,
+        ))
     }
 
     /// Leaves the topic that `scope` names, decided or not. False if it wasn't followed.
@@ -194,12 +203,15 @@ impl Socket {
     pub fn identify(&self, claims: impl Into<Arc<Claims>>, now: Now) -> Recheck {
         let claims = claims.into();
         let mut own = self.shared.own();
-        let is_other = own.claims.subject() != claims.subject();
+        let is_other = self.shared.hub.user(&own.claims) != self.shared.hub.user(&claims);
         own.claims = claims;
         own.identity += 1;
         own.denied.clear();
         let mut suspended = Vec::new();
-        for (topic, seat) in own.seats().filter(|_| is_other) {
+        for (topic, seat) in own
+            .seats()
+            .filter(|(_, seat)| is_other && !seat.is_observer)
+        {
             if topic.declaration().join_policy().is_asked() && seat.suspend() {
                 self.shared.hub.counters().seats_suspended.add(1);
                 suspended.push((topic.clone(), Settled::Suspended));
@@ -238,16 +250,45 @@ impl Socket {
             .settle(question.topic(), question.identity(), verdict)
     }
 
-    /// Announces a confirmed membership and starts reading.
+    /// Announces confirmed memberships and starts reading.
     pub(crate) fn enter(
         &self,
-        topic: &Topic,
-        seat: Arc<Seat>,
+        (topics, seats): (&[Topic], &[Arc<Seat>]),
         since: Option<&Cursor>,
+        last: usize,
         outlet: &Arc<Outlet>,
         now: Now,
-    ) -> Joined {
-        self.shared.enter(topic, seat, since, outlet, now)
+    ) -> Entered {
+        self.shared.enter((topics, seats), since, last, outlet, now)
+    }
+
+    /// The id of its members.
+    pub(crate) fn session(&self) -> &Arc<str> {
+        &self.shared.session
+    }
+
+    /// What its membership of `topic`, if it has one, says about it as a sender.
+    pub(crate) fn sender(&self, topic: &Topic) -> Sender {
+        let own = self.shared.own();
+        let Some(Place::Taken(seat)) = own.places.get(topic) else {
+            return Sender::default();
+        };
+        Sender {
+            actor: seat.user(),
+            member: is_listed(topic, seat).then(|| self.session().clone()),
+            ..Sender::default()
+        }
+    }
+
+    /// Ends its subscription to `topic` after the events that are already published. Returns false
+    /// if there is none.
+    pub(crate) fn disconnect(&self, topic: &Topic) -> bool {
+        let mut own = self.shared.own();
+        if let Some(Place::Taken(seat)) = own.places.get(topic) {
+            seat.disconnected_at
+                .get_or_init(|| self.shared.hub.head().seq);
+        }
+        self.shared.vacate(topic, &mut own)
     }
 
     /// Leaves `topic`.
@@ -258,6 +299,9 @@ impl Socket {
     /// Applies the join policy of `topic` again, or returns the request that will decide it.
     pub(crate) fn recheck_topic(&self, topic: &Topic) -> Result<Settled, Question> {
         let own = self.shared.own();
+        if matches!(own.places.get(topic), Some(Place::Taken(seat)) if seat.is_observer) {
+            return Ok(Settled::Kept);
+        }
         let (claims, identity) = (own.claims.clone(), own.identity);
         drop(own);
         let policy = topic.declaration().join_policy();
@@ -268,11 +312,11 @@ impl Socket {
     }
 
     /// Makes the socket present wherever it has a seat.
-    fn enter_all(&self, now: Now) {
+    pub(crate) fn enter_all(&self, now: Now) {
         let own = self.shared.own();
         let mut rooms = self.shared.hub.rooms();
         for (topic, seat) in own.seats() {
-            if topic.declaration().has_presence() {
+            if is_listed(topic, seat) {
                 let member = self.shared.member(&own.claims, seat, now);
                 rooms.enter(self.shared.key, topic, member, now.elapsed);
                 self.shared.hub.announce(&mut rooms, topic, now);
@@ -385,10 +429,15 @@ impl Shared {
     fn member(&self, claims: &Claims, seat: &Seat, now: Now) -> Member {
         Member {
             id: self.session.clone(),
-            actor: claims.subject().map(Arc::from),
+            actor: self.hub.user(claims).or_else(|| seat.user()),
             meta: seat.meta(),
             at_ms: now.unix_ms,
             stamp: 0,
         }
     }
+}
+
+/// True if the membership appears in a roster.
+fn is_listed(topic: &Topic, seat: &Seat) -> bool {
+    topic.declaration().has_presence() && !seat.is_observer
 }

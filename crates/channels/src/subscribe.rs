@@ -1,40 +1,57 @@
 //! Channels as a source: `channel:` scopes.
 
 use std::fmt::Debug;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use feed::Outlet;
 use serde_json::json;
 use source::{
-    Access, BoxFuture, Client, Code, Fault, Opened, Principal, Publication, RETRY_SOON, Reader,
-    Recheck, Replacement, ShareKey, Since, Snapshot, Source, SourceStatus, SubscribeOptions,
-    Subscription,
+    Access, BoxFuture, Client, Code, Fault, Principal, Publication, RETRY_SOON, Source,
+    SourceStatus, SubscribeOptions, Subscription,
 };
-use wire::{ChannelScope, Cursor, GapReason, Scope};
+use wire::{ChannelScope, Cursor, Scope};
 
+use crate::connection::Connection;
+use crate::grant::Grant;
 use crate::hub::Hub;
+use crate::membership::Membership;
 use crate::moment::Now;
 use crate::payload::{Payload, PayloadError};
-use crate::policy::{Decision, Question, Right, Verdict};
-use crate::reader::PRESENCE;
+use crate::policy::{Decision, Question, Verdict};
+use crate::publish::client_id;
+use crate::reader::Audience;
 use crate::refusal::Refusal;
-use crate::seat::Seat;
-use crate::socket::{Reserved, Socket, Start};
-use crate::topic::Topic;
-use crate::watch::Watch;
-
-/// Each token change restarts a membership's authorisation request. After this many without a
-/// verdict it is suspended, so that a client cannot postpone a denial.
-const UNANSWERED_MAX: u32 = 8;
+use crate::registration::Registration;
+use crate::socket::{Reservation, Reserved};
+use crate::topic::{Topic, invalid_param};
 
 /// The clock and the network, which this crate does not access itself.
 pub trait Environment: Debug + Send + Sync {
     /// The current time.
     fn now(&self) -> Now;
 
-    /// Calls an authorisation endpoint with the principal's token.
-    fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Verdict>;
+    /// Calls an authorisation endpoint with the principal's credentials.
+    fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Outcome>;
+
+    /// Stops using the endpoints' earlier responses, including those still on their way.
+    fn forget_outcomes(&self);
+}
+
+/// What a policy decided.
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    /// Whether it allows the request.
+    pub verdict: Verdict,
+    /// The user id, if an endpoint authenticated the caller itself.
+    pub user: Option<Arc<str>>,
+}
+
+impl From<Verdict> for Outcome {
+    fn from(verdict: Verdict) -> Self {
+        Self {
+            verdict,
+            user: None,
+        }
+    }
 }
 
 /// Serves the channels of a hub.
@@ -48,11 +65,62 @@ pub struct ChannelSource {
 
 impl ChannelSource {
     /// Resolves `decision`, through the authorisation endpoint if necessary.
-    pub fn verdict(&self, decision: Decision, principal: &Principal) -> BoxFuture<Verdict> {
+    pub fn resolve(&self, decision: Decision, principal: &Principal) -> BoxFuture<Outcome> {
         match decision {
-            Decision::Made(verdict) => Box::pin(std::future::ready(verdict)),
+            Decision::Made(verdict) => Box::pin(std::future::ready(verdict.into())),
             Decision::Ask(question) => self.environment.ask(question, principal.clone()),
         }
+    }
+
+    /// The topic that `scope` names. Only a caller with a `grant` learns why there is none.
+    pub fn topic(&self, scope: &ChannelScope, grant: Grant) -> Result<Topic, Fault> {
+        self.hub.topic(scope).map_err(|refusal| {
+            let detail = match self.hub.declarations().get(scope.name()) {
+                _ if grant == Grant::None => None,
+                Some(declaration) => invalid_param(declaration, scope),
+                None => Some(format!(
+                    "the configuration has no [channels.{}]",
+                    scope.name()
+                )),
+            };
+            detail.map_or_else(
+                || refusal.into(),
+                |it| Fault::detailed(Code::NotPermitted, it),
+            )
+        })
+    }
+
+    /// Ends the subscriptions of `user` to the topics that pass `filter`, and returns their number.
+    /// They receive the events published before this call, and none published after it.
+    pub fn disconnect(&self, user: &str, filter: impl Fn(&Topic) -> bool) -> usize {
+        // Otherwise the user could subscribe again on a cached decision.
+        self.environment.forget_outcomes();
+        self.hub.disconnect(user, filter)
+    }
+
+    /// Counts a subscription against every limit, before anything is awaited.
+    fn reserve(
+        &self,
+        scope: &str,
+        connection: &Arc<Connection>,
+        audience: &Audience,
+        access: &Access,
+    ) -> Result<(Reservation, Registration), Fault> {
+        let scope = parse(scope)?;
+        let grant = Grant::of(&connection.principal(), scope.name(), access);
+        if audience.is_observer && grant == Grant::None {
+            let detail = format!("`observe` needs a token for `/.channels/{}`", scope.name());
+            return Err(Fault::detailed(Code::NotPermitted, detail));
+        }
+        let topic = self.topic(&scope, grant)?;
+        let Reserved::New(reservation) = connection.socket.reserve(&scope, connection.now())?
+        else {
+            return Err(Code::SubscriptionTaken.into());
+        };
+        Ok((
+            reservation,
+            Registration::new(connection, &topic, audience.client.clone(), access)?,
+        ))
     }
 }
 
@@ -71,32 +139,60 @@ impl Source for ChannelSource {
         scopes: &[&str],
         options: SubscribeOptions<'_>,
         client: &mut Client,
-        _: &Access,
+        access: &Access,
     ) -> source::Decision<Arc<dyn Subscription>> {
-        let [scope] = scopes else {
-            return Err(Fault::detailed(Code::ManyFeeds, "one channel per stream"));
-        };
         // Before the lookup, so that the error does not reveal whether the channel exists.
         let meta = options.meta.map(|it| Payload::parse_meta(it.as_bytes()));
         let meta = meta.transpose().map_err(bad_frame)?;
-        let connection = client.state(|client| Connection {
-            source: self.clone(),
-            socket: self.hub.open(&client.id, client.principal.claims.clone()),
-            principal: Mutex::new(client.principal.clone()),
-        });
-        connection.identify(&client.principal);
-        let reserved = connection.socket.reserve(&parse(scope)?, connection.now());
-        let Reserved::New(reservation) = reserved? else {
-            return Err(Code::SubscriptionTaken.into());
+        let audience = Audience {
+            client: client_id("client", options.client, Code::BadFrame)?,
+            is_observer: options.observe,
         };
-        let reservation = reservation.describe(meta);
-        let verdict = self.verdict(reservation.decide(), &client.principal);
-        Ok(Box::pin(async move {
-            let membership = Membership {
-                state: reservation.confirm(verdict.await)?,
-                topic: reservation.topic().clone(),
-                connection,
+        let mut membership = Membership {
+            connection: Connection::of(self, client),
+            topics: Vec::with_capacity(scopes.len()),
+            states: Vec::with_capacity(scopes.len()),
+            registrations: Vec::with_capacity(scopes.len()),
+            audience,
+            last: options.last.try_into().unwrap_or(usize::MAX),
+            min_gap: options.min_gap,
+        };
+        let is_several = scopes.len() > 1;
+        let in_scope = move |scope: &str, mut fault: Fault| {
+            if is_several {
+                let cause = fault.detail.as_deref().unwrap_or(fault.code.message());
+                fault.detail = Some(format!("`{scope}`: {cause}"));
+            }
+            fault
+        };
+        let reserve = |scope: &&str| {
+            self.reserve(scope, &membership.connection, &membership.audience, access)
+                .map_err(|fault| in_scope(scope, fault))
+        };
+        let reserved: Vec<_> = scopes.iter().map(reserve).collect::<Result<_, _>>()?;
+        let decide = |(reservation, registration): (Reservation, _)| {
+            let decision = match options.observe {
+                true => Decision::Made(Verdict::Allowed),
+                false => reservation.decide(),
             };
+            let outcome = self.resolve(decision, &client.principal);
+            (reservation.describe(meta.clone()), registration, outcome)
+        };
+        let (pending, access) = (
+            reserved.into_iter().map(decide).collect::<Vec<_>>(),
+            access.clone(),
+        );
+        Ok(Box::pin(async move {
+            for (reservation, registration, outcome) in pending {
+                membership
+                    .confirm(&reservation, registration, outcome.await, &access)
+                    .map_err(|fault| in_scope(reservation.topic().as_str(), fault))?;
+            }
+            let has_history = |topic: &Topic| topic.declaration().history().is_some();
+            if membership.last > 0 && !membership.topics.iter().any(has_history) {
+                let detail = "`last` needs a channel with `history` (`channels.NAME.history`)";
+                return Err(Fault::detailed(Code::BadFrame, detail));
+            }
             Ok(Arc::new(membership) as _)
         }))
     }
@@ -104,17 +200,23 @@ impl Source for ChannelSource {
     fn publish(
         &self,
         event: Publication<'_>,
-        principal: &Principal,
+        client: &mut Client,
+        access: &Access,
     ) -> source::Decision<Option<Cursor>> {
         let scope: ChannelScope = event.target.parse().map_err(|_| Refusal::NotPermitted)?;
         let data = Payload::parse(event.data.as_bytes()).map_err(bad_frame)?;
-        let decision = self.hub.decide(Right::Publish, &scope, &principal.claims)?;
-        let verdict = self.verdict(decision, principal);
-        let (Self { hub, environment }, name) = (self.clone(), event.name.to_owned());
+        let publisher = self.connected_publisher(&scope, client, access)?;
+        let (name, exclude) = (event.name.to_owned(), event.exclude.map(str::to_owned));
         Ok(Box::pin(async move {
-            hub.permit(verdict.await)?;
-            Ok(hub.publish(&scope, &name, data, environment.now())?.cursor)
+            let publisher = publisher
+                .await?
+                .excluding(exclude.as_deref(), Code::BadFrame)?;
+            publisher.publish(&name, data)
         }))
+    }
+
+    fn accepts_unverified(&self) -> bool {
+        true
     }
 
     fn status(&self) -> SourceStatus {
@@ -125,129 +227,6 @@ impl Source for ChannelSource {
             changes: stats.published,
             gaps: source::feed_gaps(&self.hub.feed().stats()),
             details: json!({ "topics": stats.topics, "present": stats.present }),
-        }
-    }
-}
-
-/// What the memberships of one client share: limits, cached denials and the presence lease.
-#[derive(Debug)]
-struct Connection {
-    source: ChannelSource,
-    socket: Socket,
-    principal: Mutex<Principal>,
-}
-
-impl Connection {
-    /// Switches to `principal`, unless that has happened. Memberships see the result in their
-    /// state.
-    fn identify(&self, principal: &Principal) {
-        if !Arc::ptr_eq(&self.socket.claims(), &principal.claims) {
-            let own = self.principal.lock();
-            *own.unwrap_or_else(PoisonError::into_inner) = principal.clone();
-            self.socket.identify(principal.claims.clone(), self.now());
-        }
-    }
-
-    fn now(&self) -> Now {
-        self.source.environment.now()
-    }
-}
-
-#[derive(Debug)]
-struct Membership {
-    connection: Arc<Connection>,
-    topic: Topic,
-    state: Arc<Seat>,
-}
-
-impl Subscription for Membership {
-    fn share_key(&self) -> ShareKey {
-        ShareKey::new([self.topic.as_str()], ())
-    }
-
-    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
-        let (socket, now) = (&self.connection.socket, self.connection.now());
-        let joined = socket.enter(&self.topic, self.state.clone(), since.cursor(), outlet, now);
-        let is_malformed = *since == Since::Malformed && self.topic.declaration().tells_gaps();
-        let start = source::Start {
-            cursor: joined.cursor,
-            gap: match joined.start {
-                Start::Gap(reason) => Some(reason),
-                Start::Fresh | Start::Resumed => is_malformed.then_some(GapReason::Malformed),
-            },
-            is_resumed: joined.start == Start::Resumed,
-            snapshot: joined.roster.map(|roster| Snapshot {
-                kind: PRESENCE,
-                data: roster.to_json(),
-            }),
-        };
-        (Box::new(joined.watch), start)
-    }
-
-    fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
-        let hub = &self.connection.source.hub;
-        Box::new(hub.follow(&self.topic, &hub.head(), outlet))
-    }
-
-    fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
-        let hub = &self.connection.source.hub;
-        let mut watch = Watch::resume(hub, &self.topic, self.state.clone(), after, outlet);
-        // After a loss the cohort's reader sends a roster, which cannot be replayed from the feed.
-        watch.needs_roster = hub.has_loss_since(after);
-        let start = source::Start::new(&Since::Head, after.clone(), None);
-        (Box::new(watch), start)
-    }
-
-    fn reauthorize(&self, _: &Access) -> Recheck {
-        // An authorisation endpoint is called by `revalidate` instead.
-        let _ = self.connection.socket.recheck_topic(&self.topic);
-        match (self.state.has_ended(), self.state.is_suspended()) {
-            (true, _) => Recheck::End(Code::NotPermitted),
-            (_, true) => Recheck::Suspend,
-            _ => Recheck::Keep,
-        }
-    }
-
-    fn change_principal(&self, principal: &Principal, _: &Access) -> Replacement {
-        self.connection.identify(principal);
-        Ok(None)
-    }
-
-    fn revalidate(&self) -> Option<BoxFuture<()>> {
-        let (connection, state) = (self.connection.clone(), self.state.clone());
-        let question = connection.socket.recheck_topic(&self.topic).err()?;
-        if state.unanswered.fetch_add(1, Ordering::Relaxed) >= UNANSWERED_MAX {
-            connection.socket.settle(&question, Verdict::Undecided);
-        }
-        let principal = self.connection.principal.lock();
-        let principal = principal.unwrap_or_else(PoisonError::into_inner).clone();
-        let verdict = connection
-            .source
-            .environment
-            .ask(question.clone(), principal);
-        Some(Box::pin(async move {
-            connection.socket.settle(&question, verdict.await);
-            state.unanswered.store(0, Ordering::Relaxed);
-        }))
-    }
-
-    fn catch_up_url(&self) -> Option<String> {
-        self.topic.catch_up()
-    }
-
-    fn has_lease(&self) -> bool {
-        self.topic.declaration().has_presence()
-    }
-
-    fn renew_lease(&self) {
-        self.connection.socket.beat(self.connection.now());
-    }
-}
-
-impl Drop for Membership {
-    fn drop(&mut self) {
-        if !self.state.has_ended() {
-            self.connection.socket.leave(&self.topic);
         }
     }
 }

@@ -8,12 +8,13 @@
 //! Publishing wakes tasks under this lock, so a waker must not publish.
 
 use std::collections::VecDeque;
+use std::slice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use feed::{Feed, History, Merged, Outlet};
 use wire::{Cursor, Epoch, GapReason, Seq};
 
-use crate::event::{Content, Event};
+use crate::event::{Content, DISCONNECT, Event, RECORDS, Sender};
 use crate::limits::{Limits, RING_BYTES_MAX};
 use crate::topic::Topic;
 
@@ -29,6 +30,8 @@ pub(crate) struct Followed {
     pub(crate) head: Cursor,
     /// What happened between the cursor that was given and the head, or why that can't be said.
     pub(crate) missed: Result<VecDeque<Event>, GapReason>,
+    /// The last retained events, if they were requested and there is nothing to resume.
+    pub(crate) recent: VecDeque<Event>,
 }
 
 impl Timeline {
@@ -49,13 +52,24 @@ impl Timeline {
 
     /// Publishes to `topic`; gives its position and how many older events had to go for it.
     pub(crate) fn publish(&self, topic: &Topic, content: Content) -> (Cursor, u64) {
+        self.publish_as(topic, content, Sender::default())
+    }
+
+    pub(crate) fn publish_as(
+        &self,
+        topic: &Topic,
+        content: Content,
+        sender: Sender,
+    ) -> (Cursor, u64) {
         let mut history = self.lock();
         let head = self.feed.head();
         let cursor = Cursor::new(head.epoch, head.seq.next());
-        let event = Event::new(topic.clone(), cursor.clone(), content);
+        let event = Event::new(topic.clone(), cursor.clone(), content, sender);
         let limit = topic.declaration().history();
         let forgotten = match (limit, event.message()) {
-            (Some(limit), Some(_)) => history.keep(topic, event.clone(), limit),
+            (Some(limit), Some(_)) if !event.is_named(DISCONNECT) => {
+                history.keep(topic, event.clone(), limit)
+            }
             _ => 0,
         };
         let seq = self.feed.publish(event);
@@ -63,58 +77,77 @@ impl Timeline {
         (cursor, forgotten)
     }
 
-    /// Follows `topic` from its head, with what came after `since`.
+    /// Follows `topics` from the head, with what came after `since` or else the `last` events of
+    /// each.
     pub(crate) fn follow(
         &self,
-        topic: &Topic,
+        topics: &[Topic],
         since: Option<&Cursor>,
+        last: usize,
         outlet: &Arc<Outlet>,
     ) -> Followed {
         let history = self.lock();
-        let subscription = self.subscribe(topic, outlet);
+        let subscription = Merged::open_at_head(&self.feed, &scopes(topics), outlet);
         let head = self.feed.head();
         let missed = match since {
             Some(since) if since.epoch != head.epoch => Err(GapReason::Epoch),
             Some(since) if since.seq > head.seq => Err(GapReason::Ahead),
-            // Nothing was kept, so nobody can say that nothing happened.
-            Some(since) if topic.declaration().history().is_none() && since.seq < head.seq => {
-                Err(GapReason::TooOld)
-            }
-            Some(since) => history
-                .between(topic, since.seq, head.seq)
-                .ok_or(GapReason::TooOld),
+            Some(since) => between(&history, topics, since.seq, head.seq).ok_or(GapReason::TooOld),
             None => Ok(VecDeque::new()),
+        };
+        let recent = match (since, &missed) {
+            (Some(_), Ok(_)) => VecDeque::new(),
+            (Some(since), Err(GapReason::TooOld)) => recent(&history, topics, last, since.seq),
+            _ => recent(&history, topics, last, Seq::ZERO),
         };
         Followed {
             subscription,
             head,
             missed,
+            recent,
         }
     }
 
-    /// Follows `topic` from after a position that was told live: from the ring if it still has
-    /// everything, else from the head, which is given as well.
+    /// Follows `topics` from after a position that was delivered live: from the ring if it still
+    /// has everything, else from the head, which is returned as well.
     pub(crate) fn resume(
         &self,
-        topic: &Topic,
+        topics: &[Topic],
         from: &Cursor,
         outlet: &Arc<Outlet>,
     ) -> (Merged<Event>, Option<Cursor>) {
-        let _history = self.lock();
-        let resumed = Merged::open(&self.feed, [topic.feed_scope()], Some(from), outlet);
-        resumed.map_or_else(
-            |refused| (self.subscribe(topic, outlet), Some(refused.head)),
-            |subscription| (subscription, None),
+        let (_history, scopes) = (self.lock(), scopes(topics));
+        match Merged::open(&self.feed, scopes.iter().cloned(), Some(from), outlet) {
+            Ok(subscription) => (subscription, None),
+            Err(refused) => (
+                Merged::open_at_head(&self.feed, &scopes, outlet),
+                Some(refused.head),
+            ),
+        }
+    }
+
+    /// What happened to `topics` after `since` up to `upto`, unless some of it is gone.
+    pub(crate) fn between(
+        &self,
+        topics: &[Topic],
+        since: Seq,
+        upto: Seq,
+    ) -> Option<VecDeque<Event>> {
+        between(&self.lock(), topics, since, upto)
+    }
+
+    /// The `last` retained events of `topic`, and the position at which they are the last.
+    pub(crate) fn recent(&self, topic: &Topic, last: usize) -> (VecDeque<Event>, Cursor) {
+        let history = self.lock();
+        (
+            recent(&history, slice::from_ref(topic), last, Seq::ZERO),
+            self.feed.head(),
         )
     }
 
-    fn subscribe(&self, topic: &Topic, outlet: &Arc<Outlet>) -> Merged<Event> {
-        Merged::open_at_head(&self.feed, &[topic.feed_scope()], outlet)
-    }
-
-    /// What happened to `topic` after `since` up to `upto`, unless some of it is gone.
-    pub(crate) fn between(&self, topic: &Topic, since: Seq, upto: Seq) -> Option<VecDeque<Event>> {
-        self.lock().between(topic, since, upto)
+    /// Drops the history of `topic`, and returns how many events it had.
+    pub(crate) fn forget(&self, topic: &Topic) -> usize {
+        self.lock().forget(topic)
     }
 
     pub(crate) fn history_bytes(&self) -> usize {
@@ -125,6 +158,51 @@ impl Timeline {
         // Nothing of a caller runs under this lock but wakers, after the history was changed.
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn scopes(topics: &[Topic]) -> Vec<feed::Scope> {
+    topics.iter().map(Topic::feed_scope).collect()
+}
+
+/// Skips topics that deliver at most once, unless there are no others.
+fn between(
+    history: &History<Topic, Event>,
+    topics: &[Topic],
+    since: Seq,
+    upto: Seq,
+) -> Option<VecDeque<Event>> {
+    let is_mixed = topics.iter().any(Topic::reports_gaps);
+    let mut events = Vec::new();
+    for topic in topics.iter().filter(|it| !is_mixed || it.reports_gaps()) {
+        match topic.declaration().history() {
+            Some(_) => events.extend(history.between(topic, since, upto)?),
+            // Nothing was retained, so something may have been published.
+            None if since < upto => return None,
+            None => {}
+        }
+    }
+    Some(in_order(events))
+}
+
+/// The `last` events of each topic, as far as they follow `after`.
+fn recent(
+    history: &History<Topic, Event>,
+    topics: &[Topic],
+    last: usize,
+    after: Seq,
+) -> VecDeque<Event> {
+    let events = topics.iter().flat_map(|topic| {
+        let newest = history
+            .newest(topic)
+            .take_while(|it| it.cursor().seq > after);
+        newest.filter(|it| !it.is_named(RECORDS)).take(last)
+    });
+    in_order(events.cloned().collect())
+}
+
+fn in_order(mut events: Vec<Event>) -> VecDeque<Event> {
+    events.sort_by_key(|event| event.cursor().seq);
+    events.into()
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! A channel with values for its params.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -60,14 +61,16 @@ impl Topic {
     pub fn catch_up(&self) -> Option<String> {
         let template = self.declaration().catch_up()?;
         let mut filled = template.to_owned();
-        for (name, value) in self.params() {
-            // A value is letters, digits, `_` and `-`, so it needs no encoding and holds no brace.
-            let text = value
-                .as_str()
-                .map_or_else(|| value.to_string(), str::to_owned);
-            filled = filled.replace(&format!("{{{name}}}"), &text);
+        // The canonical text has the values percent-encoded, so they contain no braces.
+        let (_, query) = self.as_str().split_once('?').unwrap_or_default();
+        for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
+            filled = filled.replace(&format!("{{{name}}}"), value);
         }
         Some(filled)
+    }
+
+    pub(crate) fn reports_gaps(&self) -> bool {
+        self.declaration().tells_gaps()
     }
 
     pub(crate) fn feed_scope(&self) -> feed::Scope {
@@ -84,10 +87,22 @@ fn value(kind: ParamKind, text: &str) -> Option<Value> {
             (number.to_string() == text).then(|| number.into())
         }
         ParamKind::Text => {
-            let fits = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-');
-            (!text.is_empty() && text.bytes().all(fits)).then(|| text.into())
+            (!text.is_empty() && !text.contains(char::is_control)).then(|| text.into())
         }
     }
+}
+
+/// Why `scope` is not a topic of `declaration`, unless it is one.
+pub(crate) fn invalid_param(declaration: &Declaration, scope: &ChannelScope) -> Option<String> {
+    declaration.params().find_map(|(name, kind)| {
+        let problem = match (scope.param(name), kind) {
+            (Some(text), _) if value(kind, text).is_some() => return None,
+            (None, _) => "is missing",
+            (_, ParamKind::Int) => "must be an integer without leading zeros",
+            (_, ParamKind::Text) => "must be a non-empty string without control characters",
+        };
+        Some(format!("the param `{name}` {problem}"))
+    })
 }
 
 impl PartialEq for Topic {
@@ -97,6 +112,18 @@ impl PartialEq for Topic {
 }
 
 impl Eq for Topic {}
+
+impl PartialOrd for Topic {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Topic {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.0.text.cmp(&other.0.text)
+    }
+}
 
 impl Hash for Topic {
     fn hash<H: Hasher>(&self, state: &mut H) {

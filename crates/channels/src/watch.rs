@@ -1,18 +1,19 @@
-//! Reads one topic.
+//! Reads one topic, or several at one position.
 //!
-//! What the ring has lost is recovered from the topic's history, or reported as a gap if the
+//! What the ring has lost is recovered from the topic's history, or reported as a gap if a
 //! channel is declared to report gaps. On a channel with presence, any loss is followed by the
 //! roster.
 
 use std::sync::Arc;
 
 use feed::{Outlet, Token};
-use source::{Entry, Replay, Step};
+use source::{Code, Entry, Replay, Step};
 use wire::{Cursor, GapReason, Seq};
 
-use crate::event::{Content, Event};
+use crate::event::{Content, DISCONNECT, Event};
 use crate::hub::Hub;
 use crate::member::Roster;
+use crate::reader::Audience;
 use crate::seat::Seat;
 use crate::topic::Topic;
 
@@ -42,56 +43,67 @@ pub enum Next {
 #[derive(Debug)]
 pub struct Watch {
     hub: Hub,
-    topic: Topic,
-    membership: Arc<Seat>,
+    /// One, except for a stream with several scopes.
+    topics: Vec<Topic>,
+    /// The subscriber's membership of each topic. A cohort's reader has none.
+    memberships: Vec<Arc<Seat>>,
     events: Replay<Event, Event>,
     /// The position before events that a suspension discarded, until their gap is reported.
     suspended_at: Option<Cursor>,
-    /// The roster is delivered next.
-    pub(crate) needs_roster: bool,
-    /// Presence changes up to here are included in the last roster.
-    roster_as_of: Seq,
+    /// The rosters of the topics from this index on are delivered next.
+    next_roster: usize,
+    /// For each topic, presence changes up to here are included in the last roster.
+    rosters_as_of: Vec<Seq>,
+    /// A member may have been disconnected since this was last reset.
+    pub(crate) saw_disconnect: bool,
+    pub(crate) audience: Audience,
 }
 
 impl Watch {
     pub(crate) fn new(
         hub: &Hub,
-        topic: &Topic,
-        membership: Arc<Seat>,
+        topics: &[Topic],
+        memberships: &[Arc<Seat>],
         events: Replay<Event, Event>,
     ) -> Self {
         Self {
             hub: hub.clone(),
-            topic: topic.clone(),
-            membership,
+            topics: topics.into(),
+            memberships: memberships.into(),
             events,
             suspended_at: None,
-            needs_roster: false,
-            roster_as_of: Seq::ZERO,
+            next_roster: topics.len(),
+            rosters_as_of: vec![Seq::ZERO; topics.len()],
+            saw_disconnect: false,
+            audience: Audience::default(),
         }
     }
 
     /// Continues after a position that was delivered live.
     pub(crate) fn resume(
         hub: &Hub,
-        topic: &Topic,
-        membership: Arc<Seat>,
+        topics: &[Topic],
+        memberships: &[Arc<Seat>],
         from: &Cursor,
         outlet: &Arc<Outlet>,
     ) -> Self {
-        let (live, lapped) = hub.timeline().resume(topic, from, outlet);
+        let (live, lapped) = hub.timeline().resume(topics, from, outlet);
         let events = Replay::resume(from.clone(), lapped, live);
-        Self::new(hub, topic, membership, events)
+        Self::new(hub, topics, memberships, events)
     }
 
     /// The token by which the outlet wakes it.
     pub fn token(&self) -> Token {
-        self.events.tokens().next().expect("it has one scope")
+        self.events.tokens().next().expect("it has a scope")
+    }
+
+    pub(crate) fn all_tokens(&self) -> Vec<Token> {
+        self.events.tokens().collect()
     }
 
     /// The topic that it reads.
     pub const fn topic(&self) -> &Topic {
-        &self.topic
+        &self.topics.as_slice()[0]
     }
 
     /// Everything in the topic up to this cursor was returned.
@@ -107,53 +119,105 @@ impl Watch {
     // `Idle` is not the end, so this is not an iterator.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Next {
+        self.next_in_topic().1
+    }
+
+    /// Like [`next`](Self::next), with the index of an event's or a roster's topic.
+    pub(crate) fn next_in_topic(&mut self) -> (usize, Next) {
         loop {
-            if self.membership.has_ended() {
-                return Next::Ended;
+            if let Some(next) = self.check_memberships() {
+                return (0, next);
             }
-            if self.membership.is_suspended() {
-                return self.discard();
+            while let Some(topic) = self.topics.get(self.next_roster) {
+                let index = self.next_roster;
+                self.next_roster += 1;
+                if let Some(roster) = self.hub.roster(topic) {
+                    self.rosters_as_of[index] = roster.as_of;
+                    return (index, Next::Roster(roster));
+                }
             }
-            if self.membership.take_gap() {
-                return match self.discard() {
-                    Next::Idle => self.gap(GapReason::Revoked, self.events.position()),
-                    closed => closed,
-                };
-            }
-            if std::mem::take(&mut self.needs_roster)
-                && let Some(roster) = self.hub.roster(&self.topic)
-            {
-                self.roster_as_of = roster.as_of;
-                return Next::Roster(roster);
-            }
-            let (declaration, timeline) = (self.topic.declaration(), self.hub.timeline());
             let history = |after: &Cursor, upto: &Cursor| {
-                declaration.history()?;
-                timeline.between(&self.topic, after.seq, upto.seq)
+                // A disconnected member gets nothing from after its disconnect.
+                let is_member = !self.memberships.iter().any(|it| it.has_ended());
+                is_member.then(|| {
+                    self.hub
+                        .timeline()
+                        .between(&self.topics, after.seq, upto.seq)
+                })?
             };
             match self.events.next(history) {
-                Step::Entry(event) if self.is_in_roster(&event) => continue,
-                Step::Entry(event) => return Next::Event(event),
-                Step::Idle => return Next::Idle,
-                Step::Closed => return Next::Closed,
-                Step::Gap(reason, at) if declaration.tells_gaps() => return self.gap(reason, at),
-                Step::Gap(..) => self.hub.counters().losses.add(1),
-                Step::Recovered => self.hub.counters().recovered.add(1),
+                Step::Entry(event) if event.is_named(DISCONNECT) => self.saw_disconnect = true,
+                Step::Entry(event) => {
+                    let index = self.topics.iter().position(|it| it == event.topic());
+                    let index = index.expect("the feed returns only subscribed topics");
+                    let is_in_roster = matches!(event.content(), Content::Presence(_))
+                        && event.cursor().seq <= self.rosters_as_of[index];
+                    if !is_in_roster {
+                        return (index, Next::Event(event));
+                    }
+                }
+                Step::Idle => return (0, Next::Idle),
+                Step::Closed => return (0, Next::Closed),
+                Step::Gap(reason, at) if self.topics.iter().any(Topic::reports_gaps) => {
+                    return (0, self.gap(reason, at));
+                }
+                step @ (Step::Gap(..) | Step::Recovered) => {
+                    let counters = self.hub.counters();
+                    counters
+                        .recovered
+                        .add(matches!(step, Step::Recovered).into());
+                    counters
+                        .losses
+                        .add((!self.topics.iter().all(Topic::reports_gaps)).into());
+                    self.record_loss();
+                }
             }
-            self.needs_roster = true;
-            self.hub.record_loss();
         }
     }
 
-    fn is_in_roster(&self, event: &Event) -> bool {
-        matches!(event.content(), Content::Presence(_)) && event.cursor().seq <= self.roster_as_of
+    /// Delivers the rosters again before anything else.
+    pub(crate) const fn repeat_rosters(&mut self) {
+        self.next_roster = 0;
+    }
+
+    /// Why it returned [`Next::Ended`].
+    pub(crate) fn end_code(&self) -> Code {
+        let mut ended = self.memberships.iter().filter_map(|it| it.end_code());
+        ended.next().unwrap_or(Code::NotPermitted)
+    }
+
+    /// What an ended or suspended membership returns in place of events.
+    fn check_memberships(&mut self) -> Option<Next> {
+        let is_suspended = self.memberships.iter().any(|it| it.is_suspended());
+        let is_over = |seat: &Arc<Seat>| match seat.disconnected_at.get() {
+            Some(at) if !is_suspended => self.events.position().seq >= *at,
+            _ => seat.has_ended(),
+        };
+        if self.memberships.iter().any(is_over) {
+            return Some(Next::Ended);
+        }
+        if is_suspended {
+            return Some(self.discard());
+        }
+        let gaps = self.memberships.iter().filter(|it| it.take_gap()).count();
+        (gaps > 0).then(|| match self.discard() {
+            Next::Idle => self.gap(GapReason::Revoked, self.events.position()),
+            closed => closed,
+        })
     }
 
     fn gap(&mut self, reason: GapReason, cursor: Cursor) -> Next {
-        (self.suspended_at, self.needs_roster) = (None, true);
-        self.hub.record_loss();
+        self.suspended_at = None;
+        self.record_loss();
         self.hub.counters().gaps.add(1);
         Next::Gap { reason, cursor }
+    }
+
+    /// Presence changes and disconnects are not retained, so any loss may include some.
+    fn record_loss(&mut self) {
+        self.repeat_rosters();
+        self.saw_disconnect = true;
+        self.hub.record_loss();
     }
 
     /// Skips everything that is available.

@@ -73,6 +73,14 @@ impl Broadcaster {
                 &mut self.batch,
                 &mut frame,
             );
+            if self.batch.is_selective {
+                let (members, watches) =
+                    (&tables.watches.cohorts[key].members, &tables.watches.slab);
+                let skips =
+                    |member: &&Member| watches[member.watch].subscription.skips(&self.batch);
+                self.behind.extend(members.iter().filter(skips));
+                self.detach_behind(&before, tables);
+            }
             self.send_batch(key, &frame.into(), &before, tables).await;
             // A backlog of several batches counts as one delivery.
             if status != ReadStatus::More && self.batch.span().is_some() {
@@ -130,6 +138,11 @@ impl Broadcaster {
             let connections = cohort.members.iter().map(|member| member.connection);
             self.grouped.extend(connections.filter(has_several));
         }
+        self.detach_behind(before, tables);
+    }
+
+    /// Moves the members in `behind` to their own readers, which continue after `before`.
+    fn detach_behind(&mut self, before: &Cursor, tables: &mut Tables) {
         for member in self.behind.drain(..) {
             if let Some(mut subscriber) = tables.subscriber(member.connection) {
                 let after = Cursor::new(before.epoch.clone(), before.seq.max(member.joined_at));

@@ -178,6 +178,13 @@ impl<'a> Client<'a> {
         }
         let ended = self.with_websocket(|socket, io| socket.session.handle_ended(watch, code, io));
         if ended.is_none() {
+            let encoder = self.0.watches.encoder(watch);
+            for (scope, code) in self.0.watches.slab[watch].subscription.ended_scopes() {
+                let scope = &encoder.key.scopes[scope];
+                self.0
+                    .connection
+                    .queue(|out| encoder.format.ended(scope, code, out));
+            }
             let delay = Some(self.0.shared.context.reconnect_delay());
             self.disconnect(match code {
                 Code::TooSlow => Disconnect::new(code.as_str(), delay),

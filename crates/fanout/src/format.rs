@@ -1,9 +1,11 @@
 //! How items, heartbeats and gaps are encoded on each transport.
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use source::{Batch, Kind, Scopes, Snapshot, Start};
+use serde_json::json;
+use source::{Batch, Code, Kind, Scopes, Snapshot, Start};
 use sync::frames::{self, encode, millis};
 use wire::{Cursor, GapReason, NoticeRecord, sse, websocket, with_scope};
 
@@ -32,6 +34,9 @@ pub trait Format: Debug + Send + Sync {
     /// Encodes the initial state of a scope.
     fn snapshot(&self, _scope: &str, _snapshot: &Snapshot, _out: &mut Vec<u8>) {}
 
+    /// Encodes why a scope has ended, before the stream closes.
+    fn ended(&self, _scope: &str, _code: Code, _out: &mut Vec<u8>) {}
+
     /// Encodes the last bytes of a stream.
     fn closing(&self, _cursor: &Cursor, _disconnect: Disconnect, _out: &mut Vec<u8>) {}
 
@@ -50,8 +55,8 @@ pub struct Gap<'a> {
     pub cursor: &'a Cursor,
     /// How long the client should wait before it fetches the current state.
     pub delay_ms: Option<u64>,
-    /// Where it can fetch that.
-    pub catch_up: Option<&'a str>,
+    /// Where it can fetch that, for each scope.
+    pub catch_up: &'a [Option<String>],
     /// The `Last-Event-ID` that could not be resumed from.
     pub last_event_id: Option<&'a str>,
 }
@@ -62,8 +67,16 @@ impl<'a> Gap<'a> {
             reason,
             cursor,
             delay_ms: Some(millis(delay)).filter(|ms| *ms > 0),
-            catch_up: None,
+            catch_up: &[],
             last_event_id: None,
+        }
+    }
+
+    /// The catch-up URL, if the subscription has one scope.
+    fn sole_catch_up(&self) -> Option<&'a str> {
+        match self.catch_up {
+            [url] => url.as_deref(),
+            _ => None,
         }
     }
 }
@@ -124,11 +137,29 @@ impl Format for Records {
             cursor: Some(gap.cursor),
             reason: Some(gap.reason),
             delay_ms: gap.delay_ms,
-            catch_up: gap.catch_up,
+            catch_up: gap.sole_catch_up(),
             // A gap without a scope applies to all of them.
             scope: (scopes.len() == 1).then_some(&*scopes[0]),
         };
-        self.notice("gap", gap.cursor, &notice, out);
+        let urls = scopes.iter().zip(gap.catch_up);
+        let urls: BTreeMap<_, _> = urls
+            .filter_map(|(scope, url)| Some((&**scope, url.as_ref()?)))
+            .collect();
+        let mut json = encode(|json| notice.encode_into(json));
+        // One record for all scopes: a stream that is cut between two would resume after both.
+        if scopes.len() > 1 && !urls.is_empty() {
+            json.pop();
+            json.extend_from_slice(format!(r#","catch_ups":{}}}"#, json!(urls)).as_bytes());
+        }
+        self.record("gap", Some(gap.cursor), &json, out);
+    }
+
+    fn ended(&self, scope: &str, code: Code, out: &mut Vec<u8>) {
+        let (message, fix) = (code.message(), code.fix());
+        let json = json!({
+            "op": "ended", "scope": scope, "code": code.as_str(), "message": message, "fix": fix,
+        });
+        self.record("ended", None, json.to_string().as_bytes(), out);
     }
 
     fn opening(&self, start: &Start, retry: Duration, out: &mut Vec<u8>) {
@@ -183,7 +214,7 @@ impl Format for SyncFrames {
             reason: gap.reason,
             cursor: Some(gap.cursor),
             delay_ms: gap.delay_ms,
-            catch_up: gap.catch_up,
+            catch_up: gap.sole_catch_up(),
         };
         websocket::text(&encode(|json| frame.encode_into(json)), out);
     }

@@ -87,20 +87,24 @@ impl Subscriber<'_> {
             gap.last_event_id = last_event_id;
             self.send_gap(key, gap);
         }
-        if let Some(snapshot) = &start.snapshot {
+        for snapshot in &start.snapshots {
             let encoder = self.watches.encoder(key);
             self.connection.queue(|out| {
                 encoder
                     .format
-                    .snapshot(&encoder.key.scopes[0], snapshot, out)
+                    .snapshot(&encoder.key.scopes[snapshot.scope], snapshot, out)
             });
         }
     }
 
     /// Queues a gap, or closes a stream that cannot express one.
     pub(crate) fn send_gap(&mut self, key: Key, gap: Gap<'_>) {
-        let url = self.watches.slab[key].subscription.catch_up_url();
-        let (catch_up, encoder) = (url.as_deref(), self.watches.encoder(key));
+        let (subscription, encoder) = (
+            &self.watches.slab[key].subscription,
+            self.watches.encoder(key),
+        );
+        let urls = (0..encoder.key.scopes.len()).map(|scope| subscription.catch_up_url(scope));
+        let catch_up = &urls.collect::<Vec<_>>();
         let gap = Gap { catch_up, ..gap };
         let bytes = encode(|out| encoder.format.gap(&encoder.key.scopes, &gap, out));
         if bytes.is_empty() {

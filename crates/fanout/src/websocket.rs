@@ -118,7 +118,7 @@ impl Transport for Subscriber<'_> {
 
     fn authenticate(&self, token: &str) -> Result<Principal, Fault> {
         self.shared.context.authority.refresh();
-        tidings_http::principal::from_token(&self.shared.context, token)
+        tidings_http::principal::from_channel_token(&self.shared.context, token)
     }
 
     fn access(&self) -> Access {

@@ -96,6 +96,19 @@ impl<T: Clone + Eq + Hash, C: Kept> History<T, C> {
         self.topics.get(topic)?.kept.iter().rev().find(is_it)
     }
 
+    /// The retained changes of `topic`, newest first.
+    pub fn newest(&self, topic: &T) -> impl Iterator<Item = &C> + use<'_, T, C> {
+        let changes = self.topics.get(topic).into_iter();
+        changes.flat_map(|changes| changes.kept.iter().rev())
+    }
+
+    /// Forgets the changes of `topic`, and returns how many there were.
+    pub fn forget(&mut self, topic: &T) -> usize {
+        let count = self.topics.get(topic).map_or(0, |it| it.kept.len());
+        (0..count).for_each(|_| self.drop_oldest(topic));
+        count
+    }
+
     /// Forgets every change below `seq`.
     pub fn forget_below(&mut self, seq: Seq) {
         while let Some((oldest, topic)) = self.oldest.first_key_value()

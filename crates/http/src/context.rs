@@ -1,5 +1,6 @@
 //! The state that the HTTP listeners of one server share.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -45,6 +46,10 @@ pub struct TokenSettings {
     pub cookie: Option<String>,
     /// `?token=` on streams.
     pub in_query: bool,
+    /// The names of the application's cookies that channels forward to authorisation endpoints.
+    pub forwarded_cookies: BTreeSet<String>,
+    /// True if a channel forwards tokens that this server does not know.
+    pub forwards_tokens: bool,
 }
 
 /// Changes that long-lived connections react to.

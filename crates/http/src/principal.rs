@@ -1,8 +1,8 @@
 //! Authenticates a request by a capability token or a JWT.
 //!
 //! An invalid token is rejected even where anonymous access is allowed, so that its owner notices.
-//! Browsers attach cookies to any page's requests, so a cookie counts only for reads from an
-//! allowed origin.
+//! Browsers attach cookies to any page's requests, so a cookie counts only from an allowed origin,
+//! and only for reads and channels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use auth::jwt::{self, TokenError};
 use auth::{Caller, Claims};
 use hyper::Method;
-use hyper::header::{AUTHORIZATION, HeaderMap};
+use hyper::header::{AUTHORIZATION, HeaderMap, ORIGIN};
 use hyper::http::request::Parts;
 use source::{Code, Fault, Principal, RETRY_SOON};
 
@@ -25,6 +25,7 @@ pub(crate) async fn from_request(
     context: &Context,
     head: &Parts,
     in_query: Option<&str>,
+    for_channels: bool,
 ) -> Result<Principal, Fault> {
     let token = match in_query {
         Some(_) if !context.tokens.in_query => {
@@ -34,19 +35,50 @@ pub(crate) async fn from_request(
         }
         Some(token) => Some(token),
         None if head.headers.contains_key(AUTHORIZATION) => bearer(&head.headers)?,
-        None => in_cookie(context, head)?,
+        None => in_cookie(context, head, for_channels)?,
     };
-    let Some(token) = token else {
-        return Ok(Principal::anonymous());
+    let mut principal = match token {
+        Some(token) => verify_waiting(context, token, for_channels).await?,
+        None => Principal::anonymous(),
+    };
+    if for_channels {
+        principal.cookies = forwarded_cookies(context, head)?;
+    }
+    Ok(principal)
+}
+
+async fn verify_waiting(
+    context: &Context,
+    token: &str,
+    for_channels: bool,
+) -> Result<Principal, Fault> {
+    let verify = if for_channels {
+        from_channel_token
+    } else {
+        from_token
     };
     for wait_ms in KEY_WAITS_MS {
-        match from_token(context, token) {
+        match verify(context, token) {
             Err(fault) if fault.code == Code::KeysUnavailable => {}
             result => return result,
         }
         tokio::time::sleep(Duration::from_millis(wait_ms)).await;
     }
-    from_token(context, token)
+    verify(context, token)
+}
+
+/// Like [`from_token`], but leaves an unknown token to the channels that forward it. A JWT that
+/// fails verification is still rejected, so that its client renews it.
+pub fn from_channel_token(context: &Context, token: &str) -> Result<Principal, Fault> {
+    let is_jwt = context.tokens.web_tokens.is_some() && jwt::is_token_shaped(token);
+    from_token(context, token).or_else(|fault| match context.tokens.forwards_tokens && !is_jwt {
+        true => Ok(Principal {
+            token: Some(token.into()),
+            is_unverified: true,
+            ..Principal::anonymous()
+        }),
+        false => Err(fault),
+    })
 }
 
 /// Verifies a token of either kind.
@@ -61,6 +93,7 @@ pub fn from_token(context: &Context, token: &str) -> Result<Principal, Fault> {
         caller,
         claims: Arc::new(claims),
         token: Some(token.into()),
+        ..Principal::anonymous()
     })
 }
 
@@ -111,13 +144,15 @@ fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Fault> {
 }
 
 /// The token in the cookie, if the request is one that a cookie may speak for.
-fn in_cookie<'a>(context: &'a Context, head: &'a Parts) -> Result<Option<&'a str>, Fault> {
+fn in_cookie<'a>(
+    context: &'a Context,
+    head: &'a Parts,
+    for_channels: bool,
+) -> Result<Option<&'a str>, Fault> {
     let Some(name) = &context.tokens.cookie else {
         return Ok(None);
     };
-    let is_reading = matches!(head.method, Method::GET | Method::HEAD);
-    let host = origin::host(head)?;
-    if !is_reading || !origin::is_trusted(host.as_ref(), &head.headers, &context.origins) {
+    if !accepts_cookies(context, head, for_channels)? {
         return Ok(None);
     }
     let mut tokens = cookie::values(&head.headers, name).filter(|token| !token.is_empty());
@@ -128,4 +163,22 @@ fn in_cookie<'a>(context: &'a Context, head: &'a Parts) -> Result<Option<&'a str
         return Err(Fault::detailed(Code::Unauthorized, detail));
     }
     Ok(token)
+}
+
+/// The application's cookies that any channel forwards, as a `Cookie` header value.
+fn forwarded_cookies(context: &Context, head: &Parts) -> Result<Option<Arc<str>>, Fault> {
+    let pairs = context.tokens.forwarded_cookies.iter().flat_map(|name| {
+        cookie::values(&head.headers, name).map(move |value| format!("{name}={value}"))
+    });
+    let header = pairs.collect::<Vec<_>>().join("; ");
+    let is_accepted = !header.is_empty() && accepts_cookies(context, head, true)?;
+    Ok(is_accepted.then(|| header.into()))
+}
+
+/// A write must name its origin, which browsers do, so that a forged form cannot pass.
+fn accepts_cookies(context: &Context, head: &Parts, for_channels: bool) -> Result<bool, Fault> {
+    let is_allowed = matches!(head.method, Method::GET | Method::HEAD)
+        || for_channels && head.headers.contains_key(ORIGIN);
+    let host = origin::host(head)?;
+    Ok(is_allowed && origin::is_trusted(host.as_ref(), &head.headers, &context.origins))
 }

@@ -46,6 +46,9 @@ pub struct Route<S> {
     pub errors: &'static [Code],
     /// Asked before it is looked at who calls; for routes that hold a stream.
     pub admit: Option<Admit>,
+    /// Serves channels, and so accepts the application's own credentials and, from an allowed
+    /// origin, a cookie with any method.
+    pub serves_channels: bool,
     /// Responds to a request.
     pub handler: fn(Call<S>) -> Answering,
 }
@@ -200,6 +203,7 @@ impl<S> Route<S> {
         answers: &[],
         errors: &[],
         admit: None,
+        serves_channels: false,
         handler: |_| Box::pin(async { Err(Code::NotFound.into()) }),
     };
 

@@ -129,7 +129,9 @@ async fn answer<S: Routed>(
         None => None,
     };
     let in_query = query.one("token")?.filter(|_| route.admit.is_some());
-    let principal = principal::from_request(&context, &head, in_query).await?;
+    let mut principal =
+        principal::from_request(&context, &head, in_query, route.serves_channels).await?;
+    principal.address = Some(peer.addr.ip());
     let call = Call {
         admitted,
         params: params.clone(),

@@ -207,7 +207,7 @@ impl Output {
                 cursor,
                 gap,
                 is_resumed,
-                snapshot: None,
+                snapshots: Vec::new(),
             },
         )
     }

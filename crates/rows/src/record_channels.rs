@@ -179,18 +179,25 @@ impl Source for RecordChannels {
         access: &Access,
     ) -> Decision<Arc<dyn Subscription>> {
         let decision = self.channels.authorize(scopes, options, client, access)?;
-        let (this, topic) = match scopes[0].parse() {
-            Ok(Scope::Channel(it)) if !self.entities(it.name()).is_empty() => {
-                (self.clone(), self.channels.hub.topic(&it)?)
+        let mut topics = Vec::new();
+        // An observer bypasses the policy, so it receives no records.
+        for scope in scopes.iter().filter(|_| !options.observe) {
+            if let Ok(Scope::Channel(it)) = scope.parse()
+                && !self.entities(it.name()).is_empty()
+            {
+                topics.push(self.channels.hub.topic(&it)?);
             }
-            _ => return Ok(decision),
-        };
+        }
+        if topics.is_empty() {
+            return Ok(decision);
+        }
+        let this = self.clone();
         Ok(Box::pin(async move {
-            let inner = decision.await?;
-            Ok(Arc::new(Membership {
-                inner,
-                forwarder: this.forwarder(topic).await?,
-            }) as _)
+            let (inner, mut forwarders) = (decision.await?, Vec::new());
+            for topic in topics {
+                forwarders.push(this.forwarder(topic).await?);
+            }
+            Ok(Arc::new(Membership { inner, forwarders }) as _)
         }))
     }
 
@@ -198,15 +205,24 @@ impl Source for RecordChannels {
         self.channels.status()
     }
 
-    fn publish(&self, event: Publication<'_>, principal: &Principal) -> Decision<Option<Cursor>> {
-        self.channels.publish(event, principal)
+    fn publish(
+        &self,
+        event: Publication<'_>,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Option<Cursor>> {
+        self.channels.publish(event, client, access)
+    }
+
+    fn accepts_unverified(&self) -> bool {
+        self.channels.accepts_unverified()
     }
 }
 
 #[derive(Debug)]
 struct Membership {
     inner: Arc<dyn Subscription>,
-    forwarder: Arc<Forwarder>,
+    forwarders: Vec<Arc<Forwarder>>,
 }
 
 impl Subscription for Membership {
@@ -219,18 +235,18 @@ impl Subscription for Membership {
     }
 
     fn reauthorize(&self, access: &Access) -> Recheck {
-        match self.forwarder.failure.get() {
+        match self.forwarders.iter().find_map(|it| it.failure.get()) {
             Some(code) => Recheck::End(*code),
             None => self.inner.reauthorize(access),
         }
     }
 
     fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
-        let (inner, forwarder) = (
+        let (inner, forwarders) = (
             self.inner.change_principal(principal, access)?,
-            self.forwarder.clone(),
+            self.forwarders.clone(),
         );
-        Ok(inner.map(|inner| Arc::new(Self { inner, forwarder }) as _))
+        Ok(inner.map(|inner| Arc::new(Self { inner, forwarders }) as _))
     }
 
     fn share_key(&self) -> ShareKey {
@@ -249,8 +265,16 @@ impl Subscription for Membership {
         self.inner.revalidate()
     }
 
-    fn catch_up_url(&self) -> Option<String> {
-        self.inner.catch_up_url()
+    fn catch_up_url(&self, scope: usize) -> Option<String> {
+        self.inner.catch_up_url(scope)
+    }
+
+    fn skips(&self, batch: &Batch) -> bool {
+        self.inner.skips(batch)
+    }
+
+    fn ended_scopes(&self) -> Vec<(usize, Code)> {
+        self.inner.ended_scopes()
     }
 
     fn has_lease(&self) -> bool {

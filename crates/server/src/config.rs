@@ -88,6 +88,10 @@ pub(crate) struct Settings {
     pub(crate) limits: quic::Limits,
     pub(crate) web_limits: web::Limits,
     pub(crate) channel_limits: ::channels::Limits,
+    /// `None` follows `channel_limits`.
+    pub(crate) topics_per_user: Option<u64>,
+    /// The JWT claim that holds a channel user's id.
+    pub(crate) user_claim: String,
     pub(crate) channels: ChannelTables,
     pub(crate) database_url: Option<Secret>,
     pub(crate) replication_url: Option<Secret>,
@@ -148,6 +152,8 @@ impl Default for Settings {
             limits: quic::Limits::default(),
             web_limits: web::Limits::default(),
             channel_limits: ::channels::Limits::default(),
+            topics_per_user: None,
+            user_claim: "sub".to_owned(),
             channels: ChannelTables::default(),
             database_url: None,
             replication_url: None,

@@ -1,10 +1,16 @@
 //! Items that are encoded and written together.
 
+use std::collections::HashSet;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use wire::{Cursor, Seq};
 
 /// With `BYTES_MAX`, bounds the memory that a slow socket holds.
 const ITEMS_MAX: usize = 256;
+
+/// Superseded items hold no data, but bound the time of one read.
+const SUPERSEDED_MAX: usize = 4_096;
 
 /// The last item may exceed this: an item is never split.
 const BYTES_MAX: usize = 64 << 10;
@@ -38,11 +44,16 @@ pub struct Item {
 pub struct Batch {
     items: Vec<Item>,
     bytes: usize,
+    superseded: usize,
     /// Changes that were skipped for lack of permission.
     pub withheld: u64,
     /// True if an item is one part of a change to several scopes. A connection with several
     /// subscriptions then receives their positions, so that it can apply the parts together.
     pub is_grouped: bool,
+    /// True if some members of a cohort may have to [skip](crate::Subscription::skips) the batch.
+    pub is_selective: bool,
+    /// The ids of the clients that an item excludes.
+    pub excluded: HashSet<Arc<str>>,
 }
 
 impl Batch {
@@ -56,17 +67,22 @@ impl Batch {
     /// Drops the item at `index` because a later one replaces it.
     pub fn supersede(&mut self, index: usize) {
         self.bytes -= std::mem::take(&mut self.items[index].data).len();
+        self.superseded += 1;
     }
 
     /// Empties the batch and keeps its capacity.
     pub fn clear(&mut self) {
         self.items.clear();
         (self.bytes, self.withheld, self.is_grouped) = (0, 0, false);
+        (self.superseded, self.is_selective) = (0, false);
+        self.excluded.clear();
     }
 
     /// True if the reader should stop adding items.
     pub fn is_full(&self) -> bool {
-        self.items.len() >= ITEMS_MAX || self.bytes >= BYTES_MAX
+        self.items.len() - self.superseded >= ITEMS_MAX
+            || self.superseded >= SUPERSEDED_MAX
+            || self.bytes >= BYTES_MAX
     }
 
     /// The items to deliver.

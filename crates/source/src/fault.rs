@@ -110,6 +110,9 @@ codes! {
     DatabaseUnavailable "database-unavailable" SERVICE_UNAVAILABLE
         "the database is unavailable"
         "retry; if it persists, check /readyz/database";
+    Disconnected "disconnected" FORBIDDEN
+        "the application ended this subscription"
+        "subscribe again only if the user should still have access";
     Draining "draining" SERVICE_UNAVAILABLE
         "the server is shutting down"
         "retry after the delay in Retry-After";

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use auth::{Caller, Claims, Grants};
@@ -25,6 +26,12 @@ pub struct Principal {
     pub claims: Arc<Claims>,
     /// The raw token, for authorisation endpoints. Never logged.
     pub token: Option<Arc<str>>,
+    /// True if the token is the application's own, which only an authorisation endpoint can verify.
+    pub is_unverified: bool,
+    /// The application's cookies that authorisation endpoints receive, as a `Cookie` header value.
+    pub cookies: Option<Arc<str>>,
+    /// The client's address, which limits count in place of an unknown user.
+    pub address: Option<IpAddr>,
 }
 
 impl Principal {
@@ -35,6 +42,9 @@ impl Principal {
             caller: Caller::anonymous(),
             claims: NO_CLAIMS.clone(),
             token: None,
+            is_unverified: false,
+            cookies: None,
+            address: None,
         }
     }
 

@@ -87,7 +87,7 @@ pub struct Start {
     /// True if it is the cursor that the subscriber sent.
     pub is_resumed: bool,
     /// State to deliver before the first item.
-    pub snapshot: Option<Snapshot>,
+    pub snapshots: Vec<Snapshot>,
 }
 
 impl Start {
@@ -98,7 +98,7 @@ impl Start {
             cursor,
             gap,
             is_resumed,
-            snapshot: None,
+            snapshots: Vec::new(),
         }
     }
 }
@@ -110,6 +110,8 @@ pub struct Snapshot {
     pub kind: &'static str,
     /// A JSON object without `scope`.
     pub data: Bytes,
+    /// The index of its scope in the subscription.
+    pub scope: usize,
 }
 
 /// Subscribes to `scopes` at `since`, or at the head with a gap if the ring cannot serve that.

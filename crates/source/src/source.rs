@@ -39,8 +39,18 @@ pub trait Source: Debug + Send + Sync {
     fn status(&self) -> SourceStatus;
 
     /// Authorises and publishes a client's event. Returns its cursor, if it can be replayed.
-    fn publish(&self, _event: Publication<'_>, _principal: &Principal) -> Decision<Option<Cursor>> {
+    fn publish(
+        &self,
+        _event: Publication<'_>,
+        _client: &mut Client,
+        _access: &Access,
+    ) -> Decision<Option<Cursor>> {
         Err(Code::NotPermitted.into())
+    }
+
+    /// True if it serves a principal whose token [is unverified](crate::Principal::is_unverified).
+    fn accepts_unverified(&self) -> bool {
+        false
     }
 }
 
@@ -51,6 +61,12 @@ pub struct SubscribeOptions<'a> {
     pub min_gap: Duration,
     /// JSON that describes the subscriber to other subscribers.
     pub meta: Option<&'a str>,
+    /// An id that the subscriber chose, by which a publisher can exclude it.
+    pub client: Option<&'a str>,
+    /// How many retained items a subscription that does not resume begins with.
+    pub last: u64,
+    /// True for a backend that subscribes without being visible to other subscribers.
+    pub observe: bool,
 }
 
 /// An event that a client publishes.
@@ -62,6 +78,8 @@ pub struct Publication<'a> {
     pub name: &'a str,
     /// The JSON payload.
     pub data: &'a str,
+    /// The [client](SubscribeOptions::client) that must not receive it.
+    pub exclude: Option<&'a str>,
 }
 
 /// A source's row on the status page.
@@ -150,8 +168,18 @@ impl Sources {
                 distinct.push(*scope);
             }
         }
+        if !self.serves(kind, &client.principal) {
+            let detail = "the token is unknown or has expired";
+            return Err(Fault::detailed(Code::Unauthorized, detail));
+        }
         self.get(kind)?
             .authorize(&distinct, options, client, access)
+    }
+
+    /// False if `principal` has a token that the source of `kind` cannot verify. Treating it as
+    /// anonymous would withhold changes from a revoked token without an error.
+    pub fn serves(&self, kind: &str, principal: &Principal) -> bool {
+        !principal.is_unverified || self.get(kind).is_ok_and(Source::accepts_unverified)
     }
 
     /// The status of each source, in the order of registration.

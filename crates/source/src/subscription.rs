@@ -8,6 +8,7 @@ use std::time::Duration;
 use feed::Outlet;
 use wire::{Cursor, GapReason};
 
+use crate::batch::Batch;
 use crate::fault::{Code, Fault};
 use crate::principal::{Access, Principal};
 use crate::reader::{Opened, Reader, Since};
@@ -63,9 +64,20 @@ pub trait Subscription: Debug + Send + Sync {
         None
     }
 
-    /// Where a subscriber can fetch the current state after a gap.
-    fn catch_up_url(&self) -> Option<String> {
+    /// Where a subscriber can fetch the state of the scope with this index after a gap.
+    fn catch_up_url(&self, _scope: usize) -> Option<String> {
         None
+    }
+
+    /// True if its cohort's [selective](Batch::is_selective) batch is not for this subscriber, which
+    /// then reads that range on its own reader.
+    fn skips(&self, _batch: &Batch) -> bool {
+        false
+    }
+
+    /// The index and the error of each scope that has ended, for a stream to report as it closes.
+    fn ended_scopes(&self) -> Vec<(usize, Code)> {
+        Vec::new()
     }
 
     /// True if the source needs regular proof that the client is connected, as presence does.

@@ -12,7 +12,9 @@ use source::{
     SubscribeOptions, Subscription,
 };
 use wire::Cursor;
-use wire::sync::{self, Ack, ClientFrame, ErrorFrame, FrameError, Hello, Reconnect};
+use wire::sync::{
+    self, Ack, ChannelOptions, ClientFrame, ErrorFrame, FrameError, Hello, Reconnect,
+};
 
 use crate::frames::{encode, millis};
 use crate::transport::{Close, Exceeded, Transport};
@@ -116,8 +118,8 @@ impl Session {
             send_error(&Code::RateLimited.into(), Subject::Connection, io);
             return false;
         }
-        match ClientFrame::parse(text) {
-            Ok(frame) => self.dispatch(frame, io),
+        match ClientFrame::parse_with_options(text) {
+            Ok((frame, options)) => self.dispatch(frame, &options, io),
             Err((error, id)) => {
                 let code = match error {
                     FrameError::UnknownKind => Code::UnknownFrame,
@@ -260,7 +262,12 @@ impl Session {
             .collect()
     }
 
-    fn dispatch(&mut self, frame: ClientFrame<'_>, io: &mut impl Transport) {
+    fn dispatch(
+        &mut self,
+        frame: ClientFrame<'_>,
+        options: &ChannelOptions<'_>,
+        io: &mut impl Transport,
+    ) {
         match frame {
             ClientFrame::Hello { build, token } => {
                 self.hello(build.as_deref(), token.as_deref(), io)
@@ -289,12 +296,9 @@ impl Session {
                     target: &channel,
                     name: &event,
                     data: data.map_or("null", |json| json.get()),
+                    exclude: options.exclude.as_deref(),
                 };
-                let (id, source) = (id.to_string(), self.config.sources.get("channel"));
-                match source.and_then(|source| source.publish(event, &self.client.principal)) {
-                    Ok(decision) => self.publishing.push(PendingPublish { id, decision }),
-                    Err(fault) => send_error(&fault, Subject::Request(&id), io),
-                }
+                self.publish(&id, event, io);
             }
             ClientFrame::Subscribe {
                 id,
@@ -308,12 +312,23 @@ impl Session {
                 let options = SubscribeOptions {
                     min_gap: min_gap.min(self.config.min_gap_max),
                     meta: meta.map(|json| json.get()),
+                    client: options.client.as_deref(),
+                    last: options.last.unwrap_or(0),
+                    observe: options.observe,
                 };
                 if let Err(fault) = self.subscribe(&id, &scope, since, options, io) {
                     send_error(&fault, Subject::Subscribe(&id, &scope), io);
                 }
             }
             ClientFrame::Unsubscribe { id, scope } => self.unsubscribe(&id, &scope, io),
+        }
+    }
+
+    fn publish(&mut self, id: &str, event: Publication<'_>, io: &mut impl Transport) {
+        let (id, source) = (id.to_owned(), self.config.sources.get("channel"));
+        match source.and_then(|source| source.publish(event, &mut self.client, &io.access())) {
+            Ok(decision) => self.publishing.push(PendingPublish { id, decision }),
+            Err(fault) => send_error(&fault, Subject::Request(&id), io),
         }
     }
 
@@ -338,12 +353,20 @@ impl Session {
         self.handle_build(io);
     }
 
-    fn change_principal(&mut self, principal: Principal, io: &mut impl Transport) {
+    fn change_principal(&mut self, mut principal: Principal, io: &mut impl Transport) {
+        // These belong to the connection, not to its token.
+        principal.cookies = self.client.principal.cookies.take();
+        principal.address = self.client.principal.address;
         // A decision about the previous token must not apply to this one.
         for request in std::mem::take(&mut self.subscribing) {
             let fault = Fault::detailed(Code::PolicyUndecided, "the token changed meanwhile");
             let subject = Subject::Subscribe(&request.id, &request.scope);
             send_error(&fault.retry_after(RETRY_SOON), subject, io);
+        }
+        let is_served = |scope: &str| self.config.sources.serves(Sources::kind(scope), &principal);
+        for (scope, watch) in self.active.extract_if(|scope, _| !is_served(scope)) {
+            io.cancel(watch);
+            send_error(&Code::Unauthorized.into(), Subject::Ended(&scope), io);
         }
         for (watch, code) in io.change_principal(&principal) {
             self.handle_ended(watch, code, io);

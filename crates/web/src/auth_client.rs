@@ -11,13 +11,16 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use auth::Claims;
 use bytes::Bytes;
-use channels::{Environment, Now, Question, Right, Verdict};
-use http_body_util::Full;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
+use channels::{Declaration, Environment, Now, Outcome, Question, Right, Verdict};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{Request, StatusCode, Uri};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -48,17 +51,25 @@ const MEMORY: Duration = Duration::from_secs(5);
 /// Answers that are remembered; beyond it all are forgotten.
 const ANSWERS_MAX: usize = 10_000;
 
+/// Bytes of a response that names the user.
+const USER_RESPONSE_LEN_MAX: usize = 16 << 10;
+
 /// The server's clock and authorisation client, for the channels.
 #[derive(Debug)]
 pub(crate) struct ChannelEnvironment {
     context: Arc<Context>,
     client: Arc<AuthClient>,
+    /// How often the cached responses were invalidated, besides by changes of the grants.
+    invalidations: AtomicU64,
 }
 
 impl ChannelEnvironment {
     pub(crate) fn new(context: Arc<Context>) -> Self {
-        let client = Arc::default();
-        Self { context, client }
+        Self {
+            context,
+            client: Arc::default(),
+            invalidations: AtomicU64::new(0),
+        }
     }
 }
 
@@ -70,12 +81,56 @@ impl Environment for ChannelEnvironment {
         }
     }
 
-    fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Verdict> {
-        let (client, grants) = (self.client.clone(), self.context.authority.revision());
+    fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Outcome> {
+        let revision =
+            self.context.authority.revision() + self.invalidations.load(Ordering::SeqCst);
+        let (client, credentials) = (
+            self.client.clone(),
+            Credentials::of(principal, question.topic().declaration()),
+        );
         // A task, so that a cancelled request still counts against the back end's limit.
-        let task = tokio::spawn(async move { client.ask(&question, &principal, grants).await });
-        Box::pin(async { task.await.unwrap_or(Verdict::Undecided) })
+        let task = tokio::spawn(async move { client.ask(&question, credentials, revision).await });
+        Box::pin(async { task.await.unwrap_or_else(|_| Verdict::Undecided.into()) })
     }
+
+    fn forget_outcomes(&self) {
+        self.invalidations.fetch_add(1, Ordering::SeqCst);
+    }
+}
+
+/// The header values by which an endpoint identifies the caller.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Credentials {
+    authorization: Option<String>,
+    cookie: Option<String>,
+}
+
+impl Credentials {
+    /// An endpoint that did not ask for unverified tokens may assume that every token is valid.
+    fn of(principal: Principal, channel: &Declaration) -> Self {
+        let token = principal
+            .token
+            .filter(|_| !principal.is_unverified || channel.forwards_token());
+        let is_forwarded = |pair: &&str| {
+            let (name, _) = pair.split_once('=').unwrap_or_default();
+            channel.forwarded_cookies().iter().any(|it| it == name)
+        };
+        let pairs = principal.cookies.iter().flat_map(|it| it.split("; "));
+        let pairs: Vec<_> = pairs.filter(is_forwarded).collect();
+        Self {
+            authorization: token.map(|token| format!("Bearer {token}")),
+            cookie: (!pairs.is_empty()).then(|| pairs.join("; ")),
+        }
+    }
+}
+
+/// The `user` in an endpoint's JSON response. Any other body names nobody.
+async fn read_user(body: Incoming) -> Result<Option<Arc<str>>, Undecided> {
+    let body = Limited::new(body, USER_RESPONSE_LEN_MAX).collect().await;
+    let members = serde_json::from_slice(&body.map_err(|_| Undecided::Body)?.to_bytes());
+    Ok(Claims::new(members.unwrap_or_default(), None)
+        .id("user")
+        .map(Arc::from))
 }
 
 pub(crate) type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
@@ -97,7 +152,7 @@ struct AuthClient {
     turns: Semaphore,
     /// The turns of each back end, by its host and port; declarations bound their number.
     own_turns: Mutex<HashMap<String, Arc<Semaphore>>>,
-    answers: Mutex<HashMap<Asked, (Verdict, Instant)>>,
+    answers: Mutex<HashMap<Asked, (Outcome, Instant)>>,
     /// The URLs that did not decide when they were asked last; declarations bound their number.
     troubled: Mutex<HashSet<String>>,
 }
@@ -107,7 +162,9 @@ struct AuthClient {
 enum Undecided {
     #[error("timed out after {} s", ANSWER_TIMEOUT.as_secs())]
     Late,
-    #[error("the token is not a valid header value")]
+    #[error("the response body is incomplete or exceeds {USER_RESPONSE_LEN_MAX} bytes")]
+    Body,
+    #[error("the token or cookie is not a valid header value")]
     Token,
     #[error("unexpected status {0}; expected 2xx to allow, or 401, 403 or 404 to deny")]
     Status(StatusCode),
@@ -128,10 +185,9 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 struct Asked {
     topic: String,
     right: Right,
-    /// Whose question it was, by the token.
-    token: Option<Arc<str>>,
-    /// The revision of the grants when it was asked.
-    grants: u64,
+    credentials: Credentials,
+    /// Changes with the grants, and when a user is disconnected.
+    revision: u64,
 }
 
 impl Default for AuthClient {
@@ -148,28 +204,28 @@ impl Default for AuthClient {
 
 impl AuthClient {
     /// Asks, or remembers what was answered under the same revision of the grants. Cancel-safe.
-    async fn ask(&self, question: &Question, principal: &Principal, grants: u64) -> Verdict {
+    async fn ask(&self, question: &Question, credentials: Credentials, revision: u64) -> Outcome {
         let asked = Asked {
             topic: question.topic().as_str().to_owned(),
             right: question.right(),
-            token: principal.token.clone(),
-            grants,
+            credentials,
+            revision,
         };
-        if let Some(verdict) = self.remembered(&asked) {
-            return verdict;
+        if let Some(outcome) = self.remembered(&asked) {
+            return outcome;
         }
-        let answer = timeout(ANSWER_TIMEOUT, self.send(question, principal)).await;
+        let answer = timeout(ANSWER_TIMEOUT, self.send(question, &asked.credentials)).await;
         let answer = answer.unwrap_or(Err(Undecided::Late));
         self.note(question.url(), answer.as_ref().err());
-        let Ok(verdict) = answer else {
-            return Verdict::Undecided;
+        let Ok(outcome) = answer else {
+            return Verdict::Undecided.into();
         };
         let mut answers = self.answers();
         if answers.len() >= ANSWERS_MAX {
             answers.clear();
         }
-        answers.insert(asked, (verdict, Instant::now()));
-        verdict
+        answers.insert(asked, (outcome.clone(), Instant::now()));
+        outcome
     }
 
     /// Logs when a back end begins to fail, and when it decides again. True if either is news.
@@ -187,13 +243,17 @@ impl AuthClient {
         is_news
     }
 
-    fn remembered(&self, asked: &Asked) -> Option<Verdict> {
+    fn remembered(&self, asked: &Asked) -> Option<Outcome> {
         let answers = self.answers();
-        let (verdict, at) = answers.get(asked)?;
-        (at.elapsed() < MEMORY).then_some(*verdict)
+        let (outcome, at) = answers.get(asked)?;
+        (at.elapsed() < MEMORY).then(|| outcome.clone())
     }
 
-    async fn send(&self, question: &Question, principal: &Principal) -> Result<Verdict, Undecided> {
+    async fn send(
+        &self,
+        question: &Question,
+        credentials: &Credentials,
+    ) -> Result<Outcome, Undecided> {
         let topic = question.topic();
         let body = json!({
             "right": question.right().as_str(),
@@ -205,27 +265,35 @@ impl AuthClient {
             .header(CONTENT_TYPE, "application/json")
             .body(Full::from(body.to_string()))
             .map_err(Undecided::Url)?;
-        if let Some(token) = &principal.token {
-            let value = HeaderValue::try_from(format!("Bearer {token}"));
-            let mut value = value.map_err(|_| Undecided::Token)?;
+        for (name, value) in [
+            (AUTHORIZATION, &credentials.authorization),
+            (COOKIE, &credentials.cookie),
+        ] {
+            let Some(value) = value else { continue };
+            let mut value = HeaderValue::try_from(value).map_err(|_| Undecided::Token)?;
             value.set_sensitive(true);
-            request.headers_mut().insert(AUTHORIZATION, value);
+            request.headers_mut().insert(name, value);
         }
         // Its own turn first: who waits for that holds none of the others'. Neither is ever closed.
         let own_turns = self.turns_of(request.uri());
         let _own_turn = own_turns.acquire().await.ok();
         let _turn = self.turns.acquire().await.ok();
-        let status = self
+        let response = self
             .client
             .get_or_init(http_client)
             .request(request)
-            .await?
-            .status();
-        match status {
+            .await?;
+        match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
-                Ok(Verdict::Denied)
+                Ok(Verdict::Denied.into())
             }
-            status if status.is_success() => Ok(Verdict::Allowed),
+            status if status.is_success() => Ok(Outcome {
+                verdict: Verdict::Allowed,
+                user: match topic.declaration().forwards_credentials() {
+                    true => read_user(response.into_body()).await?,
+                    false => None,
+                },
+            }),
             status => Err(Undecided::Status(status)),
         }
     }
@@ -243,7 +311,7 @@ impl AuthClient {
             .clone()
     }
 
-    fn answers(&self) -> MutexGuard<'_, HashMap<Asked, (Verdict, Instant)>> {
+    fn answers(&self) -> MutexGuard<'_, HashMap<Asked, (Outcome, Instant)>> {
         self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,7 +8,9 @@ use crate::{
 
 /// The rows by the noun they are about.
 const TABLES: &[&[Route]] = &[
-    channel::ROUTES,
+    channel::publish::ROUTES,
+    channel::read::ROUTES,
+    channel::manage::ROUTES,
     documents::ROUTES,
     events::ROUTES,
     explorer::ROUTES,

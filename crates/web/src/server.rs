@@ -403,10 +403,20 @@ fn assemble(
         Timestamp::now(),
         &mut |intent| documents.recover(intent, crate::documents::render_written),
     )?;
+    let declarations = || {
+        streams
+            .channels
+            .iter()
+            .flat_map(|it| it.declarations().iter())
+    };
     let tokens = TokenSettings {
         web_tokens: config.web_tokens,
         cookie: config.token_cookie,
         in_query: streams.query_tokens,
+        forwarded_cookies: declarations()
+            .flat_map(|it| it.forwarded_cookies().to_vec())
+            .collect(),
+        forwards_tokens: declarations().any(channels::Declaration::forwards_token),
     };
     let context = Context::new(
         limits,

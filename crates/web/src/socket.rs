@@ -30,6 +30,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     }],
     errors: &[Code::ForeignOrigin, Code::UpgradeRequired],
     admit: Some(admit),
+    serves_channels: true,
     handler: |call| Box::pin(async move { open(call) }),
     ..Route::BLANK
 }];

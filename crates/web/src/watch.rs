@@ -47,7 +47,24 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         Parameter::query(
             "min_gap_ms",
             Shape::Integer(0, Some(60_000)),
-            "The minimum time between deliveries. Changes of one document are coalesced.",
+            "The minimum time between deliveries. Changes of one document, and a channel's \
+             conflated events, are coalesced.",
+        ),
+        Parameter::query(
+            "last",
+            Shape::Integer(0, None),
+            "Channels: start with this many retained events of each topic, unless resuming.",
+        ),
+        Parameter::query("meta", Shape::Text, "Channels: JSON to show in the roster."),
+        Parameter::query(
+            "client",
+            Shape::Text,
+            "Channels: a random id, by which a publisher can exclude this stream.",
+        ),
+        Parameter::query(
+            "observe",
+            Shape::Flag,
+            "Channels: for backends; subscribe without becoming a member.",
         ),
         Parameter::header("Last-Event-ID", "Like `since`, and overrides it."),
     ],
@@ -59,6 +76,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     }],
     errors: &[Code::BadParameter, Code::ManyFeeds],
     admit: Some(|context, _| context.admit_stream().map(Some)),
+    serves_channels: true,
     handler: |call| Box::pin(watch(call)),
     ..Route::BLANK
 }];
@@ -85,11 +103,21 @@ async fn subscribe(call: &Call, format: Records) -> Result<Stream, Fault> {
     let min_gap = call.query.number("min_gap_ms", 0..=u64::MAX)?.unwrap_or(0);
     let options = SubscribeOptions {
         min_gap: Duration::from_millis(min_gap).min(context.limits.streams.min_gap_max),
-        meta: None,
+        meta: call.query.one("meta")?,
+        client: call.query.one("client")?,
+        last: call.query.number("last", 0..=u64::MAX)?.unwrap_or(0),
+        observe: call.query.flag("observe")?,
     };
     let mut client = context.client(call.principal.clone());
-    let decision = sources.authorize(&scopes, options, &mut client, &context.access())?;
-    let mut stream = Stream::new(decision.await?, Arc::new(format), since);
+    let decision = sources.authorize(&scopes, options, &mut client, &context.access());
+    let subscription = async { decision?.await }.await.map_err(|mut fault| {
+        // A stream's options are query parameters, not members of a frame.
+        if fault.code == Code::BadFrame {
+            fault.code = Code::BadParameter;
+        }
+        fault
+    })?;
+    let mut stream = Stream::new(subscription, Arc::new(format), since);
     if !stream.subscription.reader_authorizes() {
         stream.credential = call.principal.credential();
         // A stream cannot renew its token, so it asks the client to reconnect at the expiry.

@@ -22,6 +22,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         content: &[Content::of::<WhoAmI<'_>>()],
         headers: &[],
     }],
+    serves_channels: true,
     handler: |call| Box::pin(async move { Ok(whoami(&call)) }),
     ..Route::BLANK
 }];

@@ -64,8 +64,8 @@ pub const CHANNEL_NAME_LEN_MAX: usize = 64;
 /// Params that a scope of a channel may name.
 pub const CHANNEL_PARAMS_MAX: usize = 16;
 
-/// Bytes of the value of a channel's param: room for a UUID, a hash or a name, not for content.
-pub const CHANNEL_VALUE_LEN_MAX: usize = 128;
+/// Bytes of the value of a channel's param: room for an email address or an OpenID subject.
+pub const CHANNEL_VALUE_LEN_MAX: usize = 256;
 
 /// Bytes of a frame that a client sends over the sync protocol: an event with its data.
 pub const SYNC_FRAME_LEN_MAX: usize = 256 * 1024;

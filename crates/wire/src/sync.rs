@@ -11,7 +11,7 @@ mod client;
 mod server;
 mod shape;
 
-pub use client::{ClientFrame, FrameError};
+pub use client::{ChannelOptions, ClientFrame, FrameError};
 pub use server::{Ack, ErrorFrame, Gap, Hello, Member, PresenceKind, Reconnect};
 pub use server::{beat, changes, event, events, presence, update_available};
 

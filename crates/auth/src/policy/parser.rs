@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::lexer::{Lexer, Token};
-use super::value::Term;
+use super::value::{Equality, Term, is_equal, is_same_id};
 use super::{EXPRESSION_DEPTH_MAX, ExpressionError, ExpressionFault};
 
 /// A part of an expression. A chain of `and` or `or` is one node, so that depth is nesting alone.
@@ -52,9 +52,14 @@ impl Node {
             Self::Any(nodes) => combine(nodes.iter().map(truth), true),
             Self::Not(node) => truth(node).map(|is_true| !is_true),
             Self::Compare(left, comparison, right) => {
+                let is_param = |node: &Self| matches!(node, Self::Member(Root::Params, _));
+                let is_equal = match is_param(left) || is_param(right) {
+                    true => is_same_id,
+                    false => is_equal,
+                };
                 let left = left.term(claims, params);
                 let right = right.term(claims, params);
-                compare(left, *comparison, right)
+                compare(left, *comparison, right, is_equal)
             }
             Self::Literal(_) | Self::Member(..) => self.term(claims, params).truth(),
         }
@@ -106,15 +111,20 @@ fn combine(truths: impl Iterator<Item = Option<bool>>, decisive: bool) -> Option
     combined
 }
 
-fn compare(left: Term<'_>, comparison: Comparison, right: Term<'_>) -> Option<bool> {
+fn compare(
+    left: Term<'_>,
+    comparison: Comparison,
+    right: Term<'_>,
+    is_equal: Equality,
+) -> Option<bool> {
     match comparison {
-        Comparison::Contains => left.contains(right),
-        Comparison::Equal => left.equals(right),
+        Comparison::Contains => left.contains(right, is_equal),
+        Comparison::Equal => left.equals(right, is_equal),
         Comparison::Less => left.order(right).map(|order| order.is_lt()),
         Comparison::LessOrEqual => left.order(right).map(|order| order.is_le()),
         Comparison::More => left.order(right).map(|order| order.is_gt()),
         Comparison::MoreOrEqual => left.order(right).map(|order| order.is_ge()),
-        Comparison::Unequal => left.equals(right).map(|is_equal| !is_equal),
+        Comparison::Unequal => left.equals(right, is_equal).map(|is_equal| !is_equal),
     }
 }
 

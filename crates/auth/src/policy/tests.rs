@@ -20,9 +20,10 @@ fn allows(text: &str) -> bool {
         "scope": "read write:all",
         "admin": "yes",
         "age": 17.5,
+        "ids": { "text": "42", "padded": "042", "list": ["42"] },
         "https://a/b": true,
     }));
-    let params = object(json!({ "id": 42, "name": "lobby" }));
+    let params = object(json!({ "id": 42, "name": "lobby", "team": "7" }));
     Expression::parse(text).unwrap().allows(&claims, &params)
 }
 
@@ -33,6 +34,8 @@ fn what_holds_allows() {
         "claims.rooms contains params.id",
         "claims.rooms contains 42.0 and claims.rooms contains params.name",
         "claims.sub != null",
+        "claims.ids.text == params.id and claims.ids.list contains params.id",
+        "params.team == claims.team.id",
         "claims.team.id == 7",
         "claims[\"team\"]['id'] >= 7 and claims.team.id < 8",
         "claims.scope contains 'read'",
@@ -57,6 +60,8 @@ fn what_is_false_or_makes_no_sense_allows_nothing_and_neither_does_its_negation(
         "false",
         "claims.sub == null",
         "claims.rooms contains '42'",
+        "claims.ids.padded == params.id",
+        "claims.ids.text != params.id",
     ] {
         assert!(!allows(text), "{text}");
         assert!(allows(&format!("not ({text})")), "{text}");

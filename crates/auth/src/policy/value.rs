@@ -35,7 +35,7 @@ impl Term<'_> {
         }
     }
 
-    pub(super) fn equals(self, other: Self) -> Option<bool> {
+    pub(super) fn equals(self, other: Self, is_equal: Equality) -> Option<bool> {
         match (self, other) {
             (Self::Of(left), Self::Of(right)) => Some(is_equal(left, right)),
             _ => None,
@@ -54,7 +54,7 @@ impl Term<'_> {
         }
     }
 
-    pub(super) fn contains(self, other: Self) -> Option<bool> {
+    pub(super) fn contains(self, other: Self, is_equal: Equality) -> Option<bool> {
         match (self, other) {
             (Self::Of(Value::Null), Self::Of(_)) => Some(false),
             (Self::Of(Value::Array(list)), Self::Of(element)) => {
@@ -72,7 +72,22 @@ impl Term<'_> {
     }
 }
 
-fn is_equal(left: &Value, right: &Value) -> bool {
+/// How two values are compared.
+pub(super) type Equality = fn(&Value, &Value) -> bool;
+
+/// Like [`is_equal`], but an integer also equals its decimal string. Issuers write one user id in
+/// either form, whatever the type of the param that it is compared with.
+pub(super) fn is_same_id(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Number(number), Value::String(text))
+        | (Value::String(text), Value::Number(number)) => {
+            number.as_i128().is_some_and(|it| it.to_string() == *text)
+        }
+        _ => is_equal(left, right),
+    }
+}
+
+pub(super) fn is_equal(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(left), Value::Number(right)) => {
             order_of_numbers(left, right) == Some(Ordering::Equal)

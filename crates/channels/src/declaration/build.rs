@@ -22,6 +22,9 @@ pub struct Builder {
     has_presence: bool,
     admits_anonymous: bool,
     catch_up: Option<String>,
+    conflated: BTreeSet<String>,
+    forwarded_cookies: Vec<String>,
+    forwards_token: bool,
 }
 
 impl Builder {
@@ -36,6 +39,9 @@ impl Builder {
             has_presence: false,
             admits_anonymous: false,
             catch_up: None,
+            conflated: BTreeSet::new(),
+            forwarded_cookies: Vec::new(),
+            forwards_token: false,
         }
     }
 
@@ -96,6 +102,28 @@ impl Builder {
         self
     }
 
+    /// Delivers only the latest of the pending events that have one of these names and one sender.
+    #[must_use]
+    pub fn conflate<'a>(mut self, events: impl IntoIterator<Item = &'a str>) -> Self {
+        self.conflated.extend(events.into_iter().map(str::to_owned));
+        self
+    }
+
+    /// Sends these cookies of the caller to the authorisation endpoints.
+    #[must_use]
+    pub fn forward_cookies<'a>(mut self, names: impl IntoIterator<Item = &'a str>) -> Self {
+        self.forwarded_cookies
+            .extend(names.into_iter().map(str::to_owned));
+        self
+    }
+
+    /// Sends a bearer token to the authorisation endpoints even if this server does not know it.
+    #[must_use]
+    pub const fn forward_token(mut self) -> Self {
+        self.forwards_token = true;
+        self
+    }
+
     /// Checks everything.
     pub fn build(self) -> Result<Declaration, DeclarationError> {
         let name = self.name.clone();
@@ -108,6 +136,7 @@ impl Builder {
             return Err(Fault::Name);
         }
         let params = params(&self.params)?;
+        self.check_options()?;
         let join = self.policy.ok_or(Fault::NoPolicy)?;
         Ok(Declaration {
             join: policy(join, &params, Fault::Policy)?,
@@ -125,7 +154,27 @@ impl Builder {
             params,
             has_presence: self.has_presence,
             admits_anonymous: self.admits_anonymous,
+            conflated: self.conflated,
+            forwarded_cookies: self.forwarded_cookies,
+            forwards_token: self.forwards_token,
         })
+    }
+
+    fn check_options(&self) -> Result<(), Fault> {
+        if let Some(event) = self.conflated.iter().find(|it| !self.events.contains(it)) {
+            return Err(Fault::Conflate(event.clone()));
+        }
+        let is_token = |c: char| c.is_ascii_graphic() && !matches!(c, '=' | ';' | ',');
+        let is_invalid = |name: &&String| name.is_empty() || !name.chars().all(is_token);
+        if let Some(name) = self.forwarded_cookies.iter().find(is_invalid) {
+            return Err(Fault::CookieName(name.clone()));
+        }
+        let mut rules = self.policy.iter().chain(&self.publish);
+        let forwards = self.forwards_token || !self.forwarded_cookies.is_empty();
+        if forwards && !rules.any(|rule| matches!(rule, Rule::Ask(_))) {
+            return Err(Fault::ForwardWithoutAsk);
+        }
+        Ok(())
     }
 }
 

@@ -66,6 +66,11 @@ impl From<RuleSpec> for Rule {
 impl Spec {
     /// The channel `name` as declared here.
     pub fn declare(self, name: &str) -> Result<Declaration, DeclarationError> {
+        self.builder(name).build()
+    }
+
+    /// Like [`declare`](Self::declare), but more can be set before the declaration is built.
+    pub fn builder(self, name: &str) -> Builder {
         let events = self.events.iter().map(String::as_str);
         let mut builder = Builder::new(name).events(events);
         for (param, kind) in &self.params {
@@ -89,6 +94,6 @@ impl Spec {
         if let Some(place) = &self.catch_up {
             builder = builder.catch_up(place);
         }
-        builder.build()
+        builder
     }
 }

@@ -115,11 +115,8 @@ fn params_name_a_topic_exactly_or_not_at_all() {
         "room",
         "room?id=42",
         "room?id=42&team=",
-        "room?id=42&team=a.b",
-        "room?id=42&team=*",
-        "room?id=42&team=%3E",
-        "room?id=42&team=a/b",
-        "room?id=42&team=a%20b",
+        "room?id=42&team=a%0Ab",
+        "room?id=42&team=%C2%85",
         "room?id=042&team=a",
         "room?id=%2B42&team=a",
         "room?id=-0&team=a",
@@ -130,6 +127,16 @@ fn params_name_a_topic_exactly_or_not_at_all() {
         assert_eq!(topic(&declaration, scope), None, "{scope}");
     }
     assert!(topic(&declaration, "room?id=-42&team=__proto__").is_some());
+    for (team, encoded) in [
+        ("a.b", "a.b"),
+        ("*", "%2A"),
+        ("a/b", "a%2Fb"),
+        ("a|b+c d", "a%7Cb%2Bc%20d"),
+    ] {
+        let own = topic(&declaration, &format!("room?id=42&team={team}")).unwrap();
+        assert_eq!(own.as_str(), format!("channel:room?id=42&team={encoded}"));
+        assert_eq!(own.params()["team"], team);
+    }
 }
 
 #[test]

@@ -1,15 +1,15 @@
 //! A place that is reserved while its policy is heard, and the seat that comes of it.
 
-use std::collections::VecDeque;
 use std::fmt;
+use std::slice;
 use std::sync::Arc;
 
 use auth::Claims;
 use feed::Outlet;
 use source::Replay;
-use wire::{Cursor, GapReason};
+use wire::{Cursor, GapReason, Seq};
 
-use super::{Own, Place, Shared};
+use super::{Own, Place, Shared, is_listed};
 use crate::member::Roster;
 use crate::moment::Now;
 use crate::payload::Payload;
@@ -42,6 +42,14 @@ pub struct Joined {
     pub roster: Option<Arc<Roster>>,
     /// The reading side.
     pub watch: Watch,
+}
+
+/// Like [`Joined`], for any number of topics.
+pub(crate) struct Entered {
+    pub(crate) cursor: Cursor,
+    pub(crate) start: Start,
+    pub(crate) rosters: Vec<Option<Arc<Roster>>>,
+    pub(crate) watch: Watch,
 }
 
 /// How a watch begins.
@@ -95,12 +103,26 @@ impl Reservation {
         outlet: &Arc<Outlet>,
         now: Now,
     ) -> Result<Joined, Refusal> {
-        let seat = self.confirm(verdict)?;
-        Ok(self.shared.enter(&self.topic, seat, since, outlet, now))
+        let memberships = (
+            slice::from_ref(&self.topic),
+            &[self.confirm(verdict, false)?][..],
+        );
+        let mut entered = self.shared.enter(memberships, since, 0, outlet, now);
+        Ok(Joined {
+            topic: self.topic.clone(),
+            cursor: entered.cursor,
+            start: entered.start,
+            roster: entered.rosters.pop().flatten(),
+            watch: entered.watch,
+        })
     }
 
     /// Turns the reservation into a membership if the verdict allows it.
-    pub(crate) fn confirm(&self, verdict: Verdict) -> Result<Arc<Seat>, Refusal> {
+    pub(crate) fn confirm(
+        &self,
+        verdict: Verdict,
+        is_observer: bool,
+    ) -> Result<Arc<Seat>, Refusal> {
         let hub = &self.shared.hub;
         let mut own = self.shared.own();
         if !own.holds(&self.topic, self.ticket) {
@@ -124,7 +146,7 @@ impl Reservation {
             }
             return Err(refusal);
         }
-        let seat = Arc::new(Seat::new(self.meta.clone()));
+        let seat = Arc::new(Seat::new(self.meta.clone(), is_observer));
         own.places
             .insert(self.topic.clone(), Place::Taken(seat.clone()));
         Ok(seat)
@@ -136,42 +158,45 @@ impl Shared {
     /// position from which on deltas are told.
     pub(super) fn enter(
         &self,
-        topic: &Topic,
-        seat: Arc<Seat>,
+        (topics, seats): (&[Topic], &[Arc<Seat>]),
         since: Option<&Cursor>,
+        last: usize,
         outlet: &Arc<Outlet>,
         now: Now,
-    ) -> Joined {
+    ) -> Entered {
         let (hub, own) = (&self.hub, self.own());
-        hub.counters().joined.add(1);
-        let tells_gaps = topic.declaration().tells_gaps();
+        hub.counters().joined.add(topics.len() as u64);
         let mut rooms = hub.rooms();
-        let has_presence = topic.declaration().has_presence();
-        if has_presence && !seat.has_ended() {
-            let member = self.member(&own.claims, &seat, now);
-            rooms.enter(self.key, topic, member, now.elapsed);
-            hub.announce(&mut rooms, topic, now);
+        for (topic, seat) in topics.iter().zip(seats) {
+            if is_listed(topic, seat) && !seat.has_ended() {
+                let member = self.member(&own.claims, seat, now);
+                rooms.enter(self.key, topic, member, now.elapsed);
+                hub.announce(&mut rooms, topic, now);
+            }
         }
-        let since = since.filter(|_| tells_gaps);
-        let followed = hub.timeline().follow(topic, since, outlet);
-        let roster = has_presence.then(|| rooms.roster(topic)).flatten();
+        let since = since.filter(|_| topics.iter().any(Topic::reports_gaps));
+        let followed = hub.timeline().follow(topics, since, last, outlet);
+        let roster = |it: &Topic| it.declaration().has_presence().then(|| rooms.roster(it))?;
+        let rosters = topics.iter().map(roster).collect();
         drop(rooms);
+        let mut fresh = followed.head;
+        if let Some(first) = followed.recent.front() {
+            fresh.seq = Seq::new(first.cursor().seq.get() - 1);
+        }
         let (start, cursor, replay) = match (since, followed.missed) {
             (Some(since), Ok(missed)) => (Start::Resumed, since.clone(), missed),
-            (None, Ok(missed)) => (Start::Fresh, followed.head, missed),
+            (None, Ok(_)) => (Start::Fresh, fresh, followed.recent),
             (_, Err(reason)) => {
                 hub.counters().gaps.add(1);
-                (Start::Gap(reason), followed.head, VecDeque::new())
+                (Start::Gap(reason), fresh, followed.recent)
             }
         };
         let events = Replay::new(cursor.clone(), replay, followed.subscription);
-        let watch = Watch::new(hub, topic, seat, events);
-        Joined {
-            topic: topic.clone(),
+        Entered {
             cursor,
             start,
-            roster,
-            watch,
+            rosters,
+            watch: Watch::new(hub, topics, seats, events),
         }
     }
 }

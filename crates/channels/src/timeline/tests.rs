@@ -36,7 +36,7 @@ fn at(timeline: &Timeline, seq: u64) -> Cursor {
 
 fn missed(timeline: &Timeline, topic: &Topic, since: u64) -> Result<Vec<u64>, GapReason> {
     let since = at(timeline, since);
-    let followed = timeline.follow(topic, Some(&since), &Outlet::new());
+    let followed = timeline.follow(slice::from_ref(topic), Some(&since), 0, &Outlet::new());
     followed.missed.map(seqs)
 }
 
@@ -55,7 +55,7 @@ fn a_cursor_resumes_whole_or_not_at_all() {
     assert_eq!(missed(&timeline, &topic, 43), Err(GapReason::TooOld));
     assert_eq!(missed(&timeline, &topic, 44), Ok((45..=300).collect()));
     let other = Cursor::new(Epoch::from_random([2; 6]), Seq::new(300));
-    let followed = timeline.follow(&topic, Some(&other), &Outlet::new());
+    let followed = timeline.follow(slice::from_ref(&topic), Some(&other), 0, &Outlet::new());
     assert_eq!(followed.missed.err(), Some(GapReason::Epoch));
     assert_eq!(followed.head, at(&timeline, 300));
 }
@@ -149,7 +149,7 @@ proptest! {
                     let since = head.saturating_sub(back);
                     let after = told[topic].iter().filter(|seq| **seq > since).count();
                     let cursor = at(&timeline, since);
-                    let followed = timeline.follow(&topics[topic], Some(&cursor), &Outlet::new());
+                    let followed = timeline.follow(&topics[topic..=topic], Some(&cursor), 0, &Outlet::new());
                     prop_assert_eq!(followed.head.seq.get(), head);
                     let whole = after <= keeps[topic] as usize;
                     prop_assert_eq!(followed.missed.is_ok(), whole);

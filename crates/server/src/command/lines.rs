@@ -153,7 +153,7 @@ impl Follower<'_> {
             self.position = position;
         }
         match line.op.as_deref() {
-            Some("beat") => {}
+            Some("beat" | "ended") => {}
             Some("closing") => {
                 let delay = line.retry_after_ms.map(Duration::from_millis);
                 return match (delay, line.reason.as_deref()) {

@@ -60,7 +60,7 @@ impl ChannelTables {
         let declared: Result<Vec<Declaration>, ConfigError> = self
             .0
             .iter()
-            .map(|(name, table)| Ok(parse(name, table)?.0.declare(name)?))
+            .map(|(name, table)| declare(name, table))
             .collect();
         Ok(Declarations::new(declared?)?)
     }
@@ -77,7 +77,7 @@ impl ChannelTables {
     /// What mutations and records need to know about each channel.
     pub(super) fn specs(&self) -> Result<BTreeMap<String, rows::ChannelSpec>, ConfigError> {
         let specs = self.0.iter().map(|(name, table)| {
-            let (Spec { params, events, .. }, records) = parse(name, table)?;
+            let (Spec { params, events, .. }, Extras { records, .. }) = parse(name, table)?;
             let params = params.into_keys().collect();
             Ok((
                 name.clone(),
@@ -100,21 +100,46 @@ impl ChannelTables {
     }
 }
 
-/// Splits a table into the channel itself and the entities whose records it carries.
-fn parse(name: &str, table: &Table) -> Result<(Spec, Vec<String>), ConfigError> {
+/// The keys of a channel that [`Spec`] does not have.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Extras {
+    conflate: Vec<String>,
+    forward_cookies: Vec<String>,
+    forward_token: bool,
+    records: Vec<String>,
+}
+
+const EXTRAS: [&str; 4] = ["conflate", "forward_cookies", "forward_token", RECORDS];
+
+fn declare(name: &str, table: &Table) -> Result<Declaration, ConfigError> {
+    let (spec, extras) = parse(name, table)?;
+    let mut builder = spec
+        .builder(name)
+        .conflate(extras.conflate.iter().map(String::as_str))
+        .forward_cookies(extras.forward_cookies.iter().map(String::as_str));
+    if extras.forward_token {
+        builder = builder.forward_token();
+    }
+    Ok(builder.build()?)
+}
+
+fn parse(name: &str, table: &Table) -> Result<(Spec, Extras), ConfigError> {
     let invalid = |message: &str| ConfigError::Channel {
         name: name.to_owned(),
-        message: message
-            .replace('\n', ", ")
-            .replace(", `catch_up`", ", `catch_up`, `records`"),
+        message: message.replace('\n', ", ").replace(
+            ", `catch_up`",
+            &format!(", `catch_up`, `{}`", EXTRAS.join("`, `")),
+        ),
     };
     let mut table = table.clone();
-    let records = table.remove(RECORDS).map(Vec::deserialize).transpose();
-    let records = records
-        .map_err(|_| invalid("`records` must be a list of entity names"))?
-        .unwrap_or_default();
+    let extras: Table = EXTRAS
+        .iter()
+        .filter_map(|key| table.remove_entry(*key))
+        .collect();
+    let extras = Extras::deserialize(extras).map_err(|it| invalid(it.to_string().trim_end()))?;
     let mut spec = Spec::deserialize(Value::Table(table)).map_err(|it| invalid(it.message()))?;
-    if !records.is_empty() && spec.catch_up.is_none() {
+    if !extras.records.is_empty() && spec.catch_up.is_none() {
         let params: Vec<_> = spec
             .params
             .keys()
@@ -123,5 +148,5 @@ fn parse(name: &str, table: &Table) -> Result<(Spec, Vec<String>), ConfigError> 
         let url = format!("/v1/channels/{name}/records?{}", params.join("&"));
         spec.catch_up = Some(url.trim_end_matches('?').to_owned());
     }
-    Ok((spec, records))
+    Ok((spec, extras))
 }

@@ -137,8 +137,8 @@ const SERVER: &[Key] = &[
         "cookie",
         Kind::OptionalText(|s| &mut s.token_cookie),
         "Name of the cookie that carries a browser's token. Accepted for reads, streams and \
-         WebSockets from the server's own origin and `serve.origins`. HTTP writes require the \
-         `Authorization` header.",
+         WebSockets from the server's own origin and `serve.origins`. HTTP writes, except to \
+         channels, require the `Authorization` header.",
     ),
     key(
         "auth",
@@ -176,6 +176,12 @@ const SERVER: &[Key] = &[
         "tenant_claim",
         Kind::Text(|s| &mut s.query_limits.tenant_claim),
         "The JWT claim that identifies a tenant, for `limits.queries.per_tenant`.",
+    ),
+    key(
+        "auth",
+        "user_claim",
+        Kind::Text(|s| &mut s.user_claim),
+        "The JWT claim that identifies a user on channels, as `actor`. A string or an integer.",
     ),
 ];
 

@@ -41,6 +41,11 @@ impl Collector for ChannelMetrics {
                 "History events evicted by a size limit.",
                 stats.history_evicted,
             ),
+            (
+                "disconnected",
+                "Subscriptions ended by a backend.",
+                stats.disconnected,
+            ),
             ("deltas", "Presence changes broadcast.", stats.deltas),
             (
                 "leases_expired",
@@ -76,6 +81,7 @@ impl Collector for ChannelMetrics {
                 ("taken", stats.refused_taken),
                 ("topics", stats.refused_node_topics),
                 ("topics_per_socket", stats.refused_socket_topics),
+                ("topics_per_user", stats.refused_user_topics),
                 ("undecided", stats.undecided),
                 ("undeclared", stats.undeclared),
             ],

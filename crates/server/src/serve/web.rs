@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 use channels::limits::SWEEP_INTERVAL;
-use channels::{Hub, Now};
+use channels::{Hub, Now, UserSettings};
 use prometheus_client::registry::Registry;
 use storage::Disk;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -54,7 +54,11 @@ pub(super) fn hub(settings: &Settings) -> anyhow::Result<Hub> {
     getrandom::fill(&mut random).context("generate random bytes")?;
     let epoch = Epoch::from_random(random);
     let declarations = settings.channels.declarations()?;
-    Ok(Hub::new(declarations, epoch, settings.channel_limits))
+    let (limits, mut users) = (settings.channel_limits, UserSettings::default());
+    let topics_max = settings.topics_per_user.map(|max| max as usize);
+    users.topics_max = topics_max.or_else(|| Some(UserSettings::default_topics_max(&limits)));
+    users.claim.clone_from(&settings.user_claim);
+    Ok(Hub::with_users(declarations, epoch, limits, users))
 }
 
 impl WebFaces {

@@ -274,11 +274,12 @@ mod tests {
         let schemas = document["components"]["schemas"].as_object().unwrap();
         assert_eq!(
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
-            "AggregatePage Anything Appended AppendedAtomically AppendedBatch AtomicAppend Change \
-             ColumnInfo Compacted Cursor Declaration Error Event EventBatch Hash History HoldEvent \
-             HoldPublished KeyedRow ListPage Listed Listing LogEntry LogPage LogStats Matches \
-             Mutated NewBatch NewEvent ParamInfo Parameters Published Queries QueryInfo Reading \
-             Roster ShardStats Snapshot StoredEvent TopicRecords WhoAmI Written"
+            "Affected AggregatePage Anything Appended AppendedAtomically AppendedBatch \
+             AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo Compacted Cursor \
+             Declaration Disconnect Error Event EventBatch Hash History HoldEvent HoldPublished \
+             KeyedRow ListPage Listed Listing LogEntry LogPage LogStats Matches Mutated NewBatch \
+             NewEvent ParamInfo Parameters Published PublishedBatch Queries QueryInfo Reading \
+             Roster ShardStats Snapshot StoredEvent TopicPage TopicRecords WhoAmI Written"
         );
     }
 

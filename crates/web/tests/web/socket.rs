@@ -47,7 +47,16 @@ async fn rooms() -> (World, Hub) {
         channels: Some(hub.clone()),
         ..StreamConfig::default()
     };
-    (World::with_streams(limits(), streams).await, hub)
+    // Not development mode, in which every caller is a backend.
+    let dir = tempfile::tempdir().unwrap();
+    let authority = auth::Authority::open(auth::Files {
+        tokens: dir.path().join("tokens.toml"),
+        tokens_required: false,
+        closed: dir.path().join("closed.toml"),
+    });
+    let (authority, origins) = (authority.unwrap(), Origins::default());
+    let world = World::stream(dir, authority, limits(), origins, None, streams);
+    (world.await, hub)
 }
 
 fn publish(hub: &Hub, scope: &str, data: &str) {

@@ -23,7 +23,7 @@ pub struct ChannelScope {
 impl ChannelScope {
     /// The channel `name` with `params` in any order.
     ///
-    /// Names are 1 to 64 characters of `[A-Za-z0-9_-]`, values at most 128 bytes of text, and
+    /// Names are 1 to 64 characters of `[A-Za-z0-9_-]`, values at most 256 bytes of text, and
     /// there are at most 16 params, none twice. Everything else is one and the same error, so
     /// that nobody learns from it what is declared.
     pub fn new<'a>(

@@ -65,6 +65,20 @@ pub enum ClientFrame<'a> {
     },
 }
 
+/// The members of `subscribe` and `publish` frames that apply only to channels.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ChannelOptions<'a> {
+    /// An id that the subscriber chose, by which a publisher can exclude it.
+    pub client: Option<Cow<'a, str>>,
+    /// The `client` that must not receive the published event.
+    pub exclude: Option<Cow<'a, str>>,
+    /// How many retained events the subscription begins with.
+    pub last: Option<u64>,
+    /// True for a backend that subscribes without becoming a member.
+    pub observe: bool,
+}
+
 /// Why a frame is none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
@@ -119,33 +133,52 @@ struct Members<'a> {
     token: Option<Cow<'a, str>>,
     #[serde(borrow)]
     build: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    client: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    exclude: Option<Cow<'a, str>>,
+    last: Option<u64>,
+    observe: Option<bool>,
 }
 
 impl<'a> ClientFrame<'a> {
     /// Reads the text of a message. With the error comes the frame's id, if that much could be
     /// read, so that the answer can name it.
     pub fn parse(text: &'a str) -> Result<Self, (FrameError, Option<String>)> {
+        Self::parse_with_options(text).map(|(frame, _)| frame)
+    }
+
+    /// Like [`parse`](Self::parse), and also returns the frame's channel options.
+    pub fn parse_with_options(
+        text: &'a str,
+    ) -> Result<(Self, ChannelOptions<'a>), (FrameError, Option<String>)> {
         shape::check(text).map_err(|error| (error, None))?;
         // Serde would also accept an array of the members in declaration order.
         if !text.trim_ascii_start().starts_with('{') {
             return Err((FrameError::Malformed, None));
         }
-        let members: Members<'a> = serde_json::from_str(text).map_err(|_| mistyped(text))?;
+        let mut members: Members<'a> = serde_json::from_str(text).map_err(|_| mistyped(text))?;
         let id = members
             .id
             .as_deref()
             .filter(|id| id.len() <= SYNC_ID_LEN_MAX);
         let id = id.map(str::to_owned);
-        members.into_frame().map_err(|error| (error, id))
+        let options = ChannelOptions {
+            client: members.client.take(),
+            exclude: members.exclude.take(),
+            last: members.last,
+            observe: members.observe == Some(true),
+        };
+        Ok((members.into_frame().map_err(|error| (error, id))?, options))
     }
 }
 
 /// What is wrong with a text that is no frame, and its id.
 fn mistyped(text: &str) -> (FrameError, Option<String>) {
-    const TEXTS: [&str; 8] = [
-        "t", "id", "scope", "since", "channel", "event", "token", "build",
+    const TEXTS: [&str; 10] = [
+        "t", "id", "scope", "since", "channel", "event", "token", "build", "client", "exclude",
     ];
-    const NUMBERS: [&str; 2] = ["min_gap_ms", "v"];
+    const NUMBERS: [&str; 3] = ["last", "min_gap_ms", "v"];
     let Ok(members) = serde_json::from_str::<HashMap<String, &RawValue>>(text) else {
         return (FrameError::Malformed, None);
     };
@@ -160,6 +193,9 @@ fn mistyped(text: &str) -> (FrameError, Option<String>) {
     let error = match (text, number) {
         (Some(name), _) => FrameError::Mistyped(name, "a string"),
         (None, Some(name)) => FrameError::Mistyped(name, "a non-negative integer"),
+        (None, None) if is_other("observe", |it| matches!(it, "true" | "false")) => {
+            FrameError::Mistyped("observe", "true or false")
+        }
         (None, None) => FrameError::Malformed,
     };
     let id = members.get("id");

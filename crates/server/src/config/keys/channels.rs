@@ -40,4 +40,11 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Count(1, MANY, |s| &mut s.channel_limits.topics_per_socket),
         "Maximum subscribed topics per connection.",
     ),
+    key(
+        "limits.channels",
+        "topics_per_user",
+        Kind::OptionalCount(1, MANY, |s| &mut s.topics_per_user),
+        "Maximum distinct subscribed topics per user, or per address if anonymous. If unset, a \
+         tenth of `topics`, between `topics_per_socket` and 10000.",
+    ),
 ];

@@ -1,0 +1,227 @@
+//! An authorised subscription to one topic, or to the several topics of a stream.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use feed::Outlet;
+use source::{
+    Access, Batch, BoxFuture, Code, Fault, Opened, Principal, Reader, Recheck, Replacement,
+    ShareKey, Since, Snapshot, Subscription,
+};
+use wire::{Cursor, GapReason};
+
+use crate::connection::Connection;
+use crate::grant::Grant;
+use crate::policy::Verdict;
+use crate::reader::{Audience, PRESENCE, add_member};
+use crate::registration::Registration;
+use crate::seat::{Seat, Settled};
+use crate::socket::{Reservation, Start};
+use crate::subscribe::Outcome;
+use crate::topic::Topic;
+use crate::watch::Watch;
+
+/// Each token change restarts a membership's authorisation request. After this many without a
+/// verdict it is suspended, so that a client cannot postpone a denial.
+const UNANSWERED_MAX: u32 = 8;
+
+/// The three lists have one element per scope. It ends or is suspended as a whole, since its topics
+/// share one position.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    pub(crate) connection: Arc<Connection>,
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) states: Vec<Arc<Seat>>,
+    pub(crate) registrations: Vec<Registration>,
+    pub(crate) audience: Audience,
+    pub(crate) last: usize,
+    pub(crate) min_gap: Duration,
+}
+
+impl Membership {
+    /// Adds the reserved topic if its policy allows it.
+    pub(crate) fn confirm(
+        &mut self,
+        reservation: &Reservation,
+        registration: Registration,
+        outcome: Outcome,
+        access: &Access,
+    ) -> Result<(), Fault> {
+        let state = reservation.confirm(outcome.verdict, self.audience.is_observer)?;
+        state.set_user(outcome.user.clone());
+        self.topics.push(reservation.topic().clone());
+        self.states.push(state);
+        registration.update(outcome.user, access)?;
+        self.registrations.push(registration);
+        Ok(())
+    }
+
+    fn reader(&self, mut watch: Watch) -> Box<dyn Reader> {
+        watch.audience = self.audience.clone();
+        Box::new(watch)
+    }
+
+    /// Calls the authorisation endpoint of the topic `index` again, if it has one.
+    fn ask_again(&self, index: usize) -> Option<impl Future<Output = ()> + use<>> {
+        let (connection, state) = (self.connection.clone(), self.states[index].clone());
+        let question = connection.socket.recheck_topic(&self.topics[index]).err()?;
+        if state.unanswered.fetch_add(1, Ordering::Relaxed) >= UNANSWERED_MAX {
+            connection.socket.settle(&question, Verdict::Undecided);
+        }
+        let environment = &connection.source.environment;
+        let outcome = environment.ask(question.clone(), connection.principal());
+        Some(async move {
+            let outcome = outcome.await;
+            let settled = connection.socket.settle(&question, outcome.verdict);
+            state.unanswered.store(0, Ordering::Relaxed);
+            let is_current = outcome.verdict == Verdict::Allowed && settled != Settled::Stale;
+            if is_current && state.user() != outcome.user {
+                state.set_user(outcome.user);
+                connection.socket.enter_all(connection.now());
+            }
+        })
+    }
+}
+
+impl Subscription for Membership {
+    fn share_key(&self) -> ShareKey {
+        let scopes = self.topics.iter().map(Topic::as_str);
+        let mut key = ShareKey::new(scopes, self.audience.is_observer);
+        if self
+            .topics
+            .iter()
+            .any(|it| !it.declaration().conflated().is_empty())
+        {
+            key.min_gap = self.min_gap;
+        }
+        key
+    }
+
+    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
+        let (socket, now) = (&self.connection.socket, self.connection.now());
+        let memberships = (&self.topics[..], &self.states[..]);
+        let entered = socket.enter(memberships, since.cursor(), self.last, outlet, now);
+        let is_malformed =
+            *since == Since::Malformed && self.topics.iter().any(Topic::reports_gaps);
+        let rosters = entered.rosters.iter().enumerate();
+        let snapshots = rosters.filter_map(|(scope, roster)| {
+            let mut json = roster.as_ref()?.to_json().to_vec();
+            if !self.audience.is_observer {
+                add_member(&mut json, "self", socket.session());
+            }
+            Some(Snapshot {
+                kind: PRESENCE,
+                data: json.into(),
+                scope,
+            })
+        });
+        let start = source::Start {
+            cursor: entered.cursor,
+            gap: match entered.start {
+                Start::Gap(reason) => Some(reason),
+                Start::Fresh | Start::Resumed => is_malformed.then_some(GapReason::Malformed),
+            },
+            is_resumed: entered.start == Start::Resumed,
+            snapshots: snapshots.collect(),
+        };
+        (self.reader(entered.watch), start)
+    }
+
+    fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        let hub = &self.connection.source.hub;
+        let mut watch = Watch::resume(hub, &self.topics, &[], &hub.head(), outlet);
+        watch.audience.is_observer = self.audience.is_observer;
+        Box::new(watch)
+    }
+
+    fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
+        let hub = &self.connection.source.hub;
+        let mut watch = Watch::resume(hub, &self.topics, &self.states, after, outlet);
+        // After a loss the cohort's reader sends a roster, which cannot be replayed from the feed.
+        if hub.has_loss_since(after) {
+            watch.repeat_rosters();
+        }
+        let start = source::Start::new(&Since::Head, after.clone(), None);
+        (self.reader(watch), start)
+    }
+
+    fn reauthorize(&self, access: &Access) -> Recheck {
+        let (socket, principal) = (&self.connection.socket, self.connection.principal());
+        for (topic, state) in self.topics.iter().zip(&self.states) {
+            // An authorisation endpoint is called by `revalidate` instead.
+            let _ = socket.recheck_topic(topic);
+            let grant = || Grant::of(&principal, topic.declaration().name(), access);
+            if state.is_observer && !state.has_ended() && grant() == Grant::None {
+                socket.leave(topic);
+            }
+        }
+        if let Some(code) = self.states.iter().find_map(|it| it.end_code()) {
+            return Recheck::End(code);
+        }
+        let mut entries = self.registrations.iter().zip(&self.states);
+        match entries.try_for_each(|(entry, state)| entry.update(state.user(), access)) {
+            Ok(()) if self.states.iter().any(|it| it.is_suspended()) => Recheck::Suspend,
+            result => result.into(),
+        }
+    }
+
+    fn change_principal(&self, principal: &Principal, _: &Access) -> Replacement {
+        self.connection.identify(principal);
+        Ok(None)
+    }
+
+    fn revalidate(&self) -> Option<BoxFuture<()>> {
+        let requests: Vec<_> = (0..self.topics.len())
+            .filter_map(|it| self.ask_again(it))
+            .collect();
+        if requests.is_empty() {
+            return None;
+        }
+        Some(Box::pin(async move {
+            for request in requests {
+                request.await;
+            }
+        }))
+    }
+
+    fn catch_up_url(&self, scope: usize) -> Option<String> {
+        self.topics[scope].catch_up()
+    }
+
+    fn skips(&self, batch: &Batch) -> bool {
+        self.audience
+            .client
+            .iter()
+            .any(|id| batch.excluded.contains(id))
+            || self.states.iter().any(|it| it.has_ended())
+    }
+
+    fn ended_scopes(&self) -> Vec<(usize, Code)> {
+        let states = self.states.iter().enumerate();
+        let ended = states.filter_map(|(scope, state)| Some((scope, state.end_code()?)));
+        // Otherwise the closing record says the same.
+        ended
+            .filter(|(_, code)| self.topics.len() > 1 || *code == Code::Disconnected)
+            .collect()
+    }
+
+    fn has_lease(&self) -> bool {
+        let has_presence = |topic: &Topic| topic.declaration().has_presence();
+        !self.audience.is_observer && self.topics.iter().any(has_presence)
+    }
+
+    fn renew_lease(&self) {
+        self.connection.socket.beat(self.connection.now());
+    }
+}
+
+impl Drop for Membership {
+    fn drop(&mut self) {
+        for (topic, state) in self.topics.iter().zip(&self.states) {
+            if !state.has_ended() {
+                self.connection.socket.leave(topic);
+            }
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Authorises a publication and identifies its sender, alike on every transport.
+
+use std::sync::Arc;
+
+use source::{Access, Client, Code, Decision, Fault, Principal};
+use wire::{ChannelScope, Cursor};
+
+use crate::connection::Connection;
+use crate::event::Sender;
+use crate::grant::Grant;
+use crate::limits::CLIENT_ID_LEN_MAX;
+use crate::payload::Payload;
+use crate::policy::Right;
+use crate::subscribe::ChannelSource;
+use crate::topic::Topic;
+
+/// Why a publication is refused. It is one text for every cause, so that it does not reveal which
+/// channels exist.
+pub const PUBLISH_DENIED: &str = "the channel is unknown, its params are invalid, it has no `publish` policy \
+                      (`channels.NAME.publish`), or that policy denies access";
+
+/// The permission to publish to one topic.
+#[derive(Clone, Debug)]
+pub struct Publisher {
+    source: ChannelSource,
+    topic: Topic,
+    sender: Sender,
+}
+
+impl ChannelSource {
+    /// Authorises publishing to `scope`. In development mode, a page is still held to a declared
+    /// `publish` policy, so that the policy can be tried.
+    pub fn publisher(
+        &self,
+        scope: &ChannelScope,
+        principal: &Principal,
+        is_page: bool,
+        access: &Access,
+    ) -> Decision<Publisher> {
+        let denied = |fault: Fault| match fault.code {
+            Code::NotPermitted => Fault::detailed(fault.code, PUBLISH_DENIED),
+            _ => fault,
+        };
+        let grant = Grant::of(principal, scope.name(), access);
+        let topic = match grant {
+            Grant::None => self.hub.topic(scope).map_err(|it| denied(it.into()))?,
+            _ => self.topic(scope, grant)?,
+        };
+        let grant = match is_page && topic.declaration().is_open_to_sockets() {
+            true => Grant::of_token(principal, scope.name(), access),
+            false => grant,
+        };
+        let mut publisher = Publisher::new(self, topic);
+        publisher.sender.actor = self.hub.user(&principal.claims);
+        if grant == Grant::Publish {
+            return source::ready(publisher);
+        }
+        let decision = self.hub.decide(Right::Publish, scope, &principal.claims)?;
+        let outcome = self.resolve(decision, principal);
+        Ok(Box::pin(async move {
+            let outcome = outcome.await;
+            let permitted = publisher.source.hub.permit(outcome.verdict);
+            permitted.map_err(|it| denied(it.into()))?;
+            publisher.sender.actor = publisher.sender.actor.or(outcome.user);
+            Ok(publisher)
+        }))
+    }
+
+    /// For a backend whose [`Grant`] the caller has checked.
+    pub fn backend_publisher(&self, scope: &ChannelScope) -> Result<Publisher, Fault> {
+        Ok(Publisher::new(self, self.topic(scope, Grant::Publish)?))
+    }
+
+    /// Like [`publisher`](Self::publisher), for the connection of `client`.
+    pub(crate) fn connected_publisher(
+        &self,
+        scope: &ChannelScope,
+        client: &mut Client,
+        access: &Access,
+    ) -> Decision<Publisher> {
+        let publisher = self.publisher(scope, &client.principal, true, access)?;
+        let connection = Connection::of(self, client);
+        // Taken now: the connection may have closed by the time that an endpoint responds.
+        let mut sender = connection.socket.sender(&self.hub.topic(scope)?);
+        sender.origin = Some(connection.socket.session().clone());
+        Ok(Box::pin(async move { Ok(publisher.await?.with(sender)) }))
+    }
+}
+
+impl Publisher {
+    fn new(source: &ChannelSource, topic: Topic) -> Self {
+        Self {
+            source: source.clone(),
+            topic,
+            sender: Sender::default(),
+        }
+    }
+
+    /// Identifies the sender as the page that subscribes with the client id `id`, if that
+    /// subscription has the same credentials.
+    pub fn for_client(self, id: &str, principal: &Principal) -> Result<Self, Fault> {
+        let hub = &self.source.hub;
+        let connection = hub.users().client(&self.topic, id).filter(|connection| {
+            let own = connection.principal();
+            match hub.user(&own.claims) {
+                Some(user) => hub.user(&principal.claims) == Some(user),
+                None => {
+                    (own.token, own.cookies) == (principal.token.clone(), principal.cookies.clone())
+                }
+            }
+        });
+        let mut sender =
+            connection.map_or_else(Sender::default, |it| it.socket.sender(&self.topic));
+        sender.origin = client_id("client", Some(id), Code::BadBody)?;
+        Ok(self.with(sender))
+    }
+
+    /// Withholds the event from the subscriptions with this client id. An invalid id is `code`.
+    pub fn excluding(mut self, id: Option<&str>, code: Code) -> Result<Self, Fault> {
+        self.sender.exclude = client_id("exclude", id, code)?;
+        Ok(self)
+    }
+
+    /// Fails unless the channel declares `event`.
+    pub fn check(&self, event: &str) -> Result<(), Fault> {
+        let declaration = self.topic.declaration();
+        if declaration.event(event).is_some() {
+            return Ok(());
+        }
+        self.source.hub.counters().refused_events.add(1);
+        let (event, declared): (String, Vec<_>) = (
+            event.chars().take(80).collect(),
+            declaration.events().collect(),
+        );
+        let detail = format!("{event:?} is not among the channel's `events`: {declared:?}");
+        Err(Fault::detailed(Code::UndeclaredEvent, detail))
+    }
+
+    /// Publishes one event. Returns its cursor if the channel has a history.
+    pub fn publish(self, event: &str, data: Payload) -> Result<Option<Cursor>, Fault> {
+        self.check(event)?;
+        let (hub, now) = (&self.source.hub, self.source.environment.now());
+        Ok(hub
+            .publish_as(self.topic, event, data, self.sender, now)?
+            .cursor)
+    }
+
+    fn with(mut self, membership: Sender) -> Self {
+        self.sender = Sender {
+            actor: self.sender.actor.or(membership.actor),
+            ..membership
+        };
+        self
+    }
+}
+
+/// Validates the client id in the request's member `name`.
+pub(crate) fn client_id(
+    name: &str,
+    id: Option<&str>,
+    code: Code,
+) -> Result<Option<Arc<str>>, Fault> {
+    if id.is_some_and(|id| id.len() > CLIENT_ID_LEN_MAX) {
+        return Err(Fault::detailed(
+            code,
+            format!("`{name}` exceeds {CLIENT_ID_LEN_MAX} bytes"),
+        ));
+    }
+    Ok(id.filter(|id| !id.is_empty()).map(Arc::from))
+}

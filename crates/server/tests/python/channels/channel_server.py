@@ -1,0 +1,242 @@
+"""A server with channels and an application to ask, and subscribers on either transport."""
+
+import base64
+import hmac
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+from collections import deque
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import httpx
+from waiting import PATIENCE_S, wait_for
+from websockets.sync.client import connect
+
+SECRET = "a secret of at least thirty-two bytes"
+ORIGIN = "https://app.example"
+CONFIG = """
+[serve]
+origins = ["{origin}"]
+[auth]
+jwt_secret = "{secret}"
+user_claim = "uid"
+[limits.web]
+rate_per_second = 0
+frames_per_second = 0
+[limits.channels]
+topics_per_user = 6
+ring_len = 64
+
+[channels.room]
+params = {{ id = "string" }}
+policy = "not claims.banned"
+publish = "true"
+events = ["message", "pointer"]
+conflate = ["pointer"]
+history = 20
+presence = true
+catch_up = "/rooms/{{id}}"
+
+[channels.inbox]
+params = {{ id = "string" }}
+policy = "claims.uid == params.id"
+events = ["message"]
+
+[channels.counter]
+params = {{ id = "int" }}
+policy = "true"
+events = ["message"]
+history = 20
+
+[channels.club]
+policy = {{ ask = "{ask}" }}
+publish = "true"
+forward_cookies = ["sid"]
+forward_token = true
+events = ["message"]
+presence = true
+
+[channels.guest]
+policy = {{ ask = "{ask}" }}
+anonymous = true
+"""
+
+
+def jwt(**claims):
+    def encode(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+    claims = {"exp": int(time.time()) + 3600, **claims}
+    signed = ".".join(encode(json.dumps(it).encode()) for it in ({"alg": "HS256"}, claims))
+    return f"{signed}.{encode(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
+
+
+def bearer(token):
+    return {"Authorization": f"Bearer {token}"}
+
+
+def user(uid, **claims):
+    return bearer(jwt(uid=uid, **claims))
+
+
+class Application(ThreadingHTTPServer):
+    """An authorisation endpoint that knows the credentials in `logins`."""
+
+    def __init__(self):
+        self.logins, self.requests = {}, []
+        super().__init__(("127.0.0.1", 0), Authorize)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+
+class Authorize(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        credential = self.headers["Cookie"] or self.headers["Authorization"]
+        self.server.requests.append(credential)
+        body = json.dumps({"user": self.server.logins.get(credential)}).encode()
+        self.send_response(200 if credential in self.server.logins else 403)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+class ChannelServer:
+    def __init__(self, folder, *flags):
+        self.folder, self.application = folder, Application()
+        ask = f"http://127.0.0.1:{self.application.server_port}/"
+        (folder / "tidings.toml").write_text(CONFIG.format(origin=ORIGIN, secret=SECRET, ask=ask))
+        self.backend = {} if "--dev" in flags else self.add_token("--publish", "/**")
+        command = [os.environ["TIDINGS_BIN"], "serve", *flags]
+        command += [it for name in ("http", "mark", "admin") for it in (f"--{name}", "127.0.0.1:0")]
+        with (folder / "log").open("w") as log:
+            self.process = subprocess.Popen(command, cwd=folder, stderr=log)
+        found = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", (folder / "log").read_text()))
+        self.url = found[1]
+        self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S)
+
+    def add_token(self, *flags):
+        command = [os.environ["TIDINGS_BIN"], "token", "add", *flags]
+        done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=True)
+        return bearer(done.stdout.strip())
+
+    def call(self, method, path, body=None, headers=None):
+        headers = self.backend if headers is None else headers
+        return self.http.request(method, f"/v1/{path}", json=body, headers=headers)
+
+    def publish(self, topic, data, event="message", **members):
+        body = {"event": event, "data": data, **members}
+        return self.call("POST", f"channels/{topic}", body).raise_for_status().json()
+
+    def stop(self):
+        self.http.close()
+        self.process.kill()
+        self.process.wait(PATIENCE_S)
+        self.application.shutdown()
+        self.application.server_close()
+
+
+class Refused(Exception):
+    """Its argument is the server's error object."""
+
+    def __init__(self, error):
+        super().__init__(f"{error['code']}: {error.get('detail')}")
+        self.error = error
+
+
+class Subscriber:
+    """Yields `(kind, object)`, where the kind is event, presence, gap or ended."""
+
+    def next(self, kind):
+        """The next object of `kind`. Only presence changes may come before it."""
+        while (item := self.read())[0] != kind:
+            assert item[0] == "presence", item
+        return item[1]
+
+    def until(self, data):
+        """The data of the events before the one with `data`."""
+        return list(iter(lambda: self.next("event")["data"], data))
+
+
+class Stream(Subscriber):
+    def __init__(self, server, topics, headers=None, **options):
+        topics = [topics] if isinstance(topics, str) else topics
+        query = {"scope": [f"channel:{it}" for it in topics], **options}
+        if "meta" in query:
+            query["meta"] = json.dumps(query["meta"])
+        self.server, self.topic, self.headers = server, topics[0], headers or {}
+        self.client, self.id = options.get("client", ""), options.get("since")
+        request = server.http.build_request("GET", "/v1/watch", params=query, headers=headers)
+        self.response = server.http.send(request, stream=True)
+        if self.response.is_error:
+            raise Refused(json.loads(self.response.read())["error"])
+        self.lines, self.pending = self.response.iter_lines(), deque()
+        self.pending.append(self.record())
+
+    def record(self):
+        fields = dict(line.partition(": ")[::2] for line in iter(self.lines.__next__, ""))
+        return fields.get("id"), fields["event"], json.loads(fields["data"])
+
+    def read(self):
+        while True:
+            event_id, kind, data = self.pending.popleft() if self.pending else self.record()
+            self.id = event_id or self.id
+            if kind != "beat":
+                return kind, data
+
+    def publish(self, data, event="message", **members):
+        body = {"event": event, "data": data, "client": self.client, **members}
+        response = self.server.call("POST", f"channels/{self.topic}", body, self.headers)
+        if response.is_error:
+            raise Refused(response.json()["error"])
+
+    def close(self):
+        self.response.close()
+
+
+class Socket(Subscriber):
+    def __init__(self, server, topic, headers=None, **options):
+        headers = dict(headers or {})
+        token = headers.pop("Authorization", "").removeprefix("Bearer ") or None
+        url = f"{server.url.replace('http', 'ws')}/v1/socket"
+        self.socket = connect(url, additional_headers=headers, proxy=None).__enter__()
+        self.topic, self.pending = topic, deque()
+        self.socket.send(json.dumps({"t": "hello", "v": 1, "token": token}))
+        try:
+            self.request(t="subscribe", scope=f"channel:{topic}", **options)
+        except Refused:
+            self.close()
+            raise
+
+    def receive(self):
+        frame = json.loads(self.socket.recv(PATIENCE_S))
+        if frame["t"] == "events":
+            self.pending.extend(("event", it) for it in frame["events"])
+        elif frame["t"] in ("presence", "gap"):
+            self.pending.append((frame["t"], frame))
+        elif frame["t"] == "error" and frame.get("ended"):
+            self.pending.append(("ended", frame))
+        return frame
+
+    def request(self, **frame):
+        self.socket.send(json.dumps({"id": "1", **frame}))
+        while (reply := self.receive()).get("id") != "1":
+            pass
+        if reply["t"] == "error":
+            raise Refused(reply)
+
+    def read(self):
+        while not self.pending:
+            self.receive()
+        return self.pending.popleft()
+
+    def publish(self, data, event="message", **members):
+        self.request(t="publish", channel=self.topic, event=event, data=data, **members)
+
+    def close(self):
+        self.socket.close()

@@ -1,0 +1,310 @@
+"""Channels through the built server, alike on SSE and WebSocket."""
+
+import json
+import random
+from urllib.parse import quote
+
+import pytest
+from channel_server import ORIGIN, ChannelServer, Refused, Socket, Stream, bearer, jwt, user
+from waiting import wait_for
+
+
+@pytest.fixture
+def server(request, tmp_path):
+    server = ChannelServer(tmp_path, *getattr(request, "param", ()))
+    yield server
+    server.stop()
+
+
+@pytest.fixture(params=[Stream, Socket])
+def join(request, server):
+    subscribers = []
+
+    def join(topic, headers=None, **options):
+        subscribers.append(request.param(server, topic, headers, **options))
+        return subscribers[-1]
+
+    yield join
+    for subscriber in subscribers:
+        subscriber.close()
+
+
+def test_any_user_id_is_a_param_of_its_own_topic(server, join):
+    ids = ["ada+x@example.com", "ada x@example.com", "auth0|abc", "a&id=b", "Zoë/{id}", 42]
+    topics = [f"inbox?id={quote(str(it), safe='')}" for it in ids]
+    owners = [join(topic, user(it)) for topic, it in zip(topics, ids, strict=True)]
+    for topic in topics:
+        server.publish(topic, topic)
+    assert [it.next("event")["data"] for it in owners] == topics
+    with pytest.raises(Refused, match="not-permitted"):
+        join(topics[0], user(ids[1]))
+    assert join("room?id=a%2Fb%3F", since="x").next("gap")["catch_up"] == "/rooms/a%2Fb%3F"
+
+
+def test_events_name_their_sender_live_and_replayed(server, join):
+    listener = join("room?id=1")
+    sender = join("room?id=1", user(42), client="tab", meta={"name": "Bo"})
+    member = sender.next("presence")["self"]
+    sender.publish("from a page")
+    server.publish("room?id=1", "from the backend")
+    for subscriber in (listener, join("room?id=1", last=2)):
+        page, backend = subscriber.next("event"), subscriber.next("event")
+        assert (page["actor"], page["member"]) == ("42", member)
+        assert not {"actor", "member"} & backend.keys()
+
+    def entries():
+        members = server.call("GET", "channels/room/presence?id=1").json()["members"]
+        return [(it["actor"], it["meta"]) for it in members if it["id"] == member]
+
+    assert wait_for(entries) == [("42", {"name": "Bo"})]
+    body = {"event": "message", "client": "tab"}
+    server.call("POST", "channels/room?id=1", body, user("eve")).raise_for_status()
+    impostor = listener.next("event")
+    assert (impostor["actor"], impostor.get("member")) == ("eve", None)
+
+
+def test_an_excluded_client_alone_misses_the_event(server, join):
+    start = server.publish("room?id=1", 0)["cursor"]
+    ada, bo = join("room?id=1", client="ada"), join("room?id=1", client="bo")
+    ada.publish(1, exclude="ada")
+    server.publish("room?id=1", 2, exclude="bo")
+    ada.publish(3)
+    server.publish("room?id=1", "end")
+    assert (ada.until("end"), bo.until("end")) == ([2, 3], [1, 3])
+    assert join("room?id=1", client="ada", since=start).until("end") == [2, 3]
+
+
+def test_the_last_events_come_first_unless_the_subscription_resumes(server, join):
+    cursors = [server.publish("counter?id=1", n)["cursor"] for n in range(30)]
+    cases = [({"last": 1}, 29), ({"last": 500}, 10), ({"last": 1, "since": cursors[24]}, 25)]
+    subscribers = [(join("counter?id=1", **options), first) for options, first in cases]
+    late = join("counter?id=1", last=2, since=cursors[0])
+    assert late.next("gap")["cursor"] == cursors[27]
+    server.publish("counter?id=1", "end")
+    for subscriber, first in [*subscribers, (late, 28)]:
+        assert subscriber.until("end") == list(range(first, 30))
+    with pytest.raises(Refused, match="`last` needs a channel with `history`"):
+        join("inbox?id=1", user(1), last=1)
+
+
+def test_conflation_keeps_each_senders_latest_and_every_other_event(server, join):
+    start = server.publish("room?id=1", 0)["cursor"]
+    ada, bo = join("room?id=1", client="ada"), join("room?id=1", client="bo")
+    for n in range(3):
+        ada.publish(f"ada {n}", "pointer")
+        bo.publish(f"bo {n}", "pointer")
+        ada.publish(f"text {n}")
+    server.publish("room?id=1", "end")
+    expected = ["text 0", "text 1", "ada 2", "bo 2", "text 2"]
+    assert join("room?id=1", since=start).until("end") == expected
+
+
+def test_a_disconnect_ends_only_the_named_subscriptions_after_their_last_events(server, join):
+    tabs = [join("room?id=1", user(7)), join("room?id=1", user("7"))]
+    elsewhere, other = join("room?id=2", user(7)), join("room?id=1", user(70))
+    server.publish("room?id=1", "goodbye")
+    assert server.call("POST", "disconnect", {"user": 7}, user(7)).status_code == 403
+    ended = server.call("POST", "disconnect", {"user": 7, "channel": "room?id=1"})
+    assert ended.json() == {"count": 2}
+    server.publish("room?id=1", "end")
+    server.publish("room?id=2", "end")
+    for tab in tabs:
+        assert tab.next("event")["data"] == "goodbye"
+        assert tab.next("ended")["code"] == "disconnected"
+    assert (other.until("end"), elsewhere.until("end")) == (["goodbye"], [])
+    assert server.call("POST", "disconnect", {"user": "7"}).json() == {"count": 1}
+    assert elsewhere.next("ended")["scope"] == "channel:room?id=2"
+
+
+@pytest.mark.parametrize(
+    ("headers", "forwarded"),
+    [
+        ({"Cookie": "theme=dark; sid=s3", "Origin": ORIGIN}, "sid=s3"),
+        (bearer("opaque"), "Bearer opaque"),
+    ],
+)
+def test_the_application_authenticates_by_its_own_credential(server, join, headers, forwarded):
+    application = server.application
+    application.logins[forwarded] = 42
+    member = join("club", headers, client="tab")
+    assert [it["actor"] for it in member.next("presence")["members"]] == ["42"]
+    member.publish("hello")
+    assert member.next("event")["actor"] == "42"
+    for stranger in ({}, {"Cookie": "sid=other"}, bearer("other")):
+        with pytest.raises(Refused, match="not-permitted"):
+            join("club", stranger)
+    with pytest.raises(Refused, match="not-permitted"):
+        join("guest", headers)
+    assert application.requests[-1] is None
+
+    # A ban applies at once, although the earlier decision is still cached.
+    del application.logins[forwarded]
+    assert server.call("POST", "disconnect", {"user": 42}).json() == {"count": 1}
+    assert member.next("ended")["code"] == "disconnected"
+    with pytest.raises(Refused, match="not-permitted"):
+        join("club", headers)
+
+
+def test_an_applications_credential_opens_nothing_else(server):
+    server.application.logins["sid=s3"] = 42
+    for headers in ({"Origin": "https://other.example"}, {"Sec-Fetch-Site": "cross-site"}):
+        with pytest.raises(Refused, match="not-permitted"):
+            Stream(server, "club", {"Cookie": "sid=s3", **headers})
+    for path in ("watch?scope=/", "documents/"):
+        assert server.call("GET", path, headers=bearer("opaque")).status_code == 401
+    with pytest.raises(Refused, match="unauthorized"):
+        Stream(server, "club", bearer(jwt(exp=1)))
+    socket = Socket(server, "counter?id=1")
+    socket.request(t="subscribe", scope="doc:/")
+    socket.socket.send(json.dumps({"t": "token", "token": "opaque"}))
+    ended = socket.next("ended")
+    assert (ended["scope"], ended["code"]) == ("doc:/", "unauthorized")
+    socket.close()
+
+
+def test_an_observer_sees_members_without_being_one(server, join):
+    server.application.logins["Bearer opaque"] = "ada"
+    observer = join("club", server.add_token("--read", "/.channels/club"), observe=True)
+    roster = observer.next("presence")
+    assert (roster["total"], "self" in roster) == (0, False)
+    member = join("club", bearer("opaque"))
+    assert member.next("presence")["total"] == 1
+    assert [it["actor"] for it in observer.next("presence")["members"]] == ["ada"]
+    for headers in (user("ada"), server.add_token("--read", "/**", "--publish", "/*/*")):
+        with pytest.raises(Refused, match="`observe` needs a token"):
+            join("club", headers, observe=True)
+
+
+def test_a_token_is_limited_to_its_channels(server, join):
+    token = server.add_token("--publish", "/.channels/counter")
+    backend = join("counter?id=1", token)
+    backend.publish(1)
+    with pytest.raises(Refused, match="no `publish` policy"):
+        join("counter?id=1").publish(2)
+    for method, path, body in [
+        ("POST", "channels/inbox?id=1", {"event": "message"}),
+        ("POST", "channels", {"events": [{"channel": "room?id=1", "event": "message"}]}),
+        ("POST", "disconnect", {"user": 1, "channel": "room"}),
+        ("DELETE", "channels/room/history?id=1", None),
+        ("GET", "channels/club/presence", None),
+        ("GET", "channels?channel=room", None),
+    ]:
+        assert server.call(method, path, body, token).status_code == 403, path
+    join("room?id=1", user(1))
+    assert server.call("POST", "disconnect", {"user": 1}, token).json() == {"count": 0}
+    topics = server.call("GET", "channels", headers=token).json()
+    assert topics == {"topics": [{"scope": "channel:counter?id=1", "subscriptions": 2}]}
+
+
+@pytest.mark.parametrize("server", [["--dev"]], indirect=True)
+def test_development_mode_needs_no_publish_policy(server, join):
+    page = join("counter?id=1")
+    page.publish(1)
+    assert page.next("event")["data"] == 1
+
+
+@pytest.mark.parametrize("headers", [{}, user("ada")], ids=["anonymous", "user"])
+def test_one_caller_cannot_fill_the_topic_table(server, join, headers):
+    first, *_ = [join(f"counter?id={n}", headers) for n in range(6)]
+    with pytest.raises(Refused, match="at most 6 topics per .*topics_per_user"):
+        join("counter?id=6", headers)
+    join("counter?id=5", headers)
+    join("counter?id=6", user("bo"))
+    for n in range(10, 17):
+        join(f"counter?id={n}", server.backend)
+    first.close()
+    wait_for(lambda: "id=0" not in server.call("GET", "channels").text)
+    join("counter?id=6", headers)
+
+
+def test_a_batch_is_published_in_order_or_not_at_all(server, join):
+    one, two = join("room?id=1"), join("counter?id=2")
+    events = [
+        {"channel": ["room?id=1", "channel:counter?id=2"], "event": "message", "data": "both"},
+        {"channel": "room?id=1", "event": "message", "data": "one"},
+    ]
+    for invalid, cause in [
+        ({"channel": "counter?id=x", "event": "message"}, "the param `id` must be an integer"),
+        ({"channel": "counter", "event": "message"}, "the param `id` is missing"),
+        ({"channel": "hall", "event": "message"}, "the configuration has no [channels.hall]"),
+        ({"channel": "room?id=1", "event": "Message"}, '"Message" is not among the channel'),
+    ]:
+        error = server.call("POST", "channels", {"events": [*events, invalid]}).json()["error"]
+        assert error["detail"].startswith(f"events[2]: {cause}")
+    results = server.call("POST", "channels", {"events": events}).json()["results"]
+    assert [one.next("event")["cursor"] for _ in range(2)] == [it["cursor"] for it in results[::2]]
+    assert two.next("event")["cursor"] == results[1]["cursor"]
+
+
+def test_a_body_is_read_as_people_save_it(server):
+    def post(text):
+        return server.http.post("/v1/channels/room?id=1", content=text, headers=server.backend)
+
+    assert post('\ufeff{"event":"message","data":1,"id":7}\r\n').status_code == 200
+    assert "unknown key `text`" in post('{"event":"message","text":1}').json()["error"]["detail"]
+
+
+def test_a_history_can_be_read_and_cleared(server):
+    cursors = [server.publish("room?id=1", n)["cursor"] for n in range(3)]
+    history = server.call("GET", "channels/room/history?id=1&last=2", headers={}).json()
+    assert ([it["data"] for it in history["events"]], history["cursor"]) == ([1, 2], cursors[2])
+    banned = user("eve", banned=True)
+    assert server.call("GET", "channels/room/history?id=1", headers=banned).status_code == 403
+    assert server.call("DELETE", "channels/room/history?id=1").json() == {"count": 3}
+    assert server.call("GET", "channels/room/history?id=1").json()["events"] == []
+    assert Stream(server, "room?id=1", since=cursors[1]).next("gap")["reason"] == "too-old"
+
+
+def test_a_stream_of_several_topics_has_each_roster_and_names_the_topic_that_ends(server):
+    topics = ["room?id=1", "inbox?id=ada", "room?id=2"]
+    stream = Stream(server, topics, user("ada"), since="x")
+    urls = {"channel:room?id=1": "/rooms/1", "channel:room?id=2": "/rooms/2"}
+    assert stream.next("gap")["catch_ups"] == urls
+    assert [stream.next("presence")["scope"] for _ in urls] == list(urls)
+    for topic in topics:
+        server.publish(topic, topic)
+    assert [stream.next("event")["scope"] for _ in topics] == [f"channel:{it}" for it in topics]
+    server.call("POST", "disconnect", {"user": "ada", "channel": "inbox"})
+    assert stream.next("ended")["scope"] == "channel:inbox?id=ada"
+    assert stream.next("closing")["reason"] == "revoked"
+    with pytest.raises(Refused, match="`channel:inbox.id=ada`"):
+        Stream(server, topics, user("bo"))
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_a_stream_of_several_topics_delivers_each_event_once_or_reports_a_gap(server, seed):
+    """Bursts exceed the ring and the histories, while the client reconnects at random."""
+    rng, topics = random.Random(seed), ["counter?id=1", "counter?id=2", "room?id=1"]
+    stream, owed = Stream(server, topics, client="me"), []
+    counts = {"event": 0, "gap": 0}
+    for _ in range(40):
+        events = [
+            {
+                "channel": rng.choice([*topics, "counter?id=3"]),
+                "event": "message",
+                "exclude": rng.choice(["me", "other", None, None]),
+            }
+            for _ in range(rng.choice([1, 5, 30, 70, 150]))
+        ]
+        results = server.call("POST", "channels", {"events": events}).json()["results"]
+        for event, result in zip(events, results, strict=True):
+            if event["channel"] in topics and event["exclude"] != "me":
+                owed.append((sequence(result), f"channel:{event['channel']}"))
+        for _ in range(rng.choice([3, 1000])):
+            if not owed:
+                break
+            kind, item = stream.read()
+            if kind == "event":
+                assert (sequence(item), item["scope"]) == owed.pop(0)
+            elif kind == "gap":
+                owed = [it for it in owed if it[0] > sequence(item)]
+            counts[kind] = counts.get(kind, 0) + 1
+        if stream.id and rng.random() < 0.4:
+            stream.close()
+            stream = Stream(server, topics, client="me", since=stream.id)
+    stream.close()
+    assert counts["event"] > 50 and counts["gap"] > 0, counts
+
+
+def sequence(item):
+    return int(item["cursor"].rpartition(":")[2])

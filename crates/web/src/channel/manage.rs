@@ -1,0 +1,198 @@
+//! Operations for backends only: listing topics, clearing a history and disconnecting a user.
+
+use channels::{ChannelSource, Grant, Topic};
+use hyper::{Method, StatusCode};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer};
+use tidings_http::route::{Content, Parameter, Reply, Shape};
+use tidings_http::upload;
+
+use super::{NAME, grant, parse_body, parse_scope, require, require_any, scope, source};
+use crate::app::{Call, Route};
+
+/// Topics in one page of the list.
+const TOPICS_PAGE_MAX: usize = 1_000;
+
+/// Room for a user id and a scope.
+const BODY_LEN_MAX: usize = 8 << 10;
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        template: "/v1/channels",
+        id: "listTopics",
+        summary: "List the topics that have subscribers",
+        about: "For backends. Lists the channels that the token covers, ordered by scope.",
+        parameters: &[
+            Parameter::query("channel", Shape::Text, "Only this channel's topics."),
+            Parameter::query("after", Shape::Text, "The `next` of the previous page."),
+        ],
+        answers: &[Reply {
+            status: 200,
+            about: "Up to 1,000 topics.",
+            content: &[Content::of::<TopicPage>()],
+            headers: &[],
+        }],
+        errors: &[Code::BadParameter, Code::NotPermitted],
+        handler: |call| Box::pin(async move { list(&call) }),
+        ..Route::BLANK
+    },
+    Route {
+        method: Method::DELETE,
+        template: "/v1/channels/{name}/history",
+        id: "clearChannelHistory",
+        summary: "Clear a channel's history",
+        about: "For backends. Pass the channel's parameters in the query string. Subscribers that \
+                resume from before a cleared event receive a gap.",
+        parameters: &[NAME],
+        open_query: true,
+        answers: &[Reply {
+            status: 200,
+            about: "The number of events that were cleared.",
+            content: &[Content::of::<Affected>()],
+            headers: &[],
+        }],
+        errors: &[Code::NotPermitted],
+        handler: |call| Box::pin(async move { clear_history(&call) }),
+        ..Route::BLANK
+    },
+    Route {
+        method: Method::POST,
+        template: "/v1/disconnect",
+        id: "disconnectUser",
+        summary: "End a user's channel subscriptions",
+        about: "For backends. The user can subscribe again if the policy still allows it.",
+        body: Some(Content::of::<Disconnect>()),
+        answers: &[Reply {
+            status: 200,
+            about: "The number of subscriptions that were ended.",
+            content: &[Content::of::<Affected>()],
+            headers: &[],
+        }],
+        errors: &[Code::BadBody, Code::NotPermitted, Code::TooLarge],
+        handler: |call| Box::pin(disconnect(call)),
+        ..Route::BLANK
+    },
+];
+
+#[derive(Serialize, JsonSchema)]
+struct TopicPage {
+    topics: Vec<Occupancy>,
+    /// Present if there are more topics.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(inline)]
+struct Occupancy {
+    scope: String,
+    subscriptions: usize,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Affected {
+    count: usize,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Disconnect {
+    /// The user id, as in `actor`.
+    user: UserId,
+    /// A channel such as `room`, or a topic such as `room?id=42`. Defaults to every channel that
+    /// the token covers.
+    channel: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "`user` must be a string or an integer")]
+#[schemars(inline)]
+enum UserId {
+    Text(String),
+    Number(i64),
+}
+
+fn list(call: &Call) -> Result<Answer, Fault> {
+    let channels = source(call)?;
+    let names = covered(call, &channels, call.query.one("channel")?, Grant::Read)?;
+    let after = call.query.one("after")?.unwrap_or_default();
+    let mut topics = channels
+        .hub
+        .occupancy(|it| it.as_str() > after && is_among(it, &names));
+    topics.sort_unstable();
+    let next = (topics.len() > TOPICS_PAGE_MAX).then(|| topics[TOPICS_PAGE_MAX - 1].0.to_string());
+    let page = topics.into_iter().take(TOPICS_PAGE_MAX);
+    let topics = page.map(|(topic, subscriptions)| Occupancy {
+        scope: topic.to_string(),
+        subscriptions,
+    });
+    let topics = topics.collect();
+    Ok(answer::json(StatusCode::OK, &TopicPage { topics, next }).into())
+}
+
+fn clear_history(call: &Call) -> Result<Answer, Fault> {
+    require(call, call.param("name"), Grant::Publish)?;
+    let channels = source(call)?;
+    let topic = channels.topic(&scope(call, "")?, Grant::Publish)?;
+    let count = channels.hub.clear_history(&topic);
+    Ok(answer::json(StatusCode::OK, &Affected { count }).into())
+}
+
+async fn disconnect(mut call: Call) -> Result<Answer, Fault> {
+    let channels = source(&call)?;
+    require_any(&call, &channels, Grant::Publish)?;
+    let request: Disconnect = parse_body(&upload::receive(&mut call, BODY_LEN_MAX).await?.bytes)?;
+    let scope = request.channel.as_deref().map(parse_scope).transpose()?;
+    let names = covered(
+        &call,
+        &channels,
+        scope.as_ref().map(|it| it.name()),
+        Grant::Publish,
+    )?;
+    let scope = scope.as_ref().filter(|it| it.params().next().is_some());
+    let topic = scope
+        .map(|it| channels.topic(it, Grant::Publish))
+        .transpose()?;
+    let user = match request.user {
+        UserId::Text(text) => text,
+        UserId::Number(number) => number.to_string(),
+    };
+    let is_named = |it: &Topic| {
+        topic
+            .as_ref()
+            .map_or_else(|| is_among(it, &names), |own| own == it)
+    };
+    let count = channels.disconnect(&user, is_named);
+    Ok(answer::json(StatusCode::OK, &Affected { count }).into())
+}
+
+/// The channel `named`, or else every channel for which the caller has the `needed` grant.
+fn covered<'a>(
+    call: &Call,
+    channels: &'a ChannelSource,
+    named: Option<&str>,
+    needed: Grant,
+) -> Result<Vec<&'a str>, Fault> {
+    let declared = channels
+        .hub
+        .declarations()
+        .iter()
+        .map(channels::Declaration::name);
+    let Some(name) = named else {
+        require_any(call, channels, needed)?;
+        return Ok(declared.filter(|it| grant(call, it) >= needed).collect());
+    };
+    require(call, name, needed)?;
+    let found: Vec<_> = declared.filter(|it| *it == name).collect();
+    if found.is_empty() {
+        let detail = format!("the configuration has no [channels.{name}]");
+        return Err(Fault::detailed(Code::NotPermitted, detail));
+    }
+    Ok(found)
+}
+
+fn is_among(topic: &Topic, channels: &[&str]) -> bool {
+    channels.contains(&topic.declaration().name())
+}

@@ -1,0 +1,239 @@
+//! Publishing one event, or a backend's batch. A request that is repeated publishes again.
+
+use std::collections::BTreeMap;
+
+use channels::limits::PAYLOAD_LEN_MAX;
+use channels::{ChannelSource, Grant, PUBLISH_DENIED, Payload, PayloadError, Publisher};
+use hyper::{Method, StatusCode};
+use schemars::JsonSchema;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer};
+use tidings_http::route::{Content, Reply};
+use tidings_http::upload;
+
+use super::{NAME, parse_body, parse_scope, require, require_any, scope, source};
+use crate::app::{Call, Route};
+use crate::schema;
+
+/// The largest data, and the names around it.
+const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
+
+/// Events in one batch, counting each topic: a quarter of the default ring.
+const BATCH_EVENTS_MAX: usize = 1_024;
+
+/// Bytes of one batch.
+const BATCH_LEN_MAX: usize = 4 << 20;
+
+const ERRORS: &[Code] = &[
+    Code::BadBody,
+    Code::NotPermitted,
+    Code::PolicyUndecided,
+    Code::TooLarge,
+    Code::UndeclaredEvent,
+];
+
+pub(crate) const ROUTES: &[Route] = &[
+    Route {
+        method: Method::POST,
+        template: "/v1/channels/{name}",
+        id: "publishEvent",
+        summary: "Publish an event on a channel",
+        about: "Pass the channel's parameters in the query string. The body is \
+                `{\"event\": NAME, \"data\": JSON}`.",
+        parameters: &[NAME],
+        open_query: true,
+        body: Some(Content::of::<Event>()),
+        answers: &[Reply {
+            status: 200,
+            about: "Published. Includes the cursor if the channel keeps a history.",
+            content: &[Content::of::<Published>()],
+            headers: &[],
+        }],
+        errors: ERRORS,
+        serves_channels: true,
+        handler: |call| Box::pin(publish(call)),
+        ..Route::BLANK
+    },
+    Route {
+        method: Method::POST,
+        template: "/v1/channels",
+        id: "publishEvents",
+        summary: "Publish a batch of events on any channels",
+        about: "For backends. The events are published in order. If one is invalid, none is.",
+        body: Some(Content::of::<ChannelBatch>()),
+        answers: &[Reply {
+            status: 200,
+            about: "Published.",
+            content: &[Content::of::<PublishedBatch>()],
+            headers: &[],
+        }],
+        errors: ERRORS,
+        handler: |call| Box::pin(publish_batch(call)),
+        ..Route::BLANK
+    },
+];
+
+#[derive(Deserialize, JsonSchema)]
+struct Event {
+    /// An event name that the channel declares.
+    event: String,
+    /// Any JSON value of up to 64 KiB. Defaults to `null`.
+    data: Option<Box<RawValue>>,
+    /// The `client` id of subscriptions that must not receive the event.
+    exclude: Option<String>,
+    /// The `client` id with which the publishing page subscribes.
+    client: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ChannelBatch {
+    events: Vec<BatchEvent>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[schemars(inline)]
+struct BatchEvent {
+    /// A topic such as `room?id=42`, or a list of topics that all receive the event.
+    channel: Topics,
+    /// An event name that the channels declare.
+    event: String,
+    /// Any JSON value of up to 64 KiB. Defaults to `null`.
+    data: Option<Box<RawValue>>,
+    /// The `client` id of subscriptions that must not receive the event.
+    exclude: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    expecting = "`channel` must be a topic such as \"room?id=42\", or a list of them"
+)]
+#[schemars(inline)]
+enum Topics {
+    One(String),
+    Many(Vec<String>),
+}
+
+impl Topics {
+    fn as_slice(&self) -> &[String] {
+        match self {
+            Self::One(topic) => std::slice::from_ref(topic),
+            Self::Many(topics) => topics,
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Published {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "schema::Cursor")]
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct PublishedBatch {
+    /// One for each topic of each event, in order.
+    results: Vec<Published>,
+}
+
+async fn publish(mut call: Call) -> Result<Answer, Fault> {
+    let (channels, access) = (source(&call)?, call.context.access());
+    let scope = scope(&call, PUBLISH_DENIED)?;
+    let mut publisher = channels
+        .publisher(&scope, &call.principal, false, &access)?
+        .await?;
+    let upload = upload::receive(&mut call, BODY_LEN_MAX).await?;
+    let request: Event = parse_body(&upload.bytes)?;
+    if request.data.is_none() {
+        reject_misnamed_data(&upload.bytes)?;
+    }
+    if let Some(id) = &request.client {
+        // Only development mode distinguishes pages, and only the body shows that this is one.
+        if access.grants.is_dev() {
+            publisher = channels
+                .publisher(&scope, &call.principal, true, &access)?
+                .await?;
+        }
+        publisher = publisher.for_client(id, &call.principal)?;
+    }
+    let publisher = publisher.excluding(request.exclude.as_deref(), Code::BadBody)?;
+    let published = send(publisher, &request.event, payload(request.data.as_deref())?)?;
+    Ok(answer::json(StatusCode::OK, &published).into())
+}
+
+async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
+    let channels = source(&call)?;
+    require_any(&call, &channels, Grant::Publish)?;
+    let upload = upload::receive(&mut call, BATCH_LEN_MAX).await?;
+    let ChannelBatch { events } = parse_body(&upload.bytes)?;
+    let count: usize = events.iter().map(|it| it.channel.as_slice().len()).sum();
+    if count > BATCH_EVENTS_MAX {
+        let detail = format!("{count} events; split them into batches of {BATCH_EVENTS_MAX}");
+        return Err(Fault::detailed(Code::TooLarge, detail));
+    }
+    let mut checked = Vec::with_capacity(count);
+    for (index, event) in events.iter().enumerate() {
+        checked.extend(check(&call, &channels, event).map_err(|mut fault| {
+            let cause = fault.detail.as_deref().unwrap_or(fault.code.message());
+            fault.detail = Some(format!("events[{index}]: {cause}; nothing was published"));
+            fault
+        })?);
+    }
+    let results = checked
+        .into_iter()
+        .map(|(publisher, name, data)| send(publisher, name, data));
+    let results = results.collect::<Result<_, _>>()?;
+    Ok(answer::json(StatusCode::OK, &PublishedBatch { results }).into())
+}
+
+/// Authorises and validates `event` for each of its topics.
+fn check<'a>(
+    call: &Call,
+    channels: &ChannelSource,
+    event: &'a BatchEvent,
+) -> Result<Vec<(Publisher, &'a str, Payload)>, Fault> {
+    let data = payload(event.data.as_deref())?;
+    let check_topic = |topic: &String| {
+        let scope = parse_scope(topic)?;
+        require(call, scope.name(), Grant::Publish)?;
+        let publisher = channels.backend_publisher(&scope)?;
+        publisher.check(&event.event)?;
+        let publisher = publisher.excluding(event.exclude.as_deref(), Code::BadBody)?;
+        Ok((publisher, &*event.event, data.clone()))
+    };
+    event.channel.as_slice().iter().map(check_topic).collect()
+}
+
+fn send(publisher: Publisher, event: &str, data: Payload) -> Result<Published, Fault> {
+    let cursor = publisher.publish(event, data)?.map(|it| it.to_string());
+    Ok(Published { cursor })
+}
+
+/// An unknown key in a body without `data` is probably the data, which would be lost.
+fn reject_misnamed_data(body: &[u8]) -> Result<(), Fault> {
+    let members: BTreeMap<String, IgnoredAny> = parse_body(body).unwrap_or_default();
+    let is_unknown = |key: &&String| !["client", "event", "exclude"].contains(&key.as_str());
+    match members.keys().find(is_unknown) {
+        Some(key) if !members.contains_key("data") => {
+            let key: String = key.chars().take(80).collect();
+            let detail = format!("unknown key `{key}`; put the payload in `data`");
+            Err(Fault::detailed(Code::BadBody, detail))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn payload(data: Option<&RawValue>) -> Result<Payload, Fault> {
+    Payload::parse(data.map_or("null", RawValue::get).as_bytes()).map_err(|error| {
+        let code = match error {
+            PayloadError::TooLong => Code::TooLarge,
+            _ => Code::BadBody,
+        };
+        Fault::detailed(code, error.to_string())
+    })
+}
