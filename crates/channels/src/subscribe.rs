@@ -158,12 +158,9 @@ impl Source for ChannelSource {
             min_gap: options.min_gap,
         };
         let is_several = scopes.len() > 1;
-        let in_scope = move |scope: &str, mut fault: Fault| {
-            if is_several {
-                let cause = fault.detail.as_deref().unwrap_or(fault.code.message());
-                fault.detail = Some(format!("`{scope}`: {cause}"));
-            }
-            fault
+        let in_scope = move |scope: &str, fault: Fault| match is_several {
+            true => fault.within(&format!("`{scope}`")),
+            false => fault,
         };
         let reserve = |scope: &&str| {
             self.reserve(scope, &membership.connection, &membership.audience, access)

@@ -355,6 +355,17 @@ impl Fault {
         self
     }
 
+    /// Names the part of a request that the error concerns.
+    #[must_use]
+    pub fn within(mut self, part: &str) -> Self {
+        let cause = self
+            .detail
+            .as_deref()
+            .unwrap_or_else(|| self.code.message());
+        self.detail = Some(format!("{part}: {cause}"));
+        self
+    }
+
     /// True if the same request may succeed later.
     pub fn is_temporary(&self) -> bool {
         let status = self.code.status();

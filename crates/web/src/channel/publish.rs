@@ -178,11 +178,8 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
     }
     let mut checked = Vec::with_capacity(count);
     for (index, event) in events.iter().enumerate() {
-        checked.extend(check(&call, &channels, event).map_err(|mut fault| {
-            let cause = fault.detail.as_deref().unwrap_or(fault.code.message());
-            fault.detail = Some(format!("events[{index}]: {cause}; nothing was published"));
-            fault
-        })?);
+        let publications = check(&call, &channels, event);
+        checked.extend(publications.map_err(|it| it.within(&format!("events[{index}]")))?);
     }
     let results = checked
         .into_iter()
