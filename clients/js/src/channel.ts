@@ -16,6 +16,7 @@ import { checked, jsonOf } from "./limits.js";
 import type { GapNotice, Notice, WatchState } from "./notice.js";
 import type { Random } from "./backoff.js";
 import { Opening } from "./opening.js";
+import type { PublishOptions } from "./publishes.js";
 import { Roster } from "./roster.js";
 import { ofChannel, type Params } from "./scope.js";
 import type { Follower } from "./subscription.js";
@@ -25,8 +26,12 @@ import { checkedCursor, missedIn, type WatchHost } from "./watch.js";
 export interface ChannelOptions<T = unknown> {
   /** Where to go on from, on a channel with history; null and undefined if there is nothing yet. */
   since?: Cursor | null | undefined;
-  /** Events within this time may be told as the last of them. */
+  /** Without `since`, starts with the last `last` events of a channel with history. */
+  last?: number | undefined;
+  /** Of the events that the channel conflates, receives each sender's latest once per interval. */
   minGapMs?: number;
+  /** For a backend's token: subscribes without the policy, and without becoming a member. */
+  observe?: boolean | undefined;
   /**
    * What this member says about itself to the others, as JSON of at most 1 KiB. A connection is one
    * member: of several channels with the same scope the first that says something counts.
@@ -55,7 +60,12 @@ export type ChannelNotice<T = unknown> = Exclude<Notice, { kind: "change" }> | C
 export interface ChannelHost extends WatchHost {
   readonly clock: Clock;
   readonly random: Random;
-  publish(scope: string, event: string, data: unknown): Promise<{ cursor?: Cursor }>;
+  publish(
+    scope: string,
+    event: string,
+    data: unknown,
+    options?: PublishOptions,
+  ): Promise<{ cursor?: Cursor }>;
   /** Reads a catch-up URL as JSON. */
   readJson(url: string, signal: AbortSignal): Promise<unknown>;
 }
@@ -98,6 +108,8 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
       cursor: this.#cursor,
       minGapMs: checked("minGapMs", options.minGapMs ?? 0),
       meta: jsonOf("meta", options.meta),
+      last: checked("last", options.last ?? 0),
+      observe: options.observe,
       take: (notices) => this.#take(notices),
     };
     this.#catchUp = this.#makeCatchUp();
@@ -149,8 +161,8 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
    * server has taken it. Rejects with `connection-lost` where nobody can say whether it did: an
    * event is never sent twice by itself.
    */
-  publish(event: string, data?: unknown): Promise<{ cursor?: Cursor }> {
-    return this.#host.publish(this.scope, event, data);
+  publish(event: string, data?: unknown, options?: PublishOptions): Promise<{ cursor?: Cursor }> {
+    return this.#host.publish(this.scope, event, data, options);
   }
 
   /** Asks again after a refusal. */

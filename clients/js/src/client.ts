@@ -41,9 +41,9 @@ export class Client {
       leave: (follower) => link.leave(follower),
       retry: (scope) => link.retry(scope),
       forget: (each) => this.#open.delete(each),
-      publish: async (scope, event, data) => {
+      publish: async (...event) => {
         this.#checkOpen();
-        return link.publish(scope, event, data);
+        return link.publish(...event);
       },
       readJson: (url, signal) => link.readJson(url, signal),
     };
@@ -54,9 +54,23 @@ export class Client {
     return this.#link.phase;
   }
 
+  /** Why the connection has failed or is being retried. A successful connection clears it. */
+  get lastError(): TidingsError | undefined {
+    return this.#link.lastError;
+  }
+
+  /**
+   * A random, private ID that lasts as long as this client. A backend that publishes with it as
+   * `exclude` withholds the event from this client.
+   */
+  get id(): string {
+    return this.#link.id;
+  }
+
   /**
    * Which member of its channels this client is: the `id` in their rosters. Another one after each
    * reconnect; undefined before the first connection, and over streams, where no server tells it.
+   * `Roster.self` works on both transports.
    */
   get session(): string | undefined {
     return this.#link.member;

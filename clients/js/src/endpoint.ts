@@ -1,6 +1,7 @@
 /** The server's address, and the ways to it that this place has. */
 
 import type { Clock } from "./clock.js";
+import { withCookies } from "./cookies.js";
 import { TidingsError } from "./errors.js";
 import { openStreams } from "./sse.js";
 import type { Preference, Transport, TransportEvents, TransportKind } from "./transport.js";
@@ -30,6 +31,8 @@ const SERVER_PATH = /^\/v1\/(queries\/|channels\/[^/]+\/records\b)/;
 export class Endpoint {
   readonly #options: EndpointOptions;
   readonly #clock: Clock;
+  /** Sends a subscription's requests to the server. Each connection checks the CORS policy anew. */
+  #serverFetch: typeof fetch | undefined;
 
   constructor(options: EndpointOptions, clock: Clock) {
     const { url } = options;
@@ -62,8 +65,10 @@ export class Endpoint {
   /** Dials. */
   open(kind: TransportKind, events: TransportEvents): Transport {
     const [base, clock, Socket] = [this.base, this.#clock, this.#Socket];
+    const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
+    this.#serverFetch = isCrossOrigin ? withCookies(this.#fetch) : this.#fetch;
     if (kind === "sse" || Socket === undefined) {
-      return openStreams({ base, fetch: this.#fetch, clock }, events);
+      return openStreams({ base, fetch: this.#serverFetch, clock }, events);
     }
     const url = new URL("socket", base);
     if (this.#options.build !== undefined) url.searchParams.set("build", this.#options.build);
@@ -76,14 +81,14 @@ export class Endpoint {
    */
   async readJson(text: string, token: string | undefined, signal: AbortSignal): Promise<unknown> {
     const { base } = this;
-    const url = SERVER_PATH.test(text)
-      ? new URL(`..${text}`, base)
-      : new URL(text, pageOrigin() ?? base);
+    const isServerPath = SERVER_PATH.test(text);
+    const url = isServerPath ? new URL(`..${text}`, base) : new URL(text, pageOrigin() ?? base);
     // The URL may lead anywhere; the token is for its own server only.
     const isOwn = url.origin === base.origin && token !== undefined;
     const authorization = isOwn && { Authorization: `Bearer ${token}` };
     const headers = { Accept: "application/json", ...authorization };
-    const answer = await this.#fetch(url, { headers, signal, cache: "no-store" });
+    const fetch = (isServerPath && this.#serverFetch) || this.#fetch;
+    const answer = await fetch(url, { headers, signal, cache: "no-store" });
     if (!answer.ok) {
       const message = `${url.origin}${url.pathname} returned HTTP ${answer.status}`;
       const fix = "correct the channel's `catch_up` setting, or pass a `catchUp` function";

@@ -6,6 +6,7 @@ export type ClientErrorCode =
   | "bad-request" // the caller's argument is not usable; nothing was sent
   | "catch-up-failed" // a read after a gap failed and will be tried again
   | "closed" // the client, watch or channel was closed by the caller
+  | "connection-failed" // a connection could not be opened, or ended; it is tried again
   | "connection-lost" // no answer came; the server may or may not have acted
   | "dial-failed" // the token or the address could not be had; it is tried again
   | "protocol-version" // the server speaks another version of the sync protocol

@@ -14,19 +14,37 @@ export const PROTOCOL_VERSION = 1;
 /** The ID of a repeated `subscribe`, which only requests the current position. */
 export const POSITION_ID = "position";
 
+/** Marks a subscription that must start on an SSE stream of its own. JSON omits symbol keys. */
+export const OWN_STREAM = Symbol();
+
+/** A subscription request. */
+export interface SubscribeFrame {
+  t: "subscribe";
+  id: string;
+  scope: string;
+  since?: Cursor;
+  min_gap_ms?: number;
+  meta?: unknown;
+  last?: number;
+  observe?: boolean;
+  client?: string;
+  [OWN_STREAM]?: boolean;
+}
+
 /** What a client sends. */
 export type ClientFrame =
   | { t: "hello"; v: number; build?: string; token?: string }
-  | {
-      t: "subscribe";
-      id: string;
-      scope: string;
-      since?: Cursor;
-      min_gap_ms?: number;
-      meta?: unknown;
-    }
+  | SubscribeFrame
   | { t: "unsubscribe"; id: string; scope: string }
-  | { t: "publish"; id: string; channel: string; event: string; data: unknown }
+  | {
+      t: "publish";
+      id: string;
+      channel: string;
+      event: string;
+      data: unknown;
+      client: string;
+      exclude?: string;
+    }
   | { t: "beat" }
   | { t: "token"; token: string };
 
@@ -66,6 +84,10 @@ export interface ChannelEvent {
   /** Absent on a channel that keeps no history. */
   readonly cursor?: Cursor;
   readonly at?: string | number;
+  /** The publisher's user ID, as verified by the server. */
+  readonly actor?: string;
+  /** The publisher's ID in the roster, if it is a member. */
+  readonly member?: string;
 }
 
 /** Somebody present in a channel: one connection, not one user. */
@@ -122,7 +144,14 @@ export type ServerFrame =
   | { t: "ack"; id: string; scope?: string; cursor?: Cursor; resumed: boolean; ended: boolean }
   | { t: "changes"; scope: string; cursor?: Cursor; changes: Change[] }
   | { t: "events"; scope: string; cursor?: Cursor; events: ChannelEvent[] }
-  | { t: "presence"; scope: string; kind: PresenceKind; members: Member[]; total?: number }
+  | {
+      t: "presence";
+      scope: string;
+      kind: PresenceKind;
+      members: Member[];
+      total?: number;
+      self?: string;
+    }
   | GapFrame
   | RowsFrame
   | { t: "malformed" } // produced locally, for a message that cannot be parsed
@@ -131,7 +160,8 @@ export type ServerFrame =
   | { t: "update-available"; build: string }
   | ErrorFrame;
 
-type Fields = Readonly<Record<string, unknown>>;
+/** A JSON object. */
+export type Fields = Readonly<Record<string, unknown>>;
 
 /** Parses one frame. Returns undefined for an unknown type, and `fallback` for invalid input. */
 export function decode(text: string, fallback?: ServerFrame): ServerFrame | undefined {
@@ -199,7 +229,8 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
     const kind = fields["kind"];
     const members = list(fields["members"], readMember);
     if (scope === undefined || members === undefined || !isPresenceKind(kind)) return undefined;
-    return { t: "presence", scope, kind, members, ...known({ total: number(fields["total"]) }) };
+    const rest = known({ total: number(fields["total"]), self: string(fields["self"]) });
+    return { t: "presence", scope, kind, members, ...rest };
   },
   gap(fields) {
     const scope = string(fields["scope"]);
@@ -288,6 +319,8 @@ export function readEvent(value: unknown): ChannelEvent | undefined {
     ...known({
       cursor: parseCursor(value["cursor"]),
       at: time(value["at"]),
+      actor: string(value["actor"]),
+      member: string(value["member"]),
     }),
   };
 }

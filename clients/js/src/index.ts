@@ -20,7 +20,7 @@ export type {
   StateNotice,
   WatchState,
 } from "./notice.js";
-export type { Published } from "./publishes.js";
+export type { Published, PublishOptions } from "./publishes.js";
 export type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
 export { Roster } from "./roster.js";
 export type { Params } from "./scope.js";

@@ -14,13 +14,13 @@ import { reportListenerError, TidingsError } from "./errors.js";
 import { PROTOCOL_VERSION, type ClientFrame, type ErrorFrame, type ServerFrame } from "./frames.js";
 import { checked } from "./limits.js";
 import * as page from "./page.js";
-import { Publishes, type Published } from "./publishes.js";
-import { channelPart } from "./scope.js";
+import { Publishes, type Published, type PublishOptions } from "./publishes.js";
+import { channelPart, isChannel } from "./scope.js";
 import { Session } from "./session.js";
 import { errorOf, type Follower } from "./subscription.js";
 import { Subscriptions } from "./subscriptions.js";
 import type { TokenSource } from "./token.js";
-import { CLOSE_ABNORMAL } from "./transport.js";
+import { CLOSE_ABNORMAL, connectionFailure } from "./transport.js";
 import type { Transport, TransportEvents, TransportKind } from "./transport.js";
 
 /** How to be connected. */
@@ -82,6 +82,10 @@ export class Link {
   #toldPhase: Phase = "idle";
   #toldBuild: string | undefined;
   #lastError: TidingsError | undefined;
+  #retryCause: TidingsError | undefined;
+  #id: string | undefined;
+  /** True from `setToken` until the new token is in use. */
+  #isTokenReplaced = false;
   #isHidden = false;
   #isClosed = false;
   #idCount = 0;
@@ -110,6 +114,16 @@ export class Link {
     return this.#member;
   }
 
+  get id(): string {
+    // Unlike `randomUUID`, this also works on pages served over plain HTTP.
+    return (this.#id ??= crypto.getRandomValues(new Uint32Array(4)).join("-"));
+  }
+
+  /** Why the connection has failed or is being retried. */
+  get lastError(): TidingsError | undefined {
+    return this.#isOver ? this.#failure() : this.#retryCause;
+  }
+
   join(follower: Follower): void {
     this.#act((now) => this.#subscriptions.join(follower, now));
   }
@@ -122,12 +136,18 @@ export class Link {
     this.#act((now) => this.#subscriptions.retry(now, scope));
   }
 
-  async publish(scope: string, event: string, data: unknown): Promise<Published> {
+  async publish(
+    scope: string,
+    event: string,
+    data: unknown,
+    options?: PublishOptions,
+  ): Promise<Published> {
     if (event === "") throw new TidingsError("bad-request", "event name must not be empty");
     if (this.#isOver) throw this.#failure();
     const channel = channelPart(scope);
     const frame = { t: "publish", id: this.#nextId(), channel, event, data: data ?? null } as const;
-    const answer = this.#publishes.add(frame, this.clock.now());
+    const sender = { client: this.id, ...(options?.echo === false && { exclude: this.id }) };
+    const answer = this.#publishes.add({ ...frame, ...sender }, this.clock.now());
     this.#act(() => {});
     return answer;
   }
@@ -159,6 +179,7 @@ export class Link {
 
   setToken(token: TokenSource | undefined): void {
     this.#lastError = undefined;
+    this.#isTokenReplaced = true;
     this.#session.replace(token);
   }
 
@@ -219,6 +240,8 @@ export class Link {
         if (this.#connection.isProbing) this.#transport?.probe?.();
         break;
       case "close":
+        // A close that is followed by a retry delay is a timeout.
+        if (this.phase === "waiting") this.#retryCause = connectionFailure(action.reason);
         this.#transport?.close(action.code, action.reason);
         this.#transport = undefined;
         break;
@@ -236,7 +259,8 @@ export class Link {
     } catch (cause) {
       if (cause instanceof TidingsError && cause.code === "bad-request") return this.#end(cause);
       const details = { cause, retry: true };
-      this.report(new TidingsError("dial-failed", "could not start connecting", details));
+      this.#retryCause = new TidingsError("dial-failed", "could not start connecting", details);
+      this.report(this.#retryCause);
       this.#act((now) => this.#connection.handleClosed(generation, CLOSE_ABNORMAL, now));
     }
   }
@@ -257,7 +281,11 @@ export class Link {
       onOpened: () => ifCurrent((now) => connection.handleOpened(generation, now)),
       onHeard: (at) => connection.handleHeard(generation, at),
       onFrame: (frame) => ifCurrent((now) => this.#handleFrame(generation, frame, now)),
-      onClosed: (code) => ifCurrent((now) => connection.handleClosed(generation, code, now)),
+      onClosed: (code, error) =>
+        ifCurrent((now) => {
+          this.#retryCause = error;
+          connection.handleClosed(generation, code, now);
+        }),
     };
   }
 
@@ -291,8 +319,10 @@ export class Link {
     if (this.#liveGeneration === generation) return;
     this.#liveGeneration = generation;
     this.#lastError = undefined;
+    this.#retryCause = undefined;
     this.#session.handleAccepted();
     const send = (frame: ClientFrame) => {
+      if (frame.t === "subscribe" && isChannel(frame.scope)) frame.client = this.id;
       if (generation === this.#connection.generation) this.#transport?.send(frame);
     };
     this.#subscriptions.handleLive(send, now);
@@ -351,7 +381,9 @@ export class Link {
       const { phase } = this.#connection;
       if (phase === "live" && token !== undefined) this.#transport?.send({ t: "token", token });
       else if (phase === "live" || phase === "failed") this.#connection.reconnectNow(now);
-      this.#subscriptions.retry(now);
+      if (this.#isTokenReplaced) this.#subscriptions.retry(now);
+      else this.#subscriptions.handleTokenRenewed(now);
+      this.#isTokenReplaced = false;
     });
   }
 

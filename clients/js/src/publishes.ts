@@ -24,6 +24,12 @@ export interface Published {
   cursor?: Cursor;
 }
 
+/** How to publish an event. */
+export interface PublishOptions {
+  /** False withholds the event from this client's own subscription. */
+  echo?: boolean | undefined;
+}
+
 interface Publish {
   readonly frame: ClientFrame & { t: "publish" };
   readonly dueAt: number;

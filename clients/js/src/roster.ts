@@ -17,12 +17,14 @@ export interface PresenceDelta {
   readonly kind: PresenceKind;
   readonly members: readonly Member[];
   readonly total?: number;
+  readonly self?: string;
 }
 
 /** The members known by name, and how many there are in all. */
 export class Roster {
   #members = new Map<string, Member>();
   #total = 0;
+  #self: string | undefined;
 
   /** By member id, in the order they became known. */
   get members(): ReadonlyMap<string, Member> {
@@ -34,6 +36,11 @@ export class Roster {
     return this.#total;
   }
 
+  /** This client's member ID. It changes when the client reconnects. An observer has none. */
+  get self(): string | undefined {
+    return this.#self;
+  }
+
   /** Takes a frame and returns the members it really changed; undefined if it is refused whole. */
   apply(delta: PresenceDelta): Member[] | undefined {
     if (delta.members.length > MEMBERS_MAX) return undefined;
@@ -43,7 +50,9 @@ export class Roster {
     return effective;
   }
 
-  #replace({ members, total }: PresenceDelta): Member[] {
+  #replace({ members, total, self }: PresenceDelta): Member[] {
+    // Only a subscription's first roster names it.
+    this.#self = self ?? this.#self;
     this.#members = new Map(members.map((member) => [member.id, member]));
     this.#total = Math.max(total ?? 0, this.#members.size);
     return [...this.#members.values()];

@@ -53,6 +53,27 @@ export function isQuery(scope: string): boolean {
   return scope.startsWith("query:");
 }
 
+/** True for the scope of a channel. */
+export function isChannel(scope: string): boolean {
+  return scope.startsWith("channel:");
+}
+
+/**
+ * True if `named` is the server's spelling of the channel scope `requested`. The server omits
+ * undeclared parameters, and percent-encodes more characters than `encodeURIComponent`.
+ */
+export function isSameTopic(requested: string, named: string): boolean {
+  const [name, params] = splitScope(requested);
+  const [serverName, declared] = splitScope(named);
+  return name === serverName && [...declared].every(([key, value]) => params.get(key) === value);
+}
+
+function splitScope(scope: string): [name: string, params: URLSearchParams] {
+  const name = scope.split("?", 1)[0] ?? scope;
+  // In a scope, `+` is not a space.
+  return [name, new URLSearchParams(scope.slice(name.length).replaceAll("+", "%2B"))];
+}
+
 function named(kind: string, name: string, entries: [string, unknown][]): string {
   if (name === "" || /[?#/:\s]/.test(name)) {
     throw new TidingsError("bad-request", `invalid ${kind} name: ${JSON.stringify(name)}`);
@@ -68,7 +89,8 @@ export function channelPart(scope: string): string {
 
 /**
  * Names the feed a scope belongs to. One SSE stream has one id, so it carries scopes of one feed.
- * Channels, events and queries get a stream per scope: a client can't see which of them share one.
+ * Events and queries get a stream per scope: a client can't see which of them share one. So do
+ * channels, on a server that predates shared channel streams.
  */
 export function feedOf(scope: string): string {
   const kind = scope.slice(0, scope.indexOf(":"));

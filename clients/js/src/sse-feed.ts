@@ -1,6 +1,6 @@
 /** One feed's stream: the scopes on it, where each stands, and its events as protocol frames. */
 
-import { compare, epochOf, parse as parseCursor, type Cursor } from "./cursor.js";
+import { compare, epochOf, isCovered, parse as parseCursor, type Cursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
 import {
   isFields,
@@ -8,6 +8,7 @@ import {
   readChange,
   readEvent,
   readFrame,
+  type Fields,
   type ServerFrame,
 } from "./frames.js";
 import { covers } from "./scope.js";
@@ -21,6 +22,8 @@ export interface Place {
   readonly id: string;
   cursor: Cursor | undefined;
   readonly minGapMs?: number | undefined;
+  /** True if it must not share its first request with other scopes. */
+  readonly startsAlone?: boolean | undefined;
   isAnswered?: boolean;
 }
 
@@ -28,12 +31,12 @@ export interface Place {
 export class Feed {
   readonly name: string;
   /** True if no other scope may join: its scope was refused among others and is tried alone. */
-  readonly #isAlone: boolean;
+  readonly isAlone: boolean;
+  readonly places = new Map<string, Place>();
   readonly #open: () => void;
   readonly #emit: (frame: ServerFrame) => void;
-  readonly #places = new Map<string, Place>();
   /** The subscriptions that the current stream was requested for. */
-  #requested = new Map<string, Place>();
+  protected requested = new Map<string, Place>();
   #stream: AbortController | undefined;
   #isOpening = false;
   /** When this stream was last heard; one that was never begun holds nobody back. */
@@ -46,29 +49,30 @@ export class Feed {
     emit: (frame: ServerFrame) => void,
   ) {
     this.name = name;
-    this.#isAlone = isAlone;
+    this.isAlone = isAlone;
     this.#open = open;
     this.#emit = emit;
   }
 
-  get places(): Iterable<[string, Place]> {
-    return this.#places;
-  }
-
   get isEmpty(): boolean {
-    return this.#places.size === 0;
+    return this.places.size === 0;
   }
 
   /** True if a scope of feed `name` that stands at `since` can share this stream's one position. */
-  admits(name: string, since: Cursor | undefined): boolean {
-    if (this.#isAlone || name !== this.name) return false;
-    const oldest = this.#oldest();
+  admits(name: string, { cursor: since }: Place, _scope: string): boolean {
+    if (this.isAlone || name !== this.name) return false;
+    const oldest = this.oldest();
     return since === undefined || oldest === undefined || epochOf(since) === epochOf(oldest);
   }
 
   /** Adds a scope; the stream is opened again once for all that are added together. */
   add(scope: string, place: Place): void {
-    this.#places.set(scope, { ...place, isAnswered: false });
+    this.places.set(scope, { ...place });
+    this.reopen();
+  }
+
+  /** Opens the stream again in a microtask, unless the feed is empty by then. */
+  reopen(): void {
     if (this.#isOpening) return;
     this.#isOpening = true;
     queueMicrotask(() => {
@@ -79,13 +83,13 @@ export class Feed {
 
   /** Takes a scope off. The stream stays as it is: what still comes for the scope is dropped. */
   remove(scope: string): boolean {
-    return this.#places.delete(scope);
+    return this.places.delete(scope);
   }
 
   /** Ends the stream there is; the signal returned ends the next one. */
   restart(): AbortSignal {
     this.stop();
-    this.#requested = new Map(this.#places);
+    this.requested = new Map(this.places);
     this.#stream = new AbortController();
     return this.#stream.signal;
   }
@@ -98,10 +102,10 @@ export class Feed {
   /** Where to read all scopes from their oldest position on. */
   address(base: URL): URL {
     const url = new URL("watch", base);
-    for (const scope of this.#places.keys()) url.searchParams.append("scope", scope);
-    const since = this.#oldest();
+    for (const scope of this.places.keys()) url.searchParams.append("scope", scope);
+    const since = this.oldest();
     if (since !== undefined) url.searchParams.set("since", since);
-    const gaps = [...this.#places.values()].map((place) => place.minGapMs ?? 0);
+    const gaps = [...this.places.values()].map((place) => place.minGapMs ?? 0);
     if (Math.min(...gaps) > 0) url.searchParams.set("min_gap_ms", String(Math.min(...gaps)));
     return url;
   }
@@ -121,55 +125,74 @@ export class Feed {
     for (const [scope, place] of this.#active()) this.#answer(scope, place, cursor);
     if (event.data === undefined || event.event === "beat") return this.#moveAll(cursor);
     const value = parseJson(event.data);
-    const concerned = this.#concerned(isFields(value) ? value : {});
-    for (const [scope, place] of this.#active()) {
-      const frame = concerned.has(scope) && frameOf(event.event, scope, value, cursor);
-      if (!frame) continue;
-      this.#emit(frame);
-      if ("cursor" in frame && frame.cursor) place.cursor = frame.cursor;
+    const fields = isFields(value) ? value : {};
+    for (const scope of this.concerned(fields)) {
+      const frame = frameOf(event.event, scope, value, cursor);
+      if (frame) this.deliver(frame, scope, fields);
     }
+  }
+
+  protected deliver(frame: ServerFrame, scope: string, _fields: Fields): void {
+    const place = this.activePlace(scope);
+    if (place === undefined) return;
+    this.#emit(frame);
+    if ("cursor" in frame && frame.cursor) place.cursor = frame.cursor;
+  }
+
+  /** The subscription of `scope`, if the current stream was requested for it. */
+  activePlace(scope: string): Place | undefined {
+    const place = this.places.get(scope);
+    return place === this.requested.get(scope) ? place : undefined;
+  }
+
+  protected isResumed(place: Place, _start: Cursor | undefined): boolean {
+    return place.cursor !== undefined;
   }
 
   /** Subscriptions served by the current stream. One added since must wait for its own replay. */
   *#active(): Iterable<[string, Place]> {
-    for (const [scope, place] of this.#requested) {
-      if (this.#places.get(scope) === place) yield [scope, place];
+    for (const [scope, place] of this.requested) {
+      if (this.places.get(scope) === place) yield [scope, place];
     }
   }
 
   #answer(scope: string, place: Place, head: Cursor | undefined): void {
     if (place.isAnswered) return;
     place.isAnswered = true;
-    const resumed = place.cursor !== undefined;
+    const resumed = this.isResumed(place, head);
     place.cursor ??= head;
-    const position = place.cursor === undefined ? {} : { cursor: place.cursor };
+    const cursor = resumed ? place.cursor : head;
+    const position = cursor && { cursor };
     this.#emit({ t: "ack", id: place.id, scope, resumed, ended: false, ...position });
   }
 
   #moveAll(cursor: Cursor | undefined): void {
+    this.#emit({ t: "beat", cursors: cursor ? this.advance(cursor) : new Map() });
+  }
+
+  /** Moves the subscriptions that are behind `cursor` to it. Returns it for each active scope. */
+  protected advance(cursor: Cursor): Map<string, Cursor> {
     const cursors = new Map<string, Cursor>();
-    if (cursor !== undefined) {
-      for (const [scope, place] of this.#active()) {
-        place.cursor = cursor;
-        cursors.set(scope, cursor);
-      }
+    for (const [scope, place] of this.#active()) {
+      if (!place.cursor || !isCovered(cursor, place.cursor)) place.cursor = cursor;
+      cursors.set(scope, cursor);
     }
-    this.#emit({ t: "beat", cursors });
+    return cursors;
   }
 
   /**
    * The scopes an event is for. A change comes once and names one scope, but is for every scope
    * that it lies in. What is not spelled as we asked goes to all: none is worse.
    */
-  #concerned({ scope: named, name }: Readonly<Record<string, unknown>>): Set<string> {
-    const all = [...this.#requested.keys()];
-    if (typeof named !== "string" || !this.#requested.has(named)) return new Set(all);
-    return new Set(all.filter((scope) => scope === named || covers(scope, name)));
+  concerned({ scope: named, name }: Fields): string[] {
+    const all = [...this.requested.keys()];
+    if (typeof named !== "string" || !this.requested.has(named)) return all;
+    return all.filter((scope) => scope === named || covers(scope, name));
   }
 
-  #oldest(): Cursor | undefined {
+  protected oldest(): Cursor | undefined {
     let oldest: Cursor | undefined;
-    for (const { cursor } of this.#places.values()) {
+    for (const { cursor } of this.places.values()) {
       if (cursor === undefined) continue;
       if (oldest === undefined || compare(cursor, oldest) === "before") oldest = cursor;
     }

@@ -5,8 +5,8 @@
  * To the rest of the client it looks like a socket: it takes the same frames and answers them. A
  * subscription is a scope on a stream, one stream per feed, because an SSE id is one position. A
  * new scope reopens the stream of its feed from the oldest position on it; what comes twice by
- * that is skipped further up. A publish is a POST. A greeting is `GET /v1/whoami`, since nothing
- * may be watched yet.
+ * that is skipped further up. Channels share streams by the rules in `sse-channels.ts`. A publish
+ * is a POST. A greeting is `GET /v1/whoami`, since nothing may be watched yet.
  *
  * The end of any stream is the end of the whole transport: coming back is decided in one place.
  * A scope that is refused among others is asked for again alone, so that the others live.
@@ -14,12 +14,15 @@
 
 import type { Clock } from "./clock.js";
 import { parse as parseCursor } from "./cursor.js";
+import type { TidingsError } from "./errors.js";
 import { EventStreamParser, type StreamEvent } from "./event-stream.js";
-import { isFields, POSITION_ID, PROTOCOL_VERSION, readError } from "./frames.js";
-import type { ClientFrame, ErrorFrame } from "./frames.js";
+import { isFields, OWN_STREAM, POSITION_ID, PROTOCOL_VERSION, readError } from "./frames.js";
+import type { ClientFrame, ErrorFrame, Fields } from "./frames.js";
 import * as scopes from "./scope.js";
+import { ChannelFeed, channelFeedName, mergeChannelFeeds } from "./sse-channels.js";
 import { Feed, type Place } from "./sse-feed.js";
-import { CLOSE_ABNORMAL, type Transport, type TransportEvents } from "./transport.js";
+import { CLOSE_ABNORMAL, connectionFailure, UNREACHABLE_FIX } from "./transport.js";
+import type { Transport, TransportEvents } from "./transport.js";
 
 /** What streams are opened with. */
 export interface StreamConfig {
@@ -33,6 +36,9 @@ const CLOSE_REFUSED = 1008;
 
 /** Answers that another attempt would only repeat. */
 const FINAL_STATUSES = [204, 400, 403, 404, 405, 410, 422];
+
+/** Temporary errors that concern one subscription, as they do on a WebSocket. */
+const SUBSCRIPTION_CODES = ["policy-undecided", "subscription-limit"];
 
 /** Opens the transport; no request is made before the first frame. */
 export function openStreams(config: StreamConfig, events: TransportEvents): Transport {
@@ -48,6 +54,8 @@ class StreamTransport implements Transport {
   readonly #feeds = new Set<Feed>();
   #token: string | undefined;
   #isOver = false;
+  /** False once the server has rejected channel options. Each channel then needs its own stream. */
+  #sharesChannels = true;
 
   constructor(config: StreamConfig, events: TransportEvents) {
     this.#config = config;
@@ -70,18 +78,19 @@ class StreamTransport implements Transport {
         // A stream ends with the token that it was opened with: each goes on under the fresh one.
         for (const feed of this.#feeds) void this.#read(feed);
         break;
-      case "subscribe":
+      case "subscribe": {
         // A stream reports its position only with events and heartbeats.
         if (frame.id === POSITION_ID) break;
-        this.#feedFor(frame).add(frame.scope, {
-          id: frame.id,
-          cursor: frame.since,
-          minGapMs: frame.min_gap_ms,
-        });
+        const { id, scope, since: cursor, min_gap_ms: minGapMs } = frame;
+        const name = this.#isShared(scope) ? channelFeedName(frame) : scopes.feedOf(scope);
+        const place = { id, cursor, minGapMs, startsAlone: frame[OWN_STREAM] };
+        const feed = [...this.#feeds].find((each) => each.admits(name, place, scope));
+        (feed ?? this.#addFeed(name, false)).add(scope, place);
         break;
+      }
       case "unsubscribe":
+        // No acknowledgement: nothing awaits one, and it would re-enter the caller.
         this.#remove(frame.scope);
-        this.#emit({ t: "ack", id: frame.id, scope: frame.scope, resumed: false, ended: true });
         break;
       case "publish":
         void this.#publish(frame);
@@ -101,11 +110,14 @@ class StreamTransport implements Transport {
     this.#feeds.clear();
   }
 
-  #end(code: number, delayMs?: number): void {
+  #end(error: TidingsError, delayMs?: number, code = CLOSE_ABNORMAL): void {
     if (this.#isOver) return;
+    // With its current position, a shared stream's channels resume on one stream again.
+    const channels = [...this.#feeds].filter((feed) => feed instanceof ChannelFeed);
+    this.#emit({ t: "beat", cursors: new Map(channels.flatMap((feed) => feed.positions())) });
     if (delayMs !== undefined) this.#emit({ t: "reconnect", delayMs, cursors: new Map() });
     this.close();
-    this.#events.onClosed(code);
+    this.#events.onClosed(code, error);
   }
 
   #emit(frame: Parameters<TransportEvents["onFrame"]>[0]): void {
@@ -117,17 +129,18 @@ class StreamTransport implements Transport {
     if (answer === undefined) return;
     if (answer.status === 401) return this.#refuseAll(await readRefusal(answer));
     if (answer.status === 429 || answer.status >= 500) {
-      return this.#end(CLOSE_ABNORMAL, (await readRefusal(answer)).retryAfterMs);
+      return this.#endWith(await readRefusal(answer), answer.status);
     }
     answer.body?.cancel().catch(() => {});
     this.#emit({ t: "hello", v: PROTOCOL_VERSION });
   }
 
   async #publish(frame: Extract<ClientFrame, { t: "publish" }>): Promise<void> {
+    const { event, data, client, exclude } = frame;
     const answer = await this.#request(`channels/${frame.channel}`, {
       method: "POST",
       headers: { "Content-Type": "application/json" },
-      body: JSON.stringify({ event: frame.event, data: frame.data }),
+      body: JSON.stringify({ event, data, client, exclude }),
     });
     if (answer === undefined) return;
     if (!answer.ok) return this.#emit({ ...(await readRefusal(answer)), id: frame.id });
@@ -143,8 +156,9 @@ class StreamTransport implements Transport {
       if (this.#isOver) return undefined;
       this.#events.onHeard(this.#config.clock.now());
       return answer;
-    } catch {
-      this.#end(CLOSE_ABNORMAL);
+    } catch (cause) {
+      const message = `no response from ${this.#config.base.origin}`;
+      this.#end(connectionFailure(message, { cause, fix: UNREACHABLE_FIX }));
       return undefined;
     }
   }
@@ -157,25 +171,23 @@ class StreamTransport implements Transport {
     return fetch(url, { ...init, headers, signal, cache: "no-store" });
   }
 
-  #feedFor({ scope, since }: { scope: string; since?: string }): Feed {
-    const name = scopes.feedOf(scope);
-    for (const feed of this.#feeds) if (feed.admits(name, since)) return feed;
-    return this.#addFeed(name, false);
+  #isShared(scope: string): boolean {
+    return this.#sharesChannels && scopes.isChannel(scope);
   }
 
   #addFeed(name: string, isAlone: boolean): Feed {
     const open = () => void this.#read(feed);
-    const feed: Feed = new Feed(name, isAlone, open, (frame) => this.#emit(frame));
+    const Kind = this.#isShared(name) ? ChannelFeed : Feed;
+    const feed: Feed = new Kind(name, isAlone, open, (frame) => this.#emit(frame));
     this.#feeds.add(feed);
+    // Deferred, so that it follows the unsubscribes of the same render.
+    queueMicrotask(() => mergeChannelFeeds(this.#feeds));
     return feed;
   }
 
   #remove(scope: string): void {
     for (const feed of this.#feeds) {
-      if (feed.remove(scope) && feed.isEmpty) {
-        feed.stop();
-        this.#feeds.delete(feed);
-      }
+      if (feed.remove(scope) && feed.isEmpty) this.#drop(feed);
     }
   }
 
@@ -187,11 +199,11 @@ class StreamTransport implements Transport {
       const headers = { Accept: "text/event-stream" };
       const answer = await this.#fetch(feed.address(this.#config.base), { headers }, signal);
       if (signal.aborted) return;
-      if (!isStream(answer)) return await this.#handleRefusal(feed, answer);
+      if (!isStream(answer)) return await this.#handleRefusal(feed, answer, signal);
       feed.handleOpened(answer.headers.get("Tidings-Cursor"));
       await this.#readBody(feed, answer, signal);
-    } catch {
-      if (!signal.aborted) this.#end(CLOSE_ABNORMAL);
+    } catch (cause) {
+      if (!signal.aborted) this.#end(connectionFailure("event stream failed", { cause }));
     }
   }
 
@@ -207,58 +219,123 @@ class StreamTransport implements Transport {
       if (done) break;
       feed.heardAt = this.#config.clock.now();
       this.#events.onHeard(Math.min(...[...this.#feeds].map((each) => each.heardAt)));
+      const isNew = feed instanceof ChannelFeed && !feed.isEstablished;
       for (const event of parser.push(decoder.decode(value, { stream: true }))) {
-        if (!this.#dispatch(feed, event, parser)) return;
+        if (!this.#dispatch(feed, event, parser) || signal.aborted) return;
       }
+      if (isNew) mergeChannelFeeds(this.#feeds);
     }
-    this.#end(CLOSE_ABNORMAL, parser.retryMs);
+    this.#end(connectionFailure("event stream ended"), parser.retryMs);
   }
 
   /** False if the stream is over by this event. */
   #dispatch(feed: Feed, event: StreamEvent, parser: EventStreamParser): boolean {
-    if (event.event !== "closing" && event.event !== "error") {
+    if (!["closing", "ended", "error"].includes(event.event)) {
       feed.handleEvent(event);
-      return !this.#isOver;
+      return true;
     }
     const fields = parseFields(event.data);
     const error = readError(fields);
-    if (event.event === "error" && error.ended && error.scope !== undefined) {
-      this.#emit(error);
-      return !this.#isOver;
+    if (event.event === "ended") this.#endScopes(feed, fields);
+    else if (event.event === "error" && error.ended && error.scope !== undefined) this.#emit(error);
+    else {
+      this.#handleClosing(feed, fields, error.retryAfterMs ?? parser.retryMs);
+      return false;
     }
-    const cause = fields["reason"] === "failed" ? { code: "query-failed" } : fields["error"];
-    if (scopes.isQuery(feed.name) && isFields(cause)) this.#endFeed(feed, readError(cause), true);
-    else this.#end(CLOSE_ABNORMAL, error.retryAfterMs ?? parser.retryMs);
-    return false;
+    return true;
   }
 
-  async #handleRefusal(feed: Feed, answer: Response): Promise<void> {
+  /** Ends the subscriptions that an `ended` event names. The stream closes next. */
+  #endScopes(feed: Feed, fields: Fields): void {
+    if (feed instanceof ChannelFeed) feed.mayReopen = true;
+    for (const scope of feed.concerned(fields)) {
+      const id = feed.activePlace(scope)?.id;
+      if (id === undefined) continue;
+      // Not `remove`, which may reopen the stream before its other `ended` events are read.
+      feed.places.delete(scope);
+      this.#emit({ ...readError(fields), id, scope, ended: true });
+    }
+    if (feed.isEmpty) this.#drop(feed);
+  }
+
+  #handleClosing(feed: Feed, fields: Fields, delayMs: number | undefined): void {
+    const { reason } = fields;
+    if (reason === "revoked" && feed instanceof ChannelFeed && feed.mayReopen) {
+      // The new request continues the remaining channels, or is refused with the reason.
+      feed.mayReopen = false;
+      return feed.reopen();
+    }
+    const cause = reason === "failed" ? { code: "query-failed" } : fields["error"];
+    if (!isFields(cause)) {
+      const detail = typeof reason === "string" ? reason : undefined;
+      const error = connectionFailure("the server closed the event stream", { detail });
+      return this.#end(error, delayMs);
+    }
+    const error = readError(cause);
+    if (isOwnError(feed, error)) this.#endFeed(feed, error, true);
+    else this.#endWith({ ...error, ...(delayMs !== undefined && { retryAfterMs: delayMs }) });
+  }
+
+  async #handleRefusal(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
     const error = await readRefusal(answer);
+    if (signal.aborted) return;
     if (answer.status === 401) return this.#refuseAll(error);
+    if (feed instanceof ChannelFeed && error.code === "unknown-parameter") {
+      this.#sharesChannels = false;
+      for (const [scope, place] of this.#drop(feed)) this.#addFeed(scope, true).add(scope, place);
+      return;
+    }
     const retry = !FINAL_STATUSES.includes(answer.status);
-    if (retry && !scopes.isQuery(feed.name)) return this.#end(CLOSE_ABNORMAL, error.retryAfterMs);
+    if (retry && !isOwnError(feed, error)) return this.#endWith(error, answer.status);
     this.#endFeed(feed, error, retry);
   }
 
   /** Ends one stream's subscriptions without interrupting the other streams. */
   #endFeed(feed: Feed, error: ErrorFrame, retry: boolean): void {
-    const places = [...feed.places];
-    feed.stop();
-    this.#feeds.delete(feed);
-    if (places.length > 1) return this.#isolate(feed.name, places);
+    const places = this.#drop(feed);
+    if (places.length > 1) return this.#split(feed, places);
     for (const [scope, { id }] of places) {
       this.#emit({ ...error, id, scope, retry, ended: true });
     }
   }
 
-  #isolate(name: string, places: [string, Place][]): void {
-    for (const [scope, place] of places) this.#addFeed(name, true).add(scope, place);
+  /** Finds the refused scopes. Channels are bisected, because there can be many of them. */
+  #split(refused: Feed, places: [string, Place][]): void {
+    const isChannels = refused instanceof ChannelFeed;
+    const size = isChannels ? Math.ceil(places.length / 2) : 1;
+    // If the merge itself was refused, merging the parts again would repeat that forever.
+    const isAlone = !isChannels || refused.isAlone || refused.isMerging;
+    while (places.length > 0) {
+      const feed = this.#addFeed(refused.name, isAlone);
+      for (const [scope, place] of places.splice(0, size)) feed.add(scope, place);
+    }
+  }
+
+  /** Closes a feed and returns its subscriptions. */
+  #drop(feed: Feed): [string, Place][] {
+    const places = [...feed.places];
+    feed.places.clear();
+    feed.stop();
+    this.#feeds.delete(feed);
+    return places;
   }
 
   #refuseAll(error: ErrorFrame): void {
     this.#emit(error);
-    this.#end(CLOSE_REFUSED);
+    this.#endWith(error, 401, CLOSE_REFUSED);
   }
+
+  /** Ends the transport because of an error from the server or a proxy. */
+  #endWith(error: ErrorFrame, status?: number, code?: number): void {
+    const message = `the server returned ${status ? `HTTP ${status}` : "an error"}`;
+    const details = { detail: `${error.code}: ${error.message}`, fix: error.fix };
+    this.#end(connectionFailure(message, details), error.retryAfterMs, code);
+  }
+}
+
+/** True if a temporary error concerns the feed's subscriptions and not the whole connection. */
+function isOwnError({ name }: Feed, { code }: ErrorFrame): boolean {
+  return scopes.isQuery(name) || (scopes.isChannel(name) && SUBSCRIPTION_CODES.includes(code));
 }
 
 function isStream(answer: Response): boolean {
@@ -281,7 +358,7 @@ export async function readRefusal(answer: Response): Promise<ErrorFrame> {
   });
 }
 
-function parseFields(data: string | undefined): Readonly<Record<string, unknown>> {
+function parseFields(data: string | undefined): Fields {
   try {
     const value: unknown = JSON.parse(data ?? "");
     return isFields(value) ? value : {};

@@ -3,11 +3,11 @@
 import type { ConnectOptions } from "./client.js";
 import type { Phase } from "./connection.js";
 import { reportListenerError, TidingsError } from "./errors.js";
-import { jsonOf } from "./limits.js";
+import { checked, jsonOf } from "./limits.js";
 import { Link, links } from "./link.js";
 import { type MutationOptions, type MutationResult, Mutations } from "./mutations.js";
 import type { EventNotice } from "./notice.js";
-import type { Published } from "./publishes.js";
+import type { Published, PublishOptions } from "./publishes.js";
 import { Query, QueryGroup, type QueryState } from "./queries.js";
 import { Records } from "./records.js";
 import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./refs.js";
@@ -49,17 +49,23 @@ export interface QueryResult<R = Row> extends QueryState<R> {
 export interface JoinOptions {
   /** JSON shown to other members. The first subscriber that has any provides it. */
   meta?: unknown;
+  /** Starts with the last `last` retained events, and keeps that many in `events`. */
+  last?: number | undefined;
+  /** Of the events that the channel conflates, receives each sender's latest once per interval. */
+  minGapMs?: number | undefined;
   onEvent?: ((event: EventNotice) => void) | undefined;
 }
 
 export interface ChannelResult extends ChannelState {
-  publish(event: string, data?: unknown): Promise<Published>;
+  publish(event: string, data?: unknown, options?: PublishOptions): Promise<Published>;
 }
 
 export interface ConnectionState {
   readonly phase: Phase;
   /** Why the phase is `failed`. */
   readonly error: TidingsError | undefined;
+  /** Why the connection has failed or is being retried. */
+  readonly lastError: TidingsError | undefined;
   /** The number of mutations that await a response. */
   readonly pending: number;
   reconnect(): void;
@@ -88,6 +94,7 @@ class Store {
   readonly #listeners = new Set<() => void>();
   readonly #eventListeners = new Set<(id: string, event: EventNotice) => void>();
   #error: TidingsError | undefined;
+  #lastError: TidingsError | undefined;
 
   constructor(link: Link) {
     links.set(this, link);
@@ -97,11 +104,17 @@ class Store {
     link.observer = {
       onPhase: (_phase, error) => {
         this.#error = error;
+        this.#lastError = link.lastError;
         this.#commit();
       },
       onUserChange: () => this.#reset(),
       onClose: () => this.#clear(new TidingsError("closed", "the client was closed")),
     };
+  }
+
+  /** A random, private ID. A backend publishes with it as `exclude` to skip this page. */
+  get id(): string {
+    return this.#host.link.id;
   }
 
   /** The result of a declared query. */
@@ -143,20 +156,25 @@ class Store {
   ): Observable<ChannelResult> {
     const scope = ofChannel(nameOf(channel), params as Params);
     const meta = jsonOf("meta", options.meta);
-    const id = [scope, meta].join();
+    const last = checked("last", options.last ?? 0);
+    const topic = { scope, last, minGapMs: checked("minGapMs", options.minGapMs ?? 0) };
+    const topicId = Object.values(topic).join();
+    const id = [topicId, meta].join();
     const initial: ChannelResult = {
       ...PENDING_CHANNEL,
-      publish: (event, data) => this.#host.link.publish(scope, event, data),
+      publish: (...event) => this.#host.link.publish(scope, ...event),
     };
-    const read = () => ({ ...initial, ...(this.#leases.get(scope)?.resource.state() as object) });
+    const read = () => ({ ...initial, ...(this.#leases.get(topicId)?.resource.state() as object) });
     const create = () =>
-      new Topic(this.#host, scope, (event) => emit(this.#eventListeners, scope, event));
+      new Topic(this.#host, topic, (event) => emit(this.#eventListeners, topicId, event));
     return this.#observe(id, initial, read, () => {
       const listener = (from: string, event: EventNotice) =>
-        from === scope && options.onEvent?.(event);
+        from === topicId && options.onEvent?.(event);
       this.#eventListeners.add(listener);
-      const releaseMeta = meta && this.#acquire(id, () => presence(this.#host, scope, meta));
-      const release = this.#acquire(scope, create);
+      // The metadata is sent with the topic's first request, but needs no replay of its own.
+      const request = { ...topic, last: this.#leases.has(topicId) ? 0 : last };
+      const releaseMeta = meta && this.#acquire(id, () => presence(this.#host, request, meta));
+      const release = this.#acquire(topicId, create);
       return () => {
         this.#eventListeners.delete(listener);
         release();
@@ -169,10 +187,17 @@ class Store {
   connection(): Observable<ConnectionState> {
     const { link } = this.#host;
     const reconnect = () => link.reconnectNow();
-    const initial: ConnectionState = { phase: "idle", error: undefined, pending: 0, reconnect };
+    const initial: ConnectionState = {
+      phase: "idle",
+      error: undefined,
+      lastError: undefined,
+      pending: 0,
+      reconnect,
+    };
     const read = () => ({
       phase: link.phase,
       error: this.#error,
+      lastError: this.#lastError,
       pending: this.#mutations.pending,
       reconnect,
     });

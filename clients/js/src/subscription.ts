@@ -9,6 +9,9 @@
  *
  * A position that belongs to another epoch than the feed's is told as a gap here, because the
  * server was asked with somebody else's.
+ *
+ * A follower with `last` and no position waits for a request with its `last` and without `since`,
+ * whose acknowledgement gives it a position. The other followers skip what that request repeats.
  */
 
 import { delayAfter, directedDelay, type Random } from "./backoff.js";
@@ -25,7 +28,7 @@ import type {
   RowsFrame,
   ServerFrame,
 } from "./frames.js";
-import { malformedGap } from "./frames.js";
+import { malformedGap, OWN_STREAM } from "./frames.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
 import { Roster } from "./roster.js";
 import { isQuery } from "./scope.js";
@@ -39,6 +42,10 @@ export interface Follower {
   readonly minGapMs: number;
   /** What it says about itself to the other members of a channel, as JSON text. */
   readonly meta?: string | undefined;
+  /** The number of a channel's retained events to start with, if it has no cursor. */
+  readonly last?: number | undefined;
+  /** True if it does not need to be a member of the channel. */
+  readonly observe?: boolean | undefined;
   /** Takes all of `notices`, or none and returns false: it is then no follower any more. */
   take(notices: readonly Notice[]): boolean;
   /** Receives database rows. Without a cursor, such a follower first gets a snapshot or a gap. */
@@ -67,6 +74,12 @@ export class Subscription {
   #askedSince: Cursor | undefined;
   #askedGapMs = 0;
   #askedMeta: string | undefined;
+  #askedLast = 0;
+  #askedObserve = false;
+  /** True from a request with `last` until its first event. A shared stream skips events there. */
+  #isBeforeLast = false;
+  /** True if a follower with a cursor joined during `#isBeforeLast`. */
+  #needsResume = false;
   /** True while asked for again for the sake of one follower: others need no gap they are past. */
   #isReasking = false;
   /** The server has said that it could not resume and its gap is on the way. */
@@ -81,6 +94,7 @@ export class Subscription {
   #error: TidingsError | undefined;
   #roster: Roster | undefined;
   readonly #followers = new Set<Follower>();
+  readonly #awaitingLast = new WeakSet<Follower>();
 
   constructor(scope: string) {
     this.scope = scope;
@@ -100,6 +114,11 @@ export class Subscription {
     return this.#followers.size > 0;
   }
 
+  /** True if a backend has ended it by disconnecting the user. */
+  get isDisconnected(): boolean {
+    return this.#error?.code === "disconnected";
+  }
+
   /** The roster, if the channel has presence and it was told. */
   get roster(): Roster | undefined {
     return this.#roster;
@@ -109,6 +128,13 @@ export class Subscription {
   add(follower: Follower): void {
     this.lingerUntil = undefined;
     this.#followers.add(follower);
+    if (follower.cursor !== undefined) this.#needsResume ||= this.#isBeforeLast;
+    if (!follower.last || follower.cursor !== undefined) return this.#admit(follower);
+    this.#awaitingLast.add(follower);
+    this.#tell(follower, [this.#state(this.#phase === "refused" ? "refused" : "connecting")]);
+  }
+
+  #admit(follower: Follower): void {
     if (follower.takeRows && follower.cursor === undefined) {
       this.#needsSnapshot = isQuery(this.scope);
       this.#startCatchUp(follower);
@@ -140,8 +166,10 @@ export class Subscription {
     if (this.#phase !== "live") return false;
     // This cannot wait for a gap, because some channels never report one.
     if (this.isFollowed && this.#meta() !== this.#askedMeta) return true;
+    if (this.isFollowed && this.#isObserved() !== this.#askedObserve) return true;
+    if (this.#awaiting().length > 0) return true;
     if (this.#isGapDue) return false;
-    if (this.#needsProbe()) return true;
+    if (this.#needsResume || this.#needsProbe()) return true;
     for (const { cursor, minGapMs } of this.#followers) {
       if (minGapMs < this.#askedGapMs) return true;
       if (cursor && this.cursor && compare(cursor, this.cursor) === "before") return true;
@@ -157,11 +185,20 @@ export class Subscription {
     this.#isGapDue = false;
     if (this.#needsSnapshot) this.#moveTo(undefined);
     this.#needsSnapshot = false;
-    this.#askedSince = this.#since();
+    const startingLast = this.#startingLast();
+    this.#askedSince = startingLast ? undefined : this.#since();
+    const lasts = [...this.#followers].map((follower) => follower.last ?? 0);
+    // With a position, `last` applies only after a gap.
+    this.#askedLast = this.#askedSince ? Math.max(...lasts) : startingLast;
+    this.#isBeforeLast = this.#askedLast > 0;
+    this.#needsResume = false;
     this.#probe = this.#needsProbe() ? "sent" : undefined;
     if (this.#probe) this.#askedSince = PROBE_CURSOR;
     this.#askedGapMs = this.#smallestGapMs();
     this.#askedMeta = this.#meta();
+    // The roster names this client's member ID, which an observer does not have.
+    if (this.#isObserved() && !this.#askedObserve) this.#roster = undefined;
+    this.#askedObserve = this.#isObserved();
     return {
       t: "subscribe",
       id,
@@ -169,6 +206,10 @@ export class Subscription {
       ...(this.#askedSince !== undefined && { since: this.#askedSince }),
       ...(this.#askedGapMs > 0 && { min_gap_ms: this.#askedGapMs }),
       ...(this.#askedMeta !== undefined && { meta: JSON.parse(this.#askedMeta) as unknown }),
+      ...(this.#askedLast > 0 && { last: this.#askedLast }),
+      ...(this.#askedObserve && { observe: true }),
+      // Only on its own stream does `last` give a cursor after which no event is skipped.
+      ...(startingLast > 0 && { [OWN_STREAM]: this.#served().length < this.#followers.size }),
     };
   }
 
@@ -206,6 +247,11 @@ export class Subscription {
     this.#isGapDue = this.#askedSince !== undefined && !frame.resumed;
     if (!wasReasked) this.#tellAll(() => [this.#state()]);
     if (!this.#isGapDue) for (const follower of this.#followers) this.#settle(follower);
+    for (const follower of this.#served()) {
+      if (!this.#followers.has(follower)) continue;
+      this.#awaitingLast.delete(follower);
+      this.#admit(follower);
+    }
   }
 
   handleChanges(frame: { cursor?: Cursor; changes: readonly Change[] }): void {
@@ -229,7 +275,9 @@ export class Subscription {
       this.#isGapDue = false;
       this.#moveTo(frame.cursor);
     }
-    for (const follower of [...this.#followers]) follower.takeRows?.(frame);
+    for (const follower of [...this.#followers]) {
+      if (!this.#awaitingLast.has(follower)) follower.takeRows?.(frame);
+    }
   }
 
   /** Takes the catch-up URL from the first gap, even if it belongs to a probe or an old request. */
@@ -253,7 +301,8 @@ export class Subscription {
       frame.t === "gap"
         ? [{ ...withoutKind(frame), kind: "gap", scope } as const]
         : frame.events.map((event) => ({ kind: "event", scope, ...event }) as const);
-    const transient = notices.filter(({ cursor }) => !cursor || !this.#askedSince);
+    const isReplayed = this.#askedSince !== undefined || this.#askedLast > 0;
+    const transient = notices.filter(({ cursor }) => !cursor || !isReplayed);
     if (transient.length > 0) this.#tellAll(() => transient);
   }
 
@@ -272,14 +321,17 @@ export class Subscription {
     const notice = { ...withoutKind(gap), kind: "gap", scope: this.scope } as const;
     // Only a replay that failed for lack of history leaves up-to-date followers unaffected.
     const isExpired = gap.cursor !== undefined && ["too-old", "lapped"].includes(gap.reason);
-    const isForAll = !(this.#isReasking && isExpired);
+    const isForAll = !(this.#isReasking && isExpired) || this.#askedLast > 0;
     this.#isReasking = false;
     this.#isGapDue = false;
     this.cursor = cursor;
     for (const follower of this.#followers) {
       const isPast = follower.cursor && cursor && isCovered(cursor, follower.cursor);
       if (isPast && !isForAll && !follower.takeRows) continue;
-      if (this.#tell(follower, [notice])) follower.cursor = cursor;
+      // With `last`, the gap's cursor can precede events that the follower already has.
+      const own = isPast && isExpired && this.#askedLast > 0 ? follower.cursor : undefined;
+      const told = own ? { ...notice, cursor: own } : notice;
+      if (this.#tell(follower, [told])) follower.cursor = own ?? cursor;
     }
   }
 
@@ -345,6 +397,7 @@ export class Subscription {
   ): void {
     if (last !== undefined) this.#noticeEpoch(last);
     this.#isReasking = false;
+    this.#isBeforeLast = false;
     for (const follower of this.#followers) {
       const seen = follower.cursor;
       const awaitsReplay = this.#awaitsReplay(follower, this.cursor);
@@ -406,6 +459,26 @@ export class Subscription {
     return undefined;
   }
 
+  #isObserved(): boolean {
+    return [...this.#followers].every((follower) => follower.observe);
+  }
+
+  #awaiting(): Follower[] {
+    return [...this.#followers].filter((follower) => this.#awaitingLast.has(follower));
+  }
+
+  /** The `last` that the next request starts with, or 0. New followers without one go first. */
+  #startingLast(): number {
+    const fresh = [...this.#followers].filter((follower) => follower.cursor === undefined);
+    const awaiting = this.#awaiting();
+    return this.#isReasking || fresh.length <= awaiting.length ? (awaiting[0]?.last ?? 0) : 0;
+  }
+
+  /** The waiting followers to which the current request gives a position. */
+  #served(): Follower[] {
+    return this.#awaiting().filter(({ last }) => !this.#askedSince && last === this.#askedLast);
+  }
+
   #smallestGapMs(): number {
     return Math.min(...[...this.#followers].map((follower) => follower.minGapMs));
   }
@@ -415,6 +488,8 @@ export class Subscription {
   }
 
   #tell(follower: Follower, notices: readonly Notice[]): boolean {
+    const isStatus = notices[0]?.kind === "state" && notices[0].state !== "live";
+    if (this.#awaitingLast.has(follower) && !isStatus) return false;
     const isTaken = follower.take(notices);
     if (!isTaken) this.#followers.delete(follower);
     return isTaken && this.#followers.has(follower);

@@ -71,6 +71,14 @@ export class Subscriptions {
     this.#flush(now);
   }
 
+  /** Retries after an automatic token renewal, which must not undo a backend's disconnect. */
+  handleTokenRenewed(now: number): void {
+    for (const subscription of this.#byScope.values()) {
+      if (!subscription.isDisconnected) subscription.retry();
+    }
+    this.#flush(now);
+  }
+
   /** Requests the position of a live query. */
   requestPosition(scope: string): void {
     if (this.#byScope.get(scope)?.phase !== "live") return;

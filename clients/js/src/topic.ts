@@ -16,6 +16,10 @@ export interface ChannelState {
   /** Truncated in a large channel; `total` is exact. */
   readonly members: readonly Member[];
   readonly total: number;
+  /** This page's member ID. */
+  readonly self: string | undefined;
+  /** The most recent events, oldest first: as many as the option `last` requests. */
+  readonly events: readonly EventNotice[];
   /** The response of the last catch-up read. */
   readonly data: unknown;
   readonly error: TidingsError | undefined;
@@ -26,6 +30,8 @@ export const PENDING_CHANNEL: ChannelState = {
   records: {},
   members: [],
   total: 0,
+  self: undefined,
+  events: [],
   data: undefined,
   error: undefined,
 };
@@ -42,10 +48,17 @@ interface CatchUpBody {
 /** The complete records of one type at a position. */
 type Snapshot = [type: string, rows: Rows, seq: number];
 
+/** A channel and the options that select its events. */
+export interface TopicOptions {
+  readonly scope: string;
+  readonly last: number;
+  readonly minGapMs: number;
+}
+
 /** Supplies presence metadata. It is separate from the topic, so changing it keeps the records. */
-export function presence({ link }: Host, scope: string, meta: string): Resource<string> {
+export function presence({ link }: Host, options: TopicOptions, meta: string): Resource<string> {
   const take = () => true;
-  const follower: Follower = { scope, cursor: undefined, minGapMs: 0, meta, take, takeRows: take };
+  const follower: Follower = { ...options, cursor: undefined, meta, take, takeRows: take };
   return { state: () => meta, load: () => link.join(follower), close: () => link.leave(follower) };
 }
 
@@ -61,13 +74,12 @@ export class Topic implements Resource<ChannelState> {
   #gap: GapNotice | undefined;
   #state = { ...PENDING_CHANNEL };
 
-  constructor(host: Host, scope: string, onEvent: (event: EventNotice) => void) {
+  constructor(host: Host, options: TopicOptions, onEvent: (event: EventNotice) => void) {
     this.#host = host;
     this.#onEvent = onEvent;
     this.#follower = {
-      scope,
+      ...options,
       cursor: undefined,
-      minGapMs: 0,
       take: (notices) => this.#take(notices),
       takeRows: (frame) => this.#take([frame]),
     };
@@ -114,15 +126,22 @@ export class Topic implements Resource<ChannelState> {
       } else if (item.kind === "presence") {
         this.#state.members = [...item.roster.members.values()];
         this.#state.total = item.roster.total;
+        this.#state.self = item.roster.self;
       } else if (item.kind === "gap") {
         if (item.catchUp) this.#gap = item;
         this.#beginCatchUp();
       } else if (this.#catchUp?.isRunning) this.#catchUp.hold([item]);
-      else if (item.kind === "event") this.#onEvent(item);
+      else if (item.kind === "event") this.#handleEvent(item);
       else if (item.kind === "records") this.#handleRecords(item.body);
     }
     this.#host.commit();
     return true;
+  }
+
+  #handleEvent(event: EventNotice): void {
+    const { last } = this.#follower;
+    if (last) this.#state.events = [...this.#state.events, event].slice(-last);
+    this.#onEvent(event);
   }
 
   #handleRecords(body: Row): void {

@@ -1,5 +1,6 @@
 /** What a transport is to the rest of the client, and which one to try next. */
 
+import { TidingsError, type ErrorDetails } from "./errors.js";
 import type { ClientFrame, ServerFrame } from "./frames.js";
 
 /** The ways to a server. */
@@ -23,7 +24,16 @@ export interface TransportEvents {
   /** Something arrived at `at`, be it a frame or only a sign of life. */
   onHeard(at: number): void;
   onFrame(frame: ServerFrame): void;
-  onClosed(code: number): void;
+  onClosed(code: number, error?: TidingsError): void;
+}
+
+/** The fix for a failure whose cause browsers do not reveal. */
+export const UNREACHABLE_FIX =
+  "check the URL, that the server is running, and that `serve.origins` lists the page's origin";
+
+/** Describes why a connection ended or could not be opened. */
+export function connectionFailure(message: string, details?: ErrorDetails): TidingsError {
+  return new TidingsError("connection-failed", message, { ...details, retry: true });
 }
 
 /** The close code that stands for "no close frame came". */

@@ -2,7 +2,8 @@
 
 import type { Clock } from "./clock.js";
 import { decode, PROTOCOL_VERSION, type ClientFrame } from "./frames.js";
-import { CLOSE_ABNORMAL, type Transport, type TransportEvents } from "./transport.js";
+import { CLOSE_ABNORMAL, connectionFailure, UNREACHABLE_FIX } from "./transport.js";
+import type { Transport, TransportEvents } from "./transport.js";
 
 /** The part of a WebSocket that is used here; browsers, Node 22 and npm `ws` all have it. */
 export interface SocketLike {
@@ -32,8 +33,9 @@ export function openSocket(config: SocketConfig, events: TransportEvents): Trans
   let socket: SocketLike;
   try {
     socket = new config.Socket(url.href);
-  } catch {
-    queueMicrotask(() => events.onClosed(CLOSE_ABNORMAL));
+  } catch (cause) {
+    const error = connectionFailure(`could not create a WebSocket: ${cause}`, { cause });
+    queueMicrotask(() => events.onClosed(CLOSE_ABNORMAL, error));
     return { send: () => {}, close: () => {} };
   }
   return new SocketTransport(socket, config.clock, events);
@@ -55,12 +57,17 @@ class SocketTransport implements Transport {
       const frame = typeof data === "string" ? decode(data, malformed) : malformed;
       if (frame !== undefined) events.onFrame(frame);
     };
-    socket.onclose = ({ code }: { code?: number }) => {
+    let detail: string | undefined;
+    socket.onclose = ({ code = CLOSE_ABNORMAL, reason }: { code?: number; reason?: string }) => {
+      const fix = this.#isOpen ? undefined : UNREACHABLE_FIX;
+      const message = `WebSocket ${fix ? "handshake failed" : "closed"} with code ${code}`;
       this.#silence();
-      events.onClosed(code ?? CLOSE_ABNORMAL);
+      events.onClosed(code, connectionFailure(message, { fix, detail: reason || detail }));
     };
-    // The close event that always follows says as much as may be known.
-    socket.onerror = () => {};
+    // A close event always follows. Outside browsers, the error names the cause.
+    socket.onerror = (event?: { message?: string }) => {
+      detail = event?.message;
+    };
   }
 
   send(frame: ClientFrame): void {

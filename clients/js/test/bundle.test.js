@@ -36,7 +36,7 @@ test("no Node built-in is reached, and nothing but our own files", async () => {
 test("the bundle stays small enough for a page", async () => {
   const { outputFiles } = await bundle("esm");
   const { length } = gzipSync(outputFiles[0].contents);
-  assert.ok(length < 16 * 1024, String(length));
+  assert.ok(length < 19 * 1024, String(length));
 });
 
 test("L74: the bundle runs without any global of Node or of a page", async () => {
@@ -58,7 +58,7 @@ test("nothing is needed at run time, and the lock names no registry", async () =
 });
 
 for (const binding of ["react", "solid"]) {
-  test(`the store, its transports and the ${binding} binding fit in 20 KB gzipped`, async (t) => {
+  test(`the store, its transports and the ${binding} binding fit in 23 KB gzipped`, async (t) => {
     const { outputFiles } = await build({
       entryPoints: [new URL(`../dist/${binding}.js`, import.meta.url).pathname],
       bundle: true,
@@ -70,6 +70,6 @@ for (const binding of ["react", "solid"]) {
     assert.match(outputFiles[0].text, /\bcreateStore\b/);
     const { length } = gzipSync(outputFiles[0].contents);
     t.diagnostic(`${length} bytes`);
-    assert.ok(length <= 20_000, String(length));
+    assert.ok(length <= 23_000, String(length));
   });
 }

@@ -50,13 +50,13 @@ test("events come as they are, with and without a position", async () => {
 });
 
 test("C2, C61: after a reconnect the channel is joined once, from its own position", async () => {
-  const { network, channel } = await liveChannel();
+  const { network, client, channel } = await liveChannel();
   network.last.say(events(kept(6)));
   network.last.cut();
   await network.clock.advance(500);
   assert.equal(channel.state, "live");
   assert.deepEqual(network.last.of("subscribe"), [
-    { t: "subscribe", id: "2", scope: SCOPE, since: "h:6" },
+    { t: "subscribe", id: "2", scope: SCOPE, since: "h:6", client: client.id },
   ]);
 });
 
@@ -143,7 +143,7 @@ test("a client knows which member it is, also while it is away", async () => {
 });
 
 test("publish resolves with the position and rejects with the server's reason", async () => {
-  const { network, channel } = await liveChannel();
+  const { network, client, channel } = await liveChannel();
   network.onFrame = (socket, frame) => {
     if (frame.event === "message") socket.say({ t: "ack", id: frame.id, cursor: "h:6" });
     else
@@ -152,7 +152,14 @@ test("publish resolves with the position and rejects with the server's reason", 
   };
   assert.deepEqual(await channel.publish("message", { text: "hi" }), { cursor: "h:6" });
   assert.deepEqual(network.last.of("publish"), [
-    { t: "publish", id: "2", channel: "room?id=42", event: "message", data: { text: "hi" } },
+    {
+      t: "publish",
+      id: "2",
+      channel: "room?id=42",
+      event: "message",
+      data: { text: "hi" },
+      client: client.id,
+    },
   ]);
   await assert.rejects(channel.publish("typing", null), { code: "not-permitted", scope: SCOPE });
   assert.equal(channel.state, "live");

@@ -96,8 +96,6 @@ for (const transport of ["socket", "sse"]) {
       for (const data of [1, 2, 3]) await other.channel("chat").get().publish("ping", data);
       await until(() => isLive() && received.includes(3));
       assert.deepEqual(received, [1, 2, 3]);
-      // Only a WebSocket carries presence metadata.
-      if (transport === "sse") return;
       observe(store.channel("typing", {}, { meta: "away" }));
       await until(() => typing.get().members.some(({ meta }) => meta === "away"));
     });

@@ -68,3 +68,30 @@ test("a publish that a proxy refuses with HTTP 503 is marked as retryable", asyn
   const client = new Network().connect({ transport: "sse", fetch });
   await assert.rejects(client.channel("room").publish("message"), { retry: true });
 });
+
+for (const [expected, { fetch, onHello }] of Object.entries({
+  "WebSocket closed with code 1013": { onHello: (socket) => socket.cut(1013) },
+  "handshake timed out": { onHello: () => {} },
+  "the server returned HTTP 503": { fetch: async () => unavailable() },
+  "no response from http://server.test": { fetch: () => Promise.reject(new TypeError()) },
+})) {
+  test(`lastError is "${expected}" until a retry succeeds`, async () => {
+    const network = new Network();
+    let isDown = true;
+    network.onFrame = (socket) => {
+      if (isDown) queueMicrotask(() => onHello(socket));
+      return isDown;
+    };
+    const client = network.connect({
+      transport: fetch ? "sse" : "socket",
+      fetch: async () => (isDown ? fetch() : new Response(new ReadableStream(), { headers })),
+    });
+    client.watch("/a", {}, () => {});
+    await network.clock.advance(10_000);
+    const { code, message } = client.lastError;
+    assert.deepEqual([code, message], ["connection-failed", expected]);
+    isDown = false;
+    await network.clock.advance(5_000);
+    assert.deepEqual([client.phase, client.lastError], ["live", undefined]);
+  });
+}

@@ -214,7 +214,7 @@ test("events and presence of a channel come over a stream, publish goes by POST"
   assert.equal(channel.roster.total, 1);
   assert.deepEqual(await channel.publish("message", "hi"), { cursor: "h:1" });
   assert.deepEqual(server.published, [
-    { url: "/v1/channels/room?id=42", event: "message", data: "hi" },
+    { url: "/v1/channels/room?id=42", event: "message", data: "hi", client: client.id },
   ]);
 });
 

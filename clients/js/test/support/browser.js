@@ -43,10 +43,11 @@ export class Browser {
   #strangers;
   #relay;
 
-  async start() {
+  /** `create` receives the origin of the pages, and returns the server to start. */
+  async start(create = (origin) => new Tidings(`[serve]\norigins = ["${origin}"]\n`)) {
     this.#pages = await servePages(() => this.url);
     this.#strangers = await servePages(() => this.url);
-    this.server = new Tidings(`[serve]\norigins = ["${urlOf(this.#pages)}"]\n`);
+    this.server = create(urlOf(this.#pages));
     await this.server.start();
     this.#relay = new Relay(Number(new URL(this.server.url).port));
     await this.#relay.mend();

@@ -3,7 +3,7 @@
 import { createHmac } from "node:crypto";
 import { Tidings } from "./tidings.js";
 
-const SECRET = "a secret that only these tests use";
+export const SECRET = "a secret that only these tests use";
 
 const CONFIG = `
 [auth]
@@ -64,8 +64,9 @@ export function startTasks(t, config = "") {
   return server.start(SCHEMA);
 }
 
-export function tokenOf(sub) {
-  const parts = [{ alg: "HS256" }, { sub, exp: Math.floor(Date.now() / 1_000) + 3_600 }];
+export function tokenOf(sub, claims = {}) {
+  const exp = Math.floor(Date.now() / 1_000) + 3_600;
+  const parts = [{ alg: "HS256" }, { sub, exp, ...claims }];
   const body = parts
     .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
     .join(".");

@@ -40,6 +40,8 @@ const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "KILL
 
 export class Tidings {
   url = process.env.TIDINGS_HTTP;
+  /** Set to false before `start` to enforce access control. */
+  isDev = true;
   #process;
   #folder;
   #port;
@@ -73,7 +75,8 @@ export class Tidings {
   }
 
   async restart() {
-    const flags = ["serve", "--dev", "--data", join(this.#folder, "data")];
+    const flags = ["serve", "--data", join(this.#folder, "data")];
+    if (this.isDev) flags.push("--dev");
     flags.push("--config", join(this.#folder, "tidings.toml"));
     flags.push("--http", `127.0.0.1:${this.#port}`);
     flags.push("--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0");

@@ -18,7 +18,9 @@ export function useEverything(): void {
   react.useQuery(tasks, { team: 1 }).rows satisfies readonly Task[];
   react.useQuery<Task>("tasks", { any: true }).rows satisfies readonly Task[];
   solid.useQuery(tasks, () => ({ team: 1 }))().rows satisfies readonly Task[];
-  react.useChannel(board, { team: 1 });
+  const channel = react.useChannel(board, { team: 1 }, { last: 20, minGapMs: 50 });
+  channel.events.some(({ member }) => member === channel.self);
+  channel.publish("moved", null, { echo: false });
   react.useMutation("add").mutate({ any: true });
   const { mutate } = react.useMutation(add, {
     local: (tx, task) => tx.list(tasks).insert(task.id, task),
