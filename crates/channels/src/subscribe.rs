@@ -185,11 +185,6 @@ impl Source for ChannelSource {
                     .confirm(&reservation, registration, outcome.await, &access)
                     .map_err(|fault| in_scope(reservation.topic().as_str(), fault))?;
             }
-            let has_history = |topic: &Topic| topic.declaration().history().is_some();
-            if membership.last > 0 && !membership.topics.iter().any(has_history) {
-                let detail = "`last` needs a channel with `history` (`channels.NAME.history`)";
-                return Err(Fault::detailed(Code::BadFrame, detail));
-            }
             Ok(Arc::new(membership) as _)
         }))
     }

@@ -83,8 +83,10 @@ def test_the_last_events_come_first_unless_the_subscription_resumes(server, join
     server.publish("counter?id=1", "end")
     for subscriber, first in [*subscribers, (late, 28)]:
         assert subscriber.until("end") == list(range(first, 30))
-    with pytest.raises(Refused, match="`last` needs a channel with `history`"):
-        join("inbox?id=1", user(1), last=1)
+    server.publish("inbox?id=1", "not retained")
+    without_history = join("inbox?id=1", user(1), last=1)
+    server.publish("inbox?id=1", "end")
+    assert without_history.until("end") == []
 
 
 def test_conflation_keeps_each_senders_latest_and_every_other_event(server, join):
