@@ -232,6 +232,16 @@ impl<S> Route<S> {
         rest.trim_start_matches('/').is_empty().then_some(params)
     }
 
+    /// Like [`fit`](Self::fit), for a path that is not decoded yet, so that `%2F` can be part of a
+    /// name. A template that ends in a rest never fits.
+    pub(crate) fn fit_encoded(&self, path: &str) -> Option<Vec<(&'static str, String)>> {
+        if !path.contains('%') || self.template.ends_with("*}") {
+            return None;
+        }
+        let decode = |(name, value): (_, String)| Some((name, crate::query::decode(&value).ok()?));
+        self.fit(path)?.into_iter().map(decode).collect()
+    }
+
     /// A quick test that rules out most routes, for a path without empty segments.
     pub(crate) fn shares_prefix(&self, path: &str) -> bool {
         let literal = self.template.bytes().take_while(|byte| *byte != b'{');

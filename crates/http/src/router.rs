@@ -92,7 +92,10 @@ async fn answer<S: Routed>(
     let context = app.context().clone();
     admit(&context, &head)?;
     let path = query::decode(head.uri.path())?;
-    let fit = |route: &&'static Route<S>| Some((*route, route.fit(&path)?));
+    let fit = |route: &&'static Route<S>| {
+        let params = route.fit_encoded(head.uri.path());
+        Some((*route, params.or_else(|| route.fit(&path))?))
+    };
     let is_plain = path.starts_with('/') && !path.contains("//");
     let candidates = app
         .routes()

@@ -17,7 +17,7 @@ use tidings_http::upload;
 
 use crate::app::{Call, Route};
 
-const CHANNEL: Parameter = Parameter::path("channel", "The hold channel name.");
+const CHANNEL: Parameter = Parameter::path("channel", "The hold channel name, percent-encoded.");
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -60,7 +60,8 @@ pub(crate) const ROUTES: &[Route] = &[
         body: Some(Content::of::<HoldEvent>()),
         answers: &[Reply {
             status: 200,
-            about: "The event id and the number of receivers.",
+            about: "The event id and the number of receivers. With `also`, `items` has one such \
+                    result per channel: first the path's, then the others in order.",
             content: &[Content::of::<HoldPublished>()],
             headers: &[],
         }],
