@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::counters::Counters;
+use crate::dialer::Dialer;
 use crate::lane::{Company, Lane};
 use crate::limits::Limits;
 use crate::origin::Origin;
@@ -47,6 +48,7 @@ pub struct Health {
 pub(crate) struct BackEnd {
     pub(crate) origin: Origin,
     pub(crate) counters: Arc<Counters>,
+    pub(crate) dialer: Dialer,
     begun: Instant,
     failures: AtomicU32,
     /// Milliseconds from the beginning to the next attempt.
@@ -81,6 +83,7 @@ impl BackEnd {
         Self {
             origin,
             counters,
+            dialer: Dialer::new(limits),
             begun: Instant::now(),
             failures: AtomicU32::new(0),
             paused_until_ms: AtomicU64::new(0),

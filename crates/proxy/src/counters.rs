@@ -47,6 +47,8 @@ counters! {
     cut,
     /// Connections to back ends that were opened.
     connected,
+    /// Connections that a back end did not accept at once, and that joined its queue.
+    queued,
     /// Connections that a back end refused or did not accept in time.
     unreachable,
     /// Requests that were sent again because their connection had been closed.

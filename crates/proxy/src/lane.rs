@@ -11,10 +11,10 @@ use hyper::body::{Body, Frame, Incoming, SizeHint};
 use hyper::{Request, Response};
 use tokio::time::timeout;
 
+use crate::back_end::BackEnd;
 use crate::connection::{Connection, Miss};
 use crate::failure::BoxError;
 use crate::interim::Heard;
-use crate::origin::Origin;
 use crate::shared::{Seat, Shared};
 use crate::stream::{self, Arriving};
 use crate::transport::{Tls, Transport};
@@ -39,13 +39,15 @@ pub(crate) enum Company {
 impl Lane {
     /// Connects within a bound. Cancel-safe.
     pub(crate) async fn open(
-        origin: &Origin,
+        back_end: &BackEnd,
         tls: Option<&Tls>,
         company: Company,
         limit: Duration,
     ) -> io::Result<Self> {
+        let (origin, queued) = (&back_end.origin, &back_end.counters.queued);
+        let stream = back_end.dialer.connect(origin, queued).await?;
         let opening = async {
-            let transport = Transport::open(origin, tls, company).await?;
+            let transport = Transport::open(stream, origin, tls, company).await?;
             if company == Company::Welcome && (origin.is_http2 || transport.is_http2()) {
                 Ok(Self::Shared(Arc::new(Shared::begin(transport).await?)))
             } else {

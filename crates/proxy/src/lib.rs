@@ -30,6 +30,7 @@ mod back_end;
 mod config;
 mod connection;
 mod counters;
+mod dialer;
 mod failure;
 mod heads;
 mod idle;

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// What a proxy waits for and keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// How long a connection to a back end may take, its TLS handshake included.
+    /// How long a back end may take to accept a connection, and again for the TLS handshake.
     pub connect_timeout: Duration,
     /// How long a back end may take for the head of its answer after it had the request.
     pub head_timeout: Duration,

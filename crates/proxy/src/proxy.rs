@@ -162,6 +162,11 @@ impl Proxy {
         Ok(self.count(answered)?.response)
     }
 
+    /// True if the `X-Forwarded-*` headers of incoming requests are trusted.
+    pub fn trusts_forwarded(&self) -> bool {
+        self.trust == Trust::Append
+    }
+
     /// How each back end is.
     pub fn back_ends(&self) -> Vec<Health> {
         self.back_ends.iter().map(|one| one.health()).collect()
@@ -271,7 +276,7 @@ impl Proxy {
     async fn connect(&self, back_end: &Arc<BackEnd>, company: Company) -> Result<Lane, Failure> {
         let origin = &back_end.origin;
         let limit = self.limits.connect_timeout;
-        match Lane::open(origin, self.tls.as_ref(), company, limit).await {
+        match Lane::open(back_end, self.tls.as_ref(), company, limit).await {
             Ok(lane) => {
                 self.counters.connected.add_one();
                 back_end.reached(&lane, company);

@@ -66,11 +66,11 @@ enum Stream {
 
 impl Transport {
     pub(crate) async fn open(
+        stream: TcpStream,
         origin: &Origin,
         tls: Option<&Tls>,
         company: Company,
     ) -> io::Result<Self> {
-        let stream = TcpStream::connect((origin.host.as_str(), origin.port)).await?;
         // The end of a request must not wait for the acknowledgement of its beginning.
         stream.set_nodelay(true)?;
         let stream = match (tls, &origin.tls_name) {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)] // A panic is how a test reports, in what tests share too.
 
 mod asides;
+mod backlog;
 mod bodies;
 mod faults;
 mod heads;

@@ -68,6 +68,7 @@ impl Collector for ProxyMetrics {
         for (name, help, value) in [
             ("answered", "Backend responses received.", stats.answered),
             ("connected", "Backend connections opened.", stats.connected),
+            ("queued", "Backend connections that waited.", stats.queued),
             ("cut", "Truncated backend responses.", stats.cut),
             (
                 "repeated",
