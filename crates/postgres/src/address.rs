@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
+use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
 
@@ -17,6 +18,7 @@ const PARAMETERS: &[(&str, &str)] = &[
     ("options", "PGOPTIONS"),
     ("application_name", "PGAPPNAME"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
+    ("keepalives_idle", ""),
     ("channel_binding", "PGCHANNELBINDING"),
     ("gssencmode", "PGGSSENCMODE"),
     ("sslmode", "PGSSLMODE"),
@@ -28,8 +30,9 @@ const PARAMETERS: &[(&str, &str)] = &[
 
 /// Parameters of libpq, other drivers and hosting providers that are safe to ignore.
 const IGNORED: &str = "client_encoding connection_limit fallback_application_name keepalives \
-    keepalives_count keepalives_idle keepalives_interval load_balance_hosts pgbouncer pool_timeout \
-    replication schema sslcompression sslsni supa target_session_attrs tcp_user_timeout";
+    keepalives_count keepalives_interval keepalives_retries load_balance_hosts pgbouncer \
+    pool_timeout replication schema sslcompression sslsni supa target_session_attrs \
+    tcp_user_timeout";
 
 const CHOICES: &[(&str, &str)] = &[
     (
@@ -41,12 +44,17 @@ const CHOICES: &[(&str, &str)] = &[
     ("gssencmode", "disable, prefer"),
 ];
 
+/// Leaves time for a serverless database to wake up.
+const CONNECT_SECONDS: u64 = 15;
+
 type Parameters = BTreeMap<String, String>;
 
 /// Where and how to connect.
 #[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) hosts: Vec<Host>,
+    /// If true, a request for a clear-text password without TLS is a warning instead of an error.
+    pub(crate) allows_cleartext: bool,
     parameters: Parameters,
 }
 
@@ -92,6 +100,7 @@ impl Address {
         }
         let address = Self {
             hosts: hosts(&parameters)?,
+            allows_cleartext: false,
             parameters,
         };
         for (key, choices) in CHOICES {
@@ -113,6 +122,20 @@ impl Address {
 
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.parameters.get(key).map(String::as_str)
+    }
+
+    pub(crate) fn set(&mut self, key: &str, value: &str) {
+        self.parameters.insert(key.to_owned(), value.to_owned());
+    }
+
+    /// The value of a parameter in seconds. As in libpq, zero selects the default.
+    pub(crate) fn seconds(&self, key: &str, default: u64) -> Duration {
+        let seconds = self.get(key).and_then(|it| it.parse::<u32>().ok());
+        Duration::from_secs(seconds.filter(|&it| it > 0).map_or(default, u64::from))
+    }
+
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        self.seconds("connect_timeout", CONNECT_SECONDS)
     }
 
     pub(crate) fn user(&self) -> &str {

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::sync::Once;
 
 use bytes::BytesMut;
 use database::Error;
@@ -19,9 +19,6 @@ use crate::failure::Failure;
 use crate::reader::{Malformed, Reader};
 use crate::tls::Tls;
 
-/// Leaves time for a serverless database to wake up.
-const CONNECT_SECONDS: u64 = 15;
-
 const AUTH_OK: u32 = 0;
 const AUTH_CLEARTEXT: u32 = 3;
 const AUTH_MD5: u32 = 5;
@@ -32,10 +29,7 @@ pub(crate) async fn connect(
     address: &Address,
     parameters: &[(&str, &str)],
 ) -> Result<Connection, Failure> {
-    let seconds = address
-        .get("connect_timeout")
-        .and_then(|it| it.parse().ok());
-    let limit = Duration::from_secs(seconds.filter(|&it| it > 0).unwrap_or(CONNECT_SECONDS));
+    let limit = address.connect_timeout();
     let mut result = Err(Malformed.into());
     for host in &address.hosts {
         let mut handshake = Handshake {
@@ -184,12 +178,10 @@ impl Handshake<'_> {
             .ok_or_else(|| setup("a password is required; add it to the URL or set PGPASSWORD"));
         match method {
             AUTH_OK => {}
-            AUTH_CLEARTEXT if !self.is_private && self.address.sslmode() != "disable" => {
-                let advice = "the server asks for a clear-text password without TLS; enable TLS, \
-                    or allow this with `sslmode=disable`";
-                return Err(setup(advice));
+            AUTH_CLEARTEXT => {
+                self.check_cleartext()?;
+                frontend::password_message(password?, &mut connection.output)?;
             }
-            AUTH_CLEARTEXT => frontend::password_message(password?, &mut connection.output)?,
             AUTH_MD5 => {
                 let salt = Reader(&data).array()?;
                 let hash = md5_hash(self.address.user().as_bytes(), password?, salt);
@@ -212,6 +204,20 @@ impl Handshake<'_> {
                 ));
             }
         }
+        Ok(())
+    }
+
+    fn check_cleartext(&self) -> Result<(), Failure> {
+        const ADVICE: &str = "the server asks for a clear-text password without TLS; enable TLS, \
+            or allow this with `sslmode=disable`";
+        static WARNING: Once = Once::new();
+        if self.is_private || self.address.sslmode() == "disable" {
+            return Ok(());
+        }
+        if !self.address.allows_cleartext {
+            return Err(setup(ADVICE));
+        }
+        WARNING.call_once(|| tracing::warn!("Postgres: {ADVICE}"));
         Ok(())
     }
 }

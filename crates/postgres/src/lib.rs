@@ -11,6 +11,7 @@ mod engine;
 mod failure;
 mod handshake;
 mod monitor;
+pub mod notify;
 pub mod pgoutput;
 mod pool;
 mod publication;
@@ -21,7 +22,7 @@ mod schema;
 mod setup;
 mod snapshot;
 mod text;
-pub mod tls;
+mod tls;
 mod write;
 
 pub use engine::Postgres;

@@ -1,4 +1,4 @@
-//! TLS for connections to Postgres, including those of `tokio-postgres`.
+//! TLS for connections to Postgres.
 //!
 //! As in libpq, the server's certificate is verified only if a root is configured. SCRAM is bound
 //! to that certificate, so an intermediary cannot relay the authentication.
@@ -9,31 +9,33 @@ use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
-use rustls::CertificateError::{NotValidForName, NotValidForNameContext};
+use rustls::CertificateError::{self, NotValidForName, NotValidForNameContext};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{
+    CertificateDer, PrivateKeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
+};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio_postgres::Socket;
-use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
+use webpki::RawPublicKeyEntity;
+use x509_parser::x509::X509Version;
 
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(aws_lc_rs::default_provider()));
 
 /// A byte stream to a server.
-pub trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Transport for S {}
 
 /// The TLS settings of a client. The default accepts any certificate.
 #[derive(Clone, Debug, Default)]
-pub struct Tls {
+pub(crate) struct Tls {
     roots: Roots,
     /// True for `sslmode=verify-ca`.
     pub(crate) ignores_name: bool,
@@ -52,7 +54,7 @@ enum Roots {
 
 impl Tls {
     /// Trusts the system's roots. The server's `port` appears in error messages.
-    pub fn with_system_roots(port: u16) -> Self {
+    pub(crate) fn with_system_roots(port: u16) -> Self {
         Self {
             roots: Roots::System { port },
             ..Self::default()
@@ -60,7 +62,7 @@ impl Tls {
     }
 
     /// Trusts the certificates in a PEM file and those that they signed. Blocks on the disk.
-    pub fn with_roots(path: &Path) -> io::Result<Self> {
+    pub(crate) fn with_roots(path: &Path) -> io::Result<Self> {
         let certificates = read_certificates(path)?;
         let mut store = RootCertStore::empty();
         for certificate in &certificates {
@@ -114,6 +116,19 @@ fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
         .map_err(io::Error::other)
 }
 
+/// Extracts the key with which the server signs the handshake. WebPKI's parser rejects X.509
+/// version 1, which OpenSSL before 3.2 produces from the recipe in the Postgres manual.
+fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfoDer<'static>, rustls::Error> {
+    let parsed = x509_parser::parse_x509_certificate(certificate);
+    let (_, parsed) = parsed.map_err(|_| CertificateError::BadEncoding)?;
+    Ok(parsed.public_key().raw.to_vec().into())
+}
+
+fn is_version_1(certificate: &[u8]) -> bool {
+    x509_parser::parse_x509_certificate(certificate)
+        .is_ok_and(|(_, parsed)| parsed.version() == X509Version::V1)
+}
+
 impl ServerCertVerifier for Tls {
     fn verify_server_cert(
         &self,
@@ -128,6 +143,11 @@ impl ServerCertVerifier for Tls {
             Roots::None => accepted,
             // Most self-signed certificates are marked as a CA, which WebPKI rejects for a server.
             Roots::File(listed, _) if listed.iter().any(|it| it == leaf) => accepted,
+            _ if is_version_1(leaf) => Err(rustls::Error::General(
+                "the server's certificate is X.509 version 1, whose issuer cannot be verified; \
+                 reissue it with a subjectAltName, or use that certificate itself as the root"
+                    .to_owned(),
+            )),
             Roots::File(_, roots) => match roots.verify_server_cert(leaf, chain, host, ocsp, now) {
                 // The name is checked after the chain.
                 Err(rustls::Error::InvalidCertificate(
@@ -153,8 +173,21 @@ impl ServerCertVerifier for Tls {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let algorithms = &PROVIDER.signature_verification_algorithms;
-        rustls::crypto::verify_tls12_signature(message, certificate, signature, algorithms)
+        let invalid = || rustls::Error::from(CertificateError::BadSignature);
+        let key = public_key(certificate)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| invalid())?;
+        // In TLS 1.2, a scheme stands for one algorithm per curve.
+        let schemes = PROVIDER.signature_verification_algorithms.mapping.iter();
+        let is_valid = schemes
+            .filter(|(scheme, _)| *scheme == signature.scheme)
+            .flat_map(|(_, algorithms)| *algorithms)
+            .any(|it| {
+                key.verify_signature(*it, message, signature.signature())
+                    .is_ok()
+            });
+        is_valid
+            .then(HandshakeSignatureValid::assertion)
+            .ok_or_else(invalid)
     }
 
     fn verify_tls13_signature(
@@ -164,7 +197,8 @@ impl ServerCertVerifier for Tls {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
         let algorithms = &PROVIDER.signature_verification_algorithms;
-        rustls::crypto::verify_tls13_signature(message, certificate, signature, algorithms)
+        let key = public_key(certificate)?;
+        verify_tls13_signature_with_raw_key(message, &key, signature, algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -174,45 +208,14 @@ impl ServerCertVerifier for Tls {
     }
 }
 
-impl MakeTlsConnect<Socket> for Tls {
-    type Stream = Secured;
-    type TlsConnect = Handshake;
-    type Error = io::Error;
-
-    fn make_tls_connect(&mut self, host: &str) -> io::Result<Handshake> {
-        Ok(Handshake(self.clone(), host.to_owned()))
-    }
-}
-
-/// The settings and host name for one handshake.
-#[derive(Debug)]
-pub struct Handshake(Tls, String);
-
-impl TlsConnect<Socket> for Handshake {
-    type Stream = Secured;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Secured>> + Send>>;
-
-    fn connect(self, socket: Socket) -> Self::Future {
-        Box::pin(self.0.secure(self.1, socket))
-    }
-}
-
 /// A connection over TLS.
 #[derive(Debug)]
-pub struct Secured<S = Socket>(tokio_rustls::client::TlsStream<S>);
+pub(crate) struct Secured<S>(tokio_rustls::client::TlsStream<S>);
 
 impl<S> Secured<S> {
     /// The data for SCRAM channel binding.
     pub(crate) fn binding(&self) -> Option<Vec<u8>> {
         end_point(self.0.get_ref().1.peer_certificates()?.first()?)
-    }
-}
-
-impl TlsStream for Secured {
-    fn channel_binding(&self) -> ChannelBinding {
-        self.binding()
-            .map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
 }
 

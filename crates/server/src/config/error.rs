@@ -77,8 +77,8 @@ pub(crate) enum ConfigError {
     #[error("holds.notify_root requires TLS; remove `sslmode=disable` from holds.notify_url")]
     NotifyPlain,
     /// The database of the notifications is named as none can be.
-    #[error("holds.notify_url")]
-    NotifyUrl(#[source] tokio_postgres::Error),
+    #[error("holds.notify_url: {0}")]
+    NotifyUrl(String),
     /// Origins that no browser sends.
     #[error("serve.origins")]
     Origins(#[from] web::OriginsError),

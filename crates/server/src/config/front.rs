@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use holds::GrantKeys;
+use postgres::notify::Server;
 use proxy::{Origin, Route, Trust};
-use tokio_postgres::config::SslMode;
 use web::SignedUrls;
 
 use super::{ConfigError, Secret, Settings};
@@ -47,6 +47,7 @@ pub(crate) struct Holds {
     pub(crate) notify_root: Option<NotifyRoot>,
     /// The name that they are sent under.
     pub(crate) notify_channel: String,
+    pub(crate) channels_per_hold: usize,
     pub(crate) limits: holds::Limits,
 }
 
@@ -86,6 +87,7 @@ impl Default for Holds {
             notify_url: None,
             notify_root: None,
             notify_channel: "tidings".to_owned(),
+            channels_per_hold: holds::limits::HOLD_CHANNELS_DEFAULT,
             limits: holds::Limits::default(),
         }
     }
@@ -156,19 +158,18 @@ impl Front {
 
 impl Holds {
     /// The database whose notifications are published, if one is named.
-    pub(crate) fn database(&self) -> Result<Option<tokio_postgres::Config>, ConfigError> {
+    pub(crate) fn database(&self) -> Result<Option<Server>, ConfigError> {
         let Some(url) = &self.notify_url else {
             return Ok(None);
         };
-        let mut database: tokio_postgres::Config =
-            url.as_str().parse().map_err(ConfigError::NotifyUrl)?;
-        if self.notify_root.is_some() {
-            if database.get_ssl_mode() == SslMode::Disable {
-                return Err(ConfigError::NotifyPlain);
-            }
-            database.ssl_mode(SslMode::Require);
-        }
-        Ok(Some(database))
+        let server = Server::parse(url.as_str()).map_err(ConfigError::NotifyUrl)?;
+        let root = match &self.notify_root {
+            None => return Ok(Some(server)),
+            Some(NotifyRoot::System) => "system".into(),
+            Some(NotifyRoot::File(path)) => path.to_string_lossy(),
+        };
+        let server = server.with_root(&root).ok_or(ConfigError::NotifyPlain)?;
+        Ok(Some(server))
     }
 }
 
