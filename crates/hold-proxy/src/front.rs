@@ -8,13 +8,13 @@
 
 use std::sync::Arc;
 
-use holds::{Hold, Instruction, Mode};
+use holds::{Dialect, Hold, Instruction, Mode};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderMap};
+use hyper::header::{ACCEPT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue};
 use hyper::http::response::Parts;
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
-use proxy::{Interim, Tunnel};
+use proxy::{Forwarded, Interim, Tunnel};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, Body};
 use tidings_http::call::Peer;
@@ -25,9 +25,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::config::{Front, SignedUrls};
+use crate::response::Hinted;
 use crate::state::HoldProxy;
 use crate::upstream::{Asked, collect, reply, told};
-use crate::{present, response, session, signed, socket, stream, trust};
+use crate::{encoding, present, response, session, signed, socket, stream, trust};
 
 /// Responds to a request on the proxy listener. Never returns if it takes the socket.
 pub async fn serve(
@@ -39,18 +40,17 @@ pub async fn serve(
     let (front, wants_sse) = (&state.front, wants_sse(request.headers()));
     let has_it = |urls: &&SignedUrls| urls.has(request.uri().path());
     let signed = front.signed_urls.as_ref().filter(has_it);
-    let (answered, common) = match signed {
+    let cors = state.context.origins.fields(request.headers());
+    let answered = match signed {
         Some(urls) => {
-            // Elsewhere a back end says which pages may see its answers.
-            let cors = state.context.origins.fields(request.headers());
             let asked = Asked::new(peer, &link, &mut request);
-            (signed::open(&state, urls, &asked, &cors).await, cors)
+            signed::open(&state, urls, &asked, &cors).await
         }
-        None => (
-            pass_on(&state, front, peer, &link, request).await,
-            HeaderMap::new(),
-        ),
+        None => pass_on(&state, front, peer, &link, request).await,
     };
+    // The back end decides which origins can read its responses, and `serve.origins` ours.
+    let is_ours = signed.is_some() || answered.is_err();
+    let common = if is_ours { cors } else { HeaderMap::new() };
     let status = answered
         .as_ref()
         .map_or_else(|fault| fault.code.status(), Answer::status);
@@ -70,7 +70,7 @@ async fn pass_on(
         return Err(Code::NotFound.into());
     }
     trust::vouch(front, request.headers_mut(), state.context.now());
-    let asked = Asked::new(peer, link, &mut request);
+    let mut asked = Asked::new(peer, link, &mut request);
     if socket::is_over_http(front, &asked) {
         return socket::open_over_http(state, &asked).await;
     }
@@ -82,36 +82,60 @@ async fn pass_on(
         });
         request.extensions_mut().insert(tell);
     }
-    let forwarded = front
-        .proxy
-        .forward(request, &asked.client)
-        .await
-        .map_err(|failure| told(&failure))?;
+    let mut forwarded = front.proxy.forward(request, &asked.client).await;
+    let mut hinted = None;
+    loop {
+        let response = forwarded.map_err(|failure| told(&failure))?;
+        if let Some(answer) = respond(state, &mut asked, response, &mut hinted).await? {
+            return Ok(answer);
+        }
+        trust::vouch(front, &mut asked.headers, state.context.now());
+        forwarded = front.proxy.forward(asked.repeat(), &asked.client).await;
+    }
+}
+
+/// Acts on the back end's response. Returns `None` if the request must be repeated.
+async fn respond(
+    state: &Arc<HoldProxy>,
+    asked: &mut Asked,
+    forwarded: Forwarded,
+    hinted: &mut Option<Hinted>,
+) -> Result<Option<Answer>, Fault> {
     let (mut head, body) = forwarded.response.into_parts();
+    let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
     let refused = |fault: holds::Fault| {
-        let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
         warn!(back_end, path, %fault, "invalid hold instruction from the backend");
         Fault::detailed(Code::BadInstruction, fault.to_string())
     };
     let instruction = Instruction::take(head.status, &mut head.headers).map_err(refused)?;
     if let Some(tunnel) = forwarded.upgrade {
-        return splice(state, &asked, head, tunnel);
+        return splice(state, asked, head, tunnel).map(Some);
+    }
+    let is_too_large = |hold: &Hold| hold.channels.len() > state.channels_per_hold;
+    let instruction = match instruction {
+        Instruction::Hold(hold) if hold.dialect == Dialect::M0 && is_too_large(&hold) => {
+            Instruction::Void(holds::Fault::Many)
+        }
+        instruction => instruction,
+    };
+    let is_readable = can_decode(&instruction, &head.headers);
+    if !is_readable && asked.is_repeatable && request_identity(&mut asked.headers) {
+        return Ok(None);
     }
     let (hold, body) = match instruction {
-        Instruction::Pass => return Ok(asked.pass(head, body)),
+        Instruction::Pass => return Ok(Some(asked.pass(head, body))),
         Instruction::Void(fault) => {
-            let (back_end, path) = (&*forwarded.back_end, asked.uri.path());
             warn!(back_end, path, %fault, "hold instruction ignored; forwarding the response");
-            return Ok(asked.pass(head, body));
+            return Ok(Some(asked.pass(head, body)));
         }
         Instruction::InBody if asked.method == Method::HEAD => {
             // Its head is that of the instruction.
             head.headers.remove(CONTENT_TYPE);
             head.headers.remove(CONTENT_LENGTH);
-            return Ok(reply(head, answer::nothing()));
+            return Ok(Some(reply(head, answer::nothing())));
         }
         Instruction::InBody => {
-            let json = collect(body).await?;
+            let json = encoding::decode(&head.headers, collect(body).await?)?;
             let (hold, carried) = Hold::from_body(&json).map_err(refused)?;
             head.status = carried.status.code;
             present::reason(&mut head, carried.status.reason.as_deref());
@@ -121,12 +145,31 @@ async fn pass_on(
             head.headers.remove(CONTENT_LENGTH);
             match hold {
                 Some(hold) => (hold, stream::Words::Whole(carried.body)),
-                None => return Ok(reply(head, answer::whole(carried.body))),
+                None => return Ok(Some(reply(head, answer::whole(carried.body)))),
             }
         }
         Instruction::Hold(hold) => (*hold, stream::Words::Coming(body)),
     };
-    keep(state, &asked, head, body, hold).await
+    if is_too_large(&hold) {
+        return Err(refused(holds::Fault::Many));
+    }
+    keep(state, asked, head, body, hold, hinted).await
+}
+
+/// False if `instruction` requires reading a body whose encoding is not supported.
+fn can_decode(instruction: &Instruction, headers: &HeaderMap) -> bool {
+    let reads_body = match instruction {
+        Instruction::Hold(hold) => hold.mode == Mode::Stream || hold.next.is_some(),
+        Instruction::InBody => true,
+        Instruction::Pass | Instruction::Void(_) => false,
+    };
+    !reads_body || encoding::is_supported(headers)
+}
+
+/// Makes a request ask for an uncompressed response. Returns false if it already did.
+fn request_identity(headers: &mut HeaderMap) -> bool {
+    let previous = headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+    previous.is_none_or(|value| value != "identity")
 }
 
 /// Holds what `hold` says, or answers where nothing is to be held.
@@ -136,19 +179,21 @@ async fn keep(
     mut head: Parts,
     body: stream::Words,
     hold: Hold,
-) -> Result<Answer, Fault> {
+    hinted: &mut Option<Hinted>,
+) -> Result<Option<Answer>, Fault> {
     present::dress(&mut head, &hold);
     let is_stream = matches!(hold.mode, Mode::Link | Mode::Stream);
     if asked.method == Method::HEAD || is_stream && !present::has_body(head.status) {
-        return Ok(reply(head, answer::nothing()));
+        return Ok(Some(reply(head, answer::nothing())));
     }
-    match hold.mode {
+    let answer = match hold.mode {
         Mode::Link if hold.next.is_none() => Ok(reply(head, body.into_body())),
-        Mode::Response => response::hold(state, asked, head, body, hold).await,
+        Mode::Response => return response::hold(state, asked, head, body, hold, hinted).await,
         Mode::Stream if hold.is_plain() => stream::hold(state, asked, head, body, hold).await,
         Mode::Link | Mode::Stream => session::hold(state, asked, head, body, hold).await,
         Mode::Socket => socket::hold(state, asked, &head.headers, hold),
-    }
+    };
+    answer.map(Some)
 }
 
 /// Joins the client's connection with that of a back end which switched protocols.

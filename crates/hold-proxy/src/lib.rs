@@ -7,6 +7,7 @@
 //! ends send their items to `publish`.
 
 mod config;
+mod encoding;
 mod format;
 mod front;
 mod link;

@@ -10,9 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use bytes::Bytes;
 use holds::{Hold, Instruction, Mode, Question};
 use http_body_util::Full;
-use hyper::header::{
-    ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, HOST, HeaderMap, HeaderName, HeaderValue,
-};
+use hyper::header::{ACCEPT, ACCEPT_ENCODING, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
 use tidings_http::Context;
 use tidings_http::limits::LINKS_MAX;
@@ -20,11 +18,24 @@ use tokio::sync::{Semaphore, watch};
 use tracing::{debug, warn};
 
 use crate::config::Front;
-use crate::trust;
 use crate::upstream::{Asked, collect};
+use crate::{encoding, trust};
 
 const GRIP_LAST: HeaderName = HeaderName::from_static("grip-last");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+
+/// The headers in which an outer proxy describes the URL that the client requested.
+const FORWARDED_URL: [&str; 6] = [
+    "x-forwarded-host",
+    "x-forwarded-port",
+    "x-forwarded-prefix",
+    "x-forwarded-proto",
+    "x-forwarded-scheme",
+    "x-forwarded-ssl",
+];
+
+/// The headers of the first request that link requests repeat.
+type Headers = Box<[(HeaderName, HeaderValue)]>;
 
 /// What a link was answered with.
 #[derive(Clone, Debug)]
@@ -42,22 +53,20 @@ pub(super) type Answer = watch::Receiver<Option<Reply>>;
 #[derive(Clone, Debug)]
 pub(super) struct Origin {
     uri: Uri,
-    host: Option<HeaderValue>,
-    accept: Option<HeaderValue>,
-    is_tls: bool,
+    headers: Headers,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Key {
     uri: Uri,
-    host: Option<HeaderValue>,
-    accept: Option<HeaderValue>,
+    headers: Headers,
     question: Question,
 }
 
 /// The questions that are on their way.
 #[derive(Debug)]
 pub(crate) struct Links {
+    channels_per_hold: usize,
     context: Arc<Context>,
     front: Front,
     open: Mutex<HashMap<Key, Answer>>,
@@ -65,8 +74,9 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    pub(crate) fn new(context: Arc<Context>, front: Front) -> Self {
+    pub(crate) fn new(context: Arc<Context>, front: Front, channels_per_hold: usize) -> Self {
         Self {
+            channels_per_hold,
             context,
             front,
             open: Mutex::default(),
@@ -76,14 +86,24 @@ impl Links {
 }
 
 impl Origin {
-    pub(super) fn new(asked: &Asked) -> Self {
+    pub(super) fn new(links: &Links, asked: &Asked) -> Self {
         let authority = asked.uri.authority();
         let authority = authority.and_then(|it| HeaderValue::from_str(it.as_str()).ok());
+        let scheme = if asked.client.is_tls { "https" } else { "http" };
+        let mut headers = HeaderMap::new();
+        headers.extend(authority.map(|host| (HOST, host)));
+        headers.insert(FORWARDED_PROTO, HeaderValue::from_static(scheme));
+        let trusted = FORWARDED_URL.map(HeaderName::from_static).into_iter();
+        let trusted = trusted.filter(|_| links.front.proxy.trusts_forwarded());
+        for name in [HOST, ACCEPT].into_iter().chain(trusted) {
+            if let Some(value) = asked.headers.get(&name) {
+                headers.insert(name, value.clone());
+            }
+        }
+        let headers = headers.iter();
         Self {
             uri: asked.uri.clone(),
-            host: asked.headers.get(HOST).cloned().or(authority),
-            accept: asked.headers.get(ACCEPT).cloned(),
-            is_tls: asked.client.is_tls,
+            headers: headers.map(|it| (it.0.clone(), it.1.clone())).collect(),
         }
     }
 
@@ -97,8 +117,7 @@ impl Origin {
         };
         let key = Key {
             uri,
-            host: self.host.clone(),
-            accept: self.accept.clone(),
+            headers: self.headers.clone(),
             question,
         };
         let mut open = links.open.lock().unwrap_or_else(PoisonError::into_inner);
@@ -109,10 +128,10 @@ impl Origin {
         let (tell, answer) = watch::channel(None);
         open.insert(key.clone(), answer.clone());
         drop(open);
-        let (links, is_tls) = (links.clone(), self.is_tls);
+        let links = links.clone();
         tokio::spawn(async move {
             let reply = tokio::select! {
-                reply = fetch(&links, &key, is_tls) => reply,
+                reply = fetch(&links, &key) => reply,
                 () = links.context.stopping.cancelled() => Reply::Failed,
             };
             links.context.metrics.linked(match reply {
@@ -132,8 +151,7 @@ impl Origin {
         let Some(uri) = resolve(&self.uri, link) else {
             return;
         };
-        let mut headers = HeaderMap::new();
-        sign(links, self.host.clone(), self.is_tls, &mut headers);
+        let headers = signed(links, &self.headers);
         let links = links.clone();
         tokio::spawn(async move {
             let Ok(_turn) = links.turns.acquire().await else {
@@ -151,11 +169,10 @@ impl Origin {
     }
 }
 
-fn sign(links: &Links, host: Option<HeaderValue>, is_tls: bool, headers: &mut HeaderMap) {
-    trust::vouch(&links.front, headers, links.context.now());
-    headers.extend(host.map(|host| (HOST, host)));
-    let protocol = if is_tls { "https" } else { "http" };
-    headers.insert(FORWARDED_PROTO, HeaderValue::from_static(protocol));
+fn signed(links: &Links, headers: &Headers) -> HeaderMap {
+    let mut headers = headers.iter().cloned().collect();
+    trust::vouch(&links.front, &mut headers, links.context.now());
+    headers
 }
 
 fn request(method: Method, uri: &Uri, headers: HeaderMap) -> Request<Full<Bytes>> {
@@ -166,13 +183,11 @@ fn request(method: Method, uri: &Uri, headers: HeaderMap) -> Request<Full<Bytes>
     request
 }
 
-async fn fetch(links: &Links, key: &Key, is_tls: bool) -> Reply {
+async fn fetch(links: &Links, key: &Key) -> Reply {
     let Ok(_turn) = links.turns.acquire().await else {
         return Reply::Failed;
     };
-    let mut headers = HeaderMap::new();
-    headers.extend(key.accept.clone().map(|accept| (ACCEPT, accept)));
-    sign(links, key.host.clone(), is_tls, &mut headers);
+    let mut headers = signed(links, &key.headers);
     headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     for (channel, id) in &key.question.last_ids {
         // A field each: libraries split at every comma and keep the space behind it.
@@ -206,12 +221,12 @@ async fn fetch(links: &Links, key: &Key, is_tls: bool) -> Reply {
         // The back end doesn't let the stream go on.
         return Reply::More(None, Bytes::new());
     }
-    let encoding = head.headers.get(CONTENT_ENCODING);
-    if !head.status.is_success() || encoding.is_some_and(|it| it != "identity") {
-        return refused("expected an uncompressed 2xx response".to_owned());
+    if !head.status.is_success() {
+        return refused("expected a 2xx response".to_owned());
     }
     let instruction = Instruction::take(head.status, &mut head.headers);
-    let words = match collect(body).await {
+    let body = collect(body).await;
+    let words = match body.and_then(|body| encoding::decode(&head.headers, body)) {
         Ok(words) => words,
         Err(fault) => return refused(fault.text()),
     };
@@ -227,6 +242,9 @@ async fn fetch(links: &Links, key: &Key, is_tls: bool) -> Reply {
     match &hold {
         Some(hold) if !matches!(hold.mode, Mode::Link | Mode::Stream) => {
             refused("the hold mode must be `stream`".to_owned())
+        }
+        Some(hold) if hold.channels.len() > links.channels_per_hold => {
+            refused(holds::Fault::Many.to_string())
         }
         _ => Reply::More(hold, words),
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holds::Hold;
 use hyper::ext::ReasonPhrase;
-use hyper::header::{CONTENT_LENGTH, HeaderMap, HeaderName, TRANSFER_ENCODING};
+use hyper::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderName, TRANSFER_ENCODING};
 use hyper::http::response;
 use hyper::{Response, StatusCode};
 use tidings_http::answer::{self, Body};
@@ -21,7 +21,9 @@ pub(super) fn dress(head: &mut response::Parts, hold: &Hold) {
 
 /// Leaves only the fields that may be seen.
 pub(super) fn expose(exposed: &[HeaderName], headers: &mut HeaderMap) {
-    let hidden = headers.keys().filter(|name| !exposed.contains(name));
+    // The body is unreadable without its encoding.
+    let is_hidden = |name: &&HeaderName| !exposed.contains(name) && **name != CONTENT_ENCODING;
+    let hidden = headers.keys().filter(is_hidden);
     let hidden: Vec<_> = hidden.cloned().collect();
     for name in hidden {
         headers.remove(name);

@@ -96,7 +96,7 @@ pub async fn serve(
         .is_some_and(|accept| accept.as_bytes().starts_with(b"application/json"));
     let answered = take(&publisher, peer.addr.ip(), request).await;
     let (status, text) = match &answered {
-        Ok(_) => (StatusCode::OK, "Published\n".to_owned()),
+        Ok((message, _)) => (StatusCode::OK, format!("{message}\n")),
         Err(fault) => (fault.code.status(), format!("{}\n", fault.text())),
     };
     publisher
@@ -104,40 +104,55 @@ pub async fn serve(
         .metrics
         .answered("publish", status.as_u16());
     match answered {
-        Ok(outcomes) if wants_json => {
+        Ok((message, outcomes)) if wants_json => {
             let items: Vec<_> = outcomes.iter().map(HoldPublished::from).collect();
-            answer::json(status, &json!({ "message": "Published", "items": items }))
+            answer::json(status, &json!({ "message": message, "items": items }))
         }
         Err(fault) if wants_json || fault.code == Code::MethodNotAllowed => answer::refusal(&fault),
         _ => answer::typed(status, HeaderValue::from_static("text/plain"), text),
     }
 }
 
+/// Handles a request, and returns the message that Pushpin responds with.
 async fn take(
     Publisher { context, hub }: &Publisher,
     peer: IpAddr,
     request: Request<Incoming>,
-) -> Result<Vec<Outcome>, Fault> {
+) -> Result<(&'static str, Vec<Outcome>), Fault> {
     let hub = hub.as_ref().ok_or(Code::NotFound)?;
     let (head, body) = request.into_parts();
     guard(peer, &head, &context.origins)?;
-    if !matches!(head.uri.path().trim_end_matches('/'), "" | "/publish") {
+    let path = head.uri.path().trim_end_matches('/');
+    if !matches!(path, "" | "/publish" | "/recover") {
         return Err(Code::NotFound.into());
     }
     if head.method != Method::POST {
         let post = HeaderValue::from_static("POST");
         return Err(Fault::new(Code::MethodNotAllowed).header(ALLOW, post));
     }
+    if path == "/recover" {
+        let recovering = |hub: &Hub, now| hub.lose_all(now).map(|()| Vec::new());
+        return Ok(("Updated", publish_by(context, hub, recovering).await?));
+    }
     let items = parse_items(&read(context, body).await?)
         .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
-    publish_by(context, hub, move |hub, now| hub.publish(items, now)).await
+    let publishing = move |hub: &Hub, now| hub.publish(items, now);
+    Ok(("Published", publish_by(context, hub, publishing).await?))
 }
 
 /// Refuses pages. On this machine the name that they were reached by tells, too; to others this one
 /// may have any name.
 fn guard(peer: IpAddr, head: &Parts, origins: &Origins) -> Result<(), Fault> {
     if peer.to_canonical().is_loopback() {
-        return origin::guard_dev(origin::host(head)?.as_ref(), &head.headers, origins);
+        let host = origin::host(head)?;
+        // A name without a dot, such as a container's, is not in the public DNS, so no site can
+        // rebind it.
+        let is_alias = host.as_ref().is_some_and(|host| {
+            !origin::is_of_this_machine(host) && !host.host().contains(['.', ':'])
+        });
+        if !is_alias {
+            return origin::guard_dev(host.as_ref(), &head.headers, origins);
+        }
     }
     match origin::is_foreign(None, &head.headers, origins) {
         true => Err(Code::ForeignOrigin.into()),
@@ -198,17 +213,23 @@ mod tests {
     // T17
     #[test]
     fn a_back_end_elsewhere_may_know_the_door_by_any_name_and_a_page_by_none() {
-        let asks = |peer: [u8; 4], origin: Option<&str>| {
-            let mut request = Request::post("/publish/").header("Host", "tidings:5561");
+        let asks = |peer: [u8; 4], host: &str, origin: Option<&str>| {
+            let mut request = Request::post("/publish/").header("Host", host);
             if let Some(origin) = origin {
                 request = request.header("Origin", origin);
             }
             let (head, ()) = request.body(()).unwrap().into_parts();
             guard(peer.into(), &head, &Origins::default()).map_err(|fault| fault.code)
         };
-        assert_eq!(asks([172, 18, 0, 3], None), Ok(()));
-        let own = Some("http://tidings:5561");
-        assert_eq!(asks([172, 18, 0, 3], own), Err(Code::ForeignOrigin));
-        assert_eq!(asks([127, 0, 0, 1], None), Err(Code::ForeignHost));
+        let (remote, local) = ([172, 18, 0, 3], [127, 0, 0, 1]);
+        for peer in [remote, local] {
+            assert_eq!(asks(peer, "tidings:5561", None), Ok(()));
+            let own = Some("http://tidings:5561");
+            assert_eq!(asks(peer, "tidings:5561", own), Err(Code::ForeignOrigin));
+        }
+        assert_eq!(asks(remote, "tidings.example", None), Ok(()));
+        for host in ["tidings.example", "tidings.", "[2001:db8::1]"] {
+            assert_eq!(asks(local, host, None), Err(Code::ForeignHost));
+        }
     }
 }

@@ -5,37 +5,48 @@
 //! between two requests. `Tidings-Gap` says why something may be missing all the same.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use fanout::Lifetime;
 use feed::Outlet;
-use holds::{Answered, Dialect, Hold, Instruction, Reply, Terms, Waiting};
+use holds::{Answered, Dialect, Hold, Instruction, Reply, ResponseBody, Terms, Waiting};
 use hyper::header::{
     CONTENT_ENCODING, CONTENT_LENGTH, ETAG, HeaderMap, HeaderName, HeaderValue, LAST_MODIFIED,
 };
 use hyper::http::response;
 use hyper::{Response, StatusCode};
-use source::Fault;
+use source::{Fault, Since};
 use tidings_http::answer::{self, Answer};
 use tokio::time::{sleep, sleep_until};
-use wire::GapReason;
+use wire::{Cursor, GapReason, Seq};
 
-use crate::present;
 use crate::state::{HoldProxy, due};
 use crate::stream::{Words, is_sse, presented};
 use crate::upstream::Asked;
+use crate::{encoding, present};
 
 const CURSOR: HeaderName = HeaderName::from_static("tidings-cursor");
 const GAP: HeaderName = HeaderName::from_static("tidings-gap");
 
-/// Holds a request until it is answered. Dropping the future ends the hold.
+/// Where a long poll continues if the back end holds it again after a hint.
+pub(super) struct Hinted {
+    cursor: Cursor,
+    /// The head of the hub before the request is repeated.
+    head: Seq,
+    until: Duration,
+}
+
+/// Holds a request until it is answered. After a hint, it sets `hinted` and returns `None`: the
+/// caller must repeat the request. Dropping the future ends the hold.
 pub(super) async fn hold(
     state: &Arc<HoldProxy>,
     asked: &Asked,
     head: response::Parts,
     words: Words,
     hold: Hold,
-) -> Result<Answer, Fault> {
+    hinted: &mut Option<Hinted>,
+) -> Result<Option<Answer>, Fault> {
     let mut admitted = state.context.admit_stream()?;
     let own = words.collect().await?;
     let hub = state.hub()?;
@@ -46,12 +57,30 @@ pub(super) async fn hold(
         keep_alive: None,
         session: hold.session.clone(),
     };
-    let since = presented(asked, Dialect::Grip);
+    let since = match hinted {
+        Some(hinted) => Since::After(hinted.cursor.clone()),
+        None => presented(asked, Dialect::Grip),
+    };
     let exposed = hold.exposed.clone();
     let now = state.context.started.elapsed();
     let mut waiting = Waiting::begin(&hub, hold, terms, &(&since).into(), &outlet, now);
+    if let Some(hinted) = hinted {
+        waiting.continue_after_hint(hinted.head, hinted.until);
+    }
     admitted.begin();
     let answered = wait(state, &mut waiting, &outlet).await;
+    if let Some(Answered { reply, cursor }) = &answered
+        && matches!(reply, Reply::Response(response) if response.is_hint())
+        && asked.is_repeatable
+        && waiting.gap().is_none()
+    {
+        *hinted = Some(Hinted {
+            cursor: cursor.clone(),
+            head: hub.head().seq,
+            until: waiting.until(),
+        });
+        return Ok(None);
+    }
     let cursor = answered.as_ref().map(|answered| answered.cursor.event_id());
     let (mut reply, gap) = reply(head, own, answered);
     let headers = reply.headers_mut();
@@ -64,7 +93,7 @@ pub(super) async fn hold(
     if let Some(gap) = gap.or_else(|| waiting.gap()) {
         headers.insert(GAP, HeaderValue::from_static(gap.as_str()));
     }
-    Ok(reply.into())
+    Ok(Some(reply.into()))
 }
 
 /// The answer, or nothing if a drain ends the wait.
@@ -102,7 +131,9 @@ fn reply(
     let (head, body, missed) = match reply {
         Reply::Own { missed } => (head, own, missed),
         Reply::Events(events) => (other(head, StatusCode::OK), events, None),
-        Reply::Response(response) => match response.body_over(&own) {
+        // The client has to repeat the request itself.
+        Reply::Response(response) if response.is_hint() => (head, own, None),
+        Reply::Response(response) => match published_body(&response, &head.headers, &own) {
             Some(body) => {
                 let status = StatusCode::from_u16(response.code).unwrap_or(StatusCode::OK);
                 let mut head = other(head, status);
@@ -115,6 +146,14 @@ fn reply(
         },
     };
     (present::whole(head, body), missed)
+}
+
+/// The body of a published response. A patch applies to `own`, the back end's body.
+fn published_body(response: &holds::Response, headers: &HeaderMap, own: &Bytes) -> Option<Bytes> {
+    match &response.body {
+        ResponseBody::Bytes(body) => Some(body.clone()),
+        ResponseBody::Patch(_) => response.body_over(&encoding::decode(headers, own.clone()).ok()?),
+    }
 }
 
 /// The head of the request's own answer for another one: what it says of its body is void.

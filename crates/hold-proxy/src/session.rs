@@ -101,7 +101,7 @@ pub(super) async fn hold(
         session.report_malformed_position();
     }
     admitted.begin();
-    let (origin, own) = (Origin::new(asked), state.clone());
+    let (origin, own) = (Origin::new(&state.links, asked), state.clone());
     let run = move |out, begun| {
         let holding = Holding {
             state: own.clone(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fanout::{Fanout, FrameKind};
 use feed::Outlet;
+use holds::limits::HOLD_CHANNELS_DEFAULT;
 use holds::{Hub, Tally};
 use source::{Code, Fault};
 use tidings_http::Context;
@@ -16,6 +17,7 @@ use crate::link::Links;
 /// The proxy listener.
 #[derive(Debug)]
 pub struct HoldProxy {
+    pub(crate) channels_per_hold: usize,
     pub(crate) context: Arc<Context>,
     pub(crate) fanout: Arc<Fanout>,
     pub(crate) front: Front,
@@ -26,8 +28,13 @@ pub struct HoldProxy {
 impl HoldProxy {
     /// Without `hub`, requests are forwarded but cannot be held on hold channels.
     pub fn new(front: Front, hub: Option<Hub>, context: Arc<Context>, fanout: Arc<Fanout>) -> Self {
+        let channels_per_hold = hub
+            .as_ref()
+            .map_or(HOLD_CHANNELS_DEFAULT, Hub::channels_per_hold);
+        let links = Links::new(context.clone(), front.clone(), channels_per_hold);
         Self {
-            links: Arc::new(Links::new(context.clone(), front.clone())),
+            channels_per_hold,
+            links: Arc::new(links),
             context,
             fanout,
             front,

@@ -22,6 +22,7 @@ use tidings_http::answer::{self, Answer, Body};
 use tidings_http::query::{Query, SINCE};
 use wire::Scope;
 
+use crate::encoding;
 use crate::format::HeldFormat;
 use crate::state::HoldProxy;
 use crate::upstream::{Asked, Coming, ForClient, collect};
@@ -84,12 +85,7 @@ pub(super) async fn begun(
     words: Words,
     dialect: Dialect,
 ) -> Result<(Bytes, bool), Fault> {
-    let encoding = headers.get(CONTENT_ENCODING);
-    if encoding.is_some_and(|encoding| encoding != "identity") {
-        let detail = "the hold response is compressed; send it without Content-Encoding";
-        return Err(Fault::detailed(Code::BadInstruction, detail));
-    }
-    let words = words.collect().await?;
+    let words = encoding::decode(headers, words.collect().await?)?;
     let is_sse = set_fields(headers, dialect);
     let words = match dialect {
         Dialect::Grip => words,
@@ -111,10 +107,10 @@ fn set_fields(headers: &mut HeaderMap, dialect: Dialect) -> bool {
     if is_sse {
         let uncached = HeaderValue::from_static("no-cache, no-transform");
         headers.entry(CACHE_CONTROL).or_insert(uncached);
-        headers
-            .entry(UNBUFFERED)
-            .or_insert(HeaderValue::from_static("no"));
     }
+    headers
+        .entry(UNBUFFERED)
+        .or_insert(HeaderValue::from_static("no"));
     is_sse
 }
 

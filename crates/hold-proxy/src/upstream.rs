@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use holds::Instruction;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, Empty};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 use hyper::header::{CONTENT_LENGTH, HeaderMap};
 use hyper::http::response::Parts;
@@ -35,6 +35,9 @@ pub(super) struct Asked {
     pub(super) can_be_held: bool,
     /// By which the client is told hints and trailers; only over HTTP/1.1.
     pub(super) aside: Option<Aside>,
+    /// It is a GET without a body, so it can be sent to the back end again.
+    pub(super) is_repeatable: bool,
+    version: Version,
 }
 
 impl Asked {
@@ -53,7 +56,18 @@ impl Asked {
             },
             can_be_held: peer.is_plain && is_http11 && is_whole,
             aside: is_http11.then(|| link.aside.clone()),
+            is_repeatable: is_whole,
+            version: request.version(),
         }
+    }
+
+    /// A copy of the request, without a body.
+    pub(super) fn repeat(&self) -> Request<Empty<Bytes>> {
+        let mut request = Request::new(Empty::new());
+        *request.uri_mut() = self.uri.clone();
+        *request.version_mut() = self.version;
+        *request.headers_mut() = self.headers.clone();
+        request
     }
 
     /// An answer that goes to the client as it comes.

@@ -10,6 +10,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use crate::channel::Channel;
 use crate::counters::Stats;
 use crate::frame::{Content, Frame, Placed};
 use crate::item::Item;
-use crate::limits::Limits;
+use crate::limits::{HOLD_CHANNELS_DEFAULT, Limits};
 use crate::order::{Order, Verdict};
 use crate::store::Store;
 use crate::watch::Watch;
@@ -103,6 +104,7 @@ pub struct Hub {
 }
 
 struct Shared {
+    channels_per_hold: AtomicUsize,
     epoch: Epoch,
     feed: Feed<Placed>,
     limits: Limits,
@@ -193,6 +195,7 @@ impl Hub {
         };
         Self {
             shared: Arc::new(Shared {
+                channels_per_hold: HOLD_CHANNELS_DEFAULT.into(),
                 feed: Feed::new(epoch.clone(), last, limits.ring_len),
                 epoch,
                 limits,

@@ -133,7 +133,8 @@ pub enum Fault {
     Field(&'static str),
     /// More than may be.
     #[error(
-        "hold exceeds {HOLD_CHANNELS_MAX} channels or {CHANNEL_FILTERS_MAX} filters per channel"
+        "hold has more channels than `holds.channels_per_hold`, or more than \
+         {CHANNEL_FILTERS_MAX} filters on a channel"
     )]
     Many,
     /// Documents and channels on one stream.
@@ -251,7 +252,7 @@ impl Hold {
     /// Adds a channel; one that is named twice is one.
     fn join(&mut self, joining: Joining) {
         let is_same = |own: &Joining| own.channel == joining.channel;
-        if !self.channels.iter().any(is_same) {
+        if self.channels.len() <= HOLD_CHANNELS_MAX && !self.channels.iter().any(is_same) {
             self.channels.push(joining);
         }
     }

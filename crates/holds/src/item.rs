@@ -96,6 +96,16 @@ pub struct Response {
     pub body: ResponseBody,
 }
 
+impl Response {
+    /// The `code` of a hint. No HTTP status has it.
+    const HINT: u16 = 0;
+
+    /// True for GRIP's `hint` action: the back end has the response, and must be asked again.
+    pub const fn is_hint(&self) -> bool {
+        self.code == Self::HINT
+    }
+}
+
 /// The body of an answer to requests that wait.
 #[derive(Clone, Debug)]
 pub enum ResponseBody {

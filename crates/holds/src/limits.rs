@@ -5,8 +5,12 @@ use std::time::Duration;
 /// Bytes of a channel's name.
 pub const CHANNEL_LEN_MAX: usize = wire::limits::HOLD_NAME_LEN_MAX;
 
-/// Channels of one hold; GRIP proxies agree on it.
-pub const HOLD_CHANNELS_MAX: usize = 20;
+/// The highest value of `holds.channels_per_hold`. A session searches its channels linearly.
+pub const HOLD_CHANNELS_MAX: usize = 1024;
+
+/// The default of `holds.channels_per_hold`. A link request has one header per channel, and common
+/// servers accept 100 headers.
+pub const HOLD_CHANNELS_DEFAULT: usize = 64;
 
 /// Filters of one channel of a hold.
 pub const CHANNEL_FILTERS_MAX: usize = 5;

@@ -297,6 +297,13 @@ impl Session {
                         self.hub.learn(channel, id, &standing);
                         Some(standing)
                     }
+                    // Nothing contradicts the back end. The next item must still follow `id`.
+                    None if hold.next.is_none()
+                        && self.hub.can_replay()
+                        && !self.hub.knows_ids(channel) =>
+                    {
+                        since.cloned()
+                    }
                     None => {
                         is_unknown = true;
                         None

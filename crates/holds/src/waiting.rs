@@ -32,6 +32,8 @@ pub struct Waiting {
     terms: Terms,
     /// The head of the hub when the hold was granted.
     granted: Seq,
+    /// The back end's response already reflects the hints up to here.
+    hints_done: Seq,
     until: Duration,
     missed: Option<GapReason>,
 }
@@ -95,9 +97,17 @@ impl Waiting {
             joinings: Joinings(hold.channels),
             terms,
             granted: following.cursor.seq,
+            hints_done: Seq::ZERO,
             until: now + missed.map_or(hold.timeout, |_| MISSED_PAUSE),
             missed,
         }
+    }
+
+    /// Continues a long poll whose request was repeated after a hint, when the hub was at `head`.
+    /// It ignores the hints up to there, and keeps its first deadline, `until`.
+    pub fn continue_after_hint(&mut self, head: Seq, until: Duration) {
+        self.hints_done = head;
+        self.until = self.until.min(until);
     }
 
     /// The answer, if there is one at `now`. It is final.
@@ -171,6 +181,10 @@ impl Waiting {
                 Variant::Event(said) => {
                     reply = self.terms.event(frame, said).map(Reply::Events);
                 }
+                // An event in the same item makes the hint redundant.
+                Variant::Response(response)
+                    if response.is_hint()
+                        && (reply.is_some() || frame.cursor().seq <= self.hints_done) => {}
                 Variant::Response(response) => {
                     return Some(Reply::Response(Box::new(response.clone())));
                 }

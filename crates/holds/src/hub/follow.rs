@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use feed::{Merged, Outlet};
 use wire::{Cursor, GapReason, Seq};
@@ -12,6 +13,19 @@ use crate::frame::Frame;
 use crate::watch::Watch;
 
 impl Hub {
+    /// Sets how many channels a back end may name for one hold, up to
+    /// [`HOLD_CHANNELS_MAX`](crate::limits::HOLD_CHANNELS_MAX).
+    pub fn set_channels_per_hold(&self, count: usize) {
+        self.shared
+            .channels_per_hold
+            .store(count, Ordering::Relaxed);
+    }
+
+    /// How many channels a back end may name for one hold.
+    pub fn channels_per_hold(&self) -> usize {
+        self.shared.channels_per_hold.load(Ordering::Relaxed)
+    }
+
     /// Follows `channels`, which are at least one, from where `since` says as far as that can be
     /// had: all that was missed, or a gap.
     pub fn follow(

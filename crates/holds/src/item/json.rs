@@ -122,6 +122,8 @@ struct StreamJson {
 #[serde(rename_all = "kebab-case")]
 struct ResponseJson {
     #[serde(skip_serializing_if = "Option::is_none")]
+    action: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
@@ -340,10 +342,15 @@ impl StreamJson {
 
 impl ResponseJson {
     fn read(self) -> Result<Response, &'static str> {
-        let code = self.code.unwrap_or(200);
-        if !(200..=599).contains(&code) {
-            return Err("http-response `code` must be between 200 and 599");
-        }
+        let code = match (self.action.as_deref(), self.code.unwrap_or(200)) {
+            (None | Some("send"), code @ 200..=599) => code,
+            (None | Some("send"), _) => {
+                return Err("http-response `code` must be between 200 and 599");
+            }
+            // Pushpin accepts the other formats' actions here. They carry no response either.
+            (Some("hint" | "close" | "refresh"), _) => Response::HINT,
+            (Some(_), _) => return Err("http-response `action` must be `send` or `hint`"),
+        };
         let headers = self.headers.map_or(Some(vec![]), HeadersJson::into_pairs);
         let headers = headers.ok_or("http-response has more than 1024 headers")?;
         let legal = |(name, value): &(String, String)| {
@@ -379,6 +386,8 @@ impl SocketJson {
             Some("refresh") => return Ok(SocketAction::Refresh),
             Some(_) => return Err("ws-message `action` must be `send`, `close` or `refresh`"),
         }
+        let may_be_empty = matches!(self.kind.as_deref(), Some("ping" | "pong"));
+        let content = content.or_else(|| may_be_empty.then(Bytes::new));
         let content = content.ok_or("ws-message requires `content` or `content-bin`")?;
         let is_control = content.len() <= CONTROL_LEN_MAX;
         match self.kind.as_deref() {
@@ -454,7 +463,8 @@ impl From<&Response> for ResponseJson {
             ResponseBody::Patch(patch) => (None, None, Some(patch.clone())),
         };
         Self {
-            code: Some(response.code),
+            action: response.is_hint().then(|| "hint".to_owned()),
+            code: (!response.is_hint()).then_some(response.code),
             reason: response.reason.as_deref().map(str::to_owned),
             headers: Some(HeadersJson::Pairs(pairs.collect())),
             body,
@@ -565,11 +575,12 @@ mod tests {
             {"channel":"a","http-stream":{"action":"close"},
              "http-response":{"body-patch":[{"op":"remove","path":"/a"}]},
              "ws-message":{"action":"close","code":4000,"reason":"bye"}},
+            {"channel":"a","http-response":{"action":"hint"},"ws-message":{"type":"pong"}},
             {"channel":"a","http-stream":{"action":"hint"},"ws-message":{"type":"ping","content":""}},
             {"channel":"a","ws-message":{"action":"refresh"},"formats":{"end":{"user":"7"}}},
             {"channel":"a","ws-message":{"content-bin":"/w=="}}]}"#;
         let items = read(all).unwrap();
-        assert_eq!(items.len(), 5);
+        assert_eq!(items.len(), 6);
         for item in items {
             let again = Item::from_json(&item.to_json()).unwrap();
             assert_eq!(format!("{item:?}"), format!("{again:?}"));

@@ -119,8 +119,8 @@ impl Following {
         self.watch.as_ref().map(|(watch, _)| watch.position())
     }
 
-    pub(super) const fn len(&self) -> usize {
-        self.places.len()
+    pub(super) fn is_full(&self) -> bool {
+        self.places.len() >= self.hub.channels_per_hold()
     }
 
     pub(super) fn has(&self, channel: &Channel) -> bool {

@@ -11,10 +11,10 @@ use super::event::Event;
 use super::speech::Speech;
 use super::{Socket, Trouble};
 use crate::channel::Channel;
-use crate::instruction::FILTERS;
+use crate::instruction::{FILTERS, Fault};
 use crate::item::meta_bytes;
 use crate::keep_alive::KeepAlive;
-use crate::limits::{CHANNEL_FILTERS_MAX, HOLD_CHANNELS_MAX, META_BYTES_MAX};
+use crate::limits::{CHANNEL_FILTERS_MAX, META_BYTES_MAX};
 
 impl Socket {
     /// Does what a back end of WebSocket-over-HTTP says.
@@ -94,10 +94,8 @@ impl Socket {
                     return Err(refuse("unknown filter"));
                 }
                 let is_more = !self.following.has(&channel);
-                if filters.len() > CHANNEL_FILTERS_MAX
-                    || is_more && self.following.len() == HOLD_CHANNELS_MAX
-                {
-                    return Err(refuse("more than 20 channels or 5 filters per channel"));
+                if filters.len() > CHANNEL_FILTERS_MAX || is_more && self.following.is_full() {
+                    return Err(refuse(&Fault::Many.to_string()));
                 }
                 let missed = self.following.join(channel, filters);
                 self.miss(missed);

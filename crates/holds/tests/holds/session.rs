@@ -168,6 +168,7 @@ fn a_back_end_whose_last_item_is_not_known_here_is_believed_once_it_was_asked() 
 #[test]
 fn without_a_link_a_miss_is_a_gap_or_the_end() {
     let hub = hub();
+    publish(&hub, 8, "");
     let fields = [STREAM, ("Grip-Channel", "c; prev-id=5")];
     let mut events = begin(&hub, &fields, true);
     let (said, step) = say(&mut events, Duration::ZERO);
@@ -178,6 +179,20 @@ fn without_a_link_a_miss_is_a_gap_or_the_end() {
     let mut plain = begin(&hub, &[STREAM, ("Grip-Channel", "c; prev-id=5")], false);
     let end = (String::new(), Step::End(Ending::Lost));
     assert_eq!(say(&mut plain, Duration::ZERO), end);
+}
+
+#[test]
+fn a_prev_id_on_a_channel_without_ids_is_checked_against_the_next_item() {
+    for (next, expected) in [(6, "6 "), (7, "")] {
+        let hub = hub();
+        let mut session = begin(&hub, &[STREAM, ("Grip-Channel", "c; prev-id=5")], false);
+        let (_, step) = say(&mut session, Duration::ZERO);
+        assert!(matches!(step, Step::Wait { .. }), "{step:?}");
+        publish(&hub, next, "");
+        let (text, step) = say(&mut session, Duration::ZERO);
+        assert_eq!(text, expected);
+        assert_eq!(step == Step::End(Ending::Lost), expected.is_empty());
+    }
 }
 
 // H50, H54

@@ -1,6 +1,8 @@
 //! What is held for back ends, within the server: where it lies, what runs beside it, and the
 //! proxy that stands in front of them.
 
+mod grip_key;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +31,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The held streams of this node, with what was published before. Blocks on the disk.
 pub(super) fn open(settings: &Settings) -> anyhow::Result<Hub> {
+    let hub = open_hub(settings)?;
+    hub.set_channels_per_hold(settings.holds.channels_per_hold);
+    Ok(hub)
+}
+
+fn open_hub(settings: &Settings) -> anyhow::Result<Hub> {
     let mut random = [0; 6];
     getrandom::fill(&mut random).context("generate random bytes")?;
     let epoch = Epoch::from_random(random);
@@ -80,7 +88,7 @@ pub(super) fn front(
     let metrics = registry.sub_registry_with_prefix("tidings_proxy");
     metrics.register_collector(Box::new(ProxyMetrics(proxy.clone())));
     let signer = own.grip_key.as_ref();
-    let signer = signer.map(|key| Signer::new(&own.grip_issuer, key.as_bytes()));
+    let signer = signer.map(|key| Signer::new(&own.grip_issuer, &grip_key::load(key.as_str())));
     Ok(Some(Front {
         addr: own.listen,
         certificate: own.tls.then(|| sources.certificate.clone()),

@@ -1,5 +1,7 @@
 //! What stands in front of back ends, and what is held for them.
 
+use holds::limits::HOLD_CHANNELS_MAX;
+
 use super::super::key::{Key, Kind, key};
 use super::limits::{DAY_MS, MANY};
 
@@ -47,7 +49,8 @@ pub(super) const KEYS: &[Key] = &[
         "grip_key",
         Kind::SharedKey(|s| &mut s.front.grip_key),
         "Key for signing the `Grip-Sig` header sent to backends. If unset, requests are not \
-         signed.",
+         signed. As in Pushpin, `base64:KEY` is decoded and `file:PATH` names a file of \
+         hexadecimal digits.",
     ),
     key(
         "proxy",
@@ -135,21 +138,30 @@ pub(super) const KEYS: &[Key] = &[
         Kind::SharedKey(|s| &mut s.holds.notify_url),
         "Postgres database whose notifications are published, such as \
          `postgres://app@127.0.0.1/app`. Example: `NOTIFY tidings, \
-         '{\"channel\":\"prices\",\"event\":\"tick\",\"data\":\"42\"}'`. As in libpq, `sslmode` is \
-         `prefer`, `require` or `disable`.",
+         '{\"channel\":\"prices\",\"event\":\"tick\",\"data\":\"42\"}'`. Takes the same \
+         libpq parameters as `database.url`.",
     ),
     key(
         "holds",
         "notify_root",
         Kind::Root(|s| &mut s.holds.notify_root),
         "Trust anchor for Postgres: the system's root CAs, or a PEM file with a CA or the server's \
-         certificate. Makes TLS mandatory. If unset, the certificate is not verified.",
+         certificate. Makes TLS mandatory, and overrides `sslrootcert` in `notify_url`.",
     ),
     key(
         "holds",
         "notify_channel",
         Kind::Text(|s| &mut s.holds.notify_channel),
-        "Postgres channel to `LISTEN` on.",
+        "Postgres channel to `LISTEN` on. Its lower-case form is included, because Postgres folds \
+         unquoted names.",
+    ),
+    key(
+        "holds",
+        "channels_per_hold",
+        Kind::Count(1, HOLD_CHANNELS_MAX as u64, |s| {
+            &mut s.holds.channels_per_hold
+        }),
+        "Maximum channels of one held stream, long poll or WebSocket.",
     ),
     key(
         "holds",

@@ -123,11 +123,8 @@ class Tidings(Front):
         flags = ["--dev", "--to", self.back_end.url, *self.flags]
         for flag, url in listens.items():
             flags += [flag, address(url)]
-        environment = os.environ | self.settings
-        environment |= {
-            "TIDINGS_HOLDS_PUBLISH_LISTEN": address(self.door),
-            "TIDINGS_PROXY_GRIP_KEY": KEY,
-        }
+        environment = os.environ | {"TIDINGS_PROXY_GRIP_KEY": KEY} | self.settings
+        environment["TIDINGS_HOLDS_PUBLISH_LISTEN"] = address(self.door)
         log = self.folder / "log"
         with log.open("w") as out:
             command = [os.environ["TIDINGS_BIN"], "proxy", *flags]

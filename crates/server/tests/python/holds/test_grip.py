@@ -36,6 +36,14 @@ def test_a_request_waits_until_something_is_published(grip):
         assert waiting.result().text == "yours\n"
 
 
+def test_a_hint_repeats_the_request_of_a_long_poll(grip):
+    hint = {"items": [{"channel": "hinted", "http-response": {"action": "hint"}}]}
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(grip.ask, "/poll-once/hinted")
+        wait_for(lambda: client.post(f"{grip.door}/publish/", json=hint) and waiting.done())
+        assert waiting.result().text == "repeated\n"
+
+
 # H16, H57
 @pytest.mark.parametrize(
     "fields",

@@ -2,6 +2,7 @@
 
 mod back_end;
 mod front;
+mod hints;
 mod responses;
 mod resume;
 mod sessions;

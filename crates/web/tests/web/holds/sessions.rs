@@ -207,6 +207,8 @@ async fn a_stream_of_text_carries_published_bytes_alone_and_ends_where_some_are_
     let said = stream.rest().await;
     let (_, body) = said.split_once("\r\n\r\n").unwrap();
     assert_eq!(body, "hi\n\0\u{1}\u{2}");
+    site.publish(r#"{"channel":"a","id":"9","http-stream":{"content":"9"}}"#)
+        .await;
     let lost = site.open_stream("/lost", &[]).await.rest().await;
     assert!(lost.ends_with("\r\n\r\nhi\n"), "{lost}");
 }

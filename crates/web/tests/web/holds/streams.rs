@@ -307,6 +307,15 @@ async fn an_event_source_survives_a_back_end_that_is_away() {
         (told.status, told.code()),
         (502, "back-end-unreachable".to_owned())
     );
+    for (origin, is_listed) in [
+        ("https://app.example", true),
+        ("https://other.example", false),
+    ] {
+        let response = world::ask(front, "GET", "/", &[events[0], ("Origin", origin)], b"").await;
+        let allowed = ["origin", "credentials"]
+            .map(|name| response.field(&format!("access-control-allow-{name}")));
+        assert_eq!(allowed, [origin, "true"].map(|it| is_listed.then_some(it)));
+    }
 }
 
 // H20, H21, H48, H62

@@ -42,6 +42,7 @@ from gripcontrol import (  # noqa: E402
 )
 
 closed = set()
+polled = set()
 
 
 class Readers(DefaultChannelManager):
@@ -93,6 +94,13 @@ def poll(request, channel):
     return HttpResponse("nothing\n", content_type="text/plain")
 
 
+def poll_once(request, channel):
+    if channel in polled:
+        return HttpResponse("repeated\n")
+    polled.add(channel)
+    return poll(request, channel)
+
+
 @websocket_only
 def echo(request, channel):
     socket = request.wscontext
@@ -125,6 +133,7 @@ urlpatterns = [
     path("instruct/<channel>", instruct),
     path("answer", answer),
     path("poll/<channel>", poll),
+    path("poll-once/<channel>", poll_once),
     path("echo/<channel>", echo),
     path("say/<channel>", say),
 ]
