@@ -11,7 +11,8 @@ use crate::address::ServerAddress;
 use crate::backoff::Backoff;
 use crate::cache::Cache;
 use crate::error::{Error, Refusal, RequestError};
-use crate::exchange::{DEADLINE, ExchangeError, exchange};
+use crate::exchange::{AnswerError, DEADLINE, ExchangeError, exchange};
+use crate::http::{HttpClient, HttpUrl};
 use crate::pool::{Key, Pool};
 use crate::trust::Trust;
 
@@ -36,6 +37,8 @@ pub struct Client {
 
 struct Shared {
     key: Key,
+    /// Replaces the QUIC connections.
+    http: Option<HttpClient>,
     token: Option<String>,
     pool: Pool,
     cache: Option<Cache>,
@@ -91,8 +94,13 @@ impl Builder {
 
     /// The client. Nothing is dialled before the first request.
     pub fn build(self) -> Client {
+        self.over_http(None)
+    }
+
+    pub(crate) fn over_http(self, http: impl Into<Option<HttpClient>>) -> Client {
         Client {
             shared: Arc::new(Shared {
+                http: http.into(),
                 key: Key {
                     server: self.server,
                     trust: self.trust,
@@ -143,6 +151,26 @@ impl Client {
         self.shared.pool.close().await;
     }
 
+    /// Asks the server for the URL of its HTTP listener. Returns `None` if HTTP is off or the server
+    /// does not say. The host is a loopback address if only that reaches the listener, and
+    /// otherwise an unspecified address. Cancel-safe.
+    pub async fn http_listener(&self) -> Result<Option<HttpUrl>, Error> {
+        let request = Request::new(Verb::Fetch, "/health").with("details", "true");
+        let response = self.ask(&request).await?;
+        match response.metadata.get("http") {
+            Some(url) => Ok(Some(
+                url.parse()
+                    .map_err(|_| self.lie(AnswerError::Key("http")))?,
+            )),
+            None if response.status == Status::RateLimited => Err(Refusal::of(&response).into()),
+            None => Ok(None),
+        }
+    }
+
+    pub(crate) fn http(&self) -> Option<&HttpClient> {
+        self.shared.http.as_ref()
+    }
+
     pub(crate) fn key(&self) -> &Key {
         &self.shared.key
     }
@@ -176,7 +204,7 @@ impl Client {
         let bytes = request.encode().map_err(RequestError::from)?;
         let mut tries = Tries::new();
         loop {
-            let answer = self.send(bytes.clone()).await;
+            let answer = self.send(request, bytes.clone()).await;
             match tries.after(&answer) {
                 Some(pause) => tokio::time::sleep(pause).await,
                 None => return answer.map_err(|error| self.failed(error)),
@@ -184,10 +212,17 @@ impl Client {
         }
     }
 
-    /// Sends a request once.
-    pub(crate) async fn send(&self, request: Bytes) -> Result<Response, ExchangeError> {
+    /// Sends a request once. `encoded` is its Mark encoding.
+    pub(crate) async fn send(
+        &self,
+        request: &Request,
+        encoded: Bytes,
+    ) -> Result<Response, ExchangeError> {
         let shared = &self.shared;
-        exchange(&shared.pool, &shared.key, request, shared.patience).await
+        match &shared.http {
+            Some(http) => Box::pin(http.exchange(request, shared.patience)).await,
+            None => exchange(&shared.pool, &shared.key, encoded, shared.patience).await,
+        }
     }
 
     /// Sends a request that may be repeated; an answer other than `ok` is an error.

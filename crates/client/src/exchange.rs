@@ -56,6 +56,12 @@ pub enum ExchangeError {
     /// The answer came and can't be used.
     #[error(transparent)]
     Answer(#[from] AnswerError),
+    /// No HTTP connection could be made; nothing was sent.
+    #[error("{0}")]
+    Connect(String),
+    /// An HTTP request got no complete response, or a proxy reported that it got none.
+    #[error("{0}")]
+    Http(String),
     /// No connection; nothing was sent.
     #[error(transparent)]
     Dial(#[from] DialError),
@@ -77,7 +83,7 @@ impl ExchangeError {
     /// True if the server can't have begun with the request.
     pub(crate) fn is_unbegun(&self) -> bool {
         match self {
-            Self::Dial(_) | Self::NoStream => true,
+            Self::Connect(_) | Self::Dial(_) | Self::NoStream => true,
             Self::Lost(ConnectionError::ApplicationClosed(close)) => {
                 close.error_code == VarInt::from_u32(wire::close::SETTLED)
             }
@@ -90,7 +96,8 @@ impl ExchangeError {
         match self {
             Self::Dial(error) => error.is_passing(),
             Self::Answer(error) => matches!(error, AnswerError::Empty),
-            Self::Lost(_) | Self::NoStream | Self::Reset(_) | Self::Timeout => true,
+            Self::Connect(_) => false,
+            Self::Http(_) | Self::Lost(_) | Self::NoStream | Self::Reset(_) | Self::Timeout => true,
         }
     }
 

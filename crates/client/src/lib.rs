@@ -4,7 +4,8 @@
 //! with its clones. Reads are tried again by themselves; a write whose answer was lost is looked
 //! for, and comes back as done, as a conflict, or as [`Error::UnknownOutcome`], never as the wrong
 //! one of the three. [`Client::watch`] follows changes through cuts and restarts.
-//! Live queries and the event log are in [`http`].
+//! Live queries and the event log are in [`http`]. Where UDP is blocked,
+//! [`HttpClient::documents`](http::HttpClient::documents) returns a `Client` that uses HTTP.
 //!
 //! ```no_run
 //! # async fn follow() -> Result<(), Box<dyn std::error::Error>> {

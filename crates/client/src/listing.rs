@@ -112,6 +112,9 @@ impl Client {
             request.metadata.set("details", "true");
         }
         let response = self.ask_for_ok(&request).await?;
+        if self.http().is_some() {
+            return self.decode_page(&response);
+        }
         let entries = String::from_utf8_lossy(&response.body)
             .lines()
             .filter_map(parse_entry)
@@ -150,6 +153,9 @@ impl Client {
             request.metadata.set("cursor", cursor);
         }
         let response = self.ask_for_ok(&request).await?;
+        if self.http().is_some() {
+            return self.decode_history(&response);
+        }
         let versions = String::from_utf8_lossy(&response.body)
             .lines()
             .filter_map(parse_version)
@@ -179,6 +185,9 @@ impl Client {
             request.metadata.set("limit", limit.to_string());
         }
         let response = self.ask_for_ok(&request).await?;
+        if self.http().is_some() {
+            return self.decode_matches(&response);
+        }
         let text = String::from_utf8_lossy(&response.body);
         Ok(text.lines().filter_map(parse_match).collect())
     }

@@ -210,8 +210,9 @@ impl Attempt<'_> {
     async fn run(&mut self) -> Result<Written, Error> {
         let mut tries = Tries::new();
         loop {
-            let request = self.request().encode().map_err(RequestError::from)?;
-            let answer = self.client.send(request).await;
+            let request = self.request();
+            let encoded = request.encode().map_err(RequestError::from)?;
+            let answer = self.client.send(&request, encoded).await;
             let pause = tries.after(&answer);
             match (answer, pause) {
                 (Ok(response), Some(pause)) if response.status == Status::RateLimited => {

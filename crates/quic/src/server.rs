@@ -6,7 +6,7 @@
 //! with code 0. A second order to leave changes nothing.
 
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -89,6 +89,21 @@ impl MarkServer {
     /// Where it listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.addr
+    }
+
+    /// Lets clients discover the HTTP listener at `addr`. Only the first call has an effect.
+    ///
+    /// The IP address is disclosed only if it is loopback; otherwise clients use the host that they
+    /// connected to.
+    pub fn advertise_http(&self, mut addr: SocketAddr, is_tls: bool) {
+        if !addr.ip().is_loopback() {
+            addr.set_ip(match addr {
+                SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            });
+        }
+        let scheme = if is_tls { "https" } else { "http" };
+        let _ = self.face.handler.http_url.set(format!("{scheme}://{addr}"));
     }
 
     /// Reads the certificate again for the handshakes to come; open connections aren't touched.

@@ -144,6 +144,10 @@ impl HttpClient {
         self
     }
 
+    pub(super) const fn url(&self) -> &HttpUrl {
+        &self.url
+    }
+
     /// Sends `request` to `path`, and reads a successful response of at most `len_max` bytes.
     pub async fn call(
         &self,

@@ -1,4 +1,4 @@
-//! The HTTP API: requests, NDJSON streams, live queries and the [event log](events).
+//! The HTTP API: requests, NDJSON streams, documents, live queries and the [event log](events).
 //!
 //! ```no_run
 //! # async fn follow() -> Result<(), Box<dyn std::error::Error>> {
@@ -16,6 +16,7 @@
 //! ```
 
 mod api;
+pub(crate) mod documents;
 pub mod events;
 mod lines;
 mod query;

@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use wire::ContentHash;
 
 use crate::address::ServerAddress;
+use crate::exchange::ExchangeError;
 use crate::trust::Trust;
 
 /// Covers DNS, TCP and TLS, which take a few round trips.
@@ -44,6 +45,17 @@ pub struct HttpError {
     reason: String,
     /// Nothing listens on the port.
     pub is_refused: bool,
+    /// No connection was made, so nothing was sent.
+    is_connect: bool,
+}
+
+impl From<&HttpError> for ExchangeError {
+    fn from(error: &HttpError) -> Self {
+        match error.is_connect {
+            true => Self::Connect(error.reason.clone()),
+            false => Self::Http(error.reason.clone()),
+        }
+    }
 }
 
 /// A string that is not an [`HttpUrl`].
@@ -142,10 +154,13 @@ impl HttpUrl {
         let mut connection = capture_connection(&mut request);
         let connected = async { drop(connection.wait_for_connection_metadata().await) };
         tokio::select! {
-            response = client.request(request) => response.map_err(|it| self.error(&it)),
+            response = client.request(request) => response.map_err(|error| HttpError {
+                is_connect: error.is_connect(),
+                ..self.error(&error)
+            }),
             Err(_) = timeout(CONNECT_TIMEOUT, connected) => {
                 let reason = format!("connect timed out after {CONNECT_TIMEOUT:?}");
-                Err(self.error(&io::Error::other(reason)))
+                Err(HttpError { is_connect: true, ..self.error(&io::Error::other(reason)) })
             }
         }
     }
@@ -162,7 +177,8 @@ impl HttpUrl {
         Ok(body.map_err(|error| self.error(&error))?.to_bytes())
     }
 
-    fn is_tls(&self) -> bool {
+    /// True for an `https://` URL.
+    pub fn is_tls(&self) -> bool {
         self.0.scheme_str() == Some("https")
     }
 
@@ -184,6 +200,7 @@ impl HttpUrl {
             server: self.server(),
             reason: format!("{cause}{hint}"),
             is_refused: io.is_some_and(|it| it.kind() == io::ErrorKind::ConnectionRefused),
+            is_connect: false,
         }
     }
 }

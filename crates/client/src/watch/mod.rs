@@ -20,6 +20,7 @@
 //! One task a watch reads the stream. It ends with the [`Watch`]. One more task a pool notices that
 //! the machine slept or moved, so that a dead connection is noticed within seconds.
 
+mod line;
 mod state;
 mod task;
 

@@ -277,7 +277,7 @@ impl State {
     }
 
     /// Ends the watch, unless the server may think better of it: it accepted the watch before.
-    fn handle_refusal(
+    pub(crate) fn handle_refusal(
         &mut self,
         refusal: Refusal,
         now: Instant,

@@ -9,11 +9,13 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use wire::{BlockError, BlockReader, BlockView, Cursor, DocumentScope, Status, Verb};
 
 use super::state::{End, Failure, State, Step, Verdict};
-use super::{Notice, QUEUE_LEN, WatchError};
+use super::{Notice, QUEUE_LEN, WatchError, line};
 use crate::backoff::Jitter;
 use crate::client::Client;
 use crate::dial::DialError;
+use crate::error::Refusal;
 use crate::exchange::{Contact, ExchangeError, open, read_error};
+use crate::http::{HttpClient, Lines, documents};
 
 /// What a server that doesn't know the verb says, beside the status.
 const UNKNOWN_VERB: &str = "bad request";
@@ -27,6 +29,12 @@ pub(super) struct Task {
     opened: Option<oneshot::Sender<Cursor>>,
     /// How the last stream failed, for the caller of a watch that never began.
     failure: ExchangeError,
+}
+
+/// An open watch on either transport.
+enum Transport {
+    Http(Lines),
+    Mark(Stream),
 }
 
 /// A stream that is being read.
@@ -97,7 +105,10 @@ impl Task {
                     Ok(())
                 }
                 (Step::Open(since), stream) => self.open(since, stream).await,
-                (Step::Read(until), Some(stream)) => self.read(stream, until).await,
+                (Step::Read(until), Some(Transport::Mark(stream))) => {
+                    self.read(stream, until).await
+                }
+                (Step::Read(until), open @ Some(_)) => self.read_line(open, until).await,
                 (Step::Read(_), None) => self.state.handle_failure(Failure::Cut, now),
             };
             match done {
@@ -115,8 +126,11 @@ impl Task {
     async fn open(
         &mut self,
         since: Option<Cursor>,
-        stream: &mut Option<Stream>,
+        stream: &mut Option<Transport>,
     ) -> Result<(), Verdict> {
+        if let Some(http) = self.client.http().cloned() {
+            return self.open_lines(&http, since, stream).await;
+        }
         let mut request = self.client.request(Verb::Watch, &self.scope.to_string());
         if let Some(since) = since {
             request.metadata.set("since", since.to_string());
@@ -127,12 +141,55 @@ impl Task {
         };
         match self.subscribe(request).await {
             Ok(opened) => {
-                *stream = Some(opened);
+                *stream = Some(Transport::Mark(opened));
                 self.state.handle_open(Instant::now());
                 Ok(())
             }
             Err(error) => self.exchange_failed(error),
         }
+    }
+
+    async fn open_lines(
+        &mut self,
+        http: &HttpClient,
+        since: Option<Cursor>,
+        stream: &mut Option<Transport>,
+    ) -> Result<(), Verdict> {
+        let scope = self.scope.to_string();
+        let error = match http.lines(&[format!("doc:{scope}")], since.as_ref()).await {
+            Ok(lines) => {
+                *stream = Some(Transport::Http(lines));
+                self.state.handle_open(Instant::now());
+                return Ok(());
+            }
+            Err(error) => error,
+        };
+        match documents::refusal(error, &scope) {
+            Ok(response) => self
+                .state
+                .handle_refusal(Refusal::of(&response), Instant::now())
+                .map(drop),
+            Err(error) => self.exchange_failed(error),
+        }
+    }
+
+    /// Reads one line of an HTTP watch and queues its notice.
+    async fn read_line(
+        &mut self,
+        stream: &mut Option<Transport>,
+        until: Instant,
+    ) -> Result<(), Verdict> {
+        let text = match stream {
+            Some(Transport::Http(lines)) => timeout_at(until, lines.next()).await.ok().flatten(),
+            _ => None,
+        };
+        let Some(text) = text else {
+            return self.exchange_failed(ExchangeError::Http("the stream ended".to_owned()));
+        };
+        if let Some(notice) = line::handle(&mut self.state, &text, Instant::now())? {
+            self.hand_on(notice, || *stream = None).await;
+        }
+        Ok(())
     }
 
     async fn subscribe(&self, request: Bytes) -> Result<Stream, ExchangeError> {
@@ -179,7 +236,9 @@ impl Task {
         }
         match read {
             Read::Block(Ok(Some(notice))) => {
-                self.hand_on(notice, stream).await;
+                // Fails on a stream that has ended already.
+                let stop = || _ = stream.receiving.stop(quinn::VarInt::from_u32(0));
+                self.hand_on(notice, stop).await;
                 Ok(())
             }
             Read::Block(Ok(None)) => Ok(()),
@@ -193,7 +252,7 @@ impl Task {
     }
 
     /// Queues a notice. A full queue costs the stream, not the notice.
-    async fn hand_on(&mut self, notice: Notice, stream: &mut Stream) {
+    async fn hand_on(&mut self, notice: Notice, stop: impl FnOnce()) {
         if let Some(opened) = self.opened.take() {
             // A caller that cancelled has closed the queue as well.
             let _ = opened.send(notice.cursor().clone());
@@ -206,8 +265,7 @@ impl Task {
             Err(mpsc::error::TrySendError::Closed(_)) => return,
         };
         tracing::debug!(server = %self.client.server(), "watch queue full, stream dropped");
-        // Fails on a stream that has ended already.
-        let _ = stream.receiving.stop(quinn::VarInt::from_u32(0));
+        stop();
         if let Ok(mut places) = self.queue.reserve_many(QUEUE_LEN / 2).await
             && let Some(place) = places.next()
         {
@@ -221,7 +279,9 @@ impl Task {
         // A server that isn't believed stays so until a person decides.
         let is_final = matches!(error, ExchangeError::Dial(DialError::Trust(_)));
         let failure = match error {
-            ExchangeError::Dial(_) | ExchangeError::NoStream => Failure::Unopened,
+            ExchangeError::Connect(_) | ExchangeError::Dial(_) | ExchangeError::NoStream => {
+                Failure::Unopened
+            }
             ExchangeError::Lost(_) => Failure::Lost,
             _ => Failure::Cut,
         };

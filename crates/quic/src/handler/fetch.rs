@@ -16,7 +16,11 @@ const INDEX_NAME: &str = "index.md";
 impl Handler {
     pub(super) fn fetch(&self, ask: &Ask) -> Answer {
         if ask.path.as_str() == HEALTH_PATH {
-            return Ok(self.health());
+            let wants_details = ask.request.metadata.get("details") == Some("true");
+            return Ok(match self.http_url.get().filter(|_| wants_details) {
+                Some(url) => self.health().with("http", url),
+                None => self.health(),
+            });
         }
         let resolved = self.resolve(ask)?;
         let (path, which) = match &resolved {

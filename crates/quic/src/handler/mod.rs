@@ -14,6 +14,7 @@ mod versions;
 mod write;
 
 use std::fmt;
+use std::sync::{Arc, OnceLock};
 
 use auth::{Caller, Denied};
 use documents::{Action, ReadError, Resolved, Service, ServiceError};
@@ -28,6 +29,8 @@ pub(crate) const DRAINING: &str = "the server is shutting down";
 #[derive(Clone, Debug)]
 pub(crate) struct Handler {
     service: Service,
+    /// The URL of the HTTP listener, for clients that ask.
+    pub(crate) http_url: Arc<OnceLock<String>>,
 }
 
 /// Who asks for what, with the path in its canonical spelling.
@@ -45,7 +48,10 @@ type Answer = Result<Response, Response>;
 
 impl Handler {
     pub(crate) fn new(service: Service) -> Self {
-        Self { service }
+        Self {
+            service,
+            http_url: Arc::default(),
+        }
     }
 
     /// Answers every verb but WATCH. Blocks on the disk; a write that began is never left half

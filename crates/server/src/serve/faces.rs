@@ -43,10 +43,11 @@ impl Faces {
         let web = settings
             .http
             .map(|addr| WebFaces::bind(addr, settings, sources, web_tokens, registry));
-        Ok(Self {
-            mark,
-            web: web.transpose()?,
-        })
+        let web = web.transpose()?;
+        if let Some(web) = &web {
+            mark.advertise_http(web.server().local_addr(), settings.tls);
+        }
+        Ok(Self { mark, web })
     }
 
     /// Where they listen, and the admin listener beside them.

@@ -23,7 +23,7 @@ pub(super) fn fault(error: ServiceError) -> Fault {
                 0 => "there is no document at this path".to_owned(),
                 _ => format!("the document is at version {server}"),
             };
-            Fault::detailed(Code::ConditionFailed, detail)
+            Fault::detailed(Code::ConditionFailed, detail).member("current_version", server)
         }
         Read(ReadError::Archived(_)) | Write(WriteError::Archived) => Code::Archived.into(),
         Read(ReadError::NotFound) | Write(WriteError::NotFound) => Code::NotFound.into(),

@@ -54,6 +54,7 @@ fn question(call: &Call) -> Result<Lookup, Fault> {
         }
         clauses.push(format!("{key}={value}"));
     }
+    clauses.extend(query.one("filter")?.map(str::to_owned));
     query.number("limit", 1..=limits::LOOKUP_ROWS_MAX as u64)?;
     Lookup::parse(LookupRequest {
         query: query.one("q")?.unwrap_or(ANY),

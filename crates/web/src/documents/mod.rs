@@ -194,6 +194,11 @@ pub(crate) const ROUTES: &[Route] = &[
             ),
             Parameter::query("tag", Shape::List, "Only documents with this tag."),
             Parameter::query("type", Shape::Text, "Only documents of this type."),
+            Parameter::query(
+                "filter",
+                Shape::Text,
+                "Comma-separated metadata conditions, such as `modified-after=2026-11-01`.",
+            ),
             Parameter::query("in", Shape::Matching("^/"), "Only below this directory."),
             Parameter::query(
                 "limit",
