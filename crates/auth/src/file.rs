@@ -29,16 +29,21 @@ pub(crate) fn read(path: &Path) -> io::Result<Option<String>> {
         }
         Ok(_) => {}
     }
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let mut limited = File::open(path)?.take(FILE_BYTES_MAX + 1);
-    limited.read_to_string(&mut text)?;
+    limited.read_to_end(&mut bytes)?;
     if limited.limit() == 0 {
         return Err(io::Error::new(
             io::ErrorKind::FileTooLarge,
             "larger than 8 MiB",
         ));
     }
-    Ok(Some(text))
+    String::from_utf8(bytes).map(Some).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = valid.split(|byte| *byte == b'\n').count();
+        let message = format!("line {line}: invalid UTF-8; save the file as UTF-8");
+        io::Error::new(io::ErrorKind::InvalidData, message)
+    })
 }
 
 /// Replaces the text of `path`, or makes it with mode 0600.

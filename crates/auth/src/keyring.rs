@@ -198,7 +198,12 @@ impl Keyring {
             ));
         }
         let _held = self.lock()?;
-        let (mut document, tokens) = self.read_tokens()?;
+        let blank = read(&self.tokens)?.and_then(|text| text.parse::<DocumentMut>().ok());
+        let (mut document, tokens) = match blank.filter(|document| document.is_empty()) {
+            // A file that was created ahead of its first token, perhaps with a comment.
+            Some(blank) => (blank, Vec::new()),
+            None => self.read_tokens()?,
+        };
         if tokens.len() >= tokens::TOKENS_MAX {
             return Err(EditError::Full(tokens::TOKENS_MAX, "tokens"));
         }

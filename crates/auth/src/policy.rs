@@ -104,8 +104,11 @@ pub enum ExpressionFault {
     #[error("invalid number")]
     Number,
     /// A character that belongs to nothing.
-    #[error("unexpected character; the logical operators are `and`, `or` and `not`")]
+    #[error("unexpected character; use `==` to compare, and `and`, `or` and `not` for logic")]
     Character,
+    /// An operator of another language, and what to write instead.
+    #[error("`{0}` is not an operator; write `{1}`")]
+    Operator(&'static str, &'static str),
     /// Something follows the end of the expression.
     #[error("expected `and`, `or`, a comparison or the end of the expression")]
     Trailing,

@@ -64,7 +64,7 @@ pub enum Fault {
     #[error("`{0}` is missing")]
     Missing(&'static str),
     /// No `[tokens]` table, as in an empty or truncated file.
-    #[error("missing [tokens] table; add an empty one if there are no tokens")]
+    #[error("missing [tokens] table; run `tidings token add`, or add an empty table")]
     NoTable,
     /// An operation that isn't `publish` or `read`.
     #[error("operation must be \"publish\" or \"read\"")]
@@ -124,7 +124,12 @@ pub(crate) fn parse(text: &str) -> Result<HashMap<TokenDigest, Token>, FileFault
 
 /// The fault of a text that isn't TOML. The library's message never quotes the text.
 pub(crate) fn syntax_fault(text: &str, error: &toml_edit::TomlError) -> FileFault {
-    let message = error.message().replace('\n', ", ");
+    let mut message = error.message().replace('\n', ", ");
+    let line = Reader { text }.fault(error.span(), Fault::NoTable).line;
+    let line = text.lines().nth(line - 1).unwrap_or_default();
+    if line.contains(['\u{a0}', '“', '”', '‘', '’']) {
+        message += "; the line has a non-breaking space or curly quotes";
+    }
     Reader { text }.fault(error.span(), Fault::Syntax(message))
 }
 
@@ -269,6 +274,12 @@ mod tests {
 
     fn fault_of(text: &str) -> FileFault {
         parse(text).unwrap_err()
+    }
+
+    #[test]
+    fn a_character_from_a_word_processor_is_named() {
+        let fault = fault_of("[tokens.a]\nhash =\u{a0}\"x\"\n").to_string();
+        assert!(fault.contains("non-breaking space"), "{fault}");
     }
 
     #[test]

@@ -151,8 +151,8 @@ impl Client {
         self.shared.pool.close().await;
     }
 
-    /// Asks the server for the URL of its HTTP listener. Returns `None` if HTTP is off or the server
-    /// does not say. The host is a loopback address if only that reaches the listener, and
+    /// Asks the server for the URL of its HTTP listener. Returns `None` if HTTP is off or the
+    /// server does not say. The host is a loopback address if only that reaches the listener, and
     /// otherwise an unspecified address. Cancel-safe.
     pub async fn http_listener(&self) -> Result<Option<HttpUrl>, Error> {
         let request = Request::new(Verb::Fetch, "/health").with("details", "true");

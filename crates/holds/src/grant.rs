@@ -59,7 +59,7 @@ pub enum GrantError {
 #[derive(Clone)]
 pub struct GrantKeys {
     current: Key,
-    previous: Option<Key>,
+    previous: Vec<Key>,
 }
 
 #[derive(Clone)]
@@ -73,8 +73,15 @@ impl GrantKeys {
     pub fn new(current: &[u8], previous: Option<&[u8]>) -> Self {
         Self {
             current: Key::new(current),
-            previous: previous.map(Key::new),
+            previous: previous.into_iter().map(Key::new).collect(),
         }
+    }
+
+    /// Also verifies grants that were signed with `key`.
+    #[must_use]
+    pub fn accepting(mut self, key: &[u8]) -> Self {
+        self.previous.push(Key::new(key));
+        self
     }
 
     /// A grant for `channel`, to a client that has a cookie of this value, or to whoever has it.

@@ -3,7 +3,10 @@
 //! Data goes to stdout, everything else to stderr. A flag beats its environment variable, which
 //! beats the configuration file, which beats the default.
 
-use clap::{Parser, Subcommand};
+use std::io::{self, Write};
+
+use clap::{CommandFactory, Parser, Subcommand};
+use clap_complete::Shell;
 
 use crate::command::ClientCommand;
 use crate::doctor::DoctorArgs;
@@ -41,15 +44,29 @@ pub(crate) enum Command {
     Token(TokenCommand),
     /// Diagnose problems with a server's setup and suggest fixes.
     Doctor(DoctorArgs),
+    /// Print a completion script for a shell.
+    ///
+    /// For example, add `source <(tidings completions bash)` to ~/.bashrc.
+    Completions {
+        /// The shell.
+        #[arg(ignore_case = true)]
+        shell: Shell,
+    },
     /// What speaks to a server.
     #[command(flatten)]
     Client(ClientCommand),
 }
 
+/// Writes the completion script for `shell` to stdout.
+pub(crate) fn print_completions(shell: Shell) -> anyhow::Result<()> {
+    // `generate` panics if its writer fails, as a closed pipe does.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "tidings", &mut script);
+    Ok(io::stdout().write_all(&script)?)
+}
+
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -11,8 +11,11 @@ mod events;
 mod front;
 mod key;
 mod keys;
+mod location;
 mod queries;
+mod read;
 mod secret;
+pub(crate) mod value;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -21,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
 
 pub(crate) use channels::ChannelTables;
 pub(crate) use database_url::DatabaseUrl;
@@ -28,7 +32,8 @@ pub(crate) use error::ConfigError;
 use events::EventSettings;
 pub(crate) use front::{Front, Holds, NotifyRoot};
 pub(crate) use key::LogFormat;
-use key::{Key, Shown};
+use key::Shown;
+use location::Locations;
 use queries::QueryTables;
 pub(crate) use secret::Secret;
 
@@ -43,6 +48,7 @@ const PRIVATE_DIR: &str = ".tidings";
 pub(crate) struct FileFlags {
     /// Configuration file [default: tidings.toml, if it exists].
     #[arg(long, value_name = "FILE", env = "TIDINGS_CONFIG", global = true)]
+    #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) config: Option<PathBuf>,
     /// Data directory [default: tidings-data].
     #[arg(long, value_name = "DIR", global = true)]
@@ -106,6 +112,7 @@ pub(crate) struct Settings {
     pub(crate) holds: Holds,
     /// The keys that somebody set, by their full names.
     pub(crate) configured: BTreeSet<String>,
+    pub(crate) locations: Locations,
 }
 
 /// Who may issue JSON web tokens, and what these must say.
@@ -164,6 +171,7 @@ impl Default for Settings {
             front: Front::default(),
             holds: Holds::default(),
             configured: BTreeSet::new(),
+            locations: Locations::default(),
         }
     }
 }
@@ -225,7 +233,8 @@ impl Settings {
                 self.set(key, value, flag)?;
             }
         }
-        self.check()?;
+        self.expand_embedded_paths();
+        self.check().map_err(|error| self.locate_invalid(error))?;
         Ok(self)
     }
 
@@ -309,138 +318,6 @@ impl Settings {
             text += &format!("# {}\n{value}\n", key.about);
         }
         text + &self.channels.print() + &self.queries.print()
-    }
-
-    fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
-        let path = named.unwrap_or_else(|| Path::new(DEFAULT_FILE));
-        let text = match std::fs::read_to_string(path) {
-            Ok(text) => text,
-            Err(error) if named.is_none() && error.kind() == std::io::ErrorKind::NotFound => {
-                return Ok(());
-            }
-            Err(source) => {
-                return Err(ConfigError::Read {
-                    path: path.to_owned(),
-                    source,
-                });
-            }
-        };
-        self.file = Some(path.to_owned());
-        self.read_text(&path.display().to_string(), &text)
-    }
-
-    fn read_text(&mut self, place: &str, text: &str) -> Result<(), ConfigError> {
-        let document: toml::Table =
-            toml::from_str(text).map_err(|error| ConfigError::syntax(place, text, &error))?;
-        for (section, entries) in &document {
-            let Some(entries) = entries.as_table() else {
-                return Err(ConfigError::unknown(place, section));
-            };
-            if section == channels::SECTION {
-                self.read_channels(place, entries)?;
-            } else if keys::is_section(section) {
-                self.read_section(place, section, entries)?;
-            } else if !queries::SECTIONS.contains(&section.as_str()) {
-                return Err(ConfigError::unknown_section(place, section));
-            }
-        }
-        self.queries = QueryTables::read(place, text, &document)?;
-        Ok(())
-    }
-
-    fn read_section(
-        &mut self,
-        place: &str,
-        section: &str,
-        entries: &toml::Table,
-    ) -> Result<(), ConfigError> {
-        for (name, value) in entries {
-            let full = format!("{section}.{name}");
-            if let Some(entries) = value.as_table()
-                && keys::is_section(&full)
-            {
-                self.read_section(place, &full, entries)?;
-                continue;
-            }
-            let key = keys::find(&full).ok_or_else(|| ConfigError::unknown(place, &full))?;
-            let refused = || key.refuse("a list or a table", place);
-            let plain = match value {
-                toml::Value::Array(texts) => key.joined(texts).ok_or_else(refused)?,
-                toml::Value::String(text) => text.clone(),
-                toml::Value::Table(_) => return Err(refused()),
-                other => other.to_string(),
-            };
-            self.set(key, &plain, place)?;
-        }
-        Ok(())
-    }
-
-    fn read_channels(&mut self, place: &str, entries: &toml::Table) -> Result<(), ConfigError> {
-        for (name, table) in entries {
-            let Some(table) = table.as_table() else {
-                return Err(ConfigError::Channel {
-                    name: name.clone(),
-                    message: format!("expected a table in {place}"),
-                });
-            };
-            self.channels.insert(name, table.clone());
-        }
-        Ok(())
-    }
-
-    /// Takes `TIDINGS_SECTION_KEY` of the known sections. Other variables that begin alike are left
-    /// alone: container platforms make `TIDINGS_PORT` and its like for a service of our name.
-    fn read_environment(
-        &mut self,
-        environment: impl IntoIterator<Item = (std::ffi::OsString, std::ffi::OsString)>,
-    ) -> Result<(), ConfigError> {
-        let ours = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-            let name = name.into_string().ok()?;
-            (name.starts_with("TIDINGS_") && !value.is_empty()).then_some((name, value))
-        };
-        let mut variables: Vec<_> = environment.into_iter().filter_map(ours).collect();
-        // The short name for the log comes first, so that the full one wins.
-        variables.sort_by_key(|(name, _)| (name != LOG_VARIABLE, name.clone()));
-        for (name, value) in variables {
-            let Some(key) = keys::find_variable(&name) else {
-                if ChannelTables::is_variable(&name) {
-                    self.set_channel_variable(&name, &value)?;
-                } else if keys::is_in_a_section(&name) {
-                    return Err(ConfigError::unknown_variable(&name));
-                }
-                continue;
-            };
-            let value = value
-                .to_str()
-                .ok_or_else(|| key.refuse("invalid UTF-8", &name))?;
-            self.set(key, value, &name)?;
-        }
-        Ok(())
-    }
-
-    fn set_channel_variable(
-        &mut self,
-        name: &str,
-        value: &std::ffi::OsStr,
-    ) -> Result<(), ConfigError> {
-        let is_taken = value
-            .to_str()
-            .is_some_and(|value| self.channels.set_variable(name, value));
-        if is_taken {
-            return Ok(());
-        }
-        let declared: Vec<&str> = self.channels.names().collect();
-        Err(ConfigError::ChannelVariable {
-            name: name.to_owned(),
-            declared: declared.join(", "),
-        })
-    }
-
-    fn set(&mut self, key: &Key, value: &str, place: &str) -> Result<(), ConfigError> {
-        key.set(self, value)
-            .ok_or_else(|| key.refuse(value, place))?;
-        self.configured.insert(key.full_name());
-        Ok(())
     }
 
     /// What holds where everyone on this machine may do everything: nobody is kept from a large

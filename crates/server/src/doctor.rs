@@ -27,6 +27,7 @@ use crate::config::{FileFlags, Flag, Settings};
 use crate::holder::Holder;
 use crate::outcome;
 use crate::stderr::say;
+use crate::terminal::{printable_json, printable_lines};
 use finding::{Finding, Level};
 
 /// Arguments of `tidings doctor`.
@@ -72,8 +73,8 @@ fn examine(args: &DoctorArgs) -> anyhow::Result<bool> {
     }
     let findings = findings(&settings);
     let text = match args.json {
-        true => finding::as_json(&findings),
-        false => finding::as_lines(&findings),
+        true => printable_json(&finding::as_json(&findings)),
+        false => printable_lines(&finding::as_lines(&findings)),
     };
     io::stdout().write_all(text.as_bytes())?;
     Ok(findings.iter().all(|finding| finding.level != Level::Bad))

@@ -1,8 +1,10 @@
 //! Opens the configured database and checks the declarations against its schema.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser};
 use database::Database;
 use postgres::Postgres;
 use rows::Schema;
@@ -15,7 +17,8 @@ use crate::config::{ConfigError, DatabaseUrl, FileFlags, Flag, Settings};
 pub(crate) struct DatabaseFlags {
     /// Configuration file [default: tidings.toml].
     #[arg(long, value_name = "FILE", env = "TIDINGS_CONFIG")]
-    pub(crate) config: Option<std::path::PathBuf>,
+    #[arg(value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub(crate) config: Option<PathBuf>,
     /// Database, such as sqlite:app.db or postgres://USER@HOST/NAME.
     #[arg(long, value_name = "URL")]
     pub(crate) database: Option<String>,

@@ -19,6 +19,7 @@ mod outcome;
 mod owner;
 mod serve;
 mod stderr;
+mod terminal;
 mod token;
 mod validity;
 
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         Command::Demo(args) => outcome::exit_code(serve::run_demo(&args)),
         Command::Token(command) => outcome::exit_code(token::run(&command)),
         Command::Doctor(args) => doctor::run(&args),
+        Command::Completions { shell } => outcome::exit_code(cli::print_completions(shell)),
         Command::Client(command) => command::run(command),
     }
 }

@@ -192,14 +192,14 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
         io::stdout().write_all(settings.print().as_bytes())?;
         return Ok(());
     }
-    let access = access?;
+    let access = access.map_err(|error| settings.locate(error))?;
     if args.check {
-        check(&settings, &access)?;
+        check(&settings, &access).map_err(|error| settings.locate(error))?;
         say!("The configuration is valid.");
         return Ok(());
     }
     let announce = |addresses| banner::print(&settings, &access, addresses);
-    start(&settings, &access, args.take_over, &announce)
+    start(&settings, &access, args.take_over, &announce).map_err(|error| settings.locate(error))
 }
 
 /// Prints the banner once the server is listening.
@@ -392,7 +392,8 @@ fn named_certificate(settings: &Settings) -> anyhow::Result<Option<Certificate>>
     let named = settings.certificate.as_ref();
     let pair = named.zip(settings.certificate_key.as_ref());
     let loaded = pair.map(|(chain, key)| Certificate::load(chain, key));
-    Ok(loaded.transpose()?)
+    let keys = "serve.certificate and serve.certificate_key";
+    loaded.transpose().context(keys)
 }
 
 fn open_certificate(settings: &Settings) -> anyhow::Result<Certificate> {

@@ -5,6 +5,8 @@ use std::io::{self, Write};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::terminal::printable_lines;
+
 /// Says a line. Unlike `eprintln!` it doesn't panic where the reader of stderr has left.
 macro_rules! say {
     ($($text:tt)*) => {
@@ -14,10 +16,9 @@ macro_rules! say {
 
 pub(crate) use say;
 
-/// Writes `text` as it is, at once. There is nobody to tell of a failure: what would be told is
-/// what can't be written.
+/// Writes `text` at once, with control characters escaped. A failure cannot be reported.
 pub(crate) fn write(text: fmt::Arguments<'_>) {
-    let _ = io::stderr().write_all(text.to_string().as_bytes());
+    let _ = io::stderr().write_all(printable_lines(&text.to_string()).as_bytes());
 }
 
 /// A progress counter that is drawn only on a terminal, and erased when dropped.

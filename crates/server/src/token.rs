@@ -12,6 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::config::{FileFlags, Settings};
 use crate::stderr::say;
+use crate::terminal::{printable_json, printable_lines};
 
 /// Arguments of `tidings token`.
 #[derive(Args, Debug)]
@@ -82,9 +83,9 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
             let listing = keyring.list()?;
             let now = Timestamp::now();
             let text = if *json {
-                as_json(&listing, now)
+                printable_json(&as_json(&listing, now))
             } else {
-                as_lines(&listing, now)
+                printable_lines(&as_lines(&listing, now))
             };
             warn(&listing, &settings.tokens_path());
             io::stdout().write_all(text.as_bytes())?;

@@ -18,6 +18,15 @@ pub(super) enum Token<'a> {
 /// The longer marks stand before those that begin them.
 const MARKS: [&str; 11] = ["==", "!=", "<=", ">=", "<", ">", "(", ")", "[", "]", "."];
 
+/// Operators of other languages and their equivalents, the longer ones first.
+const FOREIGN: [(&str, &str); 5] = [
+    ("&&", "and"),
+    ("||", "or"),
+    ("===", "=="),
+    ("!==", "!="),
+    ("<>", "!="),
+];
+
 pub(super) struct Lexer<'a> {
     text: &'a str,
     at: usize,
@@ -60,6 +69,9 @@ impl<'a> Lexer<'a> {
 
     fn mark(&mut self) -> Result<Token<'a>, ExpressionError> {
         let rest = self.rest();
+        if let Some((found, fix)) = FOREIGN.into_iter().find(|it| rest.starts_with(it.0)) {
+            return Err(self.fault(ExpressionFault::Operator(found, fix)));
+        }
         let mark = MARKS.into_iter().find(|mark| rest.starts_with(mark));
         let mark = mark.ok_or_else(|| self.fault(ExpressionFault::Character))?;
         self.at += mark.len();

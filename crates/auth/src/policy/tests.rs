@@ -126,6 +126,8 @@ fn a_text_that_is_no_expression_is_refused_at_its_place() {
         ("true and", 8, Fault::Value),
         ("and true", 0, Fault::Value),
         ("claims.team = 7", 12, Fault::Character),
+        ("claims.a && claims.b", 9, Fault::Operator("&&", "and")),
+        ("claims.a !== 1", 9, Fault::Operator("!==", "!=")),
         ("'open", 0, Fault::Text),
         ("'\\n'", 0, Fault::Text),
         ("1e400", 0, Fault::Number),

@@ -1,6 +1,5 @@
 //! Which server a command speaks to, as whom, and how it is believed.
 
-use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -10,6 +9,7 @@ use client::{Client, KnownServers, MarkUrl, Pool, ServerAddress, Trust};
 use wire::ContentHash;
 
 use super::failure::Failure;
+use crate::config::value;
 use crate::stderr::say;
 
 /// Where a server listens unless it is told otherwise.
@@ -19,7 +19,8 @@ const HTTP_URL: &str = "http://127.0.0.1:8080";
 /// The flags of every client command.
 #[derive(Args, Debug)]
 pub(crate) struct Connection {
-    /// Server URL [default: mark://127.0.0.1:6309 for documents, else http://127.0.0.1:8080].
+    /// Server URL: http://, https:// or mark:// [default: mark://127.0.0.1:6309 for documents,
+    /// otherwise http://127.0.0.1:8080].
     #[arg(long, env = "TIDINGS_URL", value_name = "URL")]
     url: Option<String>,
     /// Access token.
@@ -39,49 +40,68 @@ pub(crate) struct Connection {
     insecure: bool,
 }
 
+/// A parsed `--url`.
+enum Url {
+    Http(HttpUrl),
+    Mark(ServerAddress),
+}
+
 impl Connection {
-    /// The client that the flags describe. Nothing is dialled yet.
+    /// A client for documents, over the protocol of the URL. It connects on first use.
     pub(crate) fn client(&self) -> Result<Client, Failure> {
-        let text = self.url.as_deref().unwrap_or(MARK_URL);
-        if is_web(text) {
-            let told = format!("--url {text}: this command requires a mark:// URL");
-            return Err(Failure::usage(told).fix(format!("use a URL such as {MARK_URL}")));
-        }
-        let url: MarkUrl = text
-            .parse()
-            .map_err(|error| Failure::usage(format!("--url {text}: {error}")))?;
+        Ok(match self.url(MARK_URL)? {
+            Url::Http(url) => self.http_client(url).documents(),
+            Url::Mark(server) => self.mark_client(server),
+        })
+    }
+
+    /// True if the URL is one of HTTP.
+    pub(super) fn is_web(&self) -> bool {
+        matches!(self.url(MARK_URL), Ok(Url::Http(_)))
+    }
+
+    /// A client for the HTTP API. With a `mark://` URL, it asks the server for the HTTP port.
+    pub(super) async fn web(&self) -> Result<HttpClient, Failure> {
+        let server = match self.url(HTTP_URL)? {
+            Url::Http(url) => return Ok(self.http_client(url)),
+            Url::Mark(server) => server,
+        };
+        let client = self.mark_client(server.clone());
+        let listener = client.http_listener().await;
+        client.close().await;
+        let url = reachable_url(&server, listener?, self.token().is_some())?;
+        Ok(self.http_client(url))
+    }
+
+    fn url(&self, default: &str) -> Result<Url, Failure> {
+        let text = non_empty(self.url.as_deref()).unwrap_or(default);
+        parse_url(text).map_err(|reason| {
+            Failure::usage(format!("invalid --url or TIDINGS_URL: {reason}"))
+                .fix(format!("use a URL such as {HTTP_URL} or {MARK_URL}"))
+        })
+    }
+
+    fn mark_client(&self, server: ServerAddress) -> Client {
         let pool = Pool::telling(report_first_use);
-        let trust = self.trust(url.server.host());
-        let builder = Client::builder(url.server).trust(trust).pool(&pool);
-        Ok(match self.token() {
+        let trust = self.trust(server.host());
+        let builder = Client::builder(server).trust(trust).pool(&pool);
+        match self.token() {
             Some(token) => builder.token(token).build(),
             None => builder.build(),
-        })
+        }
     }
 
-    /// True if HTTP is meant: by the URL, or, where none is given, by what is asked for.
-    pub(super) fn is_web(&self, by_default: bool) -> bool {
-        self.url.as_deref().map_or(by_default, is_web)
-    }
-
-    /// The HTTP API that the flags describe, for `command`, which speaks nothing else.
-    pub(super) fn web(&self, command: &str) -> Result<HttpClient, Failure> {
-        let text = self.url.as_deref().unwrap_or(HTTP_URL);
-        let refused = |why: &dyn Display| {
-            let told = format!("--url {text}: {command} requires HTTP: {why}");
-            Failure::usage(told).fix(format!("use a URL such as {HTTP_URL}"))
-        };
-        let url: HttpUrl = text.parse().map_err(|error| refused(&error))?;
+    fn http_client(&self, url: HttpUrl) -> HttpClient {
         let trust = self.trust(url.server().host());
         let client = HttpClient::new(url).trust(trust, report_first_use);
-        Ok(match self.token() {
+        match self.token() {
             Some(token) => client.token(token),
             None => client,
-        })
+        }
     }
 
     fn token(&self) -> Option<&str> {
-        self.token.as_deref().filter(|token| !token.is_empty())
+        non_empty(self.token.as_deref())
     }
 
     /// Whom to believe at `host`.
@@ -90,9 +110,8 @@ impl Connection {
     /// certificate; so who shows no token there believes whoever answers. Elsewhere, without a
     /// place to keep pins in, only the system's roots are left.
     fn trust(&self, host: &str) -> Trust {
-        let is_here = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         match home() {
-            _ if self.insecure || is_here && self.token().is_none() => Trust::Anyone,
+            _ if self.insecure || is_loopback(host) && self.token().is_none() => Trust::Anyone,
             Some(home) => Trust::FirstUse(KnownServers::new(home.join("known_servers"))),
             None => Trust::Roots,
         }
@@ -111,11 +130,122 @@ fn home() -> Option<PathBuf> {
             .map(PathBuf::from)
     };
     variable("TIDINGS_HOME")
+        .map(|home| {
+            home.to_str()
+                .map_or_else(|| home.clone(), |it| value::path(it).into())
+        })
         .or_else(|| Some(variable("XDG_CONFIG_HOME")?.join("tidings")))
         .or_else(|| Some(variable("HOME")?.join(".config/tidings")))
 }
 
-fn is_web(url: &str) -> bool {
-    let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
-    scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https")
+/// Removes surrounding whitespace and the byte order mark of a value that was read from a file.
+fn non_empty(text: Option<&str>) -> Option<&str> {
+    Some(text?.trim_start_matches('\u{feff}').trim()).filter(|text| !text.is_empty())
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+fn parse_url(text: &str) -> anyhow::Result<Url> {
+    let Some((scheme, _)) = text.split_once("://") else {
+        // For another machine, a guess could send the token in plain text.
+        let url = format!("http://{text}").parse::<HttpUrl>().ok();
+        return match url.filter(|url| is_loopback(url.server().host())) {
+            Some(url) if url.server().port() == client::DEFAULT_PORT => Ok(Url::Mark(url.server())),
+            Some(url) => Ok(Url::Http(url)),
+            None => anyhow::bail!("the URL must begin with http://, https:// or mark://"),
+        };
+    };
+    match &*scheme.to_ascii_lowercase() {
+        "http" | "https" => Ok(Url::Http(text.parse()?)),
+        "mark" => Ok(Url::Mark(text.parse::<MarkUrl>()?.server)),
+        _ => anyhow::bail!("the URL must begin with http://, https:// or mark://"),
+    }
+}
+
+/// The URL at which this machine reaches the HTTP `listener` that `server` reported.
+fn reachable_url(
+    server: &ServerAddress,
+    listener: Option<HttpUrl>,
+    has_token: bool,
+) -> Result<HttpUrl, Failure> {
+    let refused = |reason: &str| {
+        Failure::usage(format!(
+            "this command uses HTTP, but mark://{server} {reason}"
+        ))
+    };
+    let Some(listener) = listener else {
+        let fix = "set serve.http on the server, or pass its HTTP URL with --url";
+        return Err(refused("reports no HTTP listener").fix(fix));
+    };
+    let (address, is_local) = (listener.server(), is_loopback(server.host()));
+    let host = match (is_local, is_loopback(address.host())) {
+        (true, true) => address.host(),
+        (true, false) if address.host() == "0.0.0.0" => "127.0.0.1",
+        (false, true) => {
+            let fix = "pass the URL of its reverse proxy with --url";
+            return Err(refused("serves HTTP only on its loopback interface").fix(fix));
+        }
+        (_, false) => server.host(),
+    };
+    let scheme = if listener.is_tls() { "https" } else { "http" };
+    let url = format!("{scheme}://{}", ServerAddress::new(host, address.port()));
+    // A mark:// URL promises encryption.
+    if has_token && !is_local && !listener.is_tls() {
+        let fix = format!("set serve.tls, or send the token unencrypted with --url {url}");
+        return Err(refused("serves HTTP without TLS").fix(fix));
+    }
+    url.parse().map_err(Failure::usage)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_scheme_is_optional_only_for_loopback() {
+        let parse = |text| match parse_url(text) {
+            Ok(Url::Http(url)) => url.to_string(),
+            Ok(Url::Mark(server)) => format!("mark://{server}"),
+            Err(_) => "invalid".to_owned(),
+        };
+        assert_eq!(parse("localhost:8080"), "http://localhost:8080/");
+        assert_eq!(parse("[::1]:6309"), "mark://[::1]:6309");
+        assert_eq!(parse("HTTPS://a.example/live"), "https://a.example/live");
+        assert_eq!(parse("MARK://a.example"), "mark://a.example:6309");
+        assert_eq!(parse("a.example:8080"), "invalid");
+        assert_eq!(parse("ws://localhost:8080"), "invalid");
+    }
+
+    #[test]
+    fn a_reported_listener_never_redirects_to_another_host_or_exposes_a_token() {
+        for (host, listener, has_token, expected) in [
+            ("localhost", "http://[::1]:81", true, "http://[::1]:81/"),
+            ("::1", "http://0.0.0.0:81", true, "http://127.0.0.1:81/"),
+            ("a.example", "http://[::]:81", false, "http://a.example:81/"),
+            (
+                "a.example",
+                "https://b.example:81",
+                true,
+                "https://a.example:81/",
+            ),
+            ("a.example", "http://0.0.0.0:81", true, "without TLS"),
+            (
+                "a.example",
+                "http://127.0.0.1:81",
+                false,
+                "loopback interface",
+            ),
+            ("a.example", "", false, "no HTTP listener"),
+        ] {
+            let url = reachable_url(
+                &ServerAddress::new(host, 1),
+                listener.parse().ok(),
+                has_token,
+            );
+            let shown = url.map_or_else(|failure| failure.to_string(), |url| url.to_string());
+            assert!(shown.ends_with(expected), "{host} {listener}: {shown}");
+        }
+    }
 }

@@ -49,7 +49,7 @@ struct Published {
 }
 
 pub(super) async fn run(args: &EmitArgs) -> Result<(), Failure> {
-    let server = args.connection.web("emit")?;
+    let server = args.connection.web().await?;
     let event = Event {
         event: &args.event,
         data: args.data()?,

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 use std::io;
 use std::process::ExitCode;
 
-use client::{Error, Refusal, WatchError};
+use client::{Error, ExchangeError, Refusal, WatchError};
 use wire::Status;
 
 use crate::config::ConfigError;
@@ -182,6 +182,11 @@ impl From<Error> for Failure {
                 Self::no(error).fix(fix)
             }
             Error::Request(_) => Self::usage(error),
+            Error::Unreachable {
+                error: ExchangeError::Connect(_),
+                ..
+            }
+            | Error::Answer { .. } => Self::new(Code::Unreachable, error).fix("check --url"),
             error => Self::new(Code::Unreachable, error),
         }
     }

@@ -46,7 +46,7 @@ pub(super) async fn run(args: &FetchArgs) -> Result<(), Failure> {
     if output.is_json() {
         output.line(&record(path, &document), &[])
     } else {
-        output.bytes(&document.body)
+        output.document(&document.body)
     }
 }
 

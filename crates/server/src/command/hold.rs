@@ -131,7 +131,6 @@ impl PublishArgs {
         let path = path(&self.channel);
         ask(
             &self.connection,
-            "hold publish",
             &path,
             request,
             serde_json::to_vec(&event)?,
@@ -150,14 +149,7 @@ impl EndArgs {
             path.push(if place == 0 { '?' } else { '&' });
             path += &format!("{}={}", encoded(name), encoded(value));
         }
-        ask(
-            &self.connection,
-            "hold end",
-            &path,
-            Request::delete("/"),
-            Vec::new(),
-        )
-        .await
+        ask(&self.connection, &path, Request::delete("/"), Vec::new()).await
     }
 }
 
@@ -180,12 +172,11 @@ impl GrantArgs {
 
 async fn ask(
     connection: &Connection,
-    command: &'static str,
     path: &str,
     request: hyper::http::request::Builder,
     body: Vec<u8>,
 ) -> Result<(), Failure> {
-    let server = connection.web(command)?;
+    let server = connection.web().await?;
     let body = server.call(path, request, body, ANSWER_LEN_MAX).await?;
     let published: Published = serde_json::from_slice(&body)?;
     let mut output = Output::new(connection.json);

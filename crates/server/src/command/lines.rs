@@ -197,9 +197,9 @@ impl Follower<'_> {
 
     fn print(&mut self, line: &Line<'_>, text: &[u8]) -> Result<(), Failure> {
         if self.output.is_json() {
-            // As the server wrote it, which is one line.
-            self.output.bytes(text)?;
-            return self.output.bytes(b"\n");
+            return self
+                .output
+                .line(&serde_json::from_slice::<&RawValue>(text)?, &[]);
         }
         let cursor = line.cursor.as_deref().unwrap_or_default();
         let version = line.version.map(|it| it.to_string()).unwrap_or_default();

@@ -93,8 +93,9 @@ pub(crate) enum ClientCommand {
 /// Runs the command and says how it ended.
 pub(crate) fn run(command: ClientCommand) -> ExitCode {
     // What the client says on its own; the sockets below it only say what it says again.
-    let log =
-        std::env::var("TIDINGS_LOG").unwrap_or_else(|_| "off,client=warn,events=warn".to_owned());
+    let log = std::env::var("TIDINGS_LOG").ok();
+    let log = log.filter(|filter| !filter.trim().is_empty());
+    let log = log.unwrap_or_else(|| "off,client=warn,events=warn".to_owned());
     if let Err(error) = crate::log::start(&log, crate::config::LogFormat::Text) {
         return Failure::usage(error).tell();
     }

@@ -43,7 +43,7 @@ struct Changed {
 }
 
 pub(super) async fn run(args: &MutateArgs) -> Result<(), Failure> {
-    let server = args.connection.web("mutate")?;
+    let server = args.connection.web().await?;
     let key = match &args.idempotency_key {
         Some(key) => key.clone(),
         None => format!("{:016x}", getrandom::u64().map_err(Failure::no)?),

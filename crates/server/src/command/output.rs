@@ -1,11 +1,12 @@
 //! Writing data to stdout: lines for people and scripts, or JSON objects.
 
-use std::fmt::Write as _;
-use std::io::{self, StdoutLock, Write};
+use std::io::{self, IsTerminal, StdoutLock, Write};
 
 use serde::Serialize;
 
 use super::failure::Failure;
+pub(crate) use crate::terminal::printable;
+use crate::terminal::{printable_json, printable_lines};
 
 /// What a command prints.
 pub(crate) struct Output {
@@ -26,7 +27,7 @@ impl Output {
     pub(crate) fn line(&mut self, record: &impl Serialize, fields: &[&str]) -> Result<(), Failure> {
         let mut line = if self.json {
             // Line breaks can only be whitespace in JSON that is passed through.
-            serde_json::to_string(record)?.replace(['\n', '\r'], "")
+            printable_json(&serde_json::to_string(record)?.replace(['\n', '\r'], ""))
         } else {
             let shown: Vec<String> = fields.iter().map(|field| printable(field)).collect();
             shown.join("\t")
@@ -34,6 +35,14 @@ impl Output {
         line.push('\n');
         self.stdout.write_all(line.as_bytes())?;
         Ok(self.stdout.flush()?)
+    }
+
+    /// Prints a document: unchanged to a file or a pipe, and escaped to a terminal.
+    pub(crate) fn document(&mut self, body: &[u8]) -> Result<(), Failure> {
+        match self.stdout.is_terminal() {
+            true => self.bytes(printable_lines(&String::from_utf8_lossy(body)).as_bytes()),
+            false => self.bytes(body),
+        }
     }
 
     /// Prints bytes as they are.
@@ -45,29 +54,5 @@ impl Output {
     /// True if objects are printed.
     pub(crate) const fn is_json(&self) -> bool {
         self.json
-    }
-}
-
-/// The text with its control characters escaped, so that a name can neither look like two fields
-/// nor speak to the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() {
-            write!(shown, "{}", character.escape_default()).expect("a string takes any text");
-        } else {
-            shown.push(character);
-        }
-    }
-    shown
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn control_characters_are_shown_and_not_obeyed() {
-        assert_eq!(printable("a\tb\u{1b}[2Jc é"), "a\\tb\\u{1b}[2Jc é");
     }
 }

@@ -74,8 +74,8 @@ pub(super) async fn run(args: &WatchArgs) -> Result<(), Failure> {
         return super::events::watch(&args.connection, scope, since, &args.until).await;
     }
     let needs_http = args.scopes.iter().any(|it| !it.starts_with("doc:"));
-    if args.connection.is_web(needs_http) {
-        let server = args.connection.web("watch")?;
+    if needs_http || args.connection.is_web() {
+        let server = args.connection.web().await?;
         return until_told_to_end(lines::run(&server, &args.wanted())).await;
     }
     let client = args.connection.client()?;
@@ -128,8 +128,7 @@ async fn follow(args: &WatchArgs, client: &Client) -> Result<(), Failure> {
     let mut positions = Vec::new();
     for (place, scope) in args.scopes.iter().enumerate() {
         let Ok(Scope::Document(scope)) = &scope.parse() else {
-            let told = "a mark:// URL can only watch documents";
-            return Err(Failure::usage(told).fix("use --url http://HOST:8080"));
+            return Err(Failure::usage(format!("{scope} is not a document scope")));
         };
         let head = match args.until.until_caught_up {
             true => Some(head(client, scope).await?),

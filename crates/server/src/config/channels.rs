@@ -11,7 +11,7 @@ use channels::{Declaration, Declarations, Spec};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::ConfigError;
+use super::{ConfigError, value};
 
 /// The section, and what the variables of its keys begin with.
 pub(super) const SECTION: &str = "channels";
@@ -28,21 +28,33 @@ impl ChannelTables {
         self.0.insert(name.to_owned(), table);
     }
 
-    /// Takes a variable of a key. False if it is for no channel that is declared.
-    pub(super) fn set_variable(&mut self, variable: &str, value: &str) -> bool {
-        let declared = self.0.iter_mut().find_map(|(name, table)| {
-            let prefix = format!("{VARIABLES}{}_", name.replace('-', "_").to_uppercase());
-            let key = variable.strip_prefix(&prefix)?;
-            Some((table, key.to_lowercase()))
-        });
-        let Some((table, key)) = declared else {
-            return false;
-        };
-        let plain = || Value::String(value.to_owned());
-        let written = toml::from_str::<Table>(&format!("value = {value}"));
-        let value = written.ok().and_then(|mut written| written.remove("value"));
-        table.insert(key, value.unwrap_or_else(plain));
-        true
+    /// Sets the key that `variable` names and returns its full name, if its channel is declared.
+    pub(super) fn set_variable(&mut self, variable: &str, text: &str) -> Option<String> {
+        // In reverse, so that `chat-room` is tried before `chat`.
+        let mut matches: Vec<_> = self
+            .0
+            .iter_mut()
+            .rev()
+            .filter_map(|(name, table)| {
+                let prefix = format!("{VARIABLES}{}_", name.replace('-', "_").to_uppercase());
+                let key = variable.strip_prefix(&prefix)?.to_lowercase();
+                let readings = [
+                    text.trim().parse().ok(),
+                    value::boolean(text.trim()).map(Value::Boolean),
+                    Some(text.into()),
+                    Some(Value::Array(
+                        text.split(',').map(|it| it.trim().into()).collect(),
+                    )),
+                ];
+                let mut readings = readings.into_iter().flatten();
+                let valid = readings.find(|value| parse_key(name, &key, value).is_ok());
+                Some((name, table, key, valid))
+            })
+            .collect();
+        matches.sort_by_key(|(.., valid)| valid.is_none());
+        let (name, table, key, valid) = matches.into_iter().next()?;
+        table.insert(key.clone(), valid.unwrap_or_else(|| text.into()));
+        Some(format!("{SECTION}.{name}.{key}"))
     }
 
     /// True if the variable is meant for a channel.
@@ -57,6 +69,11 @@ impl ChannelTables {
 
     /// What is declared, if all of it is sound.
     pub(crate) fn declarations(&self) -> Result<Declarations, ConfigError> {
+        for (name, table) in self.0.iter().filter(|it| parse(it.0, it.1).is_err()) {
+            for (key, value) in table {
+                parse_key(name, key, value).map_err(|it| name_key(it, key, value))?;
+            }
+        }
         let declared: Result<Vec<Declaration>, ConfigError> = self
             .0
             .iter()
@@ -98,6 +115,28 @@ impl ChannelTables {
         let text = text.map(|text| text.expect("what was read as TOML can be written as TOML"));
         text.map_or_else(String::new, |text| format!("\n{text}"))
     }
+}
+
+/// Checks the type of one key, because serde's errors do not say which key they are about.
+fn parse_key(name: &str, key: &str, value: &Value) -> Result<(), ConfigError> {
+    parse(name, &Table::from_iter([(key.to_owned(), value.clone())])).map(drop)
+}
+
+/// Adds the key, and the fix for a quoted number or boolean, to an error of [`parse_key`].
+fn name_key(mut error: ConfigError, key: &str, value: &Value) -> ConfigError {
+    if let ConfigError::Channel { name, message } = &mut error {
+        if !message.starts_with(key) && !message.contains(&format!("`{key}`")) {
+            *message = format!(
+                "{key}: {}",
+                message.replace("expected i64", "expected an integer")
+            );
+        }
+        let unquoted = value.as_str().and_then(|text| text.parse().ok());
+        if unquoted.is_some_and(|value| parse_key(name, key, &value).is_ok()) {
+            message.push_str("; remove the quotes");
+        }
+    }
+    error
 }
 
 /// The keys of a channel that [`Spec`] does not have.

@@ -33,11 +33,11 @@ pub(crate) enum ConfigError {
     /// A command needs declarations.
     #[error("no tidings.toml in this directory; create one with `tidings init`, or pass --config")]
     NoFile,
-    /// Invalid declarations or database settings, one per line.
+    /// Errors that start with their locations, one per line.
     #[error("{}", .0.join("\ntidings: "))]
     Problems(Vec<String>),
     /// Queries are served only over HTTP.
-    #[error("[database] requires serve.http, which is off")]
+    #[error("database.url requires serve.http, which is off")]
     DatabaseWithoutHttp,
     /// SQLite has no replication connection.
     #[error("database.replication_url requires a postgres:// database.url")]
@@ -66,7 +66,7 @@ pub(crate) enum ConfigError {
     #[error("[limits]")]
     Limits(#[from] quic::LimitsError),
     /// The filter of the log can't be read.
-    #[error("invalid log filter `{text}`: {message}")]
+    #[error("invalid log filter `{text}` in serve.log or TIDINGS_LOG: {message}")]
     LogFilter { text: String, message: String },
     /// Claims are expected of tokens that nobody can sign.
     #[error(
@@ -97,7 +97,7 @@ pub(crate) enum ConfigError {
         source: std::io::Error,
     },
     /// The file isn't TOML.
-    #[error("{place}, line {line}: {message}")]
+    #[error("{place}:{line}: {message}")]
     Syntax {
         place: String,
         line: usize,
@@ -127,13 +127,40 @@ pub(crate) enum ConfigError {
 
 impl ConfigError {
     pub(super) fn syntax(place: &str, text: &str, error: &toml::de::Error) -> Self {
-        let at = error.span().map_or(0, |span| span.start.min(text.len()));
-        let newlines = text.as_bytes()[..at].iter().filter(|byte| **byte == b'\n');
+        let at = text.floor_char_boundary(error.span().map_or(0, |span| span.start));
+        // Not the error's `Display`, which quotes the line and any secret in it.
+        let mut message = error.message().replace('\n', ", ");
+        let start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
+        let line = text[start..].lines().next().unwrap_or_default();
+        if let Some((key, value)) = assignment(line) {
+            let is_bare = !value.starts_with(['"', '\'', '[', '{']);
+            let is_in_value = text[start..at].contains('=');
+            let fix = match is_bare && is_in_value {
+                true => "; put the value in double quotes",
+                false => "",
+            };
+            message = format!("{key}: {message}{fix}");
+        }
+        if line.contains(['\u{a0}', '“', '”', '‘', '’']) {
+            message += "; the line has a non-breaking space or curly quotes";
+        }
         Self::Syntax {
             place: place.to_owned(),
-            line: newlines.count() + 1,
-            // The message alone: the full text of the error quotes the line and what is in it.
-            message: error.message().replace('\n', ", "),
+            line: text[..at].matches('\n').count() + 1,
+            message,
+        }
+    }
+
+    pub(super) fn encoding(place: &str, bytes: &[u8], error: std::str::Utf8Error) -> Self {
+        let valid = &bytes[..error.valid_up_to()];
+        let found = match bytes {
+            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the file is UTF-16",
+            _ => "invalid UTF-8",
+        };
+        Self::Syntax {
+            place: place.to_owned(),
+            line: valid.split(|byte| *byte == b'\n').count(),
+            message: format!("{found}; save the file as UTF-8"),
         }
     }
 
@@ -164,9 +191,19 @@ impl ConfigError {
     }
 }
 
+/// Splits a line of the form `key = value`. A stray secret with Base64 padding is not one.
+fn assignment(line: &str) -> Option<(&str, &str)> {
+    let (key, value) = line.split_once('=')?;
+    let (key, value) = (key.trim(), value.trim());
+    let is_key = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    let has_value = !value.trim_matches('=').is_empty();
+    (!key.is_empty() && key.chars().all(is_key) && has_value).then_some((key, value))
+}
+
 /// The first candidate with the smallest edit distance from `name`.
 fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> String {
+    let name = name.to_lowercase();
     candidates
-        .min_by_key(|candidate| strsim::levenshtein(name, candidate))
+        .min_by_key(|candidate| strsim::levenshtein(&name, &candidate.to_lowercase()))
         .unwrap_or_default()
 }

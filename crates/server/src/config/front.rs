@@ -139,9 +139,13 @@ impl Front {
             _ => return Err(ConfigError::HalfGrant),
         };
         let previous = self.grant_key_previous.as_ref().map(Secret::as_bytes);
+        let secrets = self.grant_key.iter().chain(&self.grant_key_previous);
+        let keys = GrantKeys::new(key.as_bytes(), previous);
         Ok(Some(SignedUrls {
             prefix: prefix.clone(),
-            keys: GrantKeys::new(key.as_bytes(), previous),
+            keys: secrets
+                .filter_map(Secret::trimmed)
+                .fold(keys, GrantKeys::accepting),
             cookie: self.grant_cookie.clone(),
         }))
     }

@@ -6,7 +6,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::secret::{SECRET_LEN_MIN, Secret};
-use super::{ConfigError, NotifyRoot, Settings};
+use super::{ConfigError, NotifyRoot, Settings, value};
+use crate::terminal::printable;
 
 pub(super) type Field<T> = fn(&mut Settings) -> &mut T;
 
@@ -98,6 +99,58 @@ impl Key {
     pub(super) fn variable(&self) -> String {
         let full_name = format!("TIDINGS_{}_{}", self.section, self.name);
         full_name.replace('.', "_").to_uppercase()
+    }
+
+    /// Converts a value as it was typed to the form that [`Self::set`] reads.
+    pub(super) fn normalise(&self, typed: &str) -> String {
+        let line = value::without_line_ending(typed);
+        // `docker run --env-file` passes quotes on.
+        let word = typed.trim().trim_matches(['"', '\'']);
+        let plain = match self.kind {
+            Kind::Secret(_) | Kind::SharedKey(_) => Some(typed.to_owned()),
+            Kind::Listener(_) if word != "0" && value::boolean(word) == Some(false) => {
+                Some(OFF.to_owned())
+            }
+            Kind::Address(_) | Kind::Listener(_) => value::address(word),
+            Kind::Flag(_) | Kind::Switch(_) => value::boolean(word).map(|it| it.to_string()),
+            Kind::Format(_) => Some(word.to_ascii_lowercase()),
+            Kind::List(_) | Kind::OptionalList(_) => value::list(line),
+            Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) => Some(value::path(typed)),
+            Kind::Millis(..) => value::milliseconds(word).map(|it| it.to_string()),
+            _ if self.is_size() => value::bytes(word).map(|it| it.to_string()),
+            Kind::Count(..)
+            | Kind::Count32(..)
+            | Kind::Count64(..)
+            | Kind::OptionalCount(..)
+            | Kind::PowerOfTwo(..) => value::integer(word).map(|it| it.to_string()),
+            _ => None,
+        };
+        plain.unwrap_or_else(|| line.to_owned())
+    }
+
+    /// Why an accepted value may not do what its author expects.
+    pub(super) fn warning(&self, typed: &str, plain: &str) -> Option<String> {
+        let has_line_ending = plain.ends_with(['\r', '\n']);
+        match self.kind {
+            Kind::Address(_) | Kind::Listener(_) if typed.starts_with(':') => Some(format!(
+                "has no host, so it is {plain}; to accept remote connections, write 0.0.0.0{}",
+                typed.trim()
+            )),
+            Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_)
+                if has_line_ending || plain.starts_with('~') =>
+            {
+                Some(format!("is used literally, as the path {plain:?}"))
+            }
+            // Verification tries a key with and without its line ending, but signing cannot.
+            _ if has_line_ending && matches!(self.name, "grant_key" | "grip_key") => {
+                Some("ends in a line break, which is part of the signing key".to_owned())
+            }
+            _ => None,
+        }
+    }
+
+    fn is_size(&self) -> bool {
+        self.name.ends_with("_bytes")
     }
 
     /// Takes `value`; `None` if it isn't what [`Self::wanted`] says.
@@ -233,14 +286,23 @@ impl Key {
 
     /// The error of a value that isn't what it must be.
     pub(super) fn refuse(&self, found: &str, place: &str) -> ConfigError {
+        let units = match self.kind {
+            Kind::Millis(..) => ", or a duration in that range such as 20s",
+            _ if self.is_size() => ", or a size in that range such as 16MiB",
+            _ => "",
+        };
+        let plain = self.normalise(found);
         ConfigError::Range {
             place: place.to_owned(),
             key: self.full_name(),
-            wanted: self.wanted(),
+            wanted: self.wanted() + units,
             found: match self.kind {
                 _ if found.is_empty() => "empty".to_owned(),
                 Kind::Secret(_) | Kind::SharedKey(_) => "the given value (redacted)".to_owned(),
-                _ => found.to_owned(),
+                _ if !units.is_empty() && plain != found.trim() => {
+                    format!("{} ({plain})", found.trim())
+                }
+                _ => printable(found),
             },
         }
     }

@@ -19,12 +19,21 @@ impl Secret {
         (!text.is_empty()).then(|| Self(text.to_owned()))
     }
 
-    /// The secret as a text.
+    /// The secret without a line ending, for use in a URL or a header.
     pub(crate) fn as_str(&self) -> &str {
-        &self.0
+        super::value::without_line_ending(&self.0)
     }
 
-    /// The secret itself.
+    /// The secret without its line ending, if it has one and is long enough without it. A signer
+    /// may have read either form, so both must verify.
+    pub(crate) fn trimmed(&self) -> Option<&[u8]> {
+        let trimmed = self.as_str().as_bytes();
+        (SECRET_LEN_MIN..self.0.len())
+            .contains(&trimmed.len())
+            .then_some(trimmed)
+    }
+
+    /// The secret exactly as it was given.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         self.0.as_bytes()
     }

@@ -2,7 +2,10 @@
 
 use std::ffi::OsString;
 
+use super::key::Key;
 use super::*;
+
+mod input;
 
 fn load(text: &str, variables: &[(&str, &str)], flags: &[Flag<'_>]) -> Result<Settings, String> {
     let dir = tempfile::tempdir().unwrap();
@@ -44,15 +47,15 @@ fn an_unknown_key_is_refused_and_the_nearest_named() {
     for (text, expected) in [
         (
             "[serve]\nmrak = \"127.0.0.1:1\"\n",
-            "FILE: unknown key serve.mrak; did you mean serve.mark?",
+            "FILE:2: unknown key serve.mrak; did you mean serve.mark?",
         ),
         (
             "[limit]\nwatches = 1\n",
-            "FILE: unknown section [limit]; did you mean [limits]?",
+            "FILE:1: unknown section [limit]; did you mean [limits]?",
         ),
         (
             "mark = 1\n",
-            "FILE: unknown key mark; did you mean serve.mark?",
+            "FILE:1: unknown key mark; did you mean serve.mark?",
         ),
     ] {
         assert_eq!(load(text, &[], &[]).unwrap_err(), expected);
@@ -89,8 +92,8 @@ fn a_number_out_of_its_range_is_refused_with_option_and_range() {
         "[]",
     ] {
         let error = load(&format!("[limits]\nwatches = {value}\n"), &[], &[]).unwrap_err();
-        let expected = "FILE: limits.watches must be an integer from 1 to 1073741824, not";
-        let syntax = error.starts_with("FILE, line 2: ");
+        let expected = "FILE:2: limits.watches must be an integer from 1 to 1073741824, not";
+        let syntax = error.starts_with("FILE:2: watches: ");
         assert!(error.starts_with(expected) || syntax, "{value}: {error}");
     }
     let error = load("[documents]\nring_len = 1000\n", &[], &[]).unwrap_err();
@@ -196,7 +199,7 @@ fn a_list_stands_in_the_file_as_one_and_in_a_variable_with_commas() {
     assert_eq!(file.origins, variable.origins);
     let error = load("[serve]\norigins = [\"a.example\"]\n", &[], &[]).unwrap_err();
     assert!(
-        error.starts_with("serve.origins: invalid origin `a.example`"),
+        error.starts_with("FILE:2: serve.origins: invalid origin `a.example`"),
         "{error}"
     );
     let error = load("[serve]\nlog = [\"info\"]\n", &[], &[]).unwrap_err();
@@ -213,7 +216,7 @@ fn claims_are_expected_only_of_tokens_that_somebody_can_sign() {
 #[test]
 fn a_syntax_error_names_its_line_and_quotes_nothing() {
     let error = load("[serve]\nmark = secret\n", &[], &[]).unwrap_err();
-    assert!(error.starts_with("FILE, line 2: "), "{error}");
+    assert!(error.starts_with("FILE:2: mark: "), "{error}");
     assert!(!error.contains("secret"), "{error}");
 }
 

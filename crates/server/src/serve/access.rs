@@ -26,13 +26,22 @@ pub(super) enum Access {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum AccessError {
     /// Dev mode where others can connect.
-    #[error("--dev gives every client full access, so it requires a loopback address, not {0}")]
+    #[error(
+        "--dev (serve.dev) gives every client full access, so it requires a loopback address, \
+         not {0}"
+    )]
     DevExposed(SocketAddr),
     /// Dev mode and a tokens file that somebody named.
-    #[error("--dev conflicts with the tokens file {}; use only one of them", .0.display())]
+    #[error(
+        "--dev conflicts with the tokens file {}; unset serve.dev or auth.tokens",
+        .0.display()
+    )]
     DevWithTokens(PathBuf),
     /// The named tokens file isn't there.
-    #[error("the tokens file {} is missing; create it with `tidings token add`", .0.display())]
+    #[error(
+        "the tokens file {} is missing; create it with `tidings token add`, or unset auth.tokens",
+        .0.display()
+    )]
     TokensMissing(PathBuf),
 }
 

@@ -65,6 +65,9 @@ impl Issuer {
         let mut own = Keys::default();
         if let Some(secret) = &jwt.secret {
             own = own.and(Keys::from_secret(secret.as_bytes()).context("auth.jwt_secret")?);
+            if let Some(trimmed) = secret.trimmed() {
+                own = own.and(Keys::from_secret(trimmed).context("auth.jwt_secret")?);
+            }
         }
         if let Some(path) = &jwt.public_key {
             let place = || format!("auth.jwt_public_key {}", path.display());

@@ -188,7 +188,7 @@ fn each_kind_of_no_has_its_exit_code_and_its_fix() {
     let unreachable = server.run(&["fetch", "/a.md", "--url", &silent]);
     assert_eq!(code(&unreachable), 3);
     assert!(stdout(&unreachable).is_empty());
-    let foreign = server.run(&["fetch", "/a.md", "--url", "http://127.0.0.1:1/"]);
+    let foreign = server.run(&["fetch", "/a.md", "--url", "ftp://127.0.0.1:1/"]);
     assert_eq!(code(&foreign), 2);
 }
 

@@ -18,6 +18,8 @@ mod release;
 mod serve;
 mod silence;
 mod token;
+mod transports;
+mod typed_input;
 mod web_callers;
 mod web_commands;
 mod web_serving;

@@ -165,6 +165,10 @@ fn a_watch_ends_where_it_was_told_to() {
 fn what_can_not_be_done_is_said_with_its_exit_code() {
     let world = World::start();
     let mark = world.server.url();
+    let appended = world
+        .server
+        .web("POST", "/v1/events/a/b/c", "", r#"[{"type": "t"}]"#);
+    assert_eq!(appended.unwrap().0, 200);
     for (args, code, expected) in [
         (
             &["emit", "channel:room?id=42", "unheard"][..],
@@ -183,9 +187,9 @@ fn what_can_not_be_done_is_said_with_its_exit_code() {
             "expected a channel such as channel:room?id=42",
         ),
         (
-            &["emit", "channel:loose", "ping", "--url", &mark],
-            2,
-            "emit requires HTTP",
+            &["events", "delete", "a/b/c", "--expect", "7", "--url", &mark],
+            1,
+            "pass the current version as --expect",
         ),
         (
             &[
@@ -201,14 +205,9 @@ fn what_can_not_be_done_is_said_with_its_exit_code() {
         (&["watch", "channel:nowhere"], 4, "permission denied"),
         (&["watch", "/notes/", "channel:loose"], 1, "different feeds"),
         (
-            &["watch", "channel:loose", "--url", &mark],
+            &["fetch", "/a.md", "--url", "ftp://localhost"],
             2,
-            "can only watch documents",
-        ),
-        (
-            &["fetch", "/a.md"],
-            2,
-            "this command requires a mark:// URL",
+            "must begin with http://, https:// or mark://",
         ),
     ] {
         let (ended, _, said) = world.run(args);

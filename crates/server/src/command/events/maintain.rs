@@ -30,7 +30,7 @@ pub(super) async fn stats(connection: &Connection) -> Result<(), Failure> {
         "subscribers",
         "problem",
     ];
-    let (log, mut output) = connect(connection)?;
+    let (log, mut output) = connect(connection).await?;
     let stats = log.stats().await?;
     if output.is_json() {
         return output.line(&stats, &[]);
@@ -52,7 +52,7 @@ pub(super) async fn stats(connection: &Connection) -> Result<(), Failure> {
 }
 
 pub(super) async fn compact(connection: &Connection) -> Result<(), Failure> {
-    let (log, mut output) = connect(connection)?;
+    let (log, mut output) = connect(connection).await?;
     let bytes = log.compact().await?;
     output.line(
         &json!({ "freed_bytes": bytes }),

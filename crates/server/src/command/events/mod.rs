@@ -53,9 +53,9 @@ pub(super) async fn run(command: EventsCommand) -> Result<(), Failure> {
     }
 }
 
-fn connect(connection: &Connection) -> Result<(EventLog, Output), Failure> {
+async fn connect(connection: &Connection) -> Result<(EventLog, Output), Failure> {
     Ok((
-        connection.web("events")?.events(),
+        connection.web().await?.events(),
         Output::new(connection.json),
     ))
 }

@@ -64,7 +64,7 @@ pub(crate) struct ListArgs {
 }
 
 pub(super) async fn read(args: &ReadArgs) -> Result<(), Failure> {
-    let (log, mut output) = connect(&args.connection)?;
+    let (log, mut output) = connect(&args.connection).await?;
     let mut options = ReadOptions {
         from: args.from,
         to: args.to,
@@ -98,7 +98,7 @@ pub(super) async fn read(args: &ReadArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn log(args: &LogArgs) -> Result<(), Failure> {
-    let (log, mut output) = connect(&args.connection)?;
+    let (log, mut output) = connect(&args.connection).await?;
     let mut projection = log.project(&args.scope, args.since.clone().unwrap_or_default());
     loop {
         let step = projection.next().await?;
@@ -123,7 +123,7 @@ pub(super) async fn log(args: &LogArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), Failure> {
-    let (log, mut output) = connect(&args.connection)?;
+    let (log, mut output) = connect(&args.connection).await?;
     let mut options = ListOptions {
         after: None,
         deleted: args.deleted,

@@ -41,7 +41,7 @@ pub(in super::super) async fn watch(
     since: Option<Position>,
     until: &Until,
 ) -> Result<(), Failure> {
-    let (log, mut output) = connect(connection)?;
+    let (log, mut output) = connect(connection).await?;
     until_told_to_end(async {
         let head = match until.until_caught_up {
             true => Some(

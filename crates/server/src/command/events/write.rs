@@ -61,7 +61,7 @@ pub(crate) struct DeleteArgs {
 }
 
 pub(super) async fn append(args: &AppendArgs) -> Result<(), Failure> {
-    let (log, mut output) = connect(&args.target.connection)?;
+    let (log, mut output) = connect(&args.target.connection).await?;
     let options = AppendOptions {
         expect: args.target.expect,
         idempotency_key: args.idempotency_key.clone(),
@@ -75,7 +75,7 @@ pub(super) async fn append(args: &AppendArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn trim(TrimArgs { target, keep_from }: &TrimArgs) -> Result<(), Failure> {
-    let (log, mut output) = connect(&target.connection)?;
+    let (log, mut output) = connect(&target.connection).await?;
     print(
         &mut output,
         &log.trim(&target.name, *keep_from, target.expect).await?,
@@ -83,7 +83,7 @@ pub(super) async fn trim(TrimArgs { target, keep_from }: &TrimArgs) -> Result<()
 }
 
 pub(super) async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
-    let (log, mut output) = connect(&args.target.connection)?;
+    let (log, mut output) = connect(&args.target.connection).await?;
     let recreate = match (args.recreate, args.continues) {
         (_, true) => Recreate::ContinueVersions,
         (true, false) => Recreate::RestartVersions,

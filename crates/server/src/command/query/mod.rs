@@ -115,7 +115,7 @@ async fn declared(server: &HttpClient) -> Result<Vec<QueryInfo>, Failure> {
 }
 
 async fn list(connection: &Connection) -> Result<(), Failure> {
-    let queries = declared(&connection.web("query")?).await?;
+    let queries = declared(&connection.web().await?).await?;
     if queries.is_empty() {
         say!("tidings: no queries are available; declare one, or pass a token with --token");
     }
@@ -257,7 +257,7 @@ fn plain(value: &Value) -> String {
 impl Query {
     /// Declares the query first if it is given as SQL.
     async fn resolve(target: &Target) -> Result<Self, Failure> {
-        let server = target.connection.web("query")?;
+        let server = target.connection.web().await?;
         let mut name = target.name.clone().unwrap_or_default();
         let mut params = target.params.clone();
         if let Some(sql) = &target.sql {

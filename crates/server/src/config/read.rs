@@ -1,0 +1,183 @@
+//! Reads the configuration file and the environment into [`Settings`].
+
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::key::Key;
+use super::location::Locations;
+use super::queries::{self, QueryTables};
+use super::{ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Settings};
+use super::{channels, keys, value};
+use crate::stderr::say;
+
+impl Settings {
+    pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
+        let expand = |path: &Path| {
+            path.to_str()
+                .map_or_else(|| path.into(), |it| value::path(it).into())
+        };
+        let named: Option<PathBuf> = named.map(expand).filter(|it: &PathBuf| it != Path::new(""));
+        let path = named.clone().unwrap_or_else(|| DEFAULT_FILE.into());
+        let bytes = match std::fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if named.is_none() && error.kind() == io::ErrorKind::NotFound => {
+                return Ok(());
+            }
+            Err(source) => return Err(ConfigError::Read { path, source }),
+        };
+        let file = path.display().to_string();
+        let text = str::from_utf8(&bytes).map_err(|it| ConfigError::encoding(&file, &bytes, it))?;
+        self.file = Some(path);
+        self.read_text(&file, text)
+    }
+
+    pub(super) fn read_text(&mut self, file: &str, text: &str) -> Result<(), ConfigError> {
+        let document: toml::Table =
+            toml::from_str(text).map_err(|error| ConfigError::syntax(file, text, &error))?;
+        self.locations = Locations::of_file(file, text)?;
+        for (section, entries) in &document {
+            let location = self.location_of(section);
+            let Some(entries) = entries.as_table() else {
+                return Err(ConfigError::unknown(&location, section));
+            };
+            if section == channels::SECTION {
+                self.read_channels(entries)?;
+            } else if keys::is_section(section) {
+                self.read_section(section, entries)?;
+            } else if !queries::SECTIONS.contains(&section.as_str()) {
+                return Err(ConfigError::unknown_section(&location, section));
+            }
+        }
+        self.queries = QueryTables::read(file, text, &document)?;
+        Ok(())
+    }
+
+    fn location_of(&self, name: &str) -> String {
+        self.locations.get(name).unwrap_or_default().to_owned()
+    }
+
+    fn read_section(&mut self, section: &str, entries: &toml::Table) -> Result<(), ConfigError> {
+        for (name, value) in entries {
+            let full = format!("{section}.{name}");
+            if let Some(entries) = value.as_table()
+                && keys::is_section(&full)
+            {
+                self.read_section(&full, entries)?;
+                continue;
+            }
+            let location = self.location_of(&full);
+            let key = keys::find(&full).ok_or_else(|| ConfigError::unknown(&location, &full))?;
+            let refused = || key.refuse("a list or a table", &location);
+            let plain = match value {
+                toml::Value::Array(texts) => key.joined(texts).ok_or_else(refused)?,
+                toml::Value::String(text) => text.clone(),
+                toml::Value::Table(_) => return Err(refused()),
+                other => other.to_string(),
+            };
+            self.set(key, &plain, &location)?;
+        }
+        Ok(())
+    }
+
+    fn read_channels(&mut self, entries: &toml::Table) -> Result<(), ConfigError> {
+        for (name, table) in entries {
+            let Some(table) = table.as_table() else {
+                return Err(self.locate_invalid(ConfigError::Channel {
+                    name: name.clone(),
+                    message: "expected a table in place of this value".to_owned(),
+                }));
+            };
+            self.channels.insert(name, table.clone());
+        }
+        Ok(())
+    }
+
+    /// Reads `TIDINGS_SECTION_KEY` for the known sections, and ignores other variables.
+    pub(super) fn read_environment(
+        &mut self,
+        environment: impl IntoIterator<Item = (OsString, OsString)>,
+    ) -> Result<(), ConfigError> {
+        let ours = |(name, value): (OsString, OsString)| {
+            // The first variable of a file can start with its byte order mark.
+            let name = name.to_str()?.trim_start_matches('\u{feff}').to_owned();
+            let is_empty = value::without_line_ending(&value.to_string_lossy()).is_empty();
+            (name.starts_with("TIDINGS_") && !is_empty).then_some((name, value))
+        };
+        let mut variables: Vec<_> = environment.into_iter().filter_map(ours).collect();
+        // The short name for the log comes first, so that the full one wins.
+        variables.sort_by_key(|(name, _)| (name != LOG_VARIABLE, name.clone()));
+        for (name, value) in variables {
+            match keys::find_variable(&name) {
+                Some(key) => {
+                    let invalid = || key.refuse("invalid UTF-8", &name);
+                    self.set(key, value.to_str().ok_or_else(invalid)?, &name)?;
+                }
+                None if is_service_link(&name, &value.to_string_lossy()) => {}
+                None if ChannelTables::is_variable(&name) => {
+                    self.set_channel_variable(&name, &value)?;
+                }
+                None if keys::is_in_a_section(&name) => {
+                    return Err(ConfigError::unknown_variable(&name));
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn set_channel_variable(&mut self, name: &str, value: &OsStr) -> Result<(), ConfigError> {
+        let value = value.to_str().map(value::without_line_ending);
+        if let Some(key) = value.and_then(|value| self.channels.set_variable(name, value)) {
+            self.locations.insert(key, name);
+            return Ok(());
+        }
+        let declared: Vec<&str> = self.channels.names().collect();
+        Err(ConfigError::ChannelVariable {
+            name: name.to_owned(),
+            declared: declared.join(", "),
+        })
+    }
+
+    pub(super) fn set(
+        &mut self,
+        key: &Key,
+        typed: &str,
+        location: &str,
+    ) -> Result<(), ConfigError> {
+        let plain = key.normalise(typed);
+        key.set(self, &plain)
+            .ok_or_else(|| key.refuse(typed, location))?;
+        if let Some(warning) = key.warning(typed, &plain) {
+            say!("warning: {location}: {} {warning}", key.full_name());
+        }
+        self.configured.insert(key.full_name());
+        self.locations.insert(key.full_name(), location);
+        Ok(())
+    }
+
+    /// Expands `~` in the values that are either a path or a URL.
+    pub(super) fn expand_embedded_paths(&mut self) {
+        self.jwt.jwks = self.jwt.jwks.as_deref().map(value::path);
+        if let Ok(DatabaseUrl::Sqlite(path)) = self.database() {
+            let path = value::path(&path.to_string_lossy());
+            if path.starts_with('/') {
+                self.use_sqlite(Path::new(&path));
+            }
+        }
+    }
+}
+
+/// True for the variables that Kubernetes sets for a service with a name such as `tidings-proxy`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let words: Vec<&str> = name.split('_').collect();
+    let names_a_port = words.windows(3).any(
+        |it| matches!(it, ["PORT", port, "TCP" | "UDP" | "SCTP"] if port.parse::<u16>().is_ok()),
+    );
+    let names_a_service = words
+        .windows(2)
+        .any(|it| matches!(it, ["SERVICE", "HOST" | "PORT"]));
+    // With a number, as in `TIDINGS_SERVE_PORT=80`, it is a mistake that must be reported.
+    let is_link = matches!(value.split_once("://"), Some(("tcp" | "udp" | "sctp", _)));
+    names_a_port || names_a_service || name.ends_with("_PORT") && is_link
+}

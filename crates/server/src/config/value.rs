@@ -1,0 +1,78 @@
+//! Converts values as people type them, such as `20s` or `localhost:8080`, to their plain form.
+//!
+//! Each conversion returns `None` for a string that it does not recognise.
+
+use std::path::Path;
+
+use bytesize::ByteSize;
+use jiff::{Span, SpanRelativeTo};
+
+/// Removes the line ending that `echo`, an editor or a CRLF file leaves after a value.
+pub(crate) fn without_line_ending(text: &str) -> &str {
+    text.trim_end_matches(['\r', '\n'])
+}
+
+pub(super) fn boolean(text: &str) -> Option<bool> {
+    match &*text.to_ascii_lowercase() {
+        "true" | "yes" | "on" | "1" => Some(true),
+        "false" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+pub(super) fn integer(text: &str) -> Option<u64> {
+    text.replace('_', "").parse().ok()
+}
+
+pub(super) fn bytes(text: &str) -> Option<u64> {
+    integer(text).or_else(|| Some(text.parse::<ByteSize>().ok()?.as_u64()))
+}
+
+pub(super) fn milliseconds(text: &str) -> Option<u64> {
+    integer(text).or_else(|| {
+        let span: Span = text.parse().ok()?;
+        let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        let is_whole = duration.subsec_nanos() % 1_000_000 == 0;
+        u64::try_from(duration.as_millis())
+            .ok()
+            .filter(|_| is_whole)
+    })
+}
+
+/// Returns `IP:PORT`. A missing host is loopback, so that a shorthand never exposes a listener.
+pub(super) fn address(text: &str) -> Option<String> {
+    let text = text.to_ascii_lowercase();
+    // Not `https://`, which would promise TLS.
+    let address = match text.split_once("://") {
+        Some(("http" | "mark", rest)) => rest.trim_end_matches('/'),
+        _ => &text,
+    };
+    match address.rsplit_once(':') {
+        Some(("" | "localhost", port)) => Some(format!("127.0.0.1:{port}")),
+        Some(_) => Some(address.to_owned()),
+        // It could mean "off" or "any port".
+        None if integer(address)? == 0 => None,
+        None => Some(format!("127.0.0.1:{address}")),
+    }
+}
+
+/// Joins a list in TOML or JSON syntax with commas.
+pub(super) fn list(text: &str) -> Option<String> {
+    let items: Vec<String> = text.parse::<toml::Value>().ok()?.try_into().ok()?;
+    Some(items.join(","))
+}
+
+/// Expands `~` and removes a line ending, unless a file has exactly the given name: it may hold
+/// the data of an earlier start.
+pub(crate) fn path(typed: &str) -> String {
+    if Path::new(typed).exists() {
+        return typed.to_owned();
+    }
+    let text = without_line_ending(typed);
+    match (text.strip_prefix('~'), std::env::home_dir()) {
+        (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
+            format!("{}{rest}", home.display())
+        }
+        _ => text.to_owned(),
+    }
+}
