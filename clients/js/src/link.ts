@@ -326,7 +326,7 @@ export class Link {
       if (generation === this.#connection.generation) this.#transport?.send(frame);
     };
     this.#subscriptions.handleLive(send, now);
-    this.#publishes.handleLive(send);
+    this.#publishes.handleLive(send, this.#transport?.mayReorder);
   }
 
   #handleError(frame: ErrorFrame, now: number): void {

@@ -3,6 +3,9 @@
  *
  * An event waits for a live connection, is sent once, and is answered, refused, or lost with its
  * connection; it is never sent twice, because a second time would be a second event.
+ *
+ * On a transport that can reorder requests, an event is sent only after the previous one has been
+ * answered or has timed out. The queue is here, so that an expired event is never sent.
  */
 
 import type { Cursor } from "./cursor.js";
@@ -42,6 +45,7 @@ interface Publish {
 export class Publishes {
   readonly #pending = new Map<string, Publish>();
   #send: ((frame: ClientFrame) => void) | undefined;
+  #isSerial = false;
 
   get isEmpty(): boolean {
     return this.#pending.size === 0;
@@ -58,8 +62,10 @@ export class Publishes {
     });
   }
 
-  handleLive(send: (frame: ClientFrame) => void): void {
+  /** With `isSerial`, at most one event awaits its response at a time. */
+  handleLive(send: (frame: ClientFrame) => void, isSerial = false): void {
     this.#send = send;
+    this.#isSerial = isSerial;
     this.#flush();
   }
 
@@ -74,12 +80,14 @@ export class Publishes {
   handleAck(id: string, cursor: Cursor | undefined): void {
     const publish = this.#take(id);
     publish?.resolve(cursor === undefined ? {} : { cursor });
+    this.#flush();
   }
 
   /** False if the error is about no event of ours. */
   handleError(frame: ErrorFrame): boolean {
     const publish = frame.id === undefined ? undefined : this.#take(frame.id);
     publish?.reject(errorOf(frame, `channel:${publish.frame.channel}`));
+    this.#flush();
     return publish !== undefined;
   }
 
@@ -88,6 +96,7 @@ export class Publishes {
     for (const publish of [...this.#pending.values()]) {
       if (now >= publish.dueAt) this.#reject(publish, "timeout", message);
     }
+    this.#flush();
   }
 
   /** When `handleTime` has something to do. Older events are due first. */
@@ -120,9 +129,11 @@ export class Publishes {
   #flush(): void {
     if (this.#send === undefined) return;
     for (const publish of this.#pending.values()) {
-      if (publish.isSent) continue;
-      publish.isSent = true;
-      this.#send(publish.frame);
+      if (!publish.isSent) {
+        publish.isSent = true;
+        this.#send(publish.frame);
+      }
+      if (this.#isSerial) return;
     }
   }
 

@@ -48,6 +48,7 @@ export function openStreams(config: StreamConfig, events: TransportEvents): Tran
 }
 
 class StreamTransport implements Transport {
+  readonly mayReorder = true;
   readonly #config: StreamConfig;
   readonly #events: TransportEvents;
   readonly #ended = new AbortController();

@@ -11,6 +11,8 @@ export type Preference = "auto" | TransportKind;
 
 /** An open way to the server. After `close` it says nothing more. */
 export interface Transport {
+  /** True if publishes can overtake each other on the way to the server. */
+  readonly mayReorder?: boolean;
   /** Sends one frame; one sent after the end is dropped. */
   send(frame: ClientFrame): void;
   /** Sends something that the server answers, which a heartbeat is not. */

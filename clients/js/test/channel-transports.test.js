@@ -129,6 +129,48 @@ const SCENARIOS = {
     assert.equal(client.id, id);
   },
 
+  async "publishes that are not awaited keep their order, also around a refused one"(scene) {
+    const room = await scene.joined(scene.connect(), "chat");
+    // A network that delivers concurrent requests in reverse order.
+    const inTransit = [];
+    const reversing = async (...request) => {
+      const turn = new Promise((resolve) => inTransit.push(resolve));
+      setImmediate(() => inTransit.pop()());
+      await turn;
+      return fetch(...request);
+    };
+    const sender = scene.join(scene.connect({ fetch: reversing }), "chat");
+    const results = await Promise.allSettled(
+      range(0, 20).map((data) => sender.publish(data === 10 ? "undeclared" : "message", data)),
+    );
+    const accepted = range(0, 20).filter((data) => results[data].status === "fulfilled");
+    assert.deepEqual(accepted, [...range(0, 10), ...range(11, 20)]);
+    await expectData(room, accepted);
+  },
+
+  async "a publish without a response does not block later ones after its timeout"(scene) {
+    const room = await scene.joined(scene.connect(), "chat");
+    const clock = new FakeClock();
+    const isLost = (text) => text?.includes('"data":"lost"');
+    const client = scene.connect({
+      clock,
+      fetch: (url, init) => (isLost(init.body) ? new Promise(() => {}) : fetch(url, init)),
+      WebSocket: class extends WebSocket {
+        send(text) {
+          if (!isLost(text)) super.send(text);
+        }
+      },
+    });
+    const sender = await scene.joined(client, "chat");
+    const lost = assert.rejects(sender.publish("message", "lost"), { code: "timeout" });
+    await clock.advance(1_000);
+    const later = sender.publish("message", "later");
+    if (scene.transport === "socket") await later;
+    await clock.advance(9_000);
+    await Promise.all([lost, later]);
+    await expectData(room, ["later"]);
+  },
+
   async "last starts each topic with its own retained events, once"(scene) {
     await scene.publish("chat a", range(0, 4));
     await scene.publish("chat b", range(0, 9));
