@@ -9,7 +9,7 @@
  * queue.
  */
 
-import { reportListenerError } from "./errors.js";
+import { callListener } from "./errors.js";
 import { checked } from "./limits.js";
 
 /** Notices waiting for one consumer. */
@@ -117,11 +117,7 @@ export class Delivery<N extends Deliverable> {
 
   #call(listener: (notice: N) => void, notice: N): void {
     this.#hooks.onTaken(notice);
-    try {
-      listener(notice);
-    } catch (error) {
-      reportListenerError(error);
-    }
+    callListener(listener, notice);
   }
 
   #enqueue(notice: N): void {

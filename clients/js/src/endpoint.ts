@@ -1,5 +1,6 @@
 /** The server's address, and the ways to it that this place has. */
 
+import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
 import { withCookies } from "./cookies.js";
 import { TidingsError } from "./errors.js";
@@ -99,11 +100,7 @@ export class Endpoint {
 
   /** Sends a request to a path under `/v1/`. */
   request(path: string, init: RequestInit, token: string | undefined): Promise<Response> {
-    const headers = new Headers(init.headers);
-    if (token !== undefined) headers.set("Authorization", `Bearer ${token}`);
-    // Called as a plain function: a browser's fetch rejects any other `this`.
-    const fetch = this.#fetch;
-    return fetch(new URL(path, this.base), { ...init, headers, cache: "no-store" });
+    return fetchWithToken(this.#fetch, new URL(path, this.base), init, token);
   }
 
   get #Socket(): SocketConstructor | undefined {

@@ -55,11 +55,18 @@ export class TidingsError extends Error {
 }
 
 /**
- * Reports an error thrown by a listener of the application the way an uncaught one is reported,
- * so that one faulty listener neither goes unseen nor stops the others.
+ * Calls a listener of the application. What it throws is reported as an uncaught error, so that
+ * one faulty listener neither goes unseen nor stops the others.
  */
-export function reportListenerError(error: unknown): void {
-  queueMicrotask(() => {
-    throw error;
-  });
+export function callListener<A extends unknown[]>(
+  listener: ((...args: A) => void) | undefined,
+  ...args: A
+): void {
+  try {
+    listener?.(...args);
+  } catch (error) {
+    queueMicrotask(() => {
+      throw error;
+    });
+  }
 }

@@ -141,9 +141,9 @@ export interface RowsFrame {
 /** What a server sends, as far as this client knows it. */
 export type ServerFrame =
   | { t: "hello"; v: number; session?: string; heartbeatMs?: number; build?: string }
-  | { t: "ack"; id: string; scope?: string; cursor?: Cursor; resumed: boolean; ended: boolean }
-  | { t: "changes"; scope: string; cursor?: Cursor; changes: Change[] }
-  | { t: "events"; scope: string; cursor?: Cursor; events: ChannelEvent[] }
+  | { t: "ack"; id: string; scope?: string; cursor?: Cursor; resumed: boolean }
+  | { t: "changes"; scope: string; cursor?: Cursor; changes: readonly Change[] }
+  | { t: "events"; scope: string; cursor?: Cursor; events: readonly ChannelEvent[] }
   | {
       t: "presence";
       scope: string;
@@ -163,22 +163,27 @@ export type ServerFrame =
 /** A JSON object. */
 export type Fields = Readonly<Record<string, unknown>>;
 
+/** Parses JSON. Returns undefined for invalid input. */
+export function parseJson(text = ""): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
 /** Parses one frame. Returns undefined for an unknown type, and `fallback` for invalid input. */
 export function decode(text: string, fallback?: ServerFrame): ServerFrame | undefined {
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch {
-    return fallback;
-  }
-  return readFrame(value, fallback);
+  return readFrame(parseJson(text), fallback);
 }
 
 /** Like `decode`, for JSON that is already parsed. */
 export function readFrame(value: unknown, fallback?: ServerFrame): ServerFrame | undefined {
-  if (!isFields(value) || typeof value["t"] !== "string") return fallback;
-  if (!Object.hasOwn(READERS, value["t"])) return undefined;
-  return READERS[value["t"]]?.(value) ?? fallback;
+  const fields = fieldsOf(value);
+  const type = string(fields["t"]);
+  if (type === undefined) return fallback;
+  if (!Object.hasOwn(READERS, type)) return undefined;
+  return READERS[type]?.(fields) ?? fallback;
 }
 
 /** The gap that replaces an unreadable item of `scope`. */
@@ -190,173 +195,176 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
   hello(fields) {
     const v = number(fields["v"]);
     if (v === undefined) return undefined;
-    const heartbeatMs = number(fields["heartbeat_ms"]);
-    return {
+    return known({
       t: "hello",
       v,
-      ...known({
-        session: string(fields["session"]),
-        heartbeatMs: heartbeatMs !== undefined && heartbeatMs > 0 ? heartbeatMs : undefined,
-        build: string(fields["build"]),
-      }),
-    };
+      session: string(fields["session"]),
+      heartbeatMs: number(fields["heartbeat_ms"]) || undefined,
+      build: string(fields["build"]),
+    });
   },
   ack(fields) {
     const id = string(fields["id"]);
     if (id === undefined) return undefined;
-    const [resumed, ended] = [fields["resumed"] === true, fields["ended"] === true];
-    const rest = known({ scope: string(fields["scope"]), cursor: parseCursor(fields["cursor"]) });
-    return { t: "ack", id, resumed, ended, ...rest };
+    return known({
+      t: "ack",
+      id,
+      resumed: fields["resumed"] === true,
+      scope: string(fields["scope"]),
+      cursor: parseCursor(fields["cursor"]),
+    });
   },
   changes(fields) {
     const scope = string(fields["scope"]);
-    const changes = list(fields["changes"], readChange);
     if (scope === undefined) return undefined;
-    const position = known({ cursor: parseCursor(fields["cursor"]) });
-    if (changes === undefined) return { ...malformedGap(scope), ...position };
-    return { t: "changes", scope, changes, ...position };
+    const cursor = parseCursor(fields["cursor"]);
+    const changes = list(fields["changes"], readChange);
+    if (!changes) return known({ ...malformedGap(scope), cursor });
+    return known({ t: "changes", scope, changes, cursor });
   },
   events(fields) {
     const scope = string(fields["scope"]);
-    const events = list(fields["events"], readEvent);
     if (scope === undefined) return undefined;
-    const position = known({ cursor: parseCursor(fields["cursor"]) });
-    if (events === undefined) return { ...malformedGap(scope), ...position };
-    return { t: "events", scope, events, ...position };
+    const cursor = parseCursor(fields["cursor"]);
+    const events = list(fields["events"], readEvent);
+    if (!events) return known({ ...malformedGap(scope), cursor });
+    return known({ t: "events", scope, events, cursor });
   },
   presence(fields) {
     const scope = string(fields["scope"]);
-    const kind = fields["kind"];
+    if (scope === undefined) return undefined;
+    const kind = PRESENCE_KINDS.find((each) => each === fields["kind"]);
     const members = list(fields["members"], readMember);
-    if (scope === undefined || members === undefined || !isPresenceKind(kind)) return undefined;
-    const rest = known({ total: number(fields["total"]), self: string(fields["self"]) });
-    return { t: "presence", scope, kind, members, ...rest };
+    if (!kind || !members) return undefined;
+    return known({
+      t: "presence",
+      scope,
+      kind,
+      members,
+      total: number(fields["total"]),
+      self: string(fields["self"]),
+    });
   },
   gap(fields) {
     const scope = string(fields["scope"]);
     if (scope === undefined) return undefined;
-    return {
+    return known({
       t: "gap",
       scope,
       reason: string(fields["reason"]) ?? "hole",
-      ...known({
-        cursor: parseCursor(fields["cursor"]),
-        delayMs: number(fields["delay_ms"]),
-        catchUp: string(fields["catch_up"]),
-      }),
-    };
+      cursor: parseCursor(fields["cursor"]),
+      delayMs: number(fields["delay_ms"]),
+      catchUp: string(fields["catch_up"]),
+    });
   },
   beat: (fields) => ({ t: "beat", cursors: readCursors(fields["cursors"]) }),
-  reconnect(fields) {
-    const cursors = readCursors(fields["cursors"]);
-    return { t: "reconnect", cursors, ...known({ delayMs: number(fields["delay_ms"]) }) };
-  },
+  reconnect: (fields) =>
+    known({
+      t: "reconnect",
+      cursors: readCursors(fields["cursors"]),
+      delayMs: number(fields["delay_ms"]),
+    }),
   "update-available"(fields) {
     const build = string(fields["build"]);
-    return build === undefined ? undefined : { t: "update-available", build };
+    if (build === undefined) return undefined;
+    return { t: "update-available", build };
   },
-  error: (fields) => readError(fields),
-  snapshot: (fields) => readRows("snapshot", fields),
-  patch: (fields) => readRows("patch", fields),
-  records: (fields) => readRows("records", fields),
+  error: readError,
+  snapshot: readRows,
+  patch: readRows,
+  records: readRows,
 };
 
-function readRows(kind: RowsFrame["kind"], body: Fields): RowsFrame | undefined {
-  const scope = string(body["scope"]);
-  const cursor = parseCursor(body["cursor"]);
+const PRESENCE_KINDS: readonly PresenceKind[] = ["sync", "join", "leave", "update"];
+
+function readRows(fields: Fields): RowsFrame | undefined {
+  const scope = string(fields["scope"]);
   if (scope === undefined) return undefined;
-  if (cursor === undefined && kind !== "records") return undefined;
-  return { t: "rows", kind, scope, body, ...known({ cursor }) };
+  const cursor = parseCursor(fields["cursor"]);
+  const kind = fields["t"] as RowsFrame["kind"];
+  if (!cursor && kind !== "records") return undefined;
+  return known({ t: "rows", scope, kind, body: fields, cursor });
 }
 
 /** Reads an error, of a frame or of an HTTP answer. */
 export function readError(fields: Fields): ErrorFrame {
-  return {
+  return known({
     t: "error",
     code: string(fields["code"]) ?? "server-error",
     message: string(fields["message"]) ?? "the server gave no reason",
     retry: fields["retry"] === true,
     ended: fields["ended"] === true,
-    ...known({
-      id: string(fields["id"]),
-      scope: string(fields["scope"]),
-      fix: string(fields["fix"]),
-      detail: string(fields["detail"]),
-      retryAfterMs: number(fields["retry_after_ms"]),
-    }),
-  };
+    id: string(fields["id"]),
+    scope: string(fields["scope"]),
+    fix: string(fields["fix"]),
+    detail: string(fields["detail"]),
+    retryAfterMs: number(fields["retry_after_ms"]),
+  });
 }
 
 /** Reads one change; undefined if it lacks its position, operation or name. */
 export function readChange(value: unknown): Change | undefined {
-  if (!isFields(value)) return undefined;
-  const cursor = parseCursor(value["cursor"]);
-  const op = string(value["op"]);
-  const name = string(value["name"]);
-  if (cursor === undefined || op === undefined || name === undefined) return undefined;
-  return {
+  const fields = fieldsOf(value);
+  const cursor = parseCursor(fields["cursor"]);
+  const op = string(fields["op"]);
+  const name = string(fields["name"]);
+  if (!cursor || op === undefined || name === undefined) return undefined;
+  return known({
     cursor,
     op,
     name,
-    version: number(value["version"]) ?? 0,
-    ...known({
-      hash: string(value["hash"]),
-      agent: string(value["agent"]),
-      at: time(value["at"]),
-      data: value["data"],
-    }),
-  };
+    version: number(fields["version"]) ?? 0,
+    hash: string(fields["hash"]),
+    agent: string(fields["agent"]),
+    at: string(fields["at"]) ?? number(fields["at"]),
+    data: fields["data"],
+  });
 }
 
 /** Reads one event of a channel; undefined if it has no name. */
 export function readEvent(value: unknown): ChannelEvent | undefined {
-  if (!isFields(value)) return undefined;
-  const event = string(value["event"]);
+  const fields = fieldsOf(value);
+  const event = string(fields["event"]);
   if (event === undefined) return undefined;
   return {
     event,
-    data: value["data"],
+    data: fields["data"],
     ...known({
-      cursor: parseCursor(value["cursor"]),
-      at: time(value["at"]),
-      actor: string(value["actor"]),
-      member: string(value["member"]),
+      cursor: parseCursor(fields["cursor"]),
+      at: string(fields["at"]) ?? number(fields["at"]),
+      actor: string(fields["actor"]),
+      member: string(fields["member"]),
     }),
   };
 }
 
 function readMember(value: unknown): Member | undefined {
-  if (!isFields(value)) return undefined;
-  const id = string(value["id"]);
-  const at = number(value["at"]);
-  if (id === undefined || id === "" || at === undefined) return undefined;
-  return { id, at, ...known({ actor: string(value["actor"]), meta: value["meta"] }) };
+  const fields = fieldsOf(value);
+  const id = string(fields["id"]);
+  const at = number(fields["at"]);
+  if (!id || at === undefined) return undefined;
+  return known({ id, at, actor: string(fields["actor"]), meta: fields["meta"] });
 }
 
 function readCursors(value: unknown): Map<string, Cursor> {
   const cursors = new Map<string, Cursor>();
-  if (!isFields(value)) return cursors;
-  for (const [scope, text] of Object.entries(value)) {
+  for (const [scope, text] of Object.entries(fieldsOf(value))) {
     const cursor = parseCursor(text);
-    if (cursor !== undefined) cursors.set(scope, cursor);
+    if (cursor) cursors.set(scope, cursor);
   }
   return cursors;
-}
-
-function isPresenceKind(value: unknown): value is PresenceKind {
-  return value === "sync" || value === "join" || value === "leave" || value === "update";
 }
 
 /** A list read whole or not at all. */
 function list<T>(value: unknown, read: (item: unknown) => T | undefined): T[] | undefined {
   if (!Array.isArray(value)) return undefined;
-  const items: T[] = [];
-  for (const item of value) {
-    const one = read(item);
-    if (one === undefined) return undefined;
-    items.push(one);
-  }
-  return items;
+  const items = value.map(read);
+  return items.includes(undefined) ? undefined : (items as T[]);
+}
+
+/** Returns `value` if it is a JSON object, and otherwise an empty one. */
+export function fieldsOf(value: unknown): Fields {
+  return isFields(value) ? value : {};
 }
 
 /** True for a JSON object. */
@@ -372,14 +380,13 @@ function number(value: unknown): number | undefined {
   return typeof value === "number" && Number.isFinite(value) && value >= 0 ? value : undefined;
 }
 
-function time(value: unknown): string | number | undefined {
-  return string(value) ?? number(value);
-}
+/** `T`, with an optional property in place of each one that may be undefined. */
+type Known<T> = { [K in keyof T as undefined extends T[K] ? never : K]: T[K] } & {
+  [K in keyof T as undefined extends T[K] ? K : never]?: Exclude<T[K], undefined>;
+};
 
-/** The fields that have a value. */
-type Known<T> = { [K in keyof T]?: Exclude<T[K], undefined> };
-
-function known<T extends object>(fields: T): Known<T> {
+/** Copies `fields` without the properties that are undefined. */
+export function known<const T extends object>(fields: T): Known<T> {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   return Object.fromEntries(entries) as Known<T>;
 }

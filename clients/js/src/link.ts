@@ -10,7 +10,7 @@ import type { Random } from "./backoff.js";
 import { systemClock, type Clock } from "./clock.js";
 import { Connection, type Action, type Phase } from "./connection.js";
 import { Endpoint, type EndpointOptions } from "./endpoint.js";
-import { reportListenerError, TidingsError } from "./errors.js";
+import { callListener, TidingsError } from "./errors.js";
 import { PROTOCOL_VERSION, type ClientFrame, type ErrorFrame, type ServerFrame } from "./frames.js";
 import { checked } from "./limits.js";
 import * as page from "./page.js";
@@ -340,7 +340,7 @@ export class Link {
   #handleUpdate(build: string): void {
     if (build === this.#toldBuild || build === this.#options.build) return;
     this.#toldBuild = build;
-    this.#call(() => this.#options.onUpdateAvailable?.(build));
+    callListener(() => this.#options.onUpdateAvailable?.(build));
   }
 
   #handleFailure(cause: "refused" | "protocol-version"): void {
@@ -405,7 +405,7 @@ export class Link {
     this.#toldPhase = phase;
     const error = phase === "failed" ? this.#failure() : undefined;
     this.observer?.onPhase(phase, error);
-    this.#call(() => this.#options.onPhase?.(phase, error));
+    callListener(() => this.#options.onPhase?.(phase, error));
   }
 
   #schedule(): void {
@@ -455,14 +455,6 @@ export class Link {
 
   /** Passes an error to the application's `onError`. */
   report(error: TidingsError): void {
-    this.#call(() => this.#options.onError?.(error));
-  }
-
-  #call(listener: () => void): void {
-    try {
-      listener();
-    } catch (error) {
-      reportListenerError(error);
-    }
+    callListener(() => this.#options.onError?.(error));
   }
 }

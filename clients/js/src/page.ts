@@ -12,31 +12,17 @@ export interface PageHooks {
 
 /** Listens to the page; the returned function ends that. */
 export function listen(hooks: PageHooks): () => void {
-  if (typeof document === "undefined" || typeof globalThis.addEventListener !== "function") {
+  if (typeof document === "undefined" || typeof addEventListener !== "function") {
     return () => {};
   }
   const ended = new AbortController();
   const { signal } = ended;
-  const onVisible = () => {
-    if (document.visibilityState === "visible") hooks.onDoubt();
-  };
-  globalThis.addEventListener("online", () => hooks.onDoubt(), { signal });
+  const onVisible = () => document.visibilityState === "visible" && hooks.onDoubt();
+  addEventListener("online", () => hooks.onDoubt(), { signal });
   // An offline event may be wrong, for example with a server on this machine: ask, don't believe.
-  globalThis.addEventListener("offline", () => hooks.onDoubt(), { signal });
+  addEventListener("offline", () => hooks.onDoubt(), { signal });
   document.addEventListener("visibilitychange", onVisible, { signal });
-  globalThis.addEventListener(
-    "pagehide",
-    (event) => {
-      if ((event as PageTransitionEvent).persisted) hooks.onHide();
-    },
-    { signal },
-  );
-  globalThis.addEventListener(
-    "pageshow",
-    (event) => {
-      if ((event as PageTransitionEvent).persisted) hooks.onShow();
-    },
-    { signal },
-  );
+  addEventListener("pagehide", (event) => event.persisted && hooks.onHide(), { signal });
+  addEventListener("pageshow", (event) => event.persisted && hooks.onShow(), { signal });
   return () => ended.abort();
 }

@@ -62,9 +62,7 @@ export class Session {
 
   /** Gets the token for a dial, if there is none yet or its time is over. */
   async obtain(): Promise<void> {
-    const after = this.#token === undefined ? undefined : renewAfterMs(this.#token);
-    const isOld = after !== undefined && this.#clock.now() - this.#obtainedAt >= after;
-    if (this.#hasToken && !(isOld && typeof this.#source === "function")) return;
+    if (this.#hasToken && this.#renewInMs() > 0) return;
     const generation = this.#generation;
     const token = await this.#callSource();
     if (generation === this.#generation) this.#keep(token);
@@ -162,10 +160,15 @@ export class Session {
     if (previous !== undefined && previous !== this.#principal) this.#hooks.onUserChange();
   }
 
+  /** The time until the token is due for renewal. It is infinite if it cannot be renewed. */
+  #renewInMs(): number {
+    const afterMs = typeof this.#source === "function" ? renewAfterMs(this.#token) : undefined;
+    return this.#obtainedAt + (afterMs ?? Infinity) - this.#clock.now();
+  }
+
   #plan(): void {
-    const after = this.#token === undefined ? undefined : renewAfterMs(this.#token);
-    if (after === undefined || typeof this.#source !== "function") return;
-    this.#after(Math.max(0, this.#obtainedAt + after - this.#clock.now()));
+    const delayMs = this.#renewInMs();
+    if (delayMs < Infinity) this.#after(Math.max(0, delayMs));
   }
 
   #after(delayMs: number): void {

@@ -11,7 +11,7 @@
 import { type Cursor, compare, isCovered, parse as parseCursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
 import type { Fields, ServerFrame, SubscribeFrame } from "./frames.js";
-import { isFields } from "./frames.js";
+import { fieldsOf, known } from "./frames.js";
 import { isSameTopic } from "./scope.js";
 import { Feed, type Place } from "./sse-feed.js";
 
@@ -27,9 +27,8 @@ const SCOPES_LENGTH_MAX = 4_000;
 /** Returns the feed name of a channel subscription: `channel:` and its options as a query. */
 export function channelFeedName(frame: SubscribeFrame): string {
   const { client, last, observe, min_gap_ms } = frame;
-  const options = { client, last, observe, min_gap_ms, meta: JSON.stringify(frame.meta) };
-  const given = Object.entries(options).filter(([, value]) => value !== undefined);
-  return `channel:${new URLSearchParams(given as string[][])}`;
+  const options = known({ client, last, observe, min_gap_ms, meta: JSON.stringify(frame.meta) });
+  return `channel:${new URLSearchParams(Object.entries(options) as string[][])}`;
 }
 
 /** Merges established channel streams if there are too many streams. Removes the emptied ones. */
@@ -147,7 +146,7 @@ export class ChannelFeed extends Feed {
     if (frame.t !== "gap") {
       if (isSeen) return;
     } else if (this.requested.size > 1) {
-      const urls = Object.entries(isFields(fields.catch_ups) ? fields.catch_ups : {});
+      const urls = Object.entries(fieldsOf(fields.catch_ups));
       const url = urls.find(([named]) => isSameTopic(scope, named))?.[1];
       if (typeof url === "string") frame.catchUp = url;
       if (isSeen && ["too-old", "lapped"].includes(frame.reason)) {

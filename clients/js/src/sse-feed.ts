@@ -3,8 +3,10 @@
 import { compare, epochOf, isCovered, parse as parseCursor, type Cursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
 import {
-  isFields,
+  fieldsOf,
+  known,
   malformedGap,
+  parseJson,
   readChange,
   readEvent,
   readFrame,
@@ -124,10 +126,9 @@ export class Feed {
     // at the first sign of where the stream stands.
     for (const [scope, place] of this.#active()) this.#answer(scope, place, cursor);
     if (event.data === undefined || event.event === "beat") return this.#moveAll(cursor);
-    const value = parseJson(event.data);
-    const fields = isFields(value) ? value : {};
+    const fields = fieldsOf(parseJson(event.data));
     for (const scope of this.concerned(fields)) {
-      const frame = frameOf(event.event, scope, value, cursor);
+      const frame = frameOf(event.event, scope, fields, cursor);
       if (frame) this.deliver(frame, scope, fields);
     }
   }
@@ -151,9 +152,7 @@ export class Feed {
 
   /** Subscriptions served by the current stream. One added since must wait for its own replay. */
   *#active(): Iterable<[string, Place]> {
-    for (const [scope, place] of this.requested) {
-      if (this.places.get(scope) === place) yield [scope, place];
-    }
+    for (const [scope, place] of this.requested) if (this.activePlace(scope)) yield [scope, place];
   }
 
   #answer(scope: string, place: Place, head: Cursor | undefined): void {
@@ -162,8 +161,7 @@ export class Feed {
     const resumed = this.isResumed(place, head);
     place.cursor ??= head;
     const cursor = resumed ? place.cursor : head;
-    const position = cursor && { cursor };
-    this.#emit({ t: "ack", id: place.id, scope, resumed, ended: false, ...position });
+    this.#emit(known({ t: "ack", id: place.id, scope, resumed, cursor }));
   }
 
   #moveAll(cursor: Cursor | undefined): void {
@@ -203,29 +201,20 @@ export class Feed {
 function frameOf(
   event: string,
   scope: string,
-  value: unknown,
+  fields: Fields,
   id: Cursor | undefined,
 ): ServerFrame | undefined {
   if (event === "event") {
-    const one = readEvent(value);
+    const one = readEvent(fields);
     if (one === undefined) return malformedGap(scope);
-    return { t: "events", scope, events: [one], ...(one.cursor && { cursor: one.cursor }) };
+    return known({ t: "events", scope, events: [one], cursor: one.cursor });
   }
   if (["gap", "presence", "snapshot", "patch", "records"].includes(event)) {
-    const fields = isFields(value) ? value : {};
-    const frame = { ...(id && { cursor: id }), ...fields, t: event, scope };
+    const frame = { cursor: id, ...fields, t: event, scope };
     return readFrame(frame, malformedGap(scope));
   }
-  const change = readChange(value);
+  const change = readChange(fields);
   if (change) return { t: "changes", scope, cursor: change.cursor, changes: [change] };
-  const isChange = CHANGE_EVENTS.includes(event) || (isFields(value) && "op" in value);
+  const isChange = CHANGE_EVENTS.includes(event) || "op" in fields;
   return isChange ? malformedGap(scope) : undefined;
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

@@ -12,11 +12,13 @@
  * A scope that is refused among others is asked for again alone, so that the others live.
  */
 
+import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
 import { parse as parseCursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
 import { EventStreamParser, type StreamEvent } from "./event-stream.js";
-import { isFields, OWN_STREAM, POSITION_ID, PROTOCOL_VERSION, readError } from "./frames.js";
+import { fieldsOf, isFields, known, parseJson, readError } from "./frames.js";
+import { OWN_STREAM, POSITION_ID, PROTOCOL_VERSION } from "./frames.js";
 import type { ClientFrame, ErrorFrame, Fields } from "./frames.js";
 import * as scopes from "./scope.js";
 import { ChannelFeed, channelFeedName, mergeChannelFeeds } from "./sse-channels.js";
@@ -145,9 +147,8 @@ class StreamTransport implements Transport {
     });
     if (answer === undefined) return;
     if (!answer.ok) return this.#emit({ ...(await readRefusal(answer)), id: frame.id });
-    const body: unknown = await answer.json().catch(() => undefined);
-    const cursor = parseCursor(isFields(body) ? body["cursor"] : undefined);
-    this.#emit({ t: "ack", id: frame.id, resumed: false, ended: false, ...(cursor && { cursor }) });
+    const cursor = parseCursor((await readFields(answer))["cursor"]);
+    this.#emit(known({ t: "ack", id: frame.id, resumed: false, cursor }));
   }
 
   /** Sends a request; one that gets no answer ends the transport, unless that is over anyway. */
@@ -165,11 +166,7 @@ class StreamTransport implements Transport {
   }
 
   #fetch(url: URL, init: RequestInit, signal: AbortSignal): Promise<Response> {
-    const headers = new Headers(init.headers);
-    if (this.#token !== undefined) headers.set("Authorization", `Bearer ${this.#token}`);
-    // Called as a plain function: a browser's fetch refuses any other `this`.
-    const { fetch } = this.#config;
-    return fetch(url, { ...init, headers, signal, cache: "no-store" });
+    return fetchWithToken(this.#config.fetch, url, { ...init, signal }, this.#token);
   }
 
   #isShared(scope: string): boolean {
@@ -235,7 +232,7 @@ class StreamTransport implements Transport {
       feed.handleEvent(event);
       return true;
     }
-    const fields = parseFields(event.data);
+    const fields = fieldsOf(parseJson(event.data));
     const error = readError(fields);
     if (event.event === "ended") this.#endScopes(feed, fields);
     else if (event.event === "error" && error.ended && error.scope !== undefined) this.#emit(error);
@@ -274,7 +271,7 @@ class StreamTransport implements Transport {
     }
     const error = readError(cause);
     if (isOwnError(feed, error)) this.#endFeed(feed, error, true);
-    else this.#endWith({ ...error, ...(delayMs !== undefined && { retryAfterMs: delayMs }) });
+    else this.#endWith({ ...error, ...known({ retryAfterMs: delayMs }) });
   }
 
   async #handleRefusal(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
@@ -346,8 +343,7 @@ function isStream(answer: Response): boolean {
 
 /** Reads the error in an HTTP response. */
 export async function readRefusal(answer: Response): Promise<ErrorFrame> {
-  const body: unknown = await answer.json().catch(() => undefined);
-  const fields = isFields(body) && isFields(body["error"]) ? body["error"] : {};
+  const fields = fieldsOf((await readFields(answer))["error"]);
   const code = answer.status === 401 ? "unauthorized" : "refused";
   const seconds = Number(answer.headers.get("Retry-After") ?? NaN);
   return readError({
@@ -359,11 +355,7 @@ export async function readRefusal(answer: Response): Promise<ErrorFrame> {
   });
 }
 
-function parseFields(data: string | undefined): Fields {
-  try {
-    const value: unknown = JSON.parse(data ?? "");
-    return isFields(value) ? value : {};
-  } catch {
-    return {};
-  }
+/** Reads a response's JSON object. Any other body counts as an empty one. */
+async function readFields(response: Response): Promise<Fields> {
+  return fieldsOf(await response.json().catch(() => undefined));
 }

@@ -2,7 +2,7 @@
 
 import type { ConnectOptions } from "./client.js";
 import type { Phase } from "./connection.js";
-import { reportListenerError, TidingsError } from "./errors.js";
+import { callListener, TidingsError } from "./errors.js";
 import { checked, jsonOf } from "./limits.js";
 import { Link, links } from "./link.js";
 import { type MutationOptions, type MutationResult, Mutations } from "./mutations.js";
@@ -301,11 +301,5 @@ class Store {
 }
 
 function emit<A extends unknown[]>(listeners: Set<(...args: A) => void>, ...args: A): void {
-  for (const listener of listeners) {
-    try {
-      listener(...args);
-    } catch (error) {
-      reportListenerError(error);
-    }
-  }
+  for (const listener of listeners) callListener(listener, ...args);
 }

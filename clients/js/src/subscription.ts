@@ -28,7 +28,7 @@ import type {
   RowsFrame,
   ServerFrame,
 } from "./frames.js";
-import { malformedGap, OWN_STREAM } from "./frames.js";
+import { known, malformedGap, OWN_STREAM } from "./frames.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
 import { Roster } from "./roster.js";
 import { isQuery } from "./scope.js";
@@ -119,11 +119,6 @@ export class Subscription {
     return this.#error?.code === "disconnected";
   }
 
-  /** The roster, if the channel has presence and it was told. */
-  get roster(): Roster | undefined {
-    return this.#roster;
-  }
-
   /** Adds a follower and tells it how things stand. */
   add(follower: Follower): void {
     this.lingerUntil = undefined;
@@ -203,11 +198,13 @@ export class Subscription {
       t: "subscribe",
       id,
       scope: this.scope,
-      ...(this.#askedSince !== undefined && { since: this.#askedSince }),
-      ...(this.#askedGapMs > 0 && { min_gap_ms: this.#askedGapMs }),
-      ...(this.#askedMeta !== undefined && { meta: JSON.parse(this.#askedMeta) as unknown }),
-      ...(this.#askedLast > 0 && { last: this.#askedLast }),
-      ...(this.#askedObserve && { observe: true }),
+      ...known({
+        since: this.#askedSince,
+        min_gap_ms: this.#askedGapMs || undefined,
+        meta: this.#askedMeta && (JSON.parse(this.#askedMeta) as unknown),
+        last: this.#askedLast || undefined,
+        observe: this.#askedObserve || undefined,
+      }),
       // Only on its own stream does `last` give a cursor after which no event is skipped.
       ...(startingLast > 0 && { [OWN_STREAM]: this.#served().length < this.#followers.size }),
     };
@@ -496,7 +493,7 @@ export class Subscription {
   }
 
   #state(state: WatchState = STATES[this.#phase], error = this.#error): StateNotice {
-    return { kind: "state", scope: this.scope, state, ...(error !== undefined && { error }) };
+    return known({ kind: "state", scope: this.scope, state, error });
   }
 
   #presence(roster: Roster, change: PresenceKind, members: readonly Member[]): Notice {

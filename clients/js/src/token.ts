@@ -1,6 +1,6 @@
 /** The caller's token: where it comes from, and how long it is good. */
 
-import { isFields } from "./frames.js";
+import { fieldsOf, type Fields } from "./frames.js";
 
 /** What a token function gives: a token, or nothing for a caller without one. */
 type Token = string | null | undefined;
@@ -31,9 +31,9 @@ export async function obtain(source: TokenSource | undefined): Promise<string | 
  *
  * The difference of its two times is used, never the device's clock, which may be wrong by hours.
  */
-export function renewAfterMs(token: string): number | undefined {
+export function renewAfterMs(token = ""): number | undefined {
   const claims = claimsOf(token);
-  const lifeMs = (Number(claims?.["exp"]) - Number(claims?.["iat"])) * 1_000;
+  const lifeMs = (Number(claims["exp"]) - Number(claims["iat"])) * 1_000;
   if (!Number.isFinite(lifeMs) || lifeMs <= 0) return undefined;
   const after = lifeMs - Math.max(lifeMs * RENEW_SHARE, Math.min(RENEW_MARGIN_MS, lifeMs / 2));
   return Math.min(Math.max(after, RENEW_AFTER_MIN_MS), TIMER_MAX_MS);
@@ -42,16 +42,15 @@ export function renewAfterMs(token: string): number | undefined {
 /** Identifies a token's user: a JWT's issuer and subject, or else the token itself. */
 export function principalOf(token = ""): string {
   const claims = claimsOf(token);
-  return claims?.["sub"] ? JSON.stringify([claims["iss"], claims["sub"]]) : token;
+  return claims["sub"] ? JSON.stringify([claims["iss"], claims["sub"]]) : token;
 }
 
-function claimsOf(token: string): Readonly<Record<string, unknown>> | undefined {
-  const part = token.split(".")[1];
-  if (part === undefined) return undefined;
+/** Returns a JWT's claims. Any other token has none. */
+function claimsOf(token: string): Fields {
+  const payload = token.split(".")[1] ?? "";
   try {
-    const value: unknown = JSON.parse(atob(part.replaceAll("-", "+").replaceAll("_", "/")));
-    return isFields(value) ? value : undefined;
+    return fieldsOf(JSON.parse(atob(payload.replaceAll("-", "+").replaceAll("_", "/"))));
   } catch {
-    return undefined;
+    return {};
   }
 }

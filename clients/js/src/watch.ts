@@ -68,12 +68,17 @@ export class Watch implements AsyncIterable<Notice> {
       throw new TidingsError("bad-request", "watch events: scopes with @tidings/client/events");
     }
     const minGapMs = checked("minGapMs", options.minGapMs ?? 0);
-    const take: Take = (follower, notices) => this.#take(follower, notices);
     this.#followers = list.map((scope) => {
       const since = sinceOf(options, scope);
       // Who stores the cursors before anything has come must not lose their place.
       if (since !== undefined) this.#cursors.set(scope, since);
-      return new WatchFollower(scope, since, minGapMs, take);
+      const follower: WatchFollower = {
+        scope,
+        cursor: since,
+        minGapMs,
+        take: (notices) => this.#take(follower, notices),
+      };
+      return follower;
     });
     this.#delivery = new Delivery(
       listener,
@@ -189,26 +194,9 @@ export class Watch implements AsyncIterable<Notice> {
   }
 }
 
-type Take = (follower: WatchFollower, notices: readonly Notice[]) => boolean;
-
-class WatchFollower implements Follower {
-  readonly scope: string;
-  cursor: Cursor | undefined;
-  readonly minGapMs: number;
+interface WatchFollower extends Follower {
   /** What a refused batch held that no cursor brings back, as a gap. */
-  missed: GapNotice | undefined;
-  readonly #take: Take;
-
-  constructor(scope: string, cursor: Cursor | undefined, minGapMs: number, take: Take) {
-    this.scope = scope;
-    this.cursor = cursor;
-    this.minGapMs = minGapMs;
-    this.#take = take;
-  }
-
-  take(notices: readonly Notice[]): boolean {
-    return this.#take(this, notices);
-  }
+  missed?: GapNotice | undefined;
 }
 
 /**
