@@ -216,8 +216,6 @@ export class Connection {
       case "live":
         this.#attend(now);
         break;
-      default:
-        break;
     }
   }
 
@@ -320,9 +318,7 @@ export class Connection {
 
   #nextDelay(givenMs: number | undefined): number {
     if (givenMs !== undefined) return directedDelay(givenMs, this.#random);
-    const delay = delayAfter(this.#failures, this.#random);
-    this.#failures += 1;
-    return delay;
+    return delayAfter(this.#failures++, this.#random);
   }
 
   #drop(code: number, reason: string): void {

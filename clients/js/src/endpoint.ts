@@ -4,7 +4,7 @@ import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
 import { withCookies } from "./cookies.js";
 import { TidingsError } from "./errors.js";
-import { openStreams } from "./sse.js";
+import { StreamTransport } from "./sse.js";
 import type { Preference, Transport, TransportEvents, TransportKind } from "./transport.js";
 import { openSocket, type SocketConstructor } from "./ws.js";
 
@@ -69,7 +69,7 @@ export class Endpoint {
     const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
     this.#serverFetch = isCrossOrigin ? withCookies(this.#fetch) : this.#fetch;
     if (kind === "sse" || Socket === undefined) {
-      return openStreams({ base, fetch: this.#serverFetch, clock }, events);
+      return new StreamTransport({ base, fetch: this.#serverFetch, clock }, events);
     }
     const url = new URL("socket", base);
     if (this.#options.build !== undefined) url.searchParams.set("build", this.#options.build);

@@ -100,7 +100,7 @@ export class Link {
     this.#subscriptions = new Subscriptions(this.keepMs, this.random, () => this.#nextId());
     this.#session = new Session(options.token, this.clock, this.random, {
       onRenewed: (token) => this.#handleRenewed(token),
-      onSignedOut: () => this.#handleSignedOut(),
+      onSignedOut: () => this.#end(this.#signedOut()),
       onUserChange: () => this.observer?.onUserChange(),
       onError: (error) => this.report(error),
     });
@@ -360,11 +360,6 @@ export class Link {
     return new TidingsError("signed-out", "the token is invalid or expired", details);
   }
 
-  #handleSignedOut(): void {
-    this.#lastError = this.#signedOut();
-    this.#act(() => this.#connection.refuse());
-  }
-
   #refuseAll(): void {
     const error = this.#failure();
     this.#liveGeneration = undefined;
@@ -410,12 +405,9 @@ export class Link {
 
   #schedule(): void {
     const now = this.clock.now();
-    const waits = [this.#connection.pollTimeout(now, this.clock.wall())];
-    for (const at of [this.#subscriptions.nextAt(now), this.#publishes.nextAt()]) {
-      if (at !== undefined) waits.push(at - now);
-    }
-    const delayMs = Math.min(...waits.filter((wait) => wait !== undefined));
-    const dueAt = now + Math.max(0, delayMs);
+    const timeoutAt = now + (this.#connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
+    const nextAt = Math.min(timeoutAt, this.#subscriptions.nextAt(now), this.#publishes.nextAt());
+    const dueAt = Math.max(now, nextAt);
     // A timer that runs out too early does no harm and costs less than a new one for every frame.
     if (this.#timer !== undefined && this.#timer.dueAt <= dueAt && dueAt < Infinity) return;
     this.#timer?.cancel();
@@ -449,8 +441,7 @@ export class Link {
   }
 
   #nextId(): string {
-    this.#idCount += 1;
-    return String(this.#idCount);
+    return String(++this.#idCount);
   }
 
   /** Passes an error to the application's `onError`. */

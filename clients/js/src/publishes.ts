@@ -99,16 +99,17 @@ export class Publishes {
     this.#flush();
   }
 
-  /** When `handleTime` has something to do. Older events are due first. */
-  nextAt(): number | undefined {
-    for (const { dueAt } of this.#pending.values()) return dueAt;
-    return undefined;
+  /** When `handleTime` has something to do; infinite if never. Older events are due first. */
+  nextAt(): number {
+    const [oldest] = this.#pending.values();
+    return oldest?.dueAt ?? Infinity;
   }
 
   /** Everything is over. */
   rejectAll(error: TidingsError): void {
     this.#send = undefined;
-    for (const publish of [...this.#pending.values()]) this.#take(publish.frame.id)?.reject(error);
+    for (const publish of this.#pending.values()) publish.reject(error);
+    this.#pending.clear();
   }
 
   #whyNot(frame: ClientFrame): TidingsError | undefined {

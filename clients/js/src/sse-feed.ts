@@ -107,8 +107,8 @@ export class Feed {
     for (const scope of this.places.keys()) url.searchParams.append("scope", scope);
     const since = this.oldest();
     if (since !== undefined) url.searchParams.set("since", since);
-    const gaps = [...this.places.values()].map((place) => place.minGapMs ?? 0);
-    if (Math.min(...gaps) > 0) url.searchParams.set("min_gap_ms", String(Math.min(...gaps)));
+    const minGapMs = Math.min(...[...this.places.values()].map((place) => place.minGapMs ?? 0));
+    if (minGapMs > 0) url.searchParams.set("min_gap_ms", String(minGapMs));
     return url;
   }
 
@@ -125,7 +125,9 @@ export class Feed {
     // A subscription without a position is answered only where it would not be lost by a cut:
     // at the first sign of where the stream stands.
     for (const [scope, place] of this.#active()) this.#answer(scope, place, cursor);
-    if (event.data === undefined || event.event === "beat") return this.#moveAll(cursor);
+    if (event.data === undefined || event.event === "beat") {
+      return this.#emit({ t: "beat", cursors: cursor ? this.advance(cursor) : new Map() });
+    }
     const fields = fieldsOf(parseJson(event.data));
     for (const scope of this.concerned(fields)) {
       const frame = frameOf(event.event, scope, fields, cursor);
@@ -162,10 +164,6 @@ export class Feed {
     place.cursor ??= head;
     const cursor = resumed ? place.cursor : head;
     this.#emit(known({ t: "ack", id: place.id, scope, resumed, cursor }));
-  }
-
-  #moveAll(cursor: Cursor | undefined): void {
-    this.#emit({ t: "beat", cursors: cursor ? this.advance(cursor) : new Map() });
   }
 
   /** Moves the subscriptions that are behind `cursor` to it. Returns it for each active scope. */

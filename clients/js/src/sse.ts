@@ -42,14 +42,8 @@ const FINAL_STATUSES = [204, 400, 403, 404, 405, 410, 422];
 /** Temporary errors that concern one subscription, as they do on a WebSocket. */
 const SUBSCRIPTION_CODES = ["policy-undecided", "subscription-limit"];
 
-/** Opens the transport; no request is made before the first frame. */
-export function openStreams(config: StreamConfig, events: TransportEvents): Transport {
-  const transport = new StreamTransport(config, events);
-  queueMicrotask(() => transport.start());
-  return transport;
-}
-
-class StreamTransport implements Transport {
+/** Opens in a microtask. No request is made before the first frame. */
+export class StreamTransport implements Transport {
   readonly mayReorder = true;
   readonly #config: StreamConfig;
   readonly #events: TransportEvents;
@@ -63,10 +57,9 @@ class StreamTransport implements Transport {
   constructor(config: StreamConfig, events: TransportEvents) {
     this.#config = config;
     this.#events = events;
-  }
-
-  start(): void {
-    if (!this.#isOver) this.#events.onOpened();
+    queueMicrotask(() => {
+      if (!this.#isOver) events.onOpened();
+    });
   }
 
   send(frame: ClientFrame): void {

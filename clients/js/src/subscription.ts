@@ -350,17 +350,15 @@ export class Subscription {
   handleError(frame: ErrorFrame, now: number, random: Random): void {
     const error = errorOf(frame, this.scope);
     const isOver = frame.ended || (frame.id !== undefined && frame.id === this.#id);
-    if (!isOver) return this.#tellAll(() => [this.#state(undefined, error)]);
-    this.#id = undefined;
-    if (frame.retry) {
+    if (isOver) {
+      this.#id = undefined;
+      if (!frame.retry) return this.refuse(error);
       this.#phase = "waiting";
       const ownMs = delayAfter(this.#failures++, random);
       const givenMs = frame.retryAfterMs;
       this.askAt = now + (givenMs === undefined ? ownMs : directedDelay(givenMs, random));
-      this.#tellAll(() => [this.#state(undefined, error)]);
-    } else {
-      this.refuse(error);
     }
+    this.#tellAll(() => [this.#state(undefined, error)]);
   }
 
   /** It is over until `retry`. */
@@ -452,8 +450,7 @@ export class Subscription {
 
   /** One connection is one member, so one follower speaks for all. */
   #meta(): string | undefined {
-    for (const { meta } of this.#followers) if (meta !== undefined) return meta;
-    return undefined;
+    return [...this.#followers].find((follower) => follower.meta)?.meta;
   }
 
   #isObserved(): boolean {

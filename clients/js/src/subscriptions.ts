@@ -155,13 +155,12 @@ export class Subscriptions {
     this.#flush(now);
   }
 
-  /** When `handleTime` has something to do; undefined if never. */
-  nextAt(now: number): number | undefined {
-    let next: number | undefined;
-    for (const subscription of this.#byScope.values()) {
-      const isDelayed = this.#send && subscription.phase === "waiting" && subscription.askAt > now;
-      const at = subscription.lingerUntil ?? (isDelayed ? subscription.askAt : undefined);
-      if (at !== undefined) next = Math.min(next ?? at, at);
+  /** When `handleTime` has something to do; infinite if never. */
+  nextAt(now: number): number {
+    let next = Infinity;
+    for (const { phase, askAt, lingerUntil } of this.#byScope.values()) {
+      const isDelayed = this.#send && phase === "waiting" && askAt > now;
+      next = Math.min(next, lingerUntil ?? (isDelayed ? askAt : Infinity));
     }
     return next;
   }

@@ -33,10 +33,11 @@ test("no Node built-in is reached, and nothing but our own files", async () => {
   }
 });
 
-test("the bundle stays small enough for a page", async () => {
+test("the bundle stays small enough for a page", async (t) => {
   const { outputFiles } = await bundle("esm");
   const { length } = gzipSync(outputFiles[0].contents);
-  assert.ok(length < 19 * 1024, String(length));
+  t.diagnostic(`${length} bytes`);
+  assert.ok(length < 18_550, String(length));
 });
 
 test("L74: the bundle runs without any global of Node or of a page", async () => {
@@ -58,7 +59,7 @@ test("nothing is needed at run time, and the lock names no registry", async () =
 });
 
 for (const binding of ["react", "solid"]) {
-  test(`the store, its transports and the ${binding} binding fit in 23 KB gzipped`, async (t) => {
+  test(`the store, its transports and the ${binding} binding fit in 22,150 bytes gzipped`, async (t) => {
     const { outputFiles } = await build({
       entryPoints: [new URL(`../dist/${binding}.js`, import.meta.url).pathname],
       bundle: true,
@@ -70,6 +71,6 @@ for (const binding of ["react", "solid"]) {
     assert.match(outputFiles[0].text, /\bcreateStore\b/);
     const { length } = gzipSync(outputFiles[0].contents);
     t.diagnostic(`${length} bytes`);
-    assert.ok(length <= 23_000, String(length));
+    assert.ok(length <= 22_150, String(length));
   });
 }
