@@ -11,7 +11,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use jiff::civil::Date;
@@ -21,6 +21,7 @@ use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
+use rustls::InconsistentKeys::KeyMismatch;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -49,6 +50,17 @@ struct State {
     current: ArcSwap<CertifiedKey>,
     /// The private key as it was first read, for what is derived from it.
     seed: Vec<u8>,
+    versions: Mutex<Versions>,
+}
+
+/// Hashes of the certificate file and the key file; `None` for one that cannot be read.
+type Version = [Option<ContentHash>; 2];
+
+struct Versions {
+    /// At the last attempt to load the files.
+    loaded: Version,
+    /// At the last check for changes.
+    polled: Version,
 }
 
 impl fmt::Debug for State {
@@ -63,6 +75,7 @@ impl fmt::Debug for State {
 impl Certificate {
     /// Reads a PEM chain, leaf first, and its key.
     pub fn load(certificate_path: &Path, key_path: &Path) -> Result<Self, CertificateError> {
+        let loaded = version(certificate_path, key_path);
         let current = read(certificate_path, key_path)?;
         let seed = fs::read(key_path)
             .map_err(|source| CertificateError::pem(key_path, pem::Error::Io(source)))?;
@@ -71,6 +84,10 @@ impl Certificate {
             key_path: key_path.to_owned(),
             current: ArcSwap::from_pointee(current),
             seed,
+            versions: Mutex::new(Versions {
+                loaded,
+                polled: loaded,
+            }),
         })))
     }
 
@@ -89,9 +106,26 @@ impl Certificate {
     /// Reads the files again; the next handshake gets what they hold. On an error the certificate
     /// in force stays.
     pub fn reload(&self) -> Result<(), CertificateError> {
+        self.versions().loaded = version(&self.0.certificate_path, &self.0.key_path);
         let fresh = read(&self.0.certificate_path, &self.0.key_path)?;
         self.0.current.store(Arc::new(fresh));
         Ok(())
+    }
+
+    /// True if the files differ from the last load or reload, and are the same as at the previous
+    /// call. Waiting for a second call skips a renewal that has written only one of them.
+    pub fn poll_changed(&self) -> bool {
+        let current = version(&self.0.certificate_path, &self.0.key_path);
+        let mut versions = self.versions();
+        let previous = std::mem::replace(&mut versions.polled, current);
+        current == previous && current != versions.loaded
+    }
+
+    fn versions(&self) -> MutexGuard<'_, Versions> {
+        self.0
+            .versions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A secret for `purpose` that is the same after a restart with the same private key. A reload
@@ -120,17 +154,60 @@ impl ResolvesServerCert for Certificate {
     }
 }
 
+fn version(certificate_path: &Path, key_path: &Path) -> Version {
+    [certificate_path, key_path].map(|path| Some(ContentHash::of(&fs::read(path).ok()?)))
+}
+
 fn read(certificate_path: &Path, key_path: &Path) -> Result<CertifiedKey, CertificateError> {
-    let chain = CertificateDer::pem_file_iter(certificate_path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+    let chain = CertificateDer::pem_slice_iter(read_pem(certificate_path)?.as_bytes())
+        .collect::<Result<Vec<_>, _>>()
         .map_err(|source| CertificateError::pem(certificate_path, source))?;
     if chain.is_empty() {
         return Err(CertificateError::Empty(certificate_path.to_owned()));
     }
-    let key = PrivateKeyDer::from_pem_file(key_path)
-        .map_err(|source| CertificateError::pem(key_path, source))?;
-    CertifiedKey::from_der(chain, key, &aws_lc_rs::default_provider())
-        .map_err(CertificateError::Unusable)
+    let text = read_pem(key_path)?;
+    let key = PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|source| match source {
+        // PKCS#8 has the word in its label, OpenSSL's older format in a header.
+        _ if text.contains("ENCRYPTED") => CertificateError::EncryptedKey(key_path.to_owned()),
+        pem::Error::NoItemsFound => CertificateError::NoKey(key_path.to_owned()),
+        _ => CertificateError::pem(key_path, source),
+    })?;
+    certify(chain, key).map_err(CertificateError::Unusable)
+}
+
+/// Reads a file without byte order marks, which concatenated files have in the middle too.
+fn read_pem(path: &Path) -> Result<String, CertificateError> {
+    let bytes = fs::read(path).map_err(|it| CertificateError::pem(path, pem::Error::Io(it)))?;
+    Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', ""))
+}
+
+/// Pairs `key` with `chain`, whose order is corrected if the key's certificate is not the first.
+fn certify(
+    mut chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<CertifiedKey, rustls::Error> {
+    let provider = aws_lc_rs::default_provider();
+    let signer = provider.key_provider.load_private_key(key.clone_key())?;
+    let leaf = chain.iter().position(|certificate| {
+        let alone = CertifiedKey::new(vec![certificate.clone()], signer.clone());
+        alone.keys_match().is_ok()
+    });
+    chain[..=leaf.unwrap_or(0)].reverse();
+    CertifiedKey::from_der(chain, key, &provider)
+}
+
+/// The cause and the fix of the errors that rustls does not explain.
+fn advice(error: &rustls::Error) -> &'static str {
+    match error {
+        rustls::Error::InconsistentKeys(KeyMismatch) => {
+            " (no certificate in the chain belongs to the key; use the pair from one renewal)"
+        }
+        // rustls has no variant for it.
+        _ if error.to_string().contains("UnsupportedCertVersion") => {
+            " (the certificate is X.509 version 1; reissue it with a subjectAltName extension)"
+        }
+        _ => "",
+    }
 }
 
 /// Makes both files. There is no certificate while the key is another, so that after a crash in
@@ -201,8 +278,17 @@ fn replace(path: &Path, text: &str, mode: u32) -> Result<(), CertificateError> {
 #[non_exhaustive]
 pub enum CertificateError {
     /// The file has no certificate in it.
-    #[error("no PEM certificate found in {0}")]
+    #[error(
+        "no PEM certificate found in {0}; convert DER with `openssl x509 -inform der`, or PKCS#12 \
+         with `openssl pkcs12`"
+    )]
     Empty(PathBuf),
+    /// The private key is protected by a passphrase.
+    #[error("the private key in {0} is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`")]
+    EncryptedKey(PathBuf),
+    /// The key file has no private key in it.
+    #[error("no PEM private key found in {0}; expected a `BEGIN PRIVATE KEY` line or similar")]
+    NoKey(PathBuf),
     /// The development certificate couldn't be made.
     #[error("cannot generate the development certificate")]
     Making(#[source] rcgen::Error),
@@ -216,7 +302,7 @@ pub enum CertificateError {
         source: pem::Error,
     },
     /// Certificate and key don't belong together, or are of no use to TLS.
-    #[error("invalid TLS certificate or private key")]
+    #[error("invalid TLS certificate or private key{}", advice(.0))]
     Unusable(#[source] rustls::Error),
     /// A file can't be written.
     #[error("cannot write {path}")]
@@ -235,5 +321,77 @@ impl CertificateError {
             path: path.to_owned(),
             source,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn pair() -> (String, String) {
+        self_signed(Timestamp::now()).unwrap()
+    }
+
+    fn load(dir: &Path, chain: &str, key: &str) -> Result<Certificate, CertificateError> {
+        fs::write(dir.join("chain"), chain).unwrap();
+        fs::write(dir.join("key"), key).unwrap();
+        Certificate::load(&dir.join("chain"), &dir.join("key"))
+    }
+
+    #[test]
+    fn byte_order_marks_and_a_reversed_chain_give_the_same_chain() {
+        let dir = tempfile::tempdir().unwrap();
+        let ((leaf, key), (issuer, _), (root, _)) = (pair(), pair(), pair());
+        let served = |chain: String, key: &str| {
+            let certificate = load(dir.path(), &chain, key).unwrap();
+            certificate.0.current.load().cert.clone()
+        };
+        let expected = served(format!("{leaf}{issuer}{root}"), &key);
+        assert_eq!(expected.len(), 3);
+        assert_eq!(served(format!("{root}{issuer}{leaf}"), &key), expected);
+        let saved = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        let chain = [&leaf, &issuer, &root].map(|it| saved(it)).concat();
+        assert_eq!(served(chain, &saved(&key)), expected);
+    }
+
+    #[test]
+    fn errors_name_the_cause_and_the_fix() {
+        let dir = tempfile::tempdir().unwrap();
+        let (leaf, key) = pair();
+        let encrypted = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
+        let legacy = key.replacen('\n', "\nProc-Type: 4,ENCRYPTED\n\n", 1);
+        for (chain, key, expected) in [
+            (&leaf, &encrypted, "openssl pkey"),
+            (&leaf, &legacy, "openssl pkey"),
+            (&leaf, &leaf, "no PEM private key"),
+            (&key, &key, "no PEM certificate"),
+            (&leaf, &pair().1, "belongs to the key"),
+        ] {
+            let error = load(dir.path(), chain, key).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+        let mut der = CertificateDer::from_pem_slice(leaf.as_bytes())
+            .unwrap()
+            .to_vec();
+        let version = der.windows(5).position(|it| it == [0xa0, 3, 2, 1, 2]);
+        der[version.unwrap() + 4] = 0;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+        let error = certify(vec![der.into()], key).unwrap_err();
+        assert!(advice(&error).contains("version 1"), "{error}");
+    }
+
+    #[test]
+    fn a_change_is_reported_once_both_files_have_settled() {
+        let dir = tempfile::tempdir().unwrap();
+        let ((old, old_key), (new, new_key)) = (pair(), pair());
+        let certificate = load(dir.path(), &old, &old_key).unwrap();
+        assert!(!certificate.poll_changed());
+        for (name, text) in [("chain", &new), ("key", &new_key)] {
+            fs::write(dir.path().join(name), text).unwrap();
+            assert!(!certificate.poll_changed(), "{name}");
+        }
+        assert!(certificate.poll_changed());
+        certificate.reload().unwrap();
+        assert!(!certificate.poll_changed());
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn warn(certificate: &Certificate, now: Timestamp) {
     if let Some(end) = end(certificate).filter(|end| *end <= now) {
         tracing::warn!(
             "the certificate expired at {end}, so clients that verify it cannot connect; renew it \
-             and send SIGHUP (see `tidings doctor`)"
+             (see `tidings doctor`)"
         );
     }
 }

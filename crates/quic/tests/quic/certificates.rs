@@ -33,7 +33,11 @@ fn half_a_pair_is_made_anew_and_strange_files_are_refused() {
     certificate(other.path());
     fs::copy(other.path().join("key.pem"), &key).unwrap();
     let mixed = Certificate::load(&cert, &key).unwrap_err();
-    assert_eq!(mixed.to_string(), "invalid TLS certificate or private key");
+    assert_eq!(
+        mixed.to_string(),
+        "invalid TLS certificate or private key (no certificate in the chain belongs to the key; \
+         use the pair from one renewal)"
+    );
     fs::write(&cert, "no certificate").unwrap();
     assert!(Certificate::load_or_create(&cert, &key, Timestamp::now()).is_err());
 }

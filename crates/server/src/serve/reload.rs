@@ -1,6 +1,6 @@
 //! Taking new tokens and certificates while the server runs.
 //!
-//! Tokens are looked at every [`auth::POLL_INTERVAL`] and on SIGHUP, the certificate on SIGHUP.
+//! The files of both are checked every [`auth::POLL_INTERVAL`] and on SIGHUP.
 //! Neither touches an open connection, except that the watches whose rights ended do end. What
 //! can't be taken leaves in force what was, is logged once and shows in readiness (D75).
 
@@ -39,7 +39,7 @@ pub(super) async fn run(reloaded: Reloaded, mut hangup: Signal) {
         let reloaded = reloaded.clone();
         let looked = spawn_blocking(move || {
             reloaded.look_at_tokens(asked);
-            if asked {
+            if asked || reloaded.certificate.poll_changed() {
                 reloaded.take_certificate();
             }
         });
