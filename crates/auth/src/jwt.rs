@@ -29,8 +29,8 @@ use keys::Key;
 pub use keys::{KEYS_MAX, KeyError, Keys, SECRET_LEN_MIN};
 pub use signer::Signer;
 
-/// Bytes of a token: what fits in a header of the usual 8 KiB.
-pub const TOKEN_LEN_MAX: usize = 8192;
+/// Bytes of a token. One that lists 200 groups by UUID has about 11 KiB.
+pub const TOKEN_LEN_MAX: usize = 16 << 10;
 
 /// How far the clock of an issuer may be from ours: NTP keeps them within a second, hosts whose
 /// NTP is off drift by some seconds a week.

@@ -8,11 +8,13 @@ pub fn values<'a>(
     name: &'a str,
 ) -> impl Iterator<Item = &'a str> + use<'a> {
     let fields = headers.get_all(COOKIE).into_iter();
-    let texts = fields.filter_map(|field| field.to_str().ok());
-    let pairs = texts.flat_map(|text| text.split(';'));
+    // Other cookies may hold any bytes.
+    let pairs = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(move |pair| {
-        let (own, value) = pair.trim().split_once('=')?;
-        (own == name).then_some(value)
+        let (own, value) = str::from_utf8(pair).ok()?.split_once('=')?;
+        let value = value.trim();
+        let unquoted = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+        (own.trim() == name).then_some(unquoted.unwrap_or(value))
     })
 }
 
