@@ -101,8 +101,19 @@ impl Admission {
 
     /// Decides on a dial from `network` whose address is `proved` or only claimed.
     pub fn dial(&self, network: Network, proved: bool, now: Instant) -> Verdict {
+        self.decide(network, proved, true, now)
+    }
+
+    /// Decides on a TCP connection from a trusted proxy. Per-address limits do not apply, because
+    /// it carries many clients.
+    pub fn dial_from_proxy(&self, network: Network, now: Instant) -> Verdict {
+        self.decide(network, true, false, now)
+    }
+
+    fn decide(&self, network: Network, proved: bool, per_address: bool, now: Instant) -> Verdict {
         let mut counts = self.counts();
-        let theirs = counts.networks.get(&network).copied().unwrap_or_default();
+        let theirs = counts.networks.get(&network).filter(|_| per_address);
+        let theirs = theirs.copied().unwrap_or_default();
         if counts.connections >= counts.bounds.connections {
             return Verdict::Refuse(Over::Connections);
         }

@@ -5,6 +5,7 @@
 //! a flood from many addresses then slows its own kind and costs no more memory.
 
 use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use crate::network::Network;
@@ -121,6 +122,59 @@ impl Buckets {
         self.swept = now;
         let rate = self.rate;
         self.networks.retain(|_, bucket| !bucket.is_full(rate, now));
+    }
+}
+
+/// Selects the rate limit of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sender {
+    /// The request has a valid capability token.
+    Backend,
+    /// Any other request: anonymous, with a JWT or with an invalid token.
+    Client,
+}
+
+/// Request rates per address. Clients and backends have separate budgets, so that clients cannot
+/// starve a backend behind the same proxy.
+#[derive(Debug)]
+pub struct RateLimiter {
+    backends: Mutex<Buckets>,
+    clients: Mutex<Buckets>,
+}
+
+impl RateLimiter {
+    /// Applies `rate` to both kinds of sender.
+    pub fn new(rate: Rate, networks_max: usize, now: Instant) -> Self {
+        Self {
+            backends: Mutex::new(Buckets::new(rate, networks_max, now)),
+            clients: Mutex::new(Buckets::new(rate, networks_max, now)),
+        }
+    }
+
+    /// Sets the rate of backends; 0 is no limit.
+    pub fn set_backend_rate(&self, per_second: u32) {
+        self.buckets(Sender::Backend).rate.per_second = per_second;
+    }
+
+    /// Counts a request. Returns false if it exceeds the limit.
+    pub fn take(&self, sender: Sender, network: Network, now: Instant) -> bool {
+        self.buckets(sender).take(network, now)
+    }
+
+    /// Undoes a successful [`take`](Self::take).
+    pub fn refund(&self, sender: Sender, network: Network) {
+        let buckets = &mut *self.buckets(sender);
+        let bucket = buckets.networks.get_mut(&network);
+        let bucket = bucket.unwrap_or(&mut buckets.overflow);
+        bucket.give_back(buckets.rate);
+    }
+
+    fn buckets(&self, sender: Sender) -> MutexGuard<'_, Buckets> {
+        let buckets = match sender {
+            Sender::Backend => &self.backends,
+            Sender::Client => &self.clients,
+        };
+        buckets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,9 @@
 //! One request as a handler sees it: routed, decoded, and with its caller known.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use auth::Operation;
-use gate::Network;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
@@ -15,17 +14,20 @@ use tokio::time::timeout;
 use wire::DocPath;
 
 use crate::admission::Admitted;
+use crate::answer::{self, Answer};
 use crate::context::Context;
 use crate::limits::Limit;
+use crate::origin;
 use crate::query::Query;
 
 /// Who is at the other end.
 #[derive(Clone, Copy, Debug)]
 pub struct Peer {
-    /// The remote address.
+    /// The remote address of the socket, which may be a proxy's.
     pub addr: SocketAddr,
-    /// The address as limits count it.
-    pub network: Network,
+    /// The client's address, for limits. Behind a trusted proxy, it is the one that the proxy
+    /// reports for this request.
+    pub client: IpAddr,
     /// The connection is a plain socket, so that it can be taken out of HTTP.
     pub is_plain: bool,
 }
@@ -56,6 +58,30 @@ impl<S> Call<S> {
     /// The request headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.head.headers
+    }
+
+    /// The URL of the API's root, without a trailing slash, for links in the response. Without a
+    /// configured prefix it is relative, so that it also works if a proxy has removed one.
+    pub fn base_url(&self) -> String {
+        let depth = self.head.uri.path().matches('/').count();
+        match self.context.deployment.path_prefix.get() {
+            Some(prefix) => prefix.to_owned(),
+            None if depth <= 1 => ".".to_owned(),
+            None => vec![".."; depth - 1].join("/"),
+        }
+    }
+
+    /// Like [`base_url`](Self::base_url), but `None` if nothing suggests a prefix. Programs handle
+    /// an absolute path better than a relative one.
+    pub fn proxied_base_url(&self) -> Option<String> {
+        let has_prefix = self.context.deployment.path_prefix.get().is_some();
+        (has_prefix || origin::is_forwarded(self.headers())).then(|| self.base_url())
+    }
+
+    /// Responds with an HTML page, in which URLs that start with `"./` refer to the API's root.
+    pub fn page(&self, html: &str) -> Answer {
+        let html = html.replace("\"./", &format!("\"{}/", self.base_url()));
+        answer::page(html.into()).into()
     }
 
     /// What stands at `name` in the path; the empty text for a name that the template lacks.

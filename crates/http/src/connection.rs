@@ -13,6 +13,7 @@ use std::task::{self, Poll};
 
 use gate::Seat;
 use hyper::body::Incoming;
+use hyper::header::HeaderValue;
 use hyper::rt::{Read, Write};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -87,13 +88,7 @@ pub async fn serve_plain(mut stream: TcpStream, client: Client) {
     };
     let link = Arc::new(Link::default());
     let is_h2 = ahead.is_preface();
-    let pipe = Pipe::new(
-        stream,
-        ahead,
-        is_h2,
-        link.clone(),
-        context.limits.write_stall,
-    );
+    let pipe = Pipe::new(stream, ahead, is_h2, link.clone(), &context.limits);
     if is_h2 {
         serve_h2(pipe, client, link).await;
     } else {
@@ -124,7 +119,7 @@ pub async fn serve_tls(stream: TcpStream, mut client: Client, acceptor: TlsAccep
         Ahead::default(),
         is_h2,
         link.clone(),
-        context.limits.write_stall,
+        &context.limits,
     );
     if is_h2 {
         serve_h2(pipe, client, link).await;
@@ -146,10 +141,15 @@ async fn read_ahead(stream: &mut TcpStream) -> io::Result<Ahead> {
 }
 
 fn http1(context: &Context) -> http1::Builder {
+    // hyper's timeout includes the idle time before a request. `Pipe` times the head itself.
+    let idle = context
+        .limits
+        .head_timeout
+        .max(context.deployment.keep_alive);
     let mut builder = http1::Builder::new();
     builder
         .timer(TokioTimer::new())
-        .header_read_timeout(context.limits.head_timeout)
+        .header_read_timeout(idle)
         .max_buf_size(context.limits.head_bytes)
         .max_headers(context.limits.head_fields);
     builder
@@ -158,13 +158,19 @@ fn http1(context: &Context) -> http1::Builder {
 /// An answer in time.
 type Serving = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-/// What answers the requests of one connection.
+/// Responds to the requests of one connection, and determines the client address of each.
 fn service(
     client: &Client,
     link: &Arc<Link>,
 ) -> impl Fn(Request<Incoming>) -> Serving + Clone + use<> {
     let (handler, peer, link) = (client.handler.clone(), client.peer, link.clone());
-    move |request| handler(peer, link.clone(), request)
+    let context = client.context.clone();
+    move |request| {
+        let proxies = &context.deployment.trusted_proxies;
+        let forwarded_for = request.headers().get_all("x-forwarded-for").iter();
+        let client = proxies.client(peer.addr.ip(), forwarded_for.map(HeaderValue::as_bytes));
+        handler(Peer { client, ..peer }, link.clone(), request)
+    }
 }
 
 async fn serve_h1_plain(pipe: Pipe<TcpStream>, client: Client, link: Arc<Link>) {

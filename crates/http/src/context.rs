@@ -1,13 +1,13 @@
 //! The state that the HTTP listeners of one server share.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use auth::Authority;
 use auth::jwt::Verifier;
-use gate::{Buckets, Memory, Network, Phase, Rate, Window, spread};
+use gate::{Memory, Phase, Rate, RateLimiter, Window, spread};
 use hyper::Response;
 use hyper::body::Body as _;
 use jiff::Timestamp;
@@ -20,12 +20,17 @@ use tokio_util::task::TaskTracker;
 
 use crate::admission::{Admission, Admitted};
 use crate::answer::{self, Body};
+use crate::deployment::Deployment;
 use crate::limits::{Limit, Limits};
 use crate::metrics::Metrics;
-use crate::origin::Origins;
+use crate::origin::{Origins, RefusalLog};
 
 /// Retries after an overload are spread over this time, since many clients are rejected at once.
 pub(crate) const OVERLOAD_SPREAD: Duration = Duration::from_secs(4);
+
+/// Streams leave one connection in this many free for requests and health checks, up to a maximum.
+const SPARE_CONNECTIONS_DIVISOR: usize = 16;
+const SPARE_CONNECTIONS_MAX: usize = 256;
 
 /// How JSON web tokens are checked.
 #[derive(Clone, Debug)]
@@ -70,6 +75,10 @@ pub struct Context {
     pub authority: Authority,
     /// HTTP connections. A drain waits for them last.
     pub connections: TaskTracker,
+    /// One permit for each connection that may be opened, on all listeners together.
+    pub connection_slots: Arc<Semaphore>,
+    /// Settings for proxies and health checks.
+    pub deployment: Deployment,
     /// Long-lived responses. A drain waits for them first.
     pub held: TaskTracker,
     /// The configured limits.
@@ -88,8 +97,9 @@ pub struct Context {
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) tokens: TokenSettings,
     pub(crate) uploads: Arc<Semaphore>,
+    pub(crate) rates: RateLimiter,
+    pub(crate) refused_origins: RefusalLog,
     streams: Admission,
-    rates: Mutex<Buckets>,
     tickets: AtomicU64,
     started_unix_ms: i64,
     clients: AtomicU64,
@@ -103,6 +113,7 @@ impl Context {
         authority: Authority,
         tokens: TokenSettings,
         memory: Memory,
+        deployment: Deployment,
         registry: &mut Registry,
     ) -> Arc<Self> {
         let now = Instant::now();
@@ -110,11 +121,17 @@ impl Context {
             per_second: limits.rate_per_second,
             burst: limits.rate_burst,
         };
+        let rates = RateLimiter::new(rate, limits.rate_addresses, now);
+        if let Some(per_second) = deployment.backend_rate_per_second {
+            rates.set_backend_rate(per_second);
+        }
         let (grants, phase) = (authority.revision(), Phase::Serving);
         let context = Arc::new(Self {
             answers: Arc::new(Semaphore::new(limits.answer_bytes)),
             authority,
             connections: TaskTracker::new(),
+            connection_slots: Arc::new(Semaphore::new(limits.connections)),
+            deployment,
             held: TaskTracker::new(),
             metrics: Metrics::register(registry),
             origins,
@@ -126,7 +143,8 @@ impl Context {
             tokens,
             uploads: Arc::new(Semaphore::new(limits.uploads)),
             streams: Admission::new(&limits.streams, now),
-            rates: Mutex::new(Buckets::new(rate, limits.rate_addresses, now)),
+            rates,
+            refused_origins: RefusalLog::default(),
             tickets: AtomicU64::new(0),
             started_unix_ms: Timestamp::now().as_millisecond(),
             clients: AtomicU64::new(0),
@@ -150,9 +168,13 @@ impl Context {
             let after = window.returns_after(self.ticket());
             return Err(Fault::new(Code::Draining).retry_after(after));
         }
-        let admitted = match self.memory.is_over() {
-            true => Err(Limit::Memory),
-            false => self.streams.admit(Instant::now()),
+        let spare = SPARE_CONNECTIONS_MAX.min(self.limits.connections / SPARE_CONNECTIONS_DIVISOR);
+        let admitted = if self.memory.is_over() {
+            Err(Limit::Memory)
+        } else if self.connection_slots.available_permits() < spare {
+            Err(Limit::Connections)
+        } else {
+            self.streams.admit(Instant::now())
         };
         admitted.map_err(|limit| {
             self.metrics.refused(limit);
@@ -174,12 +196,6 @@ impl Context {
                 Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
             }
         }
-    }
-
-    /// Counts a request against the rate limit of `network`. Returns false if it is exceeded.
-    pub(crate) fn take_rate(&self, network: Network, now: Instant) -> bool {
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
-        rates.take(network, now)
     }
 
     /// A client with a new id.

@@ -12,9 +12,7 @@ pub fn values<'a>(
     let pairs = fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b';'));
     pairs.filter_map(move |pair| {
         let (own, value) = str::from_utf8(pair).ok()?.split_once('=')?;
-        let value = value.trim();
-        let unquoted = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-        (own.trim() == name).then_some(unquoted.unwrap_or(value))
+        (own.trim() == name).then(|| value.trim())
     })
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct Guard {
     /// The beginning of a line whose end has not come. The library bounds its length.
     line: Vec<u8>,
     is_spoilt: bool,
+    /// The number of complete heads.
+    heads: u64,
 }
 
 /// Where the next byte belongs.
@@ -53,6 +55,12 @@ impl Guard {
     /// True once a head was spoilt.
     pub(crate) const fn is_spoilt(&self) -> bool {
         self.is_spoilt
+    }
+
+    /// The index of the head that is incomplete, if any. The first is awaited from the start.
+    pub(crate) fn pending_head(&self) -> Option<u64> {
+        let has_started = self.heads == 0 || self.head.is_begun || !self.line.is_empty();
+        (self.place == Place::Head && has_started).then_some(self.heads)
     }
 
     /// Follows the next bytes and spoils the end of an ambiguous head among them.
@@ -119,6 +127,7 @@ impl Guard {
 
     fn end_head(&mut self) {
         let head = std::mem::take(&mut self.head);
+        self.heads += 1;
         self.is_spoilt = head.is_coded && head.length.is_some();
         self.place = match head.length {
             _ if head.may_leave || self.is_spoilt => Place::Beyond,

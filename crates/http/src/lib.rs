@@ -22,8 +22,10 @@ pub mod upload;
 pub mod websocket;
 
 mod context;
+mod deployment;
 mod grammar;
 mod guard;
 mod pipe;
 
 pub use context::{Context, Signal, TokenSettings, WebTokens};
+pub use deployment::{Deployment, InvalidPrefix, PathPrefix, Readiness};

@@ -37,8 +37,8 @@ pub struct Limits {
     pub head_bytes: usize,
     /// Fields of a request's head; beyond it 431.
     pub head_fields: usize,
-    /// How long a head may take to arrive, and how long a connection may be idle between two
-    /// requests; beyond it the connection is closed.
+    /// How long a head may take to arrive; beyond it the connection is closed. Also the idle time
+    /// between requests, unless `Deployment::keep_alive` is longer.
     pub head_timeout: Duration,
     /// Idempotency keys that are remembered; beyond it a request with a further key gets 503. One
     /// costs some 400 bytes of memory.

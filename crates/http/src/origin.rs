@@ -6,17 +6,25 @@
 //! origin, or under a name that is not this machine's (a rebound one), is refused before anything
 //! else is looked at.
 
+mod pattern;
+
 use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use hyper::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
-    ACCESS_CONTROL_REQUEST_HEADERS, HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, VARY,
+    ACCESS_CONTROL_REQUEST_HEADERS, HOST, HeaderMap, HeaderName, HeaderValue, ORIGIN, UPGRADE,
+    VARY,
 };
 use hyper::http::request::Parts;
 use hyper::http::uri::{Authority, Uri};
 use source::{Code, Fault};
 use thiserror::Error;
+use tracing::warn;
+
+use pattern::Pattern;
 
 /// What a page may send beyond what every page may.
 const ALLOWED_FIELDS: &str = "Authorization, Cache-Control, Content-Type, Idempotency-Key, \
@@ -27,21 +35,24 @@ const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const META_PREFIX: &str = "tidings-meta-";
 /// What a page may read beyond what every page may.
 const EXPOSED_FIELDS: HeaderValue = HeaderValue::from_static(
-    "ETag, Idempotency-Replayed, Retry-After, Tidings-Current-Version, Tidings-Cursor, \
-     Tidings-Modified, Tidings-Version",
+    "ETag, Idempotency-Replayed, Retry-After, Tidings-Archived, Tidings-Current-Version, \
+     Tidings-Cursor, Tidings-Gap, Tidings-Modified, Tidings-Version",
 );
 /// A day; browsers cut it to their own bound.
 const PREFLIGHT_AGE: HeaderValue = HeaderValue::from_static("86400");
 /// Fields that a preflight may ask for at once; more is nobody's honest wish.
 const ASKED_FIELDS_MAX: usize = 64;
+/// A page that is refused retries every few seconds, so the log reports it this often at most.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Bytes of a request header that the log shows: more than a host name can have.
+const LOGGED_LEN_MAX: usize = 300;
 
 /// The origins of pages that may use the server from elsewhere.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origins {
     /// Pages of any origin may read what needs no credentials.
     any: bool,
-    /// Exact origins.
-    listed: Vec<String>,
+    listed: Vec<Pattern>,
 }
 
 /// Why a text is no list of origins.
@@ -52,12 +63,14 @@ pub enum OriginsError {
     #[error("`*` cannot be combined with other origins")]
     AnyBesideOthers,
     /// Not the form in which browsers send an origin.
-    #[error("invalid origin `{0}`: use scheme://host[:port] in lower case, with no trailing slash")]
+    #[error(
+        "invalid origin `{0}`: use scheme://host[:port] with no path, as in https://app.example"
+    )]
     Origin(String),
 }
 
 impl Origins {
-    /// Reads origins such as `https://app.example`, or the one text `*`.
+    /// Reads origins such as `https://app.example` or `https://*.app.example`, or the one text `*`.
     pub fn parse<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Self, OriginsError> {
         let listed: Vec<String> = texts.into_iter().map(str::to_owned).collect();
         if listed.iter().any(|text| text == "*") {
@@ -69,15 +82,35 @@ impl Origins {
                 listed: Vec::new(),
             });
         }
-        match listed.iter().find(|text| !is_origin(text)) {
-            Some(text) => Err(OriginsError::Origin(text.clone())),
-            None => Ok(Self { any: false, listed }),
-        }
+        let parse = |text: String| Pattern::parse(&text).ok_or(OriginsError::Origin(text));
+        let listed = listed.into_iter().map(parse).collect::<Result<_, _>>()?;
+        Ok(Self { any: false, listed })
     }
 
-    /// True if `origin` is listed by name.
+    /// The entries that no browser's origin can match.
+    pub fn unmatchable(&self) -> impl Iterator<Item = String> {
+        let patterns = self.listed.iter().filter(|it| !it.can_match());
+        patterns.map(Pattern::to_string)
+    }
+
+    /// True if the request comes from a page that will not get the response.
+    pub(crate) fn blocks(&self, head: &Parts) -> bool {
+        let headers = &head.headers;
+        if !headers.contains_key(ORIGIN) {
+            return false;
+        }
+        // The server checks WebSockets; the browser checks everything else.
+        let is_allowed = !headers.contains_key(UPGRADE)
+            && (self.any
+                || headers
+                    .get(FETCH_SITE)
+                    .is_some_and(|it| it == "same-origin"));
+        !is_allowed && is_foreign(host(head).ok().flatten().as_ref(), headers, self)
+    }
+
+    /// True if `origin` matches a listed origin.
     pub fn lists(&self, origin: &str) -> bool {
-        self.listed.iter().any(|own| own == origin)
+        self.listed.iter().any(|pattern| pattern.matches(origin))
     }
 
     /// True if no page from elsewhere was ever meant to come.
@@ -126,7 +159,7 @@ impl Origins {
         let asked = asked.and_then(|it| it.to_str().ok()).unwrap_or_default();
         let mut allowed = ALLOWED_FIELDS.to_owned();
         for name in asked.split(',').map(str::trim).take(ASKED_FIELDS_MAX) {
-            if name.to_ascii_lowercase().starts_with(META_PREFIX) {
+            if !name.is_empty() {
                 allowed.push_str(", ");
                 allowed.push_str(name);
             }
@@ -135,6 +168,54 @@ impl Origins {
             fields.insert(ACCESS_CONTROL_ALLOW_HEADERS, allowed);
         }
         fields
+    }
+}
+
+/// Logs refused origins, at most once per [`WARNING_INTERVAL`].
+#[derive(Debug, Default)]
+pub(crate) struct RefusalLog(Mutex<Option<Instant>>);
+
+impl RefusalLog {
+    pub(crate) fn warn(&self, head: &Parts, origins: &Origins) {
+        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+            return;
+        }
+        *last = Some(Instant::now());
+        drop(last);
+        let shown = |bytes: &[u8]| {
+            bytes[..bytes.len().min(LOGGED_LEN_MAX)]
+                .escape_ascii()
+                .to_string()
+        };
+        let origin = head.headers.get(ORIGIN).map(|it| shown(it.as_bytes()));
+        let host = host(head)
+            .ok()
+            .flatten()
+            .map(|it| shown(it.as_str().as_bytes()));
+        let listed = origins.listed.iter().map(Pattern::to_string);
+        let listed: Vec<_> = listed.chain(origins.any.then(|| "*".to_owned())).collect();
+        warn!(
+            "origin \"{}\" is not allowed on host \"{}\"; add it to serve.origins, which is \
+             {listed:?}",
+            origin.unwrap_or_default(),
+            host.unwrap_or_default(),
+        );
+    }
+}
+
+/// Adds the `Tidings-Meta-*` headers of `response` to those that `cors` lets a page read.
+pub(crate) fn expose_metadata(response: &HeaderMap, cors: &mut HeaderMap) {
+    let Some(exposed) = cors.get_mut(ACCESS_CONTROL_EXPOSE_HEADERS) else {
+        return;
+    };
+    let names = response.keys().map(HeaderName::as_str);
+    let metadata = names.filter(|name| name.starts_with(META_PREFIX));
+    let added: String = metadata.flat_map(|name| [", ", name]).collect();
+    if !added.is_empty()
+        && let Ok(all) = HeaderValue::try_from([exposed.as_bytes(), added.as_bytes()].concat())
+    {
+        *exposed = all;
     }
 }
 
@@ -230,19 +311,6 @@ pub fn is_of_this_machine(host: &Authority) -> bool {
             .is_ok_and(|address: IpAddr| address.to_canonical().is_loopback())
 }
 
-fn is_origin(text: &str) -> bool {
-    let Ok(uri) = text.parse::<Uri>() else {
-        return false;
-    };
-    let scheme = uri.scheme_str().unwrap_or_default();
-    let authority = uri.authority().map_or("", Authority::as_str);
-    let rebuilt = format!("{scheme}://{authority}");
-    !authority.is_empty()
-        && !authority.contains('@')
-        && text == rebuilt
-        && text == text.to_ascii_lowercase()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -261,17 +329,15 @@ mod tests {
     fn origins_are_written_as_browsers_send_them() {
         assert!(Origins::parse(["https://app.example", "http://localhost:3000"]).is_ok());
         for text in [
-            "https://app.example/",
+            "https://app.example/path",
+            "https://app.example:444/path",
             "app.example",
-            "https://App.example",
-            "https://*.example",
+            "https://",
             "null",
             "https://user@app.example",
             "",
         ] {
-            let refused = Origins::parse([text]);
-            let wildcard_host = text.contains('*');
-            assert!(refused.is_err() || wildcard_host, "{text}");
+            assert!(Origins::parse([text]).is_err(), "{text}");
         }
         assert_eq!(
             Origins::parse(["*", "https://app.example"]),
@@ -308,18 +374,25 @@ mod tests {
 
     // T14
     #[test]
-    fn a_preflight_allows_the_fields_of_a_stream_and_of_metadata() {
+    fn a_preflight_allows_what_a_listed_origin_asks_for() {
         let mut request = headers("https://app.example");
-        let asked = "last-event-id, Tidings-Meta-title, x-other";
+        let asked = "last-event-id, Tidings-Meta-title, traceparent";
         request.insert(ACCESS_CONTROL_REQUEST_HEADERS, asked.parse().unwrap());
         let cors = origins().fields(&request);
         let methods = HeaderValue::from_static("GET, HEAD");
         let fields = origins().preflight(&request, methods, &cors);
         let allowed = fields[ACCESS_CONTROL_ALLOW_HEADERS].to_str().unwrap();
-        for name in ["Last-Event-ID", "Cache-Control", "Tidings-Meta-title"] {
+        for name in [
+            "Last-Event-ID",
+            "Cache-Control",
+            "Tidings-Meta-title",
+            "traceparent",
+        ] {
             assert!(allowed.contains(name), "{allowed}");
         }
-        assert!(!allowed.contains("x-other"), "{allowed}");
+        let cors = origins().fields(&headers("https://other.example"));
+        let methods = HeaderValue::from_static("GET");
+        assert!(origins().preflight(&request, methods, &cors).is_empty());
     }
 
     #[test]

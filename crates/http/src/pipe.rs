@@ -21,6 +21,7 @@ use tokio::time::{Instant, Sleep};
 use crate::grammar;
 use crate::guard::Guard;
 use crate::held::Link;
+use crate::limits::Limits;
 
 /// What an HTTP/2 client with prior knowledge begins with.
 pub(crate) const PREFACE: &[u8; PREFACE_LEN] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -72,6 +73,9 @@ pub(crate) struct Pipe<T> {
     io: Beside<T>,
     /// None on HTTP/2, whose framing leaves no doubt.
     guard: Option<Guard>,
+    head_timeout: Duration,
+    /// The index and the deadline of the last request head that did not arrive at once.
+    head_deadline: Option<(u64, Pin<Box<Sleep>>)>,
     link: Arc<Link>,
     stall: Duration,
     /// Set while the kernel takes nothing.
@@ -86,13 +90,15 @@ pub(crate) struct Pipe<T> {
 
 impl<T> Pipe<T> {
     /// A pipe for HTTP/2 if `is_h2`.
-    pub(crate) fn new(io: T, ahead: Ahead, is_h2: bool, link: Arc<Link>, stall: Duration) -> Self {
+    pub(crate) fn new(io: T, ahead: Ahead, is_h2: bool, link: Arc<Link>, limits: &Limits) -> Self {
         Self {
             ahead,
             io: Beside::new(io, link.aside.clone()),
             guard: (!is_h2).then(Guard::default),
+            head_timeout: limits.head_timeout,
+            head_deadline: None,
             link,
-            stall,
+            stall: limits.write_stall,
             clock: None,
             linger: None,
             retold: None,
@@ -102,6 +108,20 @@ impl<T> Pipe<T> {
 
     pub(crate) fn into_inner(self) -> T {
         self.io.into_inner()
+    }
+
+    /// Called when no input is available. Fails once an incomplete request head has timed out.
+    fn poll_head_timeout(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let pending = self.guard.as_ref().and_then(Guard::pending_head);
+        self.head_deadline
+            .take_if(|(head, _)| Some(*head) != pending);
+        let Some(head) = pending else {
+            return Poll::Pending;
+        };
+        let start = || (head, Box::pin(tokio::time::sleep(self.head_timeout)));
+        let (_, deadline) = self.head_deadline.get_or_insert_with(start);
+        ready!(deadline.as_mut().poll(cx));
+        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
     }
 
     /// Arms or disarms the clock by what became of a write.
@@ -174,8 +194,8 @@ impl<T: AsyncRead + Unpin> AsyncRead for Pipe<T> {
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let begin = buf.filled().len();
-        if !self.ahead.take(buf) {
-            ready!(Pin::new(&mut self.io).poll_read(cx, buf))?;
+        if !self.ahead.take(buf) && Pin::new(&mut self.io).poll_read(cx, buf)?.is_pending() {
+            return self.poll_head_timeout(cx);
         }
         if let Some(guard) = &mut self.guard {
             guard.look(&mut buf.filled_mut()[begin..]);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use auth::jwt::{self, TokenError};
 use auth::{Caller, Claims};
+use gate::Sender;
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, HeaderMap, ORIGIN};
 use hyper::http::request::Parts;
@@ -34,8 +35,10 @@ pub(crate) async fn from_request(
             return Err(Fault::detailed(Code::BadParameter, detail));
         }
         Some(token) => Some(token),
-        None if head.headers.contains_key(AUTHORIZATION) => bearer(&head.headers)?,
-        None => in_cookie(context, head, for_channels)?,
+        None => match bearer(&head.headers)? {
+            Some(token) => Some(token),
+            None => in_cookie(context, head, for_channels)?,
+        },
     };
     let mut principal = match token {
         Some(token) => verify_waiting(context, token, for_channels).await?,
@@ -81,6 +84,17 @@ pub fn from_channel_token(context: &Context, token: &str) -> Result<Principal, F
     })
 }
 
+/// Classifies a request for rate limiting. It costs one hash, and never a signature check.
+pub(crate) fn sender(context: &Context, headers: &HeaderMap) -> Sender {
+    let caller = bearer(headers).ok().flatten().map(Caller::with_token);
+    match caller {
+        Some(caller) if context.authority.current().knows(&caller, context.now()) => {
+            Sender::Backend
+        }
+        _ => Sender::Client,
+    }
+}
+
 /// Verifies a token of either kind.
 pub fn from_token(context: &Context, token: &str) -> Result<Principal, Fault> {
     let (caller, claims) = match &context.tokens.web_tokens {
@@ -123,10 +137,14 @@ fn by_capability(context: &Context, token: &str) -> Result<(Caller, Claims), Fau
     }
 }
 
-/// The bearer token that was sent, if one was.
+/// The bearer token, if one was sent. Credentials of other schemes are for a proxy, and ignored.
 fn bearer(headers: &HeaderMap) -> Result<Option<&str>, Fault> {
     const SCHEME: &str = "bearer ";
-    let mut fields = headers.get_all(AUTHORIZATION).iter();
+    let mut fields = headers.get_all(AUTHORIZATION).iter().filter(|field| {
+        let value = field.as_bytes();
+        let end = value.iter().position(|byte| *byte == b' ');
+        end.is_none_or(|end| value[..=end].eq_ignore_ascii_case(SCHEME.as_bytes()))
+    });
     let Some(field) = fields.next() else {
         return Ok(None);
     };
@@ -155,7 +173,8 @@ fn in_cookie<'a>(
     if !accepts_cookies(context, head, for_channels)? {
         return Ok(None);
     }
-    let mut tokens = cookie::values(&head.headers, name).filter(|token| !token.is_empty());
+    let values = cookie::values(&head.headers, name).map(|value| value.trim_matches('"'));
+    let mut tokens = values.filter(|token| !token.is_empty());
     let token = tokens.next();
     // Another host of the same site may have set one of them.
     if tokens.any(|other| Some(other) != token) {

@@ -49,6 +49,8 @@ pub struct Route<S> {
     /// Serves channels, and so accepts the application's own credentials and, from an allowed
     /// origin, a cookie with any method.
     pub serves_channels: bool,
+    /// A health check, which no rate limit applies to.
+    pub is_probe: bool,
     /// Responds to a request.
     pub handler: fn(Call<S>) -> Answering,
 }
@@ -204,6 +206,7 @@ impl<S> Route<S> {
         errors: &[],
         admit: None,
         serves_channels: false,
+        is_probe: false,
         handler: |_| Box::pin(async { Err(Code::NotFound.into()) }),
     };
 

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use gate::spread;
+use gate::{Network, spread};
 use hyper::body::Incoming;
 use hyper::header::{
-    ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue,
-    TRANSFER_ENCODING,
+    ACCEPT, ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap,
+    HeaderValue, TRANSFER_ENCODING,
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
@@ -52,8 +52,14 @@ pub async fn serve<S: Routed>(
     let mut route = NO_ROUTE;
     let (head, body) = request.into_parts();
     let wants_sse = wants_sse(&head.headers);
+    if context.origins.blocks(&head) {
+        context.refused_origins.warn(&head, &context.origins);
+    }
     let result = answer(&app, peer, head, body, &common, &mut route).await;
     let answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
+    if let Answer::Reply(response) = &answer {
+        origin::expose_metadata(response.headers(), &mut common);
+    }
     context.metrics.answered(route, answer.status().as_u16());
     answer.finish(&link, common).await
 }
@@ -67,9 +73,20 @@ pub fn wants_sse(headers: &HeaderMap) -> bool {
 /// Renders `fault`. An EventSource never reconnects after an error status, so it receives a
 /// temporary error as a short stream with a retry delay.
 pub fn error_response(context: &Context, fault: &Fault, wants_sse: bool) -> Answer {
-    if !wants_sse || !fault.is_temporary() {
-        return answer::refusal(fault).into();
+    let mut response = match wants_sse && fault.is_temporary() {
+        true => retry_stream(context, fault),
+        false => answer::refusal(fault),
+    };
+    if fault.code == Code::Busy {
+        // Idle connections of rejected clients would use up those that are kept for probes. hyper
+        // removes the header in HTTP/2.
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(CONNECTION, close);
     }
+    response.into()
+}
+
+fn retry_stream(context: &Context, fault: &Fault) -> Response<Body> {
     let after = fault.retry_after.unwrap_or(RETRY_SOON) + spread(context.ticket(), OVERLOAD_SPREAD);
     let (error, mut body) = (fault.clone().retry_after(after).body(), Vec::new());
     sse::retry(after, &mut body);
@@ -78,7 +95,7 @@ pub fn error_response(context: &Context, fault: &Fault, wants_sse: bool) -> Answ
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    response.into()
+    response
 }
 
 async fn answer<S: Routed>(
@@ -91,17 +108,13 @@ async fn answer<S: Routed>(
 ) -> Result<Answer, Fault> {
     let context = app.context().clone();
     admit(&context, &head)?;
-    let path = query::decode(head.uri.path())?;
-    let fit = |route: &&'static Route<S>| {
-        let params = route.fit_encoded(head.uri.path());
-        Some((*route, params.or_else(|| route.fit(&path))?))
-    };
-    let is_plain = path.starts_with('/') && !path.contains("//");
-    let candidates = app
-        .routes()
-        .iter()
-        .filter(|it| !is_plain || it.shares_prefix(&path));
-    let fits: Vec<_> = candidates.filter_map(fit).collect();
+    let mut fits = find(&**app, head.uri.path())?;
+    // Some proxies remove the prefix and some do not.
+    if fits.is_empty()
+        && let Some(rest) = context.deployment.path_prefix.strip(head.uri.path())
+    {
+        fits = find(&**app, rest)?;
+    }
     if fits.is_empty() {
         return Err(Code::NotFound.into());
     }
@@ -121,8 +134,10 @@ async fn answer<S: Routed>(
         return Err(Fault::detailed(Code::UnknownParameter, name));
     }
     // Streams have a budget of their own, in which a herd behind one proxy finds room.
-    let is_rated = route.admit.is_none();
-    if is_rated && !context.take_rate(peer.network, Instant::now()) {
+    let is_rated = route.admit.is_none() && !route.is_probe;
+    let sender = || principal::sender(&context, &head.headers);
+    let network = Network::of(peer.client);
+    if is_rated && !context.rates.take(sender(), network, Instant::now()) {
         context.metrics.refused(Limit::Rate);
         return Err(Fault::new(Code::RateLimited).retry_after(RETRY_SOON));
     }
@@ -134,7 +149,7 @@ async fn answer<S: Routed>(
     let in_query = query.one("token")?.filter(|_| route.admit.is_some());
     let mut principal =
         principal::from_request(&context, &head, in_query, route.serves_channels).await?;
-    principal.address = Some(peer.addr.ip());
+    principal.address = Some(peer.client);
     let call = Call {
         admitted,
         params: params.clone(),
@@ -147,6 +162,19 @@ async fn answer<S: Routed>(
         query,
     };
     (route.handler)(call).await
+}
+
+/// The routes that match a percent-encoded path.
+fn find<S: Routed>(app: &S, encoded: &str) -> Result<Vec<Fit<S>>, Fault> {
+    let path = query::decode(encoded)?;
+    let fit = |route: &&'static Route<S>| {
+        let params = route.fit_encoded(encoded);
+        Some((*route, params.or_else(|| route.fit(&path))?))
+    };
+    let is_plain = path.starts_with('/') && !path.contains("//");
+    let candidates = app.routes().iter();
+    let candidates = candidates.filter(|it| !is_plain || it.shares_prefix(&path));
+    Ok(candidates.filter_map(fit).collect())
 }
 
 /// What is refused whatever it asks for.

@@ -42,6 +42,8 @@ pub(crate) struct Client {
     /// Its network's share of the bytes of answers.
     pub(crate) answers: Arc<Semaphore>,
     pub(crate) face: Arc<Face>,
+    /// The last request had a valid token.
+    pub(crate) is_backend: AtomicBool,
     pub(crate) network: Network,
     /// Its network's share of the requests.
     pub(crate) network_requests: Arc<Semaphore>,
@@ -100,6 +102,7 @@ impl Client {
             answers: face.answer_shares.of(network),
             network_requests: face.request_shares.of(network),
             uploads: face.upload_shares.of(network),
+            is_backend: AtomicBool::new(false),
             network,
             requests: Semaphore::new(face.limits.requests_per_connection),
             watches: Semaphore::new(face.limits.watches_per_connection()),

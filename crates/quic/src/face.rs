@@ -1,13 +1,13 @@
 //! What all connections of one Mark listener share.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use auth::Authority;
 use documents::{Change, FileStore, Service};
 use feed::Feed;
-use gate::{Admission, Buckets, Memory, Network, Phase, Rate, Window};
+use gate::{Admission, Memory, Phase, Rate, RateLimiter, Window};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
@@ -58,7 +58,7 @@ pub(crate) struct Face {
     pub(crate) upload_shares: Shares,
     /// Places of running watches.
     pub(crate) watches: Semaphore,
-    rates: Mutex<Buckets>,
+    pub(crate) rates: RateLimiter,
     tickets: AtomicU64,
 }
 
@@ -91,7 +91,7 @@ impl Face {
             memory,
             metrics,
             pending: TaskTracker::new(),
-            rates: Mutex::new(Buckets::new(rate, limits.rate_addresses, now)),
+            rates: RateLimiter::new(rate, limits.rate_addresses, now),
             requests: Semaphore::new(limits.requests),
             request_shares: Shares::new(limits.requests_per_address()),
             signal: watch::Sender::new(start),
@@ -115,12 +115,6 @@ impl Face {
                 face.signal.send_modify(|signal| signal.grants = grants);
             }
         });
-    }
-
-    /// Takes one of the requests that `network` may make now.
-    pub(crate) fn take_rate(&self, network: Network, now: Instant) -> bool {
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
-        rates.take(network, now)
     }
 
     /// Where the server is on its way out.

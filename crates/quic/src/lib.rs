@@ -12,6 +12,7 @@ mod face;
 mod handler;
 mod limits;
 mod metrics;
+mod rate;
 mod reply;
 mod request;
 mod server;

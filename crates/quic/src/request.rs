@@ -25,6 +25,7 @@ use wire::{Request, RequestDecoder, RequestError, Response, Status, Unreadable, 
 use crate::connection::{Client, OpenStream};
 use crate::handler::internal_error;
 use crate::limits::Limit;
+use crate::rate::Charge;
 use crate::reply::{ABANDONED, NO_FAULT, Reply};
 use crate::watch;
 
@@ -66,13 +67,16 @@ pub(crate) async fn serve(
     let face = &client.face;
     let accepted = Instant::now();
     let mut reply = Reply::new(send);
-    if !face.take_rate(client.network, accepted.into_std()) {
+    let deadline = accepted + face.limits.request_timeout;
+    let mut charge = Charge::new(&client);
+    let received = receive(&mut recv, deadline, &client, &mut charge).await;
+    if !charge.settle(received.as_ref().ok().map(|it| &it.request)) {
+        drop(received);
         let answer = rate_limited(face, Limit::Rate, "too many requests");
         answer_early(&client, &mut reply, &mut recv, &answer).await;
         return;
     }
-    let deadline = accepted + face.limits.request_timeout;
-    let received = match receive(&mut recv, deadline, &client).await {
+    let received = match received {
         Ok(received) => received,
         Err(fault) => {
             if let Some(answer) = refusal(&client, &fault) {
@@ -103,6 +107,7 @@ async fn receive(
     recv: &mut RecvStream,
     deadline: Instant,
     client: &Client,
+    charge: &mut Charge<'_>,
 ) -> Result<Received, Fault> {
     let face = &client.face;
     let mut decoder = RequestDecoder::new();
@@ -110,6 +115,9 @@ async fn receive(
     let mut len = 0;
     loop {
         if upload.is_none() && len >= SMALL_REQUEST_BYTES {
+            if !charge.allows_upload() {
+                return Err(Fault::Over(Limit::Rate));
+            }
             upload = Some(upload_place(client, deadline).await?);
         }
         let want = if upload.is_some() {

@@ -106,6 +106,12 @@ impl MarkServer {
         let _ = self.face.handler.http_url.set(format!("{scheme}://{addr}"));
     }
 
+    /// Sets the requests per second and address for valid tokens; 0 is no limit. The default is
+    /// [`Limits::rate_per_second`].
+    pub fn set_backend_rate(&self, per_second: u32) {
+        self.face.rates.set_backend_rate(per_second);
+    }
+
     /// Reads the certificate again for the handshakes to come; open connections aren't touched.
     /// Blocks on the disk.
     pub fn reload_certificate(&self) -> Result<(), CertificateError> {

@@ -1,4 +1,4 @@
-//! The admin listener: liveness, readiness and metrics over HTTP on loopback.
+//! The admin and metrics listeners: liveness, readiness and metrics over HTTP.
 //!
 //! | path | answers |
 //! |---|---|
@@ -49,9 +49,19 @@ const HEAD_BYTES_MAX: usize = 8192;
 /// After an accept failed for want of descriptors, others need a moment to give some back.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// Who a listener is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Operators on this machine, who also get readiness details and admin actions.
+    Local,
+    /// Probes and scrapers on other machines.
+    Remote,
+}
+
 /// Listens on `address` from a thread of its own; returns where.
 pub(crate) fn start(
     address: SocketAddr,
+    audience: Audience,
     status: Arc<Status>,
     registry: Arc<Mutex<Registry>>,
 ) -> io::Result<SocketAddr> {
@@ -61,12 +71,17 @@ pub(crate) fn start(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
+    let answers = Answers {
+        audience,
+        status,
+        registry,
+    };
     std::thread::Builder::new()
         .name("admin".to_owned())
         .spawn(move || {
             runtime.block_on(async {
                 match TcpListener::from_std(listener) {
-                    Ok(listener) => accept(listener, Answers { status, registry }).await,
+                    Ok(listener) => accept(listener, answers).await,
                     Err(error) => tracing::error!("admin listener failed: {error}"),
                 }
             });

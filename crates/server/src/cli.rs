@@ -10,6 +10,7 @@ use clap_complete::Shell;
 
 use crate::command::ClientCommand;
 use crate::doctor::DoctorArgs;
+use crate::health::HealthArgs;
 use crate::serve::{DemoArgs, ProxyArgs, ServeArgs};
 use crate::token::TokenCommand;
 
@@ -52,6 +53,8 @@ pub(crate) enum Command {
         #[arg(ignore_case = true)]
         shell: Shell,
     },
+    /// Exit with 0 if the server on this machine is ready, and with 1 if not.
+    Health(HealthArgs),
     /// What speaks to a server.
     #[command(flatten)]
     Client(ClientCommand),

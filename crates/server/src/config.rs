@@ -4,8 +4,10 @@
 //! it. A key nobody knows and a value out of its range end the start and name the key, where it
 //! was set and what it should be. Nothing falls back to a default in silence.
 
+mod capacity;
 mod channels;
 mod database_url;
+mod deployment;
 mod error;
 mod events;
 mod front;
@@ -26,8 +28,10 @@ use anyhow::Context;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 
+pub(crate) use capacity::Capacity;
 pub(crate) use channels::ChannelTables;
 pub(crate) use database_url::DatabaseUrl;
+use deployment::DeploymentSettings;
 pub(crate) use error::ConfigError;
 use events::EventSettings;
 pub(crate) use front::{Front, Holds, NotifyRoot};
@@ -76,6 +80,7 @@ pub(crate) struct Settings {
     /// Tokens are taken from `?token=` too.
     pub(crate) query_tokens: bool,
     pub(crate) admin: SocketAddr,
+    pub(crate) deployment: DeploymentSettings,
     pub(crate) dev: Option<bool>,
     pub(crate) certificate: Option<PathBuf>,
     pub(crate) certificate_key: Option<PathBuf>,
@@ -145,6 +150,7 @@ impl Default for Settings {
             build: None,
             query_tokens: false,
             admin: SocketAddr::from(([127, 0, 0, 1], 9309)),
+            deployment: DeploymentSettings::default(),
             dev: None,
             certificate: None,
             certificate_key: None,
@@ -335,6 +341,7 @@ impl Settings {
         self.limits.check()?;
         self.web_limits.check()?;
         self.origins()?;
+        self.deployment.http()?;
         self.channels.declarations()?;
         self.events.config()?;
         self.front.routes()?;

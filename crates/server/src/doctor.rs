@@ -7,6 +7,7 @@
 
 mod certificate;
 mod clock;
+mod connections;
 mod database;
 mod disk;
 mod finding;
@@ -90,6 +91,7 @@ fn findings(settings: &Settings) -> Vec<Finding> {
     };
     certificate::examine(&around, &mut found);
     ports::examine(&around, &mut found);
+    connections::examine(&around, &mut found);
     tokens::examine(&around, &mut found);
     if settings.data.is_dir() {
         disk::examine(&around, &mut found);

@@ -12,9 +12,11 @@ mod config;
 mod doctor;
 mod engine;
 mod event_log;
+mod health;
 mod holder;
 mod log;
 mod metrics;
+mod open_files;
 mod outcome;
 mod owner;
 mod serve;
@@ -45,6 +47,7 @@ fn main() -> ExitCode {
         Command::Token(command) => outcome::exit_code(token::run(&command)),
         Command::Doctor(args) => doctor::run(&args),
         Command::Completions { shell } => outcome::exit_code(cli::print_completions(shell)),
+        Command::Health(args) => outcome::exit_code(health::run(&args)),
         Command::Client(command) => command::run(command),
     }
 }

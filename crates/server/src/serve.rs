@@ -20,6 +20,7 @@ mod take_over;
 mod web;
 
 use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -35,12 +36,13 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinSet;
 
-use crate::admin::{self, Parts, Status};
-use crate::config::{ConfigError, FileFlags, Flag, Settings};
+use crate::admin::{self, Audience, Parts, Status};
+use crate::config::{Capacity, ConfigError, FileFlags, Flag, Settings};
 use crate::engine::{self, Checked};
 use crate::event_log;
 use crate::log;
 use crate::metrics::Sources;
+use crate::open_files;
 use crate::stderr::say;
 use crate::validity;
 use access::Access;
@@ -78,7 +80,7 @@ pub(crate) struct ServeArgs {
     /// Longest latency that an event watch may request [default: 2000].
     #[arg(long, value_name = "MS")]
     max_requested_latency_ms: Option<String>,
-    /// Maximum event watches per shard [default: 16384].
+    /// Maximum event watches per shard [default: derived from memory].
     #[arg(long, value_name = "COUNT")]
     max_watch_subscribers: Option<String>,
     /// Disconnect an HTTP or WebSocket client that reads nothing for this long [default: 10000].
@@ -176,7 +178,8 @@ pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
 
 /// Runs the server on the sample database.
 pub(crate) fn run_demo(args: &DemoArgs) -> anyhow::Result<()> {
-    let settings = demo::prepare(args)?;
+    let mut settings = demo::prepare(args)?;
+    adapt(&mut settings)?;
     let command = demo::command(&settings)?;
     let announce = |addresses| banner::print_demo(&settings, addresses, &command);
     start(&settings, &Access::decide(&settings)?, false, &announce)
@@ -188,6 +191,7 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
     if matches!(access, Ok(Access::Dev | Access::Unconfigured(_))) {
         settings.relax_for_dev();
     }
+    adapt(&mut settings)?;
     if args.print_config {
         io::stdout().write_all(settings.print().as_bytes())?;
         return Ok(());
@@ -200,6 +204,33 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
     }
     let announce = |addresses| banner::print(&settings, &access, addresses);
     start(&settings, &access, args.take_over, &announce).map_err(|error| settings.locate(error))
+}
+
+/// Raises the open-file limit, fills in the defaults that depend on the machine or on other
+/// settings, and warns about settings that cannot take effect.
+fn adapt(settings: &mut Settings) -> Result<(), ConfigError> {
+    settings.inherit_limits();
+    let capacity = capacity(settings, open_files::raise_limit());
+    settings.memory_bytes = Some(memory::budget_bytes(settings.memory_bytes));
+    if let Some(warning) = settings.fit_to(capacity) {
+        say!("warning: {warning}");
+    }
+    for origin in settings.origins()?.unmatchable() {
+        say!(
+            "warning: {origin} in serve.origins matches no origin; a wildcard must stand for the \
+             subdomains of a domain or for the port, as in https://*.app.example:*"
+        );
+    }
+    Ok(())
+}
+
+/// The resources of a server on this machine that may open `open_files` files.
+pub(crate) fn capacity(settings: &Settings, open_files: u64) -> Capacity {
+    let configured = settings.memory_bytes.filter(|bytes| *bytes > 0);
+    Capacity {
+        memory_bytes: memory::budget_bytes(configured),
+        open_files,
+    }
 }
 
 /// Prints the banner once the server is listening.
@@ -284,10 +315,7 @@ async fn serve(
         checked = prepare(settings, take_over) => checked?,
         () = signals.leave() => return Ok(()),
     };
-    let admin = match admin::start(settings.admin, status.clone(), registry.clone()) {
-        Ok(address) => address,
-        Err(error) => return Err(refuse(error, settings, &status).await),
-    };
+    let admin = start_admin(settings, &status, &registry).await?;
     let authority = open_authority(settings, access)?;
     let certificate = open_certificate(settings)?;
     validity::warn(&certificate, Timestamp::now());
@@ -315,7 +343,7 @@ async fn serve(
     };
     let (authority_reloads, certificate_reloads) = sources.register(&mut admin::lock(&registry));
     let web_tokens = issuer.as_ref().map(|issuer| issuer.tokens.clone());
-    let faces = Faces::bind(settings, &sources, web_tokens, &mut admin::lock(&registry))?;
+    let faces = Faces::bind(settings, &sources, web_tokens, &status, &registry)?;
     let mut beside = JoinSet::new();
     if let Some(notices) = notify::Notices::of(settings, &sources.holds, &registry)? {
         status.notify(Some("connecting".to_owned()));
@@ -359,6 +387,26 @@ async fn make_free(settings: &Settings) -> anyhow::Result<()> {
 #[cfg(not(target_os = "linux"))]
 async fn make_free(_settings: &Settings) -> anyhow::Result<()> {
     anyhow::bail!("--take-over requires Linux; stop the running server with SIGTERM instead")
+}
+
+/// Starts the admin and metrics listeners. Returns the address of the first.
+async fn start_admin(
+    settings: &Settings,
+    status: &Arc<Status>,
+    registry: &Arc<Mutex<Registry>>,
+) -> anyhow::Result<SocketAddr> {
+    let start =
+        |address, audience| admin::start(address, audience, status.clone(), registry.clone());
+    let admin = match start(settings.admin, Audience::Local) {
+        Ok(address) => address,
+        Err(error) => return Err(refuse(error, settings, status).await),
+    };
+    if let Some(address) = settings.deployment.metrics {
+        let address = start(address, Audience::Remote)
+            .with_context(|| format!("listen on {address} (TCP; change it in `serve.metrics`)"))?;
+        tracing::info!(%address, "serving health checks and metrics");
+    }
+    Ok(admin)
 }
 
 /// The better of two reasons why the admin listener can't have its address: most likely a server

@@ -2,8 +2,8 @@
 
 use crate::app::Route;
 use crate::{
-    channel, documents, events, explorer, holds, mutations, openapi, queries, socket, status,
-    watch, whoami,
+    channel, documents, events, explorer, health, holds, mutations, openapi, queries, socket,
+    status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -14,6 +14,7 @@ const TABLES: &[&[Route]] = &[
     documents::ROUTES,
     events::ROUTES,
     explorer::ROUTES,
+    health::ROUTES,
     holds::ROUTES,
     mutations::ROUTES,
     openapi::ROUTES,

@@ -32,7 +32,7 @@ use tidings_http::connection::{self, Client, Handler, handler};
 use tidings_http::held::Place;
 use tidings_http::limits::{Limit, Limits, LimitsError};
 use tidings_http::origin::Origins;
-use tidings_http::{Context, TokenSettings, WebTokens, router};
+use tidings_http::{Context, Deployment, TokenSettings, WebTokens, router};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -150,8 +150,6 @@ pub struct WebServer {
     api: Listener,
     front: Option<Listener>,
     publish: Option<Listener>,
-    /// Connections that may be open; one is taken before each accept.
-    places: Arc<Semaphore>,
 }
 
 impl WebServer {
@@ -181,25 +179,35 @@ impl WebServer {
                 authority,
                 registry,
                 OptionalSources::default(),
+                Deployment::default(),
                 extend,
             )?,
             config,
         )
     }
 
-    /// Like [`bind`](Self::bind), with live queries or the event log.
+    /// Like [`bind`](Self::bind), with live queries, the event log or deployment settings.
     pub fn bind_with_sources(
         config: Config,
         store: FileStore,
         authority: Authority,
         registry: &mut Registry,
         sources: OptionalSources,
+        deployment: Deployment,
     ) -> Result<Self, BindError> {
         if let Some(rows) = &sources.rows {
             rows.limit_memory(queries::Budget(config.memory.clone()));
         }
         Self::listen(
-            assemble(config.clone(), store, authority, registry, sources, |_| {})?,
+            assemble(
+                config.clone(),
+                store,
+                authority,
+                registry,
+                sources,
+                deployment,
+                |_| {},
+            )?,
             config,
         )
     }
@@ -229,7 +237,6 @@ impl WebServer {
             api,
             front: front.transpose()?,
             publish: publish.transpose()?,
-            places: Arc::new(Semaphore::new(config.limits.connections)),
         })
     }
 
@@ -294,7 +301,7 @@ impl WebServer {
         let Some(listener) = listener else { return };
         loop {
             // Nobody closes the semaphore.
-            let Ok(place) = self.places.clone().acquire_owned().await else {
+            let Ok(place) = self.context.connection_slots.clone().acquire_owned().await else {
                 return;
             };
             match listener.socket.accept().await {
@@ -310,7 +317,11 @@ impl WebServer {
     fn admit(&self, listener: &Listener, stream: TcpStream, addr: SocketAddr, place: Place) {
         let network = Network::of(addr.ip());
         let now = Instant::now().into_std();
-        let mut seat = match self.admission.dial(network, true, now) {
+        let verdict = match self.context.deployment.trusted_proxies.contains(addr.ip()) {
+            true => self.admission.dial_from_proxy(network, now),
+            false => self.admission.dial(network, true, now),
+        };
+        let mut seat = match verdict {
             Verdict::Admit(seat) => seat,
             // A TCP address is proved, so it is never asked for.
             Verdict::Prove => return,
@@ -320,7 +331,7 @@ impl WebServer {
         let _ = stream.set_nodelay(true);
         let peer = Peer {
             addr,
-            network,
+            client: addr.ip(),
             is_plain: listener.acceptor.is_none(),
         };
         if listener.acceptor.is_none() {
@@ -391,9 +402,11 @@ fn assemble(
     authority: Authority,
     registry: &mut Registry,
     optional: OptionalSources,
+    deployment: Deployment,
     extend: impl FnOnce(&mut Sources),
 ) -> Result<App, BindError> {
     config.limits.check()?;
+    let tokens = token_settings(&config);
     let (store, streams, limits) = (Arc::new(store), config.streams, config.limits);
     let documents = Service::new(store.clone(), authority.clone());
     let keys = Keys::open(
@@ -403,27 +416,13 @@ fn assemble(
         Timestamp::now(),
         &mut |intent| documents.recover(intent, crate::documents::render_written),
     )?;
-    let declarations = || {
-        streams
-            .channels
-            .iter()
-            .flat_map(|it| it.declarations().iter())
-    };
-    let tokens = TokenSettings {
-        web_tokens: config.web_tokens,
-        cookie: config.token_cookie,
-        in_query: streams.query_tokens,
-        forwarded_cookies: declarations()
-            .flat_map(|it| it.forwarded_cookies().to_vec())
-            .collect(),
-        forwards_tokens: declarations().any(channels::Declaration::forwards_token),
-    };
     let context = Context::new(
         limits,
         config.origins,
         authority,
         tokens,
         config.memory,
+        deployment,
         registry,
     );
     let channels = streams.channels.map(|hub| ChannelSource {
@@ -463,6 +462,20 @@ fn assemble(
         routes: routes::all(),
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
     })
+}
+
+fn token_settings(config: &Config) -> TokenSettings {
+    let hub = &config.streams.channels;
+    let declarations = || hub.iter().flat_map(|it| it.declarations().iter());
+    TokenSettings {
+        web_tokens: config.web_tokens.clone(),
+        cookie: config.token_cookie.clone(),
+        in_query: config.streams.query_tokens,
+        forwarded_cookies: declarations()
+            .flat_map(|it| it.forwarded_cookies().to_vec())
+            .collect(),
+        forwards_tokens: declarations().any(channels::Declaration::forwards_token),
+    }
 }
 
 fn listen(addr: SocketAddr) -> io::Result<TcpListener> {

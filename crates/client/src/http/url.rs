@@ -28,7 +28,7 @@ use crate::trust::Trust;
 /// Covers DNS, TCP and TLS, which take a few round trips.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Half of the server's default, so that a connection is not reused just as it is closed.
+/// Well below the server's default, so that a connection is not reused just as it is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Pool = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;

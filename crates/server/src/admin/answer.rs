@@ -9,6 +9,7 @@ use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use prometheus_client::registry::Registry;
 
+use super::Audience;
 use super::status::{Report, Status};
 
 /// Headers that a proxy adds: who asks then is not on this machine.
@@ -26,22 +27,25 @@ type Answer = Response<Full<Bytes>>;
 /// Everything that can be asked.
 #[derive(Debug)]
 pub(super) struct Answers {
+    pub(super) audience: Audience,
     pub(super) status: Arc<Status>,
     pub(super) registry: Arc<Mutex<Registry>>,
 }
 
 impl Answers {
     pub(super) fn answer<B>(&self, request: &Request<B>) -> Answer {
-        if !is_of_this_machine(request.headers()) {
+        let is_local = self.audience == Audience::Local;
+        if is_local && !is_of_this_machine(request.headers()) {
             return answer(
                 StatusCode::MISDIRECTED_REQUEST,
                 TEXT,
                 "Host must be a loopback host\n",
             );
         }
-        let direct = !FORWARDING
-            .iter()
-            .any(|name| request.headers().contains_key(*name));
+        let direct = is_local
+            && !FORWARDING
+                .iter()
+                .any(|name| request.headers().contains_key(*name));
         let path = request.uri().path();
         if let Some(build) = path.strip_prefix("/build/").filter(|_| direct) {
             return self.build(request.method(), build);
@@ -52,7 +56,7 @@ impl Answers {
         match path {
             "/livez" => answer(StatusCode::OK, TEXT, "alive\n"),
             "/readyz" => readiness(&self.status.server(), direct),
-            "/metrics" if direct => self.metrics(),
+            "/metrics" if direct || !is_local => self.metrics(),
             path => path
                 .strip_prefix("/readyz/")
                 .and_then(|source| self.status.source(source))
@@ -147,6 +151,7 @@ mod tests {
 
     fn ask(path: &str, headers: &[(&str, &str)]) -> (u16, String) {
         let answers = Answers {
+            audience: Audience::Local,
             status: Arc::new(Status::default()),
             registry: Arc::default(),
         };

@@ -1,12 +1,12 @@
 //! What the server says of itself.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use auth::Authority;
 use documents::{FileStore, Progress};
 use gate::Memory;
 use serde_json::{Value, json};
-use web::WebServer;
+use web::{Readiness, WebServer};
 
 use crate::config::Settings;
 use crate::metrics::Sources;
@@ -80,7 +80,22 @@ pub(super) struct Report {
     pub(super) details: Value,
 }
 
+/// The status as the HTTP listener sees it. The reference is weak, since it owns that listener.
+#[derive(Debug)]
+struct Probe(Weak<Status>);
+
+impl Readiness for Probe {
+    fn is_ready(&self) -> bool {
+        self.0.upgrade().is_some_and(|status| status.server().ready)
+    }
+}
+
 impl Status {
+    /// The readiness of the whole server, for `/readyz` on the HTTP listener.
+    pub(crate) fn readiness(self: &Arc<Self>) -> Arc<dyn Readiness> {
+        Arc::new(Probe(Arc::downgrade(self)))
+    }
+
     /// Takes how far the opening has come.
     pub(crate) fn opening(&self, progress: Progress) {
         self.state().opened = Progressed {

@@ -13,7 +13,7 @@ use super::keys;
 #[derive(Debug, Error)]
 pub(crate) enum ConfigError {
     /// The admin listener tells too much to be reached from elsewhere.
-    #[error("serve.admin must be a loopback address, not {0}; put a proxy in front to expose it")]
+    #[error("serve.admin must be a loopback address, not {0}; use serve.metrics for remote probes")]
     AdminExposed(SocketAddr),
     /// A channel is written as none can be.
     #[error("[channels.{name}]: {message}")]
@@ -82,6 +82,12 @@ pub(crate) enum ConfigError {
     /// Origins that no browser sends.
     #[error("serve.origins")]
     Origins(#[from] web::OriginsError),
+    /// An invalid path prefix.
+    #[error("serve.path_prefix")]
+    PathPrefix(#[from] web::InvalidPrefix),
+    /// An invalid address of a trusted proxy.
+    #[error("serve.trusted_proxies")]
+    TrustedProxies(#[from] gate::InvalidProxy),
     /// A value outside its range or of the wrong kind.
     #[error("{place}: {key} must be {wanted}, not {found}")]
     Range {

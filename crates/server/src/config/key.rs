@@ -311,7 +311,16 @@ impl Key {
     #[cfg(test)]
     pub(super) fn row(&self) -> String {
         let default = self.value(&Settings::default());
-        let default = default.map_or_else(|| "unset".to_owned(), |value| format!("`{value}`"));
+        let mut fitted = Settings::default();
+        fitted.fit_to(super::Capacity {
+            memory_bytes: 0,
+            open_files: 100,
+        });
+        let default = match default {
+            _ if default != self.value(&fitted) => "[derived](limits.md#capacity)".to_owned(),
+            Some(value) => format!("`{value}`"),
+            None => "unset".to_owned(),
+        };
         format!(
             "| `{}` | `{}` | {default} | {} | {} |",
             self.name,

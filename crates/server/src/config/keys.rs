@@ -58,8 +58,23 @@ const SERVER: &[Key] = &[
         "serve",
         "origins",
         Kind::List(|s| &mut s.origins),
-        "Origins allowed to make cross-origin requests, such as `https://app.example`. `*` alone \
-         allows any origin to read without credentials.",
+        "Origins allowed to make cross-origin requests, such as `https://app.example`, \
+         `https://*.app.example` or `http://localhost:*`. `*` alone allows any origin to read \
+         without credentials.",
+    ),
+    key(
+        "serve",
+        "trusted_proxies",
+        Kind::List(|s| &mut s.deployment.trusted_proxies),
+        "Addresses or networks of reverse proxies, such as `10.0.0.0/8`. Their `X-Forwarded-For` \
+         header determines the client address for limits.",
+    ),
+    key(
+        "serve",
+        "path_prefix",
+        Kind::OptionalText(|s| &mut s.deployment.path_prefix),
+        "Path under which a reverse proxy serves the HTTP API, such as `/realtime`. Requests are \
+         accepted with or without it.",
     ),
     key(
         "serve",
@@ -79,6 +94,13 @@ const SERVER: &[Key] = &[
         "admin",
         Kind::Address(|s| &mut s.admin),
         "Listen address for `/livez`, `/readyz` and `/metrics` (TCP); loopback only.",
+    ),
+    key(
+        "serve",
+        "metrics",
+        Kind::Listener(|s| &mut s.deployment.metrics),
+        "Listen address for `/livez`, `/readyz` and `/metrics` from other machines (TCP). It has \
+         no admin actions and no authentication.",
     ),
     key(
         "serve",

@@ -19,11 +19,13 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let http = settings
         .http
         .map(|http| ("serve.http", Transport::Tcp, http));
+    let metrics = settings.deployment.metrics;
+    let metrics = metrics.map(|address| ("serve.metrics", Transport::Tcp, address));
     let always = [
         ("serve.mark", Transport::Udp, settings.mark),
         ("serve.admin", Transport::Tcp, settings.admin),
     ];
-    for (key, transport, address) in always.into_iter().chain(http) {
+    for (key, transport, address) in always.into_iter().chain(http).chain(metrics) {
         found.push(port(key, transport, address, around.holder));
     }
     found.push(buffers(settings.mark, settings.limits.udp_buffer_bytes));

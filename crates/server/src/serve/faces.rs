@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use anyhow::Context;
 use prometheus_client::registry::Registry;
@@ -12,6 +12,7 @@ use web::{WebServer, WebTokens};
 
 use super::banner::Addresses;
 use super::web::WebFaces;
+use crate::admin::{self, Status};
 use crate::config::Settings;
 use crate::metrics::Sources;
 
@@ -28,8 +29,10 @@ impl Faces {
         settings: &Settings,
         sources: &Sources,
         web_tokens: Option<WebTokens>,
-        registry: &mut Registry,
+        status: &Arc<Status>,
+        registry: &Mutex<Registry>,
     ) -> anyhow::Result<Self> {
+        let registry = &mut *admin::lock(registry);
         let mark = quic::Config {
             addr: settings.mark,
             certificate: sources.certificate.clone(),
@@ -40,9 +43,10 @@ impl Faces {
         let mark = MarkServer::bind(mark, store, authority, registry).with_context(|| {
             format!("listen on {} (UDP; change it with `--mark`)", settings.mark)
         })?;
+        mark.set_backend_rate(settings.deployment.quic_backend_rate);
         let web = settings
             .http
-            .map(|addr| WebFaces::bind(addr, settings, sources, web_tokens, registry));
+            .map(|addr| WebFaces::bind(addr, settings, sources, web_tokens, status, registry));
         let web = web.transpose()?;
         if let Some(web) = &web {
             mark.advertise_http(web.server().local_addr(), settings.tls);

@@ -18,6 +18,7 @@ use web::{BindError, Config, OptionalSources, StreamConfig, WebServer, WebTokens
 use wire::Epoch;
 
 use super::holds;
+use crate::admin::Status;
 use crate::config::Settings;
 use crate::metrics::Sources;
 
@@ -68,6 +69,7 @@ impl WebFaces {
         settings: &Settings,
         sources: &Sources,
         web_tokens: Option<WebTokens>,
+        status: &Arc<Status>,
         registry: &mut Registry,
     ) -> anyhow::Result<Self> {
         let storage = Disk::open(&settings.data)
@@ -93,7 +95,10 @@ impl WebFaces {
         let (store, authority) = (sources.store.clone(), sources.authority.clone());
         let (events, rows) = (sources.events.clone(), sources.rows.clone());
         let optional = OptionalSources { events, rows };
-        let bound = WebServer::bind_with_sources(config, store, authority, registry, optional);
+        let mut deployment = settings.deployment.http()?;
+        deployment.readiness = Some(status.readiness());
+        let bound =
+            WebServer::bind_with_sources(config, store, authority, registry, optional, deployment);
         let server = bound.map_err(|error| {
             let way_out = way_out(&error, settings);
             anyhow::Error::new(error).context(way_out)

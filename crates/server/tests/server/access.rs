@@ -14,7 +14,7 @@ const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 const DOCUMENT: &str = "/v1/documents/private/deep/a.md";
 const NOBODY: u32 = 65534;
 
-fn add_token(data: &Path, label: &str, pattern: &str) -> String {
+pub(crate) fn add_token(data: &Path, label: &str, pattern: &str) -> String {
     let added = token(
         data,
         &[

@@ -4,7 +4,10 @@
 
 mod access;
 mod appends;
+mod behind_proxy;
+mod capacity;
 mod cli;
+mod container;
 mod database;
 mod doctor;
 mod event_log;

@@ -2,13 +2,11 @@
 //!
 //! It is static and public. Its script uses the same API and policies as any other client.
 
-use bytes::Bytes;
-use tidings_http::answer;
 use tidings_http::route::{Content, Reply};
 
 use crate::app::Route;
 
-const PAGE: &[u8] = include_bytes!("page.html");
+const PAGE: &str = include_str!("page.html");
 
 pub(crate) const ROUTES: &[Route] = &[Route {
     template: "/queries",
@@ -20,6 +18,6 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         content: &[Content::text("text/html")],
         headers: &[],
     }],
-    handler: |_| Box::pin(async { Ok(answer::page(Bytes::from_static(PAGE)).into()) }),
+    handler: |call| Box::pin(async move { Ok(call.page(PAGE)) }),
     ..Route::BLANK
 }];

@@ -7,7 +7,6 @@ mod page;
 
 use std::sync::OnceLock;
 
-use bytes::Bytes;
 use hyper::StatusCode;
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
@@ -17,7 +16,7 @@ use source::{Code, ErrorBody};
 use tidings_http::answer::{self, Answer, JSON};
 use tidings_http::route::{Content, Parameter, Place, Reply, Shape};
 
-use crate::app::Route;
+use crate::app::{Call, Route};
 use crate::schema;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -32,7 +31,7 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[Content::of::<schema::Anything>()],
             headers: &[],
         }],
-        handler: |call| Box::pin(async move { Ok(described(&call.app.routes)) }),
+        handler: |call| Box::pin(async move { Ok(described(&call)) }),
         ..Route::BLANK
     },
     Route {
@@ -46,7 +45,7 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[Content::text("text/html")],
             headers: &[],
         }],
-        handler: |call| Box::pin(async move { Ok(page(&call.app.routes)) }),
+        handler: |call| Box::pin(async move { Ok(page(&call)) }),
         ..Route::BLANK
     },
 ];
@@ -72,19 +71,21 @@ pub(crate) const COMMON_ERRORS: &[Code] = &[
     Code::UriTooLong,
 ];
 
-fn described(routes: &[&Route]) -> Answer {
-    static TEXT: OnceLock<Bytes> = OnceLock::new();
-    let text = TEXT.get_or_init(|| document(routes).to_string().into());
-    answer::typed(StatusCode::OK, JSON, text.clone()).into()
+fn described(call: &Call) -> Answer {
+    static TEXT: OnceLock<String> = OnceLock::new();
+    let text = TEXT.get_or_init(|| document(&call.app.routes).to_string());
+    let url = call.proxied_base_url().unwrap_or_else(|| "/".to_owned());
+    let (members, servers) = (&text[..text.len() - 1], json!([{ "url": url }]));
+    let text = format!("{members},\"servers\":{servers}}}");
+    answer::typed(StatusCode::OK, JSON, text).into()
 }
 
-fn page(routes: &[&Route]) -> Answer {
-    static TEXT: OnceLock<Bytes> = OnceLock::new();
-    let text = TEXT.get_or_init(|| page::render(routes).into());
-    answer::page(text.clone()).into()
+fn page(call: &Call) -> Answer {
+    static TEXT: OnceLock<String> = OnceLock::new();
+    call.page(TEXT.get_or_init(|| page::render(&call.app.routes)))
 }
 
-/// The whole description.
+/// The description without `servers`, which depends on the request.
 fn document(routes: &[&Route]) -> Value {
     // Client generators tend to reject `true` as a schema, and formats such as `uint64`.
     let mut formats = RestrictFormats::default();
@@ -111,7 +112,6 @@ fn document(routes: &[&Route]) -> Value {
             "description": "Ordered, resumable streams of document changes and channel events.",
             "license": { "name": "Apache-2.0 OR MIT", "identifier": "Apache-2.0 OR MIT" },
         },
-        "servers": [{ "url": "/" }],
         "security": [{}, { "token": [] }],
         "paths": paths,
         "components": {

@@ -48,7 +48,7 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[],
             headers: &["Location"],
         }],
-        handler: |_| Box::pin(async { Ok(to_page()) }),
+        handler: |call| Box::pin(async move { to_page(&call) }),
         ..Route::BLANK
     },
     Route {
@@ -61,7 +61,7 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[Content::text("text/html")],
             headers: &[],
         }],
-        handler: |_| Box::pin(async { Ok(page()) }),
+        handler: |call| Box::pin(async move { Ok(call.page(PAGE)) }),
         ..Route::BLANK
     },
     Route {
@@ -82,14 +82,10 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-fn to_page() -> Answer {
-    let mut headers = HeaderMap::new();
-    headers.insert(LOCATION, HeaderValue::from_static("/status"));
-    answer::bare(StatusCode::TEMPORARY_REDIRECT, headers).into()
-}
-
-fn page() -> Answer {
-    answer::page(Bytes::from_static(PAGE.as_bytes())).into()
+fn to_page(call: &Call) -> Result<Answer, Fault> {
+    let location = HeaderValue::try_from(call.proxied_base_url().unwrap_or_default() + "/status");
+    let headers = HeaderMap::from_iter([(LOCATION, location.map_err(|_| Code::Internal)?)]);
+    Ok(answer::bare(StatusCode::TEMPORARY_REDIRECT, headers).into())
 }
 
 fn watch(call: &Call) -> Result<Answer, Fault> {
@@ -111,6 +107,7 @@ fn watch(call: &Call) -> Result<Answer, Fault> {
     let headers = reply.headers_mut();
     headers.insert(CONTENT_TYPE, EVENTS);
     headers.insert(CACHE_CONTROL, REVALIDATE);
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(reply.into())
 }
 

@@ -371,9 +371,9 @@ async fn rights_hold_for_every_spelling_of_a_path() {
             401,
             "{target}"
         );
-        let basic = [("Authorization", "Basic eDp5")];
+        let without_scheme = [("Authorization", "forged")];
         assert_eq!(
-            world.ask("GET", target, &basic, b"").await.status,
+            world.ask("GET", target, &without_scheme, b"").await.status,
             401,
             "{target}"
         );

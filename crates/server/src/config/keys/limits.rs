@@ -30,6 +30,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "limits",
+        "backend_rate_per_second",
+        Kind::Count32(0, MANY_32, |s| &mut s.deployment.quic_backend_rate),
+        "Requests per second per address with a capability token. 0 disables the limit. If only \
+         `rate_per_second` is set, it applies here too.",
+    ),
+    key(
+        "limits",
         "closing_step_ms",
         Kind::Millis(0, 1000, |s| &mut s.limits.closing_step),
         "Time added to the drain window per watch.",

@@ -25,6 +25,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "limits.web",
+        "backend_rate_per_second",
+        Kind::Count32(0, MANY_32, |s| &mut s.deployment.http_backend_rate),
+        "Requests per second per address with a capability token. 0 disables the limit. If only \
+         `rate_per_second` is set, it applies here too.",
+    ),
+    key(
+        "limits.web",
         "closing_step_ms",
         Kind::Millis(0, 1000, |s| &mut s.web_limits.closing_step),
         "Time added to the drain window per open stream.",
@@ -39,13 +46,13 @@ pub(super) const KEYS: &[Key] = &[
         "limits.web",
         "connections",
         Kind::Count(1, MANY, |s| &mut s.web_limits.connections),
-        "Maximum open connections, including held streams.",
+        "Maximum open connections on all HTTP listeners, including held streams.",
     ),
     key(
         "limits.web",
         "connections_per_address",
         Kind::Count(1, MANY, |s| &mut s.web_limits.connections_per_address),
-        "Maximum open connections per client address. A reverse proxy counts as one address.",
+        "Maximum open connections per address. Trusted proxies are exempt.",
     ),
     key(
         "limits.web",
@@ -93,7 +100,7 @@ pub(super) const KEYS: &[Key] = &[
         "limits.web",
         "head_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.web_limits.head_timeout),
-        "Timeout for reading request headers; also the keep-alive timeout between requests.",
+        "Timeout for reading request headers.",
     ),
     key(
         "limits.web",
@@ -118,6 +125,13 @@ pub(super) const KEYS: &[Key] = &[
         "idle_timeout_ms",
         Kind::Millis(1, DAY_MS, |s| &mut s.web_limits.streams.idle_timeout),
         "Time without incoming frames after which a WebSocket is closed.",
+    ),
+    key(
+        "limits.web",
+        "keep_alive_timeout_ms",
+        Kind::Millis(1, DAY_MS, |s| &mut s.deployment.keep_alive),
+        "Idle time between requests after which an HTTP/1 connection is closed; at least \
+         `head_timeout_ms`. If only that is set, it applies here too.",
     ),
     key(
         "limits.web",

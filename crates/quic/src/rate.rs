@@ -1,0 +1,60 @@
+//! Counts each request against the rate limit of its sender.
+//!
+//! The token is part of the request, so a request is counted after it has been read. An upload is
+//! too expensive to read for a client that is over its limit. It is counted as a client's in
+//! advance, unless the connection's previous request came from a backend.
+
+use std::sync::atomic::Ordering;
+
+use gate::Sender;
+use tokio::time::Instant;
+use wire::Request;
+
+use crate::connection::Client;
+use crate::handler;
+
+/// The rate accounting of one request.
+pub(crate) struct Charge<'a> {
+    client: &'a Client,
+    /// The result of counting the request in advance.
+    advance: Option<bool>,
+}
+
+impl<'a> Charge<'a> {
+    pub(crate) const fn new(client: &'a Client) -> Self {
+        Self {
+            client,
+            advance: None,
+        }
+    }
+
+    /// True if the rest of a large request may be read.
+    pub(crate) fn allows_upload(&mut self) -> bool {
+        if !self.client.is_backend.load(Ordering::Relaxed) {
+            self.advance = Some(self.take(Sender::Client));
+        }
+        self.advance != Some(false)
+    }
+
+    /// True if the request is within the limit. `None` stands for one that could not be read.
+    pub(crate) fn settle(self, request: Option<&Request>) -> bool {
+        let face = &self.client.face;
+        let is_backend = request.is_some_and(|request| {
+            let caller = handler::caller(&request.metadata);
+            face.authority.current().knows(&caller, face.handler.now())
+        });
+        self.client.is_backend.store(is_backend, Ordering::Relaxed);
+        if !is_backend {
+            return self.advance.unwrap_or_else(|| self.take(Sender::Client));
+        }
+        if self.advance == Some(true) {
+            face.rates.refund(Sender::Client, self.client.network);
+        }
+        self.take(Sender::Backend)
+    }
+
+    fn take(&self, sender: Sender) -> bool {
+        let Client { face, network, .. } = self.client;
+        face.rates.take(sender, *network, Instant::now().into_std())
+    }
+}

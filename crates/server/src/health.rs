@@ -1,0 +1,49 @@
+//! `tidings health`: a readiness check for containers, which have no HTTP client.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+use client::Trust;
+use client::http::HttpUrl;
+use hyper::Request;
+use tokio::time::timeout;
+
+use crate::config::{FileFlags, Flag, Settings};
+use crate::engine;
+
+/// The admin listener has its own thread, so it responds quickly even under load.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A readiness report has a few hundred bytes.
+const REPORT_LEN_MAX: usize = 64 << 10;
+
+/// Arguments of `tidings health`.
+#[derive(Args, Debug)]
+pub(crate) struct HealthArgs {
+    #[command(flatten)]
+    files: FileFlags,
+    /// Address of the admin listener [default: `serve.admin`].
+    #[arg(long, value_name = "ADDR")]
+    admin: Option<String>,
+}
+
+/// Prints the server's readiness report, and fails unless it is ready.
+pub(crate) fn run(args: &HealthArgs) -> anyhow::Result<()> {
+    let flags = [Flag::new("--admin", "serve.admin", args.admin.as_deref())];
+    let settings = Settings::load(&args.files, &flags, std::env::vars_os())?;
+    let url: HttpUrl = format!("http://{}/readyz", settings.admin).parse()?;
+    let request = async {
+        let response = url
+            .send(Request::default(), Trust::Anyone, |_, _| {})
+            .await?;
+        anyhow::Ok((response.status(), url.body(response, REPORT_LEN_MAX).await?))
+    };
+    let (status, report) = engine::block_on(async { timeout(TIMEOUT, request).await? })
+        .context("cannot reach the admin listener (`serve.admin` or --admin)")?;
+    // The exit code is the result, even if nobody reads the report.
+    let _ = io::stdout().write_all(&report);
+    anyhow::ensure!(status.is_success(), "not ready: {url} returned {status}");
+    Ok(())
+}
