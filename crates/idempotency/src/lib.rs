@@ -131,9 +131,11 @@ impl Keys {
     ) -> Result<Self, KeysError> {
         let config = journal::Config::new(DIR);
         let mut replay = Replay::default();
-        let opened = Journal::open(storage.clone(), config.clone(), &mut |record| {
-            replay.take(record.seq, record.payload);
-        })?;
+        // A restored backup starts a new epoch, but it still contains the writes of these keys.
+        let opened =
+            Journal::open_accepting_copies(storage.clone(), config.clone(), &mut |record| {
+                replay.take(record.seq, record.payload);
+            })?;
         let journal = match opened {
             Opened::Ready { journal, .. } => journal,
             other => {

@@ -9,7 +9,7 @@ use storage::Storage;
 use wire::{Epoch, Seq};
 
 use crate::commit::{Batch, Place, Queue, Taken, Ticket, WriteFailure, Writer};
-use crate::open::{self, Opened, Record};
+use crate::open::{self, Copies, Opened, Record};
 use crate::segment::{self, Segment};
 use crate::{Config, JournalError, OpenError, create};
 
@@ -92,7 +92,17 @@ impl Journal {
         config: Config,
         visit: &mut dyn FnMut(Record<'_>),
     ) -> Result<Opened, OpenError> {
-        open::open(storage, config, visit)
+        open::open(storage, config, Copies::Reject, visit)
+    }
+
+    /// Like [`Journal::open`], but also continues a journal that was copied or restored. This is
+    /// safe only if its sequence numbers are never used as cursors, since a copy reuses them.
+    pub fn open_accepting_copies(
+        storage: Arc<dyn Storage>,
+        config: Config,
+        visit: &mut dyn FnMut(Record<'_>),
+    ) -> Result<Opened, OpenError> {
+        open::open(storage, config, Copies::Accept, visit)
     }
 
     pub(crate) fn start(

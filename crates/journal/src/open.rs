@@ -87,6 +87,13 @@ pub enum Unusable {
     },
 }
 
+/// Whether a segment that was copied or restored can be continued.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Copies {
+    Accept,
+    Reject,
+}
+
 /// Where reading has come to.
 struct Replay {
     epoch: Epoch,
@@ -109,6 +116,7 @@ impl From<OpenError> for Stop {
 pub(crate) fn open(
     storage: Arc<dyn Storage>,
     config: Config,
+    copies: Copies,
     visit: &mut dyn FnMut(Record<'_>),
 ) -> Result<Opened, OpenError> {
     let dir = &config.dir;
@@ -120,7 +128,7 @@ pub(crate) fn open(
     let Some((&newest, older)) = names.split_last() else {
         return Ok(Opened::Absent);
     };
-    let durable = replay(&*storage, dir, older, newest, visit).and_then(|(read, _)| {
+    let durable = replay(&*storage, dir, older, newest, copies, visit).and_then(|(read, _)| {
         let (segment, repaired) = make_durable(&*storage, dir, &read)?;
         Ok((read.position(), segment, repaired))
     });
@@ -164,7 +172,7 @@ pub fn inspect(storage: &dyn Storage, dir: &Path) -> Result<Inspected, OpenError
     let Some((&newest, older)) = names.split_last() else {
         return Ok(Inspected::Absent);
     };
-    match replay(storage, dir, older, newest, &mut |_| {}) {
+    match replay(storage, dir, older, newest, Copies::Reject, &mut |_| {}) {
         Ok((read, older_bytes)) => Ok(Inspected::Sound {
             epoch: read.header.epoch,
             oldest: names[0],
@@ -206,19 +214,20 @@ fn replay(
     dir: &Path,
     older: &[Seq],
     newest: Seq,
+    copies: Copies,
     visit: &mut dyn FnMut(Record<'_>),
 ) -> Result<(Read, u64), Stop> {
     let mut at = None;
     let mut older_bytes = 0;
     for &first_seq in older {
-        let read = read(storage, dir, first_seq, at.as_ref(), visit)?;
+        let read = read(storage, dir, first_seq, at.as_ref(), copies, visit)?;
         if read.scan.tail != Tail::None {
             return Err(damaged(first_seq, read.scan.end));
         }
         older_bytes += read.len;
         at = Some(read.position());
     }
-    let read = read(storage, dir, newest, at.as_ref(), visit)?;
+    let read = read(storage, dir, newest, at.as_ref(), copies, visit)?;
     if read.scan.tail == Tail::Damaged {
         return Err(damaged(newest, read.scan.end));
     }
@@ -260,6 +269,7 @@ fn read(
     dir: &Path,
     first_seq: Seq,
     before: Option<&Replay>,
+    copies: Copies,
     visit: &mut dyn FnMut(Record<'_>),
 ) -> Result<Read, Stop> {
     let path = segment::path(dir, first_seq);
@@ -271,7 +281,7 @@ fn read(
             format,
         }),
     })?;
-    if header.identity != identity {
+    if header.identity != identity && copies == Copies::Reject {
         return Err(Stop::Unusable(Unusable::Identity {
             segment: name(first_seq),
         }));

@@ -113,14 +113,14 @@ fn serve_fixture() -> (ServerProcess, TempDir) {
     assert!(copy.unwrap().success());
     let private = fs::Permissions::from_mode(0o600);
     fs::set_permissions(data.join(".tidings/tokens.toml"), private).unwrap();
-    for journal in ["journal", "holds", "idempotency"] {
+    for journal in ["journal", "holds"] {
         rebind_segment(&data.join(format!(".tidings/{journal}/{:020}.seg", 1)));
     }
     (ServerProcess::start(TIDINGS, &data, &[]), dir)
 }
 
-/// Makes a copied journal segment look like the original; the server discards copies. Rewrites the
-/// file identity and the checksums that depend on it, at the offsets in `docs/formats.md`.
+/// Makes a copied journal segment look like the original; the server discards such copies.
+/// Rewrites the file identity and the checksums that depend on it, as in `docs/formats.md`.
 fn rebind_segment(path: &Path) {
     let (mut bytes, metadata) = (fs::read(path).unwrap(), fs::metadata(path).unwrap());
     let born = metadata
