@@ -6,19 +6,20 @@ use wire::Metadata;
 /// True if the copy that the request's conditions describe is current.
 ///
 /// With an etag the date doesn't count: two writes within one second have one date, and a client
-/// that sends both would keep the older copy for ever (D82).
-pub(super) fn copy_is_current(request: &Metadata, etag: &str, modified: Option<Timestamp>) -> bool {
+/// that sends both would keep the older copy for ever (D82). `since_min` returns the earliest date,
+/// in Unix seconds, that a current copy can have.
+pub(super) fn copy_is_current(
+    request: &Metadata,
+    etag: &str,
+    since_min: impl FnOnce() -> Option<i64>,
+) -> bool {
     if let Some(known) = request.get("if-none-match") {
         return lists(known, etag);
     }
     let since = request
         .get("if-modified-since")
         .and_then(|text| text.parse::<Timestamp>().ok());
-    match (modified, since) {
-        // Times on the wire have whole seconds.
-        (Some(modified), Some(since)) => modified.as_second() <= since.as_second(),
-        _ => false,
-    }
+    since.is_some_and(|since| since_min().is_some_and(|min| min <= since.as_second()))
 }
 
 /// True if `known` names `etag`: bare, in quotes, weak, in a list, or as `*` (D83).
@@ -41,7 +42,8 @@ mod tests {
 
     fn is_current(conditions: &[(&str, &str)]) -> bool {
         let request = conditions.iter().copied().collect();
-        copy_is_current(&request, "2bd5", Some(MODIFIED.parse().unwrap()))
+        let modified: Timestamp = MODIFIED.parse().unwrap();
+        copy_is_current(&request, "2bd5", || Some(modified.as_second()))
     }
 
     // D83

@@ -30,7 +30,7 @@ impl Handler {
             Resolved::Nothing(_) | Resolved::Version(..) => return Err(not_found(&ask.spelled)),
         };
         match (self.service.fetch(&ask.caller, path, which), resolved) {
-            (Ok(fetched), _) => Ok(document(ask, fetched, which)),
+            (Ok(fetched), _) => Ok(self.document(ask, fetched, which)),
             (Err(ServiceError::Read(ReadError::NotFound)), Resolved::ContentAddress(hash)) => {
                 let message = format!("content not found for hash {hash}");
                 Err(Response::error(Status::NotFound, &message))
@@ -50,19 +50,38 @@ impl Handler {
     fn fetch_directory(&self, ask: &Ask, dir: &DocPath) -> Answer {
         let index = dir.child(INDEX_NAME).map_err(|_| internal_error())?;
         match self.service.fetch(&ask.caller, &index, Which::Current) {
-            Ok(fetched) => Ok(document(ask, fetched, Which::Current)),
+            Ok(fetched) => Ok(self.document(ask, fetched, Which::Current)),
             Err(ServiceError::Read(ReadError::Storage(_))) => Err(internal_error()),
             Err(_) => self.directory_text(ask, dir),
         }
     }
+
+    fn document(&self, ask: &Ask, fetched: Fetched, which: Which) -> Response {
+        let etag = fetched.info.file_hash.hex();
+        let since_min = || Some(self.since_min(ask, &fetched));
+        if copy_is_current(&ask.request.metadata, &etag, since_min) {
+            return response(Status::NotModified, Metadata::new(), "");
+        }
+        document(fetched, etag, which)
+    }
+
+    /// The earliest `if-modified-since`, in Unix seconds, that proves that the client has this
+    /// version. The date of the previous version proves nothing, even if the two are equal.
+    fn since_min(&self, ask: &Ask, fetched: &Fetched) -> i64 {
+        let modified = fetched.info.modified.as_second();
+        if fetched.info.version <= 1 {
+            return modified;
+        }
+        let previous = Which::Version(fetched.info.version - 1);
+        let previous = self.service.fetch(&ask.caller, &fetched.path, previous);
+        // A version that retention has deleted may have had the same date.
+        let previous = previous.map_or(modified, |it| it.info.modified.as_second());
+        modified.max(previous + 1)
+    }
 }
 
-fn document(ask: &Ask, fetched: Fetched, which: Which) -> Response {
+fn document(fetched: Fetched, etag: String, which: Which) -> Response {
     let info = &fetched.info;
-    let etag = info.file_hash.hex();
-    if copy_is_current(&ask.request.metadata, &etag, Some(info.modified)) {
-        return response(Status::NotModified, Metadata::new(), "");
-    }
     let publisher = info.metadata.iter();
     let mut metadata: Metadata = publisher.map(|(key, value)| (&**key, &**value)).collect();
     metadata

@@ -44,7 +44,7 @@ impl Handler {
         };
         let listing = self.listing(ask, dir, &request, Detail::Names)?;
         let hash = listing.content_hash();
-        if copy_is_current(&ask.request.metadata, &hash.hex(), None) {
+        if copy_is_current(&ask.request.metadata, &hash.hex(), || None) {
             return Ok(response(Status::NotModified, Metadata::new(), ""));
         }
         let mut metadata = Metadata::new();

@@ -317,4 +317,14 @@ async fn a_second_write_within_one_second_is_not_hidden_by_the_first_ones_date()
         .with("if-none-match", first.metadata.get("etag").unwrap())
         .with("if-modified-since", first.metadata.get("modified").unwrap());
     assert_eq!(client.ask(again).await.body, "2");
+
+    let modified = first.metadata.get("modified").unwrap();
+    let since = |path, date| Request::new(Verb::Fetch, path).with("if-modified-since", date);
+    assert_eq!(client.ask(since("/a.md", modified)).await.body, "2");
+    let later = client.ask(since("/a.md", "2999-01-01T00:00:00Z")).await;
+    assert_eq!(later.status, Status::NotModified);
+    world.publish("/b.md", "1").await;
+    let only = client.get(Verb::Fetch, "/b.md").await;
+    let same = client.ask(since("/b.md", only.metadata.get("modified").unwrap()));
+    assert_eq!(same.await.status, Status::NotModified);
 }
