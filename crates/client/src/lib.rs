@@ -53,7 +53,7 @@ pub use document::{Conditions, Document, Fetched, Which};
 pub use error::{Error, Refusal, RequestError};
 pub use exchange::{AnswerError, ExchangeError};
 pub use known::{KnownServers, Proof};
-pub use listing::{Entry, History, HistoryEntry, ListQuery, LookupQuery, Match, Page};
+pub use listing::{Entry, History, HistoryEntry, ListQuery, LookupPage, LookupQuery, Match, Page};
 pub use pool::Pool;
 pub use trust::{Trust, TrustError};
 pub use watch::{Change, Gap, Notice, QUEUE_LEN, Watch, WatchError};

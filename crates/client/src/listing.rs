@@ -95,6 +95,16 @@ pub struct Match {
     pub tags: Vec<String>,
 }
 
+/// The result of a search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LookupPage {
+    /// The matches, best first.
+    pub matches: Vec<Match>,
+    /// False if the server reported that it cut off further matches.
+    pub is_complete: bool,
+}
+
 impl Client {
     /// Reads one page of a directory. Cancel safe.
     pub async fn list(&self, dir: &DocPath, query: &ListQuery) -> Result<Page, Error> {
@@ -171,6 +181,15 @@ impl Client {
 
     /// Searches titles and tags below `scope`. Cancel safe.
     pub async fn lookup(&self, scope: &DocPath, query: &LookupQuery) -> Result<Vec<Match>, Error> {
+        Ok(self.lookup_page(scope, query).await?.matches)
+    }
+
+    /// Like [`Client::lookup`], but also reports whether the result was cut off. Cancel safe.
+    pub async fn lookup_page(
+        &self,
+        scope: &DocPath,
+        query: &LookupQuery,
+    ) -> Result<LookupPage, Error> {
         let mut request = self.request(Verb::Lookup, &scope.with_slash());
         request.metadata.set("query", &query.text);
         if !query.filters.is_empty() {
@@ -189,7 +208,10 @@ impl Client {
             return self.decode_matches(&response);
         }
         let text = String::from_utf8_lossy(&response.body);
-        Ok(text.lines().filter_map(parse_match).collect())
+        Ok(LookupPage {
+            matches: text.lines().filter_map(parse_match).collect(),
+            is_complete: response.metadata.get("complete") != Some("false"),
+        })
     }
 
     /// The cursor of the next page. A server that gives back the cursor it was given, or says at

@@ -18,6 +18,8 @@
 //!                    1      has a previous hash: 0 or 1
 //!                    32     previous hash (zeros if it has none)
 //!                    32     stamp: length, modified, inode, changed
+//! …              for each document again, absent in files of release 0.1.0:
+//!                  2+n    tags of its front matter
 //! end-4   4      CRC-32C of all before it
 //! ```
 //!
@@ -61,6 +63,8 @@ pub(crate) struct Checkpoint {
     pub(crate) seq: Seq,
     /// The documents.
     pub(crate) documents: Vec<Document>,
+    /// False if it was written by a release that did not read front matter.
+    pub(crate) has_front_matter: bool,
 }
 
 /// When the next checkpoint is due.
@@ -161,6 +165,10 @@ fn encode(epoch: &Epoch, seq: Seq, index: &Index, settled: UnixNanos) -> Vec<u8>
     for document in index.documents() {
         out.document(document, settled);
     }
+    // Release 0.1.0 ignores what follows the documents, so a downgrade keeps the epoch.
+    for document in index.documents() {
+        out.text(document.description().body_tags());
+    }
     let checksum = crc32c::crc32c(&out.0);
     out.u32(checksum);
     out.0
@@ -179,14 +187,25 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
     let epoch = Epoch::new(std::str::from_utf8(input.take(epoch_len)?).ok()?).ok()?;
     let seq = Seq::new(input.u64()?);
     let count = input.u64()?;
-    let mut documents = Vec::new();
+    let mut documents: Vec<Document> = Vec::new();
     for _ in 0..count {
         documents.push(input.document()?);
+    }
+    let has_front_matter = !input.0.is_empty();
+    if has_front_matter {
+        for document in &mut documents {
+            let (tags, old) = (input.text()?, document.description());
+            if !tags.is_empty() {
+                let metadata = Arc::clone(old.metadata());
+                document.describe(Description::from_parts(metadata, old.title(), tags));
+            }
+        }
     }
     Some(Checkpoint {
         epoch,
         seq,
         documents,
+        has_front_matter,
     })
 }
 
@@ -308,7 +327,7 @@ impl<'a> Reader<'a> {
         for _ in 0..self.u16()? {
             metadata.insert(self.text()?.to_owned(), self.text()?.to_owned());
         }
-        let description = Description::with_title(Arc::new(metadata), title);
+        let description = Description::from_parts(Arc::new(metadata), title, "");
         let mut versions = Vec::new();
         for _ in 0..self.u32()? {
             versions.push(self.version()?);

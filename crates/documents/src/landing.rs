@@ -121,6 +121,8 @@ impl Parts {
             .as_ref()
             .map(|(current, _)| current.file_hash);
         let composed = Composed::new(number, previous, landing.metadata, landing.body);
+        let description =
+            Description::of(landing.path, landing.metadata.clone().into(), landing.body);
 
         let mut undo = Undo::new(self);
         let (mut temp, file) = self.temps.write_unsynced(&composed.bytes, Mode::Public)?;
@@ -140,8 +142,6 @@ impl Parts {
         link.replace(&place.link())?;
         committed.owe(&place.dir);
         let entry = composed.entry(&*file)?;
-        let description =
-            Description::of(landing.path, landing.metadata.clone().into(), landing.body);
         let cursor = committed.tell(Effect::Version(entry.clone(), description))?;
         undo.keep();
         if let Err(error) = self.committer.pay(&*self.storage, &place.dir) {

@@ -23,9 +23,9 @@ mod report;
 pub(crate) mod scan;
 mod settle;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, RwLock};
 
 use feed::Feed;
@@ -35,7 +35,7 @@ use wire::{DocPath, Epoch, Seq};
 
 use self::known::{Known, Replay};
 use self::reconcile::Outcome;
-use self::scan::Found;
+use self::scan::{Found, FoundLink};
 use crate::checkpoint::{self, Checkpoint, Schedule};
 use crate::commit::Committer;
 use crate::dirs::Dirs;
@@ -227,7 +227,8 @@ impl Tree {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, OpenError> {
         let mut documents = Vec::new();
-        let converted = scan::scan(storage, temps, &mut |found| {
+        let mut plain_files = BTreeSet::new();
+        let converted = scan::scan(storage, temps, &mut plain_files, &mut |found| {
             documents.push(found);
             if documents.len() % PROGRESS_EVERY == 0 {
                 let total = documents.len();
@@ -237,6 +238,7 @@ impl Tree {
         if converted > 0 {
             tracing::info!(documents = converted, "migrated from the legacy layout");
         }
+        warn_of_unimported(plain_files, &documents);
         let total = documents.len();
         let mut tree = Self {
             converted,
@@ -282,6 +284,22 @@ impl Tree {
             found,
             outcome,
         });
+    }
+}
+
+/// Explains why a folder of notes that is used as a data directory appears to be empty.
+fn warn_of_unimported(mut plain_files: BTreeSet<PathBuf>, documents: &[Found]) {
+    for found in documents.iter().filter(|it| it.link == FoundLink::Flat) {
+        plain_files.remove(&found.place.link());
+    }
+    if let Some(first) = plain_files.first() {
+        tracing::warn!(
+            count = plain_files.len(),
+            ?first,
+            "Markdown files in the data directory are not imported, so they are not served; to \
+             mirror them unchanged, serve another directory and run `tidings import --watch DIR`; \
+             to convert them in place, stop the server and run `tidings import DIR`"
+        );
     }
 }
 

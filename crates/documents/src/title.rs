@@ -1,7 +1,5 @@
-//! What a document is called: its `title`, else its first heading, else its file name (D41).
-//!
-//! A body is read for nothing but that heading. Front matter inside a body belongs to the
-//! publisher's text: nothing is taken from it, and a comment in it is no heading.
+//! A document's title: its `title` metadata, else the title in its front matter, else its first
+//! level-1 heading, else its file name.
 
 use std::borrow::Cow;
 
@@ -9,6 +7,7 @@ use wire::DocPath;
 use wire::limits::PUBLISHER_LEN_MAX;
 
 use crate::PublisherMetadata;
+use crate::front_matter::FrontMatter;
 
 /// The longest title that is kept, in bytes: a heading costs no more memory than a title could.
 const TITLE_LEN_MAX: usize = PUBLISHER_LEN_MAX;
@@ -19,66 +18,85 @@ const INDENTATION_MAX: usize = 3;
 /// The shortest run of characters that makes a code fence.
 const FENCE_LEN_MIN: usize = 3;
 
-/// The title of the document at `path`.
-pub(crate) fn title_of(path: &DocPath, metadata: &PublisherMetadata, body: &[u8]) -> String {
+/// The title of the document at `path`. `text` is the body after its front matter.
+pub(crate) fn title_of(
+    path: &DocPath,
+    metadata: &PublisherMetadata,
+    front_matter: &FrontMatter,
+    text: &[u8],
+) -> String {
     let title = metadata
         .get("title")
         .map(|title| title.trim())
         .filter(|title| !title.is_empty())
+        .or(front_matter.title.as_deref())
         .map(Cow::Borrowed)
-        .or_else(|| first_heading(body));
+        .or_else(|| first_heading(text));
     let title = title.as_deref().unwrap_or_else(|| path.name());
     title[..title.floor_char_boundary(TITLE_LEN_MAX)].to_owned()
 }
 
-/// The text of the first `# ` heading outside code fences.
-fn first_heading(body: &[u8]) -> Option<Cow<'_, str>> {
+/// The text of the first heading outside code fences that starts with `# ` or is underlined with
+/// `=`.
+fn first_heading(text: &[u8]) -> Option<Cow<'_, str>> {
     let mut fence: Option<Fence> = None;
-    for line in lines(without_front_matter(body)) {
-        let Some(text) = unindented(line) else {
+    // The lines that an underline would make a heading, joined with spaces.
+    let mut paragraph = Vec::new();
+    for line in lines(text) {
+        let Some(line) = unindented(line) else {
+            if line.trim_ascii().is_empty() {
+                paragraph.clear();
+            }
             continue;
         };
         if let Some(open) = fence {
-            if open.is_closed_by(text) {
-                fence = None;
-            }
-        } else if let Some(open) = Fence::opened_by(text) {
+            fence = (!open.is_closed_by(line)).then_some(open);
+        } else if let Some(open) = Fence::opened_by(line) {
             fence = Some(open);
-        } else if let Some(heading) = heading(text) {
+            paragraph.clear();
+        } else if let Some(heading) = heading(line) {
             return Some(heading);
+        } else if line.iter().all(|byte| b"-*_ \t".contains(byte)) || is_subheading(line) {
+            paragraph.clear();
+        } else if is_underline(line) && is_plain_paragraph(&paragraph) {
+            let heading = String::from_utf8_lossy(paragraph.trim_ascii());
+            return Some(heading.into_owned().into());
+        } else if paragraph.len() <= TITLE_LEN_MAX {
+            paragraph.extend(line.trim_ascii().iter().take(2 * TITLE_LEN_MAX));
+            paragraph.push(b' ');
         }
     }
     None
 }
 
-/// The body after a leading block between `---` lines, with or without a byte order mark.
-fn without_front_matter(body: &[u8]) -> &[u8] {
-    let body = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
-    let mut rest = body.split_inclusive(|byte| *byte == b'\n');
-    if rest
-        .next()
-        .is_none_or(|line| line.trim_ascii_end() != b"---")
-    {
-        return body;
-    }
-    let mut end = body.len() - rest.clone().map(<[u8]>::len).sum::<usize>();
-    for line in rest {
-        end += line.len();
-        if line.trim_ascii_end() == b"---" {
-            return &body[end..];
-        }
-    }
-    body
+fn is_subheading(line: &[u8]) -> bool {
+    let after_marks = line.iter().find(|byte| **byte != b'#');
+    line.starts_with(b"#") && matches!(after_marks, None | Some(b' ' | b'\t'))
+}
+
+fn is_underline(line: &[u8]) -> bool {
+    line.trim_ascii_end().iter().all(|byte| *byte == b'=')
+}
+
+/// False for nothing, and for a quotation, list item or HTML block, which an underline continues.
+fn is_plain_paragraph(text: &[u8]) -> bool {
+    !matches!(
+        text.trim_ascii(),
+        [] | [b'>' | b'<' | b'=', ..] | [b'-' | b'*' | b'+', b' ', ..]
+    )
 }
 
 /// The lines of a body, which end with LF, CR LF or a lone CR.
 fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
-    body.split(|byte| matches!(byte, b'\n' | b'\r'))
+    body.split(|byte| *byte == b'\n')
+        .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+        .flat_map(|line| line.split(|byte| *byte == b'\r'))
 }
 
 fn unindented(line: &[u8]) -> Option<&[u8]> {
     let indentation = line.iter().take_while(|byte| **byte == b' ').count();
-    (indentation <= INDENTATION_MAX).then(|| &line[indentation..])
+    let rest = &line[indentation..];
+    (indentation <= INDENTATION_MAX && !rest.starts_with(b"\t")).then_some(rest)
 }
 
 fn heading(line: &[u8]) -> Option<Cow<'_, str>> {
@@ -136,6 +154,11 @@ impl Fence {
 mod tests {
     use super::*;
 
+    fn title_of(path: &DocPath, metadata: &PublisherMetadata, body: &[u8]) -> String {
+        let (front_matter, text) = FrontMatter::split(body);
+        super::title_of(path, metadata, &front_matter, text)
+    }
+
     fn title(body: &str) -> String {
         let path = DocPath::parse("/notes/tea.md").unwrap();
         title_of(&path, &PublisherMetadata::new(), body.as_bytes())
@@ -166,6 +189,13 @@ mod tests {
             ("    # code\n# Tea", "Tea"),
             ("#tag\n## Second\n# Tea", "Tea"),
             ("# \n# ##\n# Tea", "Tea"),
+            ("Tea\n===\n# Later", "Tea"),
+            ("\u{feff}intro\r\n\r\n Tea \r\n = \r\n", "Tea"),
+            ("## Second\nMint\ntea\n===", "Mint tea"),
+            ("Second\n---\nTea\n===", "Tea"),
+            ("text\n\n===\n===\n# Tea", "Tea"),
+            ("- item\n===\n\n> quote\n===\n\n\tcode\n===\n# Tea", "Tea"),
+            ("text\n= =\n```\ncode\n===\n```\n===\n# Tea", "Tea"),
         ] {
             assert_eq!(title(body), expected, "{body:?}");
         }
@@ -186,16 +216,18 @@ mod tests {
         assert_eq!(title("```\n# comment"), "tea.md");
     }
 
-    // D41
     #[test]
-    fn front_matter_in_a_body_is_never_read() {
+    fn front_matter_beats_the_heading_and_contains_none() {
         for body in [
-            "---\ntitle: Wrong\n# comment\n---\n# Tea",
-            "\u{feff}---\r\ntitle: Wrong\r\n# comment\r\n---\r\n# Tea\r\n",
+            "---\ntitle: Tea\n---\n# Heading",
+            "---\nlayout: page\n# comment\n---\n# Tea",
+            "\u{feff}+++\r\n# comment\r\n+++\r\nTea\r\n===\r\n",
         ] {
             assert_eq!(title(body), "Tea", "{body:?}");
         }
-        assert_eq!(title("---\ntitle: Wrong\n---\ntext"), "tea.md");
+        let metadata = PublisherMetadata::from([("title".into(), "Leaves".into())]);
+        let body = b"---\ntitle: Tea\n---\n";
+        assert_eq!(title_of(&DocPath::root(), &metadata, body), "Leaves");
         assert_eq!(title("---\n# Tea"), "Tea", "a rule, and nothing closes it");
     }
 

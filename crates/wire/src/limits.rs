@@ -46,10 +46,13 @@ pub const PAGE_LEN_MAX: usize = 1024 * 1024;
 /// base64 without padding (four characters for three bytes, rounded up).
 pub const LIST_CURSOR_LEN_MAX: usize = (4 + PATH_LEN_MAX + NAME_LEN_MAX) * 4 / 3 + 1;
 
+/// Bytes of front matter from which a title and tags are read; a longer block is ignored.
+pub const FRONT_MATTER_LEN_MAX: usize = 65_536;
+
 /// Distinct terms in a LOOKUP query.
 pub const LOOKUP_TERMS_MAX: usize = 32;
 
-/// Characters that a LOOKUP query needs unless it is `*`.
+/// Characters that a LOOKUP query needs unless it is `*`, a CJK character or an emoji.
 pub const LOOKUP_QUERY_CHARS_MIN: usize = 2;
 
 /// Rows of a LOOKUP answer when the request names no limit.

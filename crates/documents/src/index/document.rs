@@ -7,10 +7,12 @@ use jiff::Timestamp;
 use storage::Stamp;
 use wire::{ContentHash, DocPath};
 
+use super::fold::fold;
 use super::tally::Tally;
 use super::term::{Pairs, Term};
 use super::tree::is_hidden;
 use crate::PublisherMetadata;
+use crate::front_matter::FrontMatter;
 use crate::importance::Importance;
 use crate::title;
 
@@ -48,7 +50,9 @@ pub(crate) enum Standing {
 pub(crate) struct Description {
     metadata: Arc<PublisherMetadata>,
     title: Box<str>,
-    /// The tags, each between two line feeds, then the title; all in lower case. One text, so
+    /// The comma-separated tags of the front matter.
+    body_tags: Box<str>,
+    /// The tags, each between two line feeds, then the title; all folded. One text, so
     /// that a search through all documents touches one place in memory for each.
     folded: Box<str>,
     /// Where the title begins in `folded`.
@@ -61,21 +65,27 @@ pub(crate) struct Description {
 impl Description {
     /// Reads what LOOKUP needs out of a version's metadata and body.
     pub(crate) fn of(path: &DocPath, metadata: Arc<PublisherMetadata>, body: &[u8]) -> Self {
-        let title = title::title_of(path, &metadata, body);
-        Self::with_title(metadata, &title)
+        let (front_matter, text) = FrontMatter::split(body);
+        let title = title::title_of(path, &metadata, &front_matter, text);
+        Self::from_parts(metadata, &title, &front_matter.tags)
     }
 
-    /// Takes a title that was read before, as a checkpoint keeps it.
-    pub(crate) fn with_title(metadata: Arc<PublisherMetadata>, title: &str) -> Self {
+    /// Builds a description from a title and front matter tags that a checkpoint stored.
+    pub(crate) fn from_parts(
+        metadata: Arc<PublisherMetadata>,
+        title: &str,
+        body_tags: &str,
+    ) -> Self {
         let mut folded = String::from("\n");
-        for tag in tags(&metadata) {
-            folded.push_str(&tag.to_lowercase());
+        for tag in tags(&metadata, body_tags) {
+            folded.push_str(&fold(tag));
             folded.push('\n');
         }
         let title_start = folded.len();
-        folded.push_str(&title.to_lowercase());
+        folded.push_str(&fold(title));
         Self {
             title: title.into(),
+            body_tags: body_tags.into(),
             pairs: Pairs::of(&folded),
             folded: folded.into(),
             title_start,
@@ -96,7 +106,12 @@ impl Description {
 
     /// The tags as they are shown.
     pub(crate) fn tags(&self) -> impl Iterator<Item = &str> {
-        tags(&self.metadata)
+        tags(&self.metadata, &self.body_tags)
+    }
+
+    /// The comma-separated tags of the front matter.
+    pub(crate) fn body_tags(&self) -> &str {
+        &self.body_tags
     }
 
     /// True if `term` is one of the tags or part of the title.
@@ -119,14 +134,12 @@ impl Description {
     }
 }
 
-/// The tags that metadata names, without blanks around them and without empty ones.
-fn tags(metadata: &PublisherMetadata) -> impl Iterator<Item = &str> {
-    metadata
-        .get("tags")
-        .into_iter()
-        .flat_map(|list| list.split(','))
-        .map(str::trim)
-        .filter(|tag| !tag.is_empty())
+/// The tags of the metadata, followed by the other tags of the front matter.
+fn tags<'a>(metadata: &'a PublisherMetadata, body_tags: &'a str) -> impl Iterator<Item = &'a str> {
+    let split = |list: &'a str| list.split(',').map(str::trim).filter(|tag| !tag.is_empty());
+    let explicit = split(metadata.get("tags").map_or("", String::as_str));
+    let known = explicit.clone();
+    explicit.chain(split(body_tags).filter(move |tag| known.clone().all(|other| other != *tag)))
 }
 
 /// A document with all its versions. There is always at least one; the highest is the current.
@@ -232,7 +245,8 @@ impl Document {
         self.standing = standing;
     }
 
-    pub(super) fn describe(&mut self, description: Description) {
+    /// Replaces the description.
+    pub(crate) fn describe(&mut self, description: Description) {
         self.description = description;
     }
 

@@ -22,6 +22,7 @@
 //! goes on with a character below the slash, and a directory would have to be skipped over.
 
 mod document;
+mod fold;
 mod hashes;
 mod page;
 mod reservation;

@@ -1,5 +1,7 @@
 //! A term that is looked for, and a quick proof that a text can't contain it.
 
+use super::fold::fold;
+
 /// The pairs of neighbouring bytes in a text, each as one bit of 128.
 ///
 /// A text can only contain a term if it has all the term's pairs. A title has some forty of them,
@@ -25,7 +27,7 @@ fn bit(first: u8, second: u8) -> u32 {
     u32::from(first.wrapping_mul(59) ^ second.wrapping_mul(167)) % u128::BITS
 }
 
-/// A term in lower case, not empty.
+/// A folded term, not empty.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Term {
     text: Box<str>,
@@ -33,16 +35,16 @@ pub(crate) struct Term {
 }
 
 impl Term {
-    /// Takes `text`, whatever its case; `None` if it is empty.
+    /// Folds `text`; `None` if nothing remains.
     pub(crate) fn new(text: &str) -> Option<Self> {
-        let text = text.to_lowercase();
+        let text = fold(text);
         (!text.is_empty()).then(|| Self {
             pairs: Pairs::of(&text),
             text: text.into(),
         })
     }
 
-    /// The term in lower case.
+    /// The folded term.
     pub(super) fn as_str(&self) -> &str {
         &self.text
     }
@@ -66,7 +68,7 @@ mod tests {
             term in "\\PC{1,8}",
             after in "\\PC{0,20}",
         ) {
-            let text = format!("{before}{term}{after}").to_lowercase();
+            let text = fold(&format!("{before}{term}{after}"));
             if let Some(term) = Term::new(&term)
                 && text.contains(term.as_str())
             {

@@ -1,9 +1,9 @@
 //! LOOKUP: which documents have these terms as a tag or in their title.
 //!
 //! Rights come first: what a reader may not read is in no row and no count, and changes no
-//! other row's place (D29). Terms are literal. The order is total, so the same question on the
-//! same tree has the same answer (D28): terms matched, importance, modification (newer first),
-//! path.
+//! other row's place (D29). Terms are literal, apart from case, accents and Unicode form. The
+//! order is total, so the same question on the same tree has the same answer (D28): terms matched,
+//! importance, modification (newer first), path.
 //!
 //! Every document below the scope is looked at; nothing but tags and titles is searched, so a
 //! hundred thousand take milliseconds. They are looked at in parts, and a write waits for one part
@@ -39,6 +39,16 @@ pub struct Matches {
     pub rows: Vec<Match>,
 }
 
+/// The result of [`Service::lookup`](crate::Service::lookup).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LookupPage {
+    /// The best matches.
+    pub matches: Matches,
+    /// False if the limit cut off further matches that the caller can read.
+    pub complete: bool,
+}
+
 /// One document that matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Match {
@@ -61,6 +71,19 @@ type Rank = (
 );
 
 impl Lookup {
+    /// Runs `search` for one row more than the limit, to learn whether the result is complete.
+    pub(crate) fn page<E>(
+        &self,
+        search: impl FnOnce(&Self) -> Result<Matches, E>,
+    ) -> Result<LookupPage, E> {
+        let mut extended = self.clone();
+        extended.limit += 1;
+        let mut matches = search(&extended)?;
+        let complete = matches.rows.len() <= self.limit;
+        matches.rows.truncate(self.limit);
+        Ok(LookupPage { matches, complete })
+    }
+
     /// Answers what this reader may see below `scope`; `None` if `scope` isn't a directory that
     /// this reader may know of.
     ///

@@ -11,6 +11,9 @@ use crate::index::Term;
 /// The query that every document matches.
 const ANY: &str = "*";
 
+/// Symbols, CJK scripts and emoji, in which one character can be a word, start here.
+const WORD_CHARACTERS_START: char = '\u{2600}';
+
 /// The keys of a LOOKUP as they came.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LookupRequest<'a> {
@@ -72,7 +75,8 @@ fn terms(query: &str) -> Result<Terms, LookupError> {
     if query == ANY {
         return Ok(Terms::Any);
     }
-    if query.chars().count() < LOOKUP_QUERY_CHARS_MIN {
+    let is_word = query.starts_with(|first| first >= WORD_CHARACTERS_START);
+    if query.chars().count() < LOOKUP_QUERY_CHARS_MIN && !is_word {
         return Err(LookupError::Query);
     }
     let mut terms: Vec<_> = query.split_whitespace().filter_map(Term::new).collect();

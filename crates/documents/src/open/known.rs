@@ -19,6 +19,8 @@ pub(crate) struct Known {
     pub(crate) versions: BTreeMap<u64, KnownVersion>,
     /// The current version's, if the checkpoint has that version.
     pub(crate) description: Option<(u64, Description)>,
+    /// The description ignores front matter, so the body should be read again.
+    pub(crate) is_description_stale: bool,
     /// Versions below this one were to be removed; finding one is no surprise.
     pub(crate) kept_from: u64,
     /// Versions that were taken back, with the hash of the file that may still be there.
@@ -50,7 +52,7 @@ impl Known {
         self.in_flight.iter().any(|write| write.kind == kind)
     }
 
-    fn from_checkpoint(document: &Document) -> Self {
+    fn from_checkpoint(document: &Document, checkpoint: &Checkpoint) -> Self {
         let versions = document.versions().map(|entry| {
             let version = KnownVersion {
                 file_hash: entry.file_hash,
@@ -64,6 +66,7 @@ impl Known {
             unlinked: document.standing() == Standing::Unlinked,
             versions: versions.collect(),
             description: Some((current, document.description().clone())),
+            is_description_stale: !checkpoint.has_front_matter,
             ..Self::default()
         }
     }
@@ -127,7 +130,12 @@ impl Replay {
         let mut known: HashMap<DocPath, Known> = checkpoint
             .documents
             .iter()
-            .map(|document| (document.path().clone(), Known::from_checkpoint(document)))
+            .map(|document| {
+                (
+                    document.path().clone(),
+                    Known::from_checkpoint(document, checkpoint),
+                )
+            })
             .collect();
         for (seq, write) in &self.records {
             let change = &write.change;

@@ -452,7 +452,16 @@ impl Case<'_> {
             .known
             .and_then(|known| known.description.as_ref())
             .filter(|(number, _)| *number == current);
+        let is_stale = self.known.is_some_and(|known| known.is_description_stale);
+        let read = || {
+            let file = self.found.place.version(current);
+            let stored = version_file::read(self.storage, &file, current)?;
+            Ok(Description::of(self.path, stored.metadata, &stored.body))
+        };
         match (self.loaded.get(&current), remembered) {
+            (Some(Loaded::Trusted(_)), Some((_, description))) if is_stale => {
+                read().or_else(|_| Ok(description.clone()))
+            }
             (Some(Loaded::Trusted(_) | Loaded::Unreadable(_)), Some((_, description))) => {
                 Ok(description.clone())
             }
@@ -460,11 +469,7 @@ impl Case<'_> {
                 let metadata = stored.metadata.clone();
                 Ok(Description::of(self.path, metadata, &stored.body))
             }
-            (Some(Loaded::Trusted(_)), None) => {
-                let file = self.found.place.version(current);
-                let stored = version_file::read(self.storage, &file, current)?;
-                Ok(Description::of(self.path, stored.metadata, &stored.body))
-            }
+            (Some(Loaded::Trusted(_)), None) => read(),
             (Some(Loaded::Broken(_) | Loaded::Unreadable(_)) | None, _) => {
                 Ok(Description::of(self.path, Default::default(), b""))
             }

@@ -1,6 +1,6 @@
 //! What lies in the tree: every name that could belong to a document, read without opening files.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,7 @@ use super::nesting;
 use crate::OpenError;
 use crate::layout::{self, LinkTarget, OWN_DIR, Place, VERSIONS_DIR};
 use crate::migrate;
+use crate::plain_file::is_markdown;
 use crate::temp::Temps;
 
 /// What was found of a document: a link, versions, or both.
@@ -39,9 +40,11 @@ pub(crate) enum FoundLink {
 
 /// Walks the tree and hands every document to `visit`. Trees of the older layout are converted on
 /// the way, so what is handed over is always in the present one; gives how many documents were.
+/// Adds every visible Markdown file that is not a symbolic link to `plain_files`.
 pub(crate) fn scan(
     storage: &dyn Storage,
     temps: &Temps,
+    plain_files: &mut BTreeSet<PathBuf>,
     visit: &mut dyn FnMut(Found),
 ) -> Result<usize, OpenError> {
     let mut converted = 0;
@@ -54,6 +57,8 @@ pub(crate) fn scan(
         if !dir.as_os_str().is_empty() && names.dirs.iter().any(|name| name == OWN_DIR) {
             nesting::check_descendant(storage, &dir)?;
         }
+        let files = names.files.iter().map(|name| dir.join(name));
+        plain_files.extend(files.filter(|file| is_markdown(file) && !is_hidden(file)));
         let is_shelf = dir.ends_with(VERSIONS_DIR);
         let is_own = |name: &str| dir.as_os_str().is_empty() && name == OWN_DIR;
         // What lies in a directory of versions is walked by whoever reads the versions.
@@ -63,6 +68,11 @@ pub(crate) fn scan(
         converted += scan_documents(storage, temps, &dir, &names, &mut left, visit)?;
     }
     Ok(converted)
+}
+
+fn is_hidden(file: &Path) -> bool {
+    file.iter()
+        .any(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
 /// True for the inaccessible `lost+found` at the root of an ext4 volume.

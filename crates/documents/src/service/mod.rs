@@ -19,7 +19,7 @@ use tracing::{debug, error, warn};
 use wire::DocPath;
 
 use crate::{
-    Change, Fetched, Health, ListPage, ListRequest, Lookup, Matches, ReadError, Resolved, Store,
+    Change, Fetched, Health, ListPage, ListRequest, Lookup, LookupPage, ReadError, Resolved, Store,
     VersionsPage, VersionsRequest, Which, WriteError, WriteOp, Written,
 };
 
@@ -104,9 +104,9 @@ impl Service {
     }
 
     /// Searches the live documents below `dir`.
-    pub fn lookup(&self, caller: &Caller, dir: &DocPath, query: &Lookup) -> Result<Matches> {
+    pub fn lookup(&self, caller: &Caller, dir: &DocPath, query: &Lookup) -> Result<LookupPage> {
         self.check_directory(caller, dir)?;
-        log_read(dir, self.store.lookup(query, dir, &self.filter(caller)))
+        query.page(|query| log_read(dir, self.store.lookup(query, dir, &self.filter(caller))))
     }
 
     /// Reads one page of a document's history.

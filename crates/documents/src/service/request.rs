@@ -112,6 +112,9 @@ pub enum InvalidETag {
     #[error("the ETag is not a quoted content hash; send it exactly as received")]
     Malformed,
     /// The tag is weak, but the comparison is strong.
-    #[error("a weak ETag never satisfies If-Match; remove the `W/` prefix")]
+    #[error(
+        "a weak ETag never satisfies If-Match; remove the `W/` prefix, which a compressing proxy \
+         adds, or write with `?expect=VERSION`"
+    )]
     Weak,
 }

@@ -1,9 +1,11 @@
-//! Data directories that are deep, copied or nested.
+//! Data directories that are deep, copied, nested or from an earlier release.
 
 use std::fs;
 use std::process::Command;
 
-use documents::{Config, FileStore, ReadError};
+use documents::{Config, FileStore, Lookup, LookupRequest, ReadError};
+use testkit::process::wait_for;
+use wire::DocPath;
 
 use crate::support::{World, archive, body, fetch, open, publish};
 
@@ -11,7 +13,7 @@ use crate::support::{World, archive, body, fetch, open, publish};
 fn paths_up_to_the_limit_survive_a_restart() {
     let mut world = World::new();
     let dir = format!("/{}", "d".repeat(199)).repeat(20);
-    let paths = (4070..=wire::DocPath::LEN_MAX)
+    let paths = (4070..=DocPath::LEN_MAX)
         .map(|len| format!("{dir}/{}.md", "n".repeat(len - dir.len() - 4)));
     for path in paths.clone() {
         publish(&world.store, &path, "text").unwrap();
@@ -69,5 +71,39 @@ fn a_store_does_not_open_above_or_below_an_open_one() {
         let error = FileStore::open(second, Config::default(), &mut |_| {}).unwrap_err();
         assert!(error.to_string().contains("overlaps"), "{error}");
         store.close().unwrap();
+    }
+}
+
+#[test]
+fn front_matter_is_indexed_after_a_restart_and_after_an_upgrade() {
+    let mut world = World::new();
+    publish(&world.store, "/a.md", "---\ntitle: New\ntag: rye\n---\n").unwrap();
+    let checkpoint = world.at(".tidings/index");
+    let read = || fs::read(&checkpoint).unwrap();
+    // The body is read at every start until the checkpoint records the file's length and times.
+    let tags_len = 2 + "rye".len();
+    wait_for("the checkpoint to trust the file", || {
+        world.restart(|_| {});
+        let bytes = read();
+        bytes[bytes.len() - 4 - tags_len - 32..][..32] != [0; 32]
+    });
+    let downgrade = || {
+        let mut bytes = read();
+        bytes.truncate(bytes.len() - 4 - tags_len);
+        let title = bytes.windows(5).position(|it| it == b"\x03\0New").unwrap();
+        bytes[title + 2..][..3].copy_from_slice(b"Old");
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        fs::write(&checkpoint, bytes).unwrap();
+    };
+    let request = LookupRequest {
+        query: "rye",
+        ..LookupRequest::default()
+    };
+    let lookup = Lookup::parse(request).unwrap();
+    for is_upgrade in [false, true, false] {
+        world.restart(|_| _ = is_upgrade.then(downgrade));
+        assert_eq!(world.store.report().new_epoch, None);
+        let found = world.store.lookup(&lookup, &DocPath::root(), &|_| true);
+        assert_eq!(found.unwrap().rows[0].title, "New");
     }
 }

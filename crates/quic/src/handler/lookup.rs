@@ -18,12 +18,14 @@ impl Handler {
             mode: keys.get("match"),
         })
         .map_err(|fault| bad_request(&fault.to_string()))?;
-        let matches = self
+        let page = self
             .service
             .lookup(&ask.caller, &scope, &lookup)
             .map_err(|error| read_error(ask, &error))?;
-        let table = matches.table(&lookup, &scope);
+        let table = page.matches.table(&lookup, &scope);
+        let complete = page.complete && table.rows == page.matches.rows.len();
         let mut metadata = Metadata::new();
+        metadata.set("complete", complete.to_string());
         metadata.set("matches", table.rows.to_string());
         if keys.get("match").is_some() {
             // Bodies aren't searched; the answer says what was.

@@ -9,6 +9,7 @@ use super::connect::Connection;
 use super::failure::Failure;
 use super::output::Output;
 use super::source::parse_path;
+use crate::stderr::say;
 
 /// Arguments of `tidings list`.
 #[derive(Args, Debug)]
@@ -47,7 +48,14 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), Failure> {
     let entries = client.list_all(&args.dir, &query).await;
     client.close().await;
     let mut output = Output::new(args.connection.json);
-    for entry in &entries? {
+    let entries = entries?;
+    if entries.is_empty() && args.dir.is_root() && !args.connection.json {
+        say!(
+            "tidings: no documents to list. Plain files, even in the data directory, are not \
+             served until you run `tidings import DIR`."
+        );
+    }
+    for entry in &entries {
         print(&mut output, entry, args.long)?;
     }
     Ok(())

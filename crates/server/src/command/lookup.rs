@@ -4,16 +4,18 @@ use clap::Args;
 use client::LookupQuery;
 use serde::Serialize;
 use wire::DocPath;
+use wire::limits::LOOKUP_ROWS_MAX;
 
 use super::connect::Connection;
 use super::failure::Failure;
 use super::output::Output;
 use super::source::parse_path;
+use crate::stderr::say;
 
 /// Arguments of `tidings lookup`.
 #[derive(Args, Debug)]
 pub(crate) struct LookupArgs {
-    /// Title words or exact tags to search for; `*` matches all documents.
+    /// Title words or whole tags, regardless of case and accents; `*` matches all documents.
     #[arg(default_value = "*")]
     text: String,
     /// Only documents with this tag; may be repeated.
@@ -28,7 +30,7 @@ pub(crate) struct LookupArgs {
     /// Only documents below this directory.
     #[arg(long = "in", value_name = "PREFIX", default_value = "/", value_parser = parse_path)]
     scope: DocPath,
-    /// Maximum number of results.
+    /// Maximum number of results [default: 10].
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
     #[command(flatten)]
@@ -55,10 +57,11 @@ pub(super) async fn run(args: &LookupArgs) -> Result<(), Failure> {
         limit: args.limit,
     };
     let client = args.connection.client()?;
-    let matches = client.lookup(&args.scope, &query).await;
+    let page = client.lookup_page(&args.scope, &query).await;
     client.close().await;
+    let page = page?;
     let mut output = Output::new(args.connection.json);
-    for found in &matches? {
+    for found in &page.matches {
         let record = Record {
             name: &found.path,
             importance: &found.importance,
@@ -70,6 +73,13 @@ pub(super) async fn run(args: &LookupArgs) -> Result<(), Failure> {
             &record,
             &[&found.path, &found.importance, &found.title, &tags],
         )?;
+    }
+    if !page.is_complete {
+        let shown = page.matches.len();
+        say!(
+            "tidings: results cut off after {shown}; narrow the search or raise --limit (at most \
+             {LOOKUP_ROWS_MAX})"
+        );
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ pub(crate) struct Description {
     /// Add a tag; may be repeated.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
-    /// Document title [default: the first heading].
+    /// Document title [default: the title in the front matter, or the first heading].
     #[arg(long)]
     title: Option<String>,
     /// Author name shown to watchers.
@@ -65,7 +65,22 @@ pub(crate) fn check(body: &[u8], path: &DocPath) -> Result<(), Failure> {
             "the input exceeds the document size limit of {max} bytes"
         )));
     }
-    Ok(())
+    check_utf8(body).map_err(Failure::no)
+}
+
+/// Describes where `body` is not UTF-8, and how to convert it.
+pub(crate) fn check_utf8(body: &[u8]) -> Result<(), String> {
+    let Some(position) = documents::describe_invalid_utf8(body) else {
+        return Ok(());
+    };
+    let encoding = match body {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "UTF-16",
+        _ => "WINDOWS-1252",
+    };
+    Err(format!(
+        "a document must be valid UTF-8 text: {position}; convert it, for example with `iconv -f \
+         {encoding} -t UTF-8`"
+    ))
 }
 
 fn read_stdin() -> io::Result<Vec<u8>> {

@@ -54,6 +54,8 @@ struct Walk {
     unlinked: Alike,
     /// Documents that have a regular file instead of their symbolic link.
     replaced: Alike,
+    /// Markdown files that have no versions.
+    unimported: Alike,
     names: usize,
 }
 
@@ -77,6 +79,11 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     walk.unlinked.tell(
         "documents are hidden because their symbolic links are missing",
         &format!("rm '{shown}/.tidings/index'   # while stopped; the next start relinks them all"),
+        found,
+    );
+    walk.unimported.tell(
+        "Markdown files are not imported, so they are not served",
+        &format!("tidings import '{shown}'   # while stopped; this rewrites the files in place"),
         found,
     );
     let renaming = "tidings publish NEW < FILE && tidings archive OLD";
@@ -115,6 +122,13 @@ impl Walk {
                 .meet(|| format!("/{} and {other}", at.join(one).display()));
         }
         for name in &names {
+            let file = root.join(at).join(name);
+            if documents::is_markdown(&file)
+                && fs::symlink_metadata(&file).is_ok_and(|metadata| metadata.is_file())
+                && !root.join(at).join(VERSIONS_DIR).join(name).is_dir()
+            {
+                self.unimported.meet(|| file.display().to_string());
+            }
             if let Some(why) = names::obstacle(name) {
                 self.obstacles
                     .meet(|| format!("/{} {why}", at.join(name).display()));

@@ -322,7 +322,7 @@ fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
     let first = server.run(&import);
     assert_eq!(code(&first), 1);
     let told = stderr(&first);
-    for name in ["latin.md", "empty.md", "long.md", "picture.png", "out.md"] {
+    for name in ["latin.md", "empty.md", "long.md", "(1 .png)", "out.md"] {
         assert!(told.contains(name), "{told}");
     }
     assert!(
@@ -330,7 +330,7 @@ fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
         "{told}"
     );
     assert!(
-        told.contains("2 imported, 0 unchanged, 6 refused"),
+        told.contains("2 imported, 0 unchanged, 4 refused"),
         "{told}"
     );
     assert_eq!(
@@ -338,9 +338,9 @@ fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
         fs::read(wiki.join("a.md")).unwrap()
     );
     let second = server.run(&import);
-    assert!(stderr(&second).contains("0 imported, 2 unchanged, 6 refused"));
+    assert!(stderr(&second).contains("0 imported, 2 unchanged, 4 refused"));
     let update = server.run(&["import", "wiki", "/wiki", "--update"]);
-    assert!(stderr(&update).contains("1 imported, 2 unchanged, 5 refused"));
+    assert!(stderr(&update).contains("1 imported, 2 unchanged, 3 refused"));
 
     let mut changes: Vec<_> = (0..3).map(|_| watch.next()[2].clone()).collect();
     changes[..2].sort_unstable();

@@ -16,6 +16,7 @@ mod held_memory;
 mod herd;
 mod jwks;
 mod lost_answers;
+mod notes;
 mod operations;
 mod release;
 mod serve;

@@ -66,6 +66,8 @@ pub(super) struct Version {
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Matches {
+    /// False if `limit` cut off further matches.
+    pub(super) complete: bool,
     #[schemars(with = "schema::Cursor")]
     pub(super) cursor: Cursor,
     pub(super) matches: Vec<Match>,

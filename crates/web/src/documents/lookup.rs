@@ -23,13 +23,14 @@ pub(super) async fn lookup(call: Call) -> Result<Answer, Fault> {
         let service = &call.app.documents;
         let cursor = service.feed().head();
         let found = service.lookup(&call.principal.caller, &scope, &lookup)?;
-        let rows = found.rows.into_iter().map(|row| json::Match {
+        let rows = found.matches.rows.into_iter().map(|row| json::Match {
             importance: row.importance,
             path: row.path.as_str().to_owned(),
             tags: row.tags,
             title: row.title,
         });
         let body = json::Matches {
+            complete: found.complete,
             cursor,
             matches: rows.collect(),
             path: scope.with_slash(),

@@ -33,7 +33,7 @@ const EXPECT: Parameter = Parameter::query(
 );
 const IF_MATCH: Parameter = Parameter::header(
     "If-Match",
-    "Write only if the current body has this ETag, which is its content hash in quotes.",
+    "Proceed only if the body has this ETag, which is its content hash in quotes.",
 );
 const IF_NONE_MATCH: Parameter = Parameter::header(
     "If-None-Match",
@@ -93,6 +93,7 @@ pub(crate) const ROUTES: &[Route] = &[
                 `?versions` returns the document's history.",
         parameters: &[
             PATH,
+            IF_MATCH,
             IF_NONE_MATCH,
             Parameter::query("version", Shape::Integer(1, None), "Read this version."),
             Parameter::query("versions", Shape::Flag, "List versions, newest first."),
@@ -127,7 +128,12 @@ pub(crate) const ROUTES: &[Route] = &[
                 headers: WRITTEN_FIELDS,
             },
         ],
-        errors: &[Code::Archived, Code::NotFound, Code::NotPermitted],
+        errors: &[
+            Code::Archived,
+            Code::ConditionFailed,
+            Code::NotFound,
+            Code::NotPermitted,
+        ],
         handler: |call| Box::pin(read::read(call)),
         ..Route::BLANK
     },
@@ -185,7 +191,8 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/v1/lookup",
         id: "lookupDocuments",
         summary: "Search documents by tag and title",
-        about: "Terms match literally. Documents that the caller cannot read are omitted.",
+        about: "Terms match regardless of case, accents and Unicode form. Documents that the \
+                caller cannot read are omitted.",
         parameters: &[
             Parameter::query(
                 "q",

@@ -1,8 +1,8 @@
 //! Reading a document, one of its versions, or a content by its hash.
 
-use documents::{Fetched, Which};
+use documents::{ETags, Fetched, ServiceError, Which};
 use hyper::header::{
-    CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH,
+    CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
 };
 use hyper::{Response, StatusCode};
 use source::{Code, Fault};
@@ -85,6 +85,12 @@ fn document(
         .documents
         .fetch(&call.principal.caller, path, which);
     let fetched = fetched.map_err(fault)?;
+    let required = etags(call.headers(), &IF_MATCH);
+    match required.filter(|tags| !tags.contains(&fetched.info.content_hash)) {
+        Some(ETags::List(_, Some(tag))) => return Err(fault(ServiceError::InvalidETag(tag))),
+        Some(_) => return Err(fault(ServiceError::Precondition(fetched.current))),
+        None => {}
+    }
     let headers = fields(&fetched, cursor);
     let cached = etags(call.headers(), &IF_NONE_MATCH);
     if cached.is_some_and(|tags| tags.contains(&fetched.info.content_hash)) {

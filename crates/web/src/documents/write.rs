@@ -3,7 +3,9 @@
 //! A write that has started runs to completion even if the client disconnects.
 
 use auth::Operation;
-use documents::{Action, Outcome, Precondition, ServiceError, WriteRequest, Written};
+use documents::{
+    Action, DraftError, Outcome, Precondition, ServiceError, WriteError, WriteRequest, Written,
+};
 use hyper::header::{HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use hyper::{Response, StatusCode};
 use idempotency::{KeyError, StoredResponse};
@@ -68,13 +70,16 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
     let key = idempotency_key::digest(&call)?;
     let permits = (call.turn().await?, upload.place);
     let (service, keys) = (call.app.documents.clone(), call.app.keys.clone());
-    let caller = call.principal.caller.clone();
+    let (caller, body) = (call.principal.caller.clone(), request.body.clone());
     let writing = blocking::run("write a document", move || {
         let _permits = permits;
         let render = |written| render_written(&request.path, &written);
         match key {
             Some(key) => service.write_once(&caller, &request, &keys, key, |result| {
-                result.map_or_else(render_error, render)
+                result.map_or_else(
+                    |error| render_error(&write_fault(error, &request.body)),
+                    render,
+                )
             }),
             None => Ok((render(service.write(&caller, &request)?), false)),
         }
@@ -89,7 +94,7 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
         Err(ServiceError::Idempotency(error @ KeyError::Journal(_))) => warn!("{error}"),
         _ => {}
     }
-    let (response, replayed) = result.map_err(fault)?;
+    let (response, replayed) = result.map_err(|error| write_fault(error, &body))?;
     Ok(reply(response, replayed).into())
 }
 
@@ -119,8 +124,17 @@ pub(crate) fn render_written(path: &DocPath, written: &Written) -> StoredRespons
     }
 }
 
-fn render_error(error: ServiceError) -> StoredResponse {
-    let fault = fault(error);
+/// Converts an error, and adds the position of the first invalid byte of `body`.
+fn write_fault(error: ServiceError, body: &[u8]) -> Fault {
+    if let ServiceError::Write(WriteError::Draft(DraftError::NotUtf8)) = error
+        && let Some(position) = documents::describe_invalid_utf8(body)
+    {
+        return Fault::detailed(Code::BadDocument, format!("{error}: {position}"));
+    }
+    fault(error)
+}
+
+fn render_error(fault: &Fault) -> StoredResponse {
     StoredResponse {
         status: fault.code.status().as_u16(),
         headers: Vec::new(),

@@ -403,6 +403,10 @@ async fn preconditions_accept_lists_and_wildcards() {
         ("PUT", "If-Match", "*", 200),
         ("PUT", "If-Match", &format!("{b}, {a}"), 200),
         ("PUT", "If-Match", &format!("W/{b}, {a}"), 200),
+        ("GET", "If-Match", "*", 200),
+        ("GET", "If-Match", &format!("{b}, {a}"), 200),
+        ("GET", "If-Match", &b, 412),
+        ("HEAD", "If-Match", &format!("W/{a}"), 412),
         ("GET", "If-None-Match", "*", 304),
         ("GET", "If-None-Match", &format!("{b},W/{a}"), 304),
         ("GET", "If-None-Match", &b, 200),
@@ -426,5 +430,19 @@ async fn a_write_to_a_closed_store_is_rejected_as_draining_and_can_be_retried() 
     assert_eq!(response.field("retry-after"), Some("1"));
     let world = world.restart().await;
     assert_eq!(world.put(TEA, &key, "one").await.status, 201);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn errors_name_the_invalid_line_and_the_alternative_to_a_weak_etag() {
+    let world = World::open().await;
+    for headers in [&[][..], &[("Idempotency-Key", "k")]] {
+        let response = world.ask("PUT", TEA, headers, b"one\ntw\xf6").await;
+        assert!(response.text().contains("0xf6 on line 2"), "{response:?}");
+    }
+    world.put(TEA, &[], "a").await;
+    let weak = format!("W/{}", etag("a"));
+    let response = world.put(TEA, &[("If-Match", &weak)], "b").await;
+    assert!(response.text().contains("?expect="), "{response:?}");
     world.stop().await;
 }

@@ -7,17 +7,18 @@
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
 
-use documents::{FileStore, OpenError};
+use documents::{DraftError, FileStore, ImportError, OpenError, Written};
 use wire::{DocPath, Target};
 
 use super::Tally;
-use super::place::Outcome;
+use super::place::{Outcome, read_note};
+use super::walk::{Rejection, VERSIONS_DIR, walk};
 use crate::command::failure::Failure;
 use crate::command::output::printable;
 use crate::stderr::{self, say};
 
 /// What marks the root of a data directory: the server's own files lie in it.
-const OWN_DIR: &str = ".tidings";
+pub(super) const OWN_DIR: &str = ".tidings";
 
 /// A folder in a data directory.
 #[derive(Debug, PartialEq, Eq)]
@@ -48,7 +49,8 @@ impl Place {
         say!(
             "warning: {} is a data directory. Importing in place moves each Markdown file into \
              versions/, adds a header to it and leaves a symbolic link in its place.\n  \
-             `tidings export DIR` writes plain files again.",
+             `tidings export DIR` writes plain files again. To leave the files unchanged, serve \
+             another directory and run `tidings import DIR /` or `tidings import --watch DIR`.",
             printable(&self.root.to_string_lossy())
         );
         if is_confirmed || !io::stdin().is_terminal() || !io::stderr().is_terminal() {
@@ -59,8 +61,19 @@ impl Place {
         io::stdin().read_line(&mut reply)?;
         match reply.trim().to_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(Failure::no("import cancelled; no file was changed")
-                .fix("to keep the files as they are, import a copy from outside this directory")),
+            _ => Err(Failure::no("import cancelled; no file was changed")),
+        }
+    }
+
+    /// Fails if a server is using the data directory, which would then be its own destination.
+    pub(super) fn check_unused(&self) -> Result<(), Failure> {
+        match documents::check_ancestors(&self.root.join(OWN_DIR)) {
+            Err(OpenError::Nested { other }) => {
+                let other = printable(&other.to_string_lossy());
+                let text = format!("{other} is the data directory of a running server");
+                Err(Failure::usage(text).fix("start the server with another --data directory"))
+            }
+            result => result.map_err(Failure::no),
         }
     }
 
@@ -71,22 +84,58 @@ impl Place {
         crate::owner::warn_if_different(&self.root);
         let mut told = Ok(());
         let imported = store.import_in_place(&self.dir, &mut |file, result, progress| {
-            let outcome = match result {
-                Ok(written) if written.outcome == documents::Outcome::Unchanged => {
-                    Outcome::Unchanged
-                }
-                Ok(_) => Outcome::Created,
-                Err(error) => Outcome::Refused(error.to_string()),
-            };
             tally.expect(progress.total);
-            let counted = tally.count(&file.to_string_lossy(), &outcome);
+            let counted = match self.outcome(file, result) {
+                Some(outcome) => tally.count(&file.to_string_lossy(), &outcome),
+                None => tally.count_other(file),
+            };
             if told.is_ok() {
                 told = counted;
             }
         });
         store.close().map_err(unopened)?;
         imported?;
-        told
+        told?;
+        self.report_ignored(tally)
+    }
+
+    /// Converts the store's result for `file`; `None` if the file is not Markdown.
+    fn outcome(&self, file: &Path, result: Result<Written, ImportError>) -> Option<Outcome> {
+        Some(match result {
+            Ok(written) if written.outcome == documents::Outcome::Unchanged => Outcome::Unchanged,
+            Ok(_) => Outcome::Created,
+            Err(_) if !documents::is_markdown(file) => return None,
+            Err(ImportError::Draft(DraftError::NotMarkdown)) => {
+                Outcome::Refused("rename the file to end in .md to import it in place".to_owned())
+            }
+            Err(error @ (ImportError::Empty | ImportError::Draft(DraftError::NotUtf8))) => {
+                let outcome = read_note(&self.root.join(file)).err();
+                outcome.unwrap_or_else(|| Outcome::Refused(error.to_string()))
+            }
+            Err(error) => Outcome::Refused(error.to_string()),
+        })
+    }
+
+    /// Names the notes that the store ignores because they resemble its own files.
+    fn report_ignored(&self, tally: &mut Tally) -> Result<(), Failure> {
+        let dir = self.root.join(self.dir.as_str().trim_start_matches('/'));
+        for (file, reason) in walk(&dir, &self.dir).refused {
+            let is_ignored = match reason {
+                Rejection::Link => file
+                    .read_link()
+                    .is_ok_and(|to| !to.starts_with(VERSIONS_DIR)),
+                Rejection::Reserved => true,
+                _ => false,
+            };
+            if is_ignored {
+                let name = file.strip_prefix(&self.root).unwrap_or(&file);
+                tally.count(
+                    &name.to_string_lossy(),
+                    &Outcome::Skipped(reason.to_string()),
+                )?;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -6,10 +6,15 @@
 //! Each file that is refused is named with its reason on stderr, the rest lands, and the exit code
 //! is 1.
 //!
-//! A folder that lies in the data directory of a server is imported where it is: see [`in_place`].
+//! Empty files and files that are not Markdown are skipped without failing.
+//!
+//! Without a prefix, a folder inside a data directory is imported where it is: see [`in_place`].
+//! With `--watch`, the folder is followed: see [`mirror`].
 
 mod in_place;
+mod mirror;
 mod place;
+mod tally;
 mod walk;
 
 use std::collections::BTreeMap;
@@ -18,19 +23,16 @@ use std::sync::Arc;
 
 use clap::Args;
 use client::{Client, Entry, ListQuery};
-use indicatif::ProgressBar;
-use serde::Serialize;
 use tokio::task::JoinSet;
 use wire::{DocPath, Status};
 
 use super::connect::Connection;
 use super::failure::Failure;
-use super::output::{Output, printable};
 use super::source::parse_path;
-use crate::stderr::{self, say};
 use in_place::Place;
 pub(super) use in_place::data_directory_of;
 use place::{Outcome, place};
+use tally::Tally;
 use walk::walk;
 
 /// Files that are under way at once: enough for the server to sync them together, and fewer than
@@ -42,13 +44,20 @@ const UNDER_WAY_MAX: usize = 8;
 pub(crate) struct ImportArgs {
     /// Local directory to import.
     dir: PathBuf,
-    /// Destination directory on the server [default: /]. Not allowed for files inside a data
-    /// directory, which are imported in place.
+    /// Destination directory on the server [default: /]. Without it or --watch, files inside a
+    /// data directory are rewritten in place.
     #[arg(value_parser = parse_path)]
     prefix: Option<DocPath>,
     /// Update documents whose content differs.
     #[arg(long)]
     update: bool,
+    /// Keep running, and mirror edits, renames and deletions. Never writes to the folder.
+    #[arg(long)]
+    watch: bool,
+    /// Name by which --watch recognises its own documents in later runs [default: derived from
+    /// this machine and the folder's path].
+    #[arg(long, value_name = "NAME", requires = "watch")]
+    source: Option<String>,
     /// Do not ask before rewriting files that are inside a data directory.
     #[arg(long, short)]
     yes: bool,
@@ -63,15 +72,6 @@ struct Item {
     file: PathBuf,
 }
 
-/// A file that is done, as it is printed.
-#[derive(Serialize)]
-struct Record<'a> {
-    name: &'a str,
-    outcome: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<&'a str>,
-}
-
 pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     if !args.dir.is_dir() {
         return Err(Failure::usage(format!(
@@ -79,18 +79,21 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
             args.dir.display()
         )));
     }
-    let mut tally = Tally::new(args.connection.json);
-    let ended = match Place::of(&args.dir)? {
-        Some(_) if args.prefix.is_some() => {
-            return Err(Failure::usage(
-                "files inside a data directory are imported in place; omit the prefix",
-            ));
-        }
+    let prefix = args.prefix.clone().unwrap_or_else(DocPath::root);
+    let mut place = Place::of(&args.dir)?;
+    if let Some(place) = place.take_if(|_| args.watch || args.prefix.is_some()) {
+        place.check_unused()?;
+    }
+    if args.watch {
+        return mirror::run(args, prefix).await;
+    }
+    let mut tally = Tally::new(args.connection.json, false);
+    let ended = match place {
         Some(place) => {
             place.confirm(args.yes)?;
             place.import(&mut tally)
         }
-        None => import_over_the_wire(args, &mut tally).await,
+        None => import_over_the_wire(args, &prefix, &mut tally).await,
     };
     tally.end();
     ended?;
@@ -100,13 +103,22 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     }
 }
 
-async fn import_over_the_wire(args: &ImportArgs, tally: &mut Tally) -> Result<(), Failure> {
-    let prefix = args.prefix.clone().unwrap_or_else(DocPath::root);
-    let found = walk(&args.dir, &prefix);
+async fn import_over_the_wire(
+    args: &ImportArgs,
+    prefix: &DocPath,
+    tally: &mut Tally,
+) -> Result<(), Failure> {
+    let found = walk(&args.dir, prefix);
     tally.hidden = found.hidden;
-    tally.expect(found.items.len() + found.refused.len());
+    tally.expect(found.items.len() + found.refused.len() + found.others.len());
+    for file in &found.others {
+        tally.count_other(file)?;
+    }
     for (file, reason) in found.refused {
-        tally.count(&file.to_string_lossy(), &Outcome::Refused(reason))?;
+        tally.count(
+            &file.to_string_lossy(),
+            &Outcome::Refused(reason.to_string()),
+        )?;
     }
     let client = Arc::new(args.connection.client()?);
     let ended = import(found.items, args.update, &client, tally).await;
@@ -126,7 +138,8 @@ async fn import(
         if under_way.len() == UNDER_WAY_MAX
             && let Some(placed) = under_way.join_next().await
         {
-            tally.count_placed(flat(placed)?)?;
+            let (path, outcome) = flat(placed)?;
+            tally.count(path.as_str(), &outcome)?;
         }
         let known = directory.entry(client, &item.path).await?;
         let client = Arc::clone(client);
@@ -136,7 +149,8 @@ async fn import(
         });
     }
     while let Some(placed) = under_way.join_next().await {
-        tally.count_placed(flat(placed)?)?;
+        let (path, outcome) = flat(placed)?;
+        tally.count(path.as_str(), &outcome)?;
     }
     Ok(())
 }
@@ -170,7 +184,7 @@ impl Directory {
     }
 }
 
-async fn list(client: &Client, dir: &DocPath) -> Result<BTreeMap<String, Entry>, Failure> {
+async fn list(client: &Client, dir: &DocPath) -> Result<BTreeMap<String, Entry>, client::Error> {
     let query = ListQuery {
         include_archived: true,
         details: true,
@@ -185,77 +199,6 @@ async fn list(client: &Client, dir: &DocPath) -> Result<BTreeMap<String, Entry>,
         Err(error) if matches!(error.status(), Some(Status::NotFound | Status::BadRequest)) => {
             Ok(BTreeMap::new())
         }
-        Err(error) => Err(error.into()),
-    }
-}
-
-/// What became of the files.
-struct Tally {
-    created: usize,
-    hidden: usize,
-    refused: usize,
-    unchanged: usize,
-    output: Output,
-    bar: ProgressBar,
-}
-
-impl Tally {
-    fn new(json: bool) -> Self {
-        Self {
-            created: 0,
-            hidden: 0,
-            refused: 0,
-            unchanged: 0,
-            output: Output::new(json),
-            bar: stderr::progress("Importing files"),
-        }
-    }
-
-    /// Says how many files there are.
-    fn expect(&self, total: usize) {
-        self.bar.set_length(total as u64);
-    }
-
-    fn count_placed(&mut self, (path, outcome): Placed) -> Result<(), Failure> {
-        self.count(path.as_str(), &outcome)
-    }
-
-    fn count(&mut self, name: &str, outcome: &Outcome) -> Result<(), Failure> {
-        self.bar.inc(1);
-        let (word, reason) = match outcome {
-            Outcome::Created => ("created", None),
-            Outcome::Unchanged => ("unchanged", None),
-            Outcome::Updated => ("updated", None),
-            Outcome::Refused(reason) => ("refused", Some(reason.as_str())),
-        };
-        match outcome {
-            Outcome::Created | Outcome::Updated => self.created += 1,
-            Outcome::Unchanged => self.unchanged += 1,
-            Outcome::Refused(reason) => {
-                self.refused += 1;
-                let (name, reason) = (printable(name), printable(reason));
-                self.bar.suspend(|| say!("tidings: {name}: {reason}"));
-            }
-        }
-        // Only scripts are told of each file; a person sees the count and what went wrong.
-        if !self.output.is_json() {
-            return Ok(());
-        }
-        let record = Record {
-            name,
-            outcome: word,
-            reason,
-        };
-        self.bar.suspend(|| self.output.line(&record, &[]))
-    }
-
-    fn end(&self) {
-        self.bar.finish_and_clear();
-        let (created, unchanged, refused) = (self.created, self.unchanged, self.refused);
-        say!("tidings: {created} imported, {unchanged} unchanged, {refused} refused");
-        if self.hidden > 0 {
-            let hidden = self.hidden;
-            say!("tidings: skipped {hidden} hidden files and directories");
-        }
+        Err(error) => Err(error),
     }
 }

@@ -1,5 +1,7 @@
 //! One file of an import on its way to the server.
 
+use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use client::{Client, Draft, Entry, Error, Refusal, Which};
@@ -19,8 +21,11 @@ const RATE_TRIES_MAX: u32 = 60;
 /// What became of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
+    Archived,
     Created,
     Refused(String),
+    /// Not imported for this reason, which does not fail the import.
+    Skipped(String),
     Unchanged,
     Updated,
 }
@@ -33,13 +38,10 @@ pub(super) async fn place(
     known: Option<&Entry>,
     update: bool,
 ) -> Result<Outcome, Failure> {
-    let body = match source::read_file(&item.file) {
+    let body = match read_note(&item.file) {
         Ok(body) => body,
-        Err(error) => return Ok(Outcome::Refused(error.to_string())),
+        Err(outcome) => return Ok(outcome),
     };
-    if let Some(reason) = no_document(&body) {
-        return Ok(Outcome::Refused(reason));
-    }
     let hash = ContentHash::of(&body);
     let mut draft = Draft {
         body: body.into(),
@@ -134,18 +136,27 @@ fn archived(item: &Item) -> String {
     format!("the document is archived; restore it with `tidings archive --undo {path}`")
 }
 
-/// Why a text is no document, told before it is sent.
-fn no_document(body: &[u8]) -> Option<String> {
+/// Reads a file, or returns why it cannot be a document.
+pub(super) fn read_note(file: &Path) -> Result<Vec<u8>, Outcome> {
+    check_note(source::read_file(file))
+}
+
+/// Returns the content that was read, or why it cannot be a document.
+pub(super) fn check_note(read: io::Result<Vec<u8>>) -> Result<Vec<u8>, Outcome> {
+    let body = read.map_err(|error| Outcome::Refused(error.to_string()))?;
     if body.is_empty() {
-        return Some("the file is empty".to_owned());
+        return Err(Outcome::Skipped(
+            "skipped, because the file is empty".to_owned(),
+        ));
     }
     if body.len() > limits::BODY_LEN_MAX {
         let max = limits::BODY_LEN_MAX;
-        return Some(format!("the file exceeds the limit of {max} bytes"));
+        return Err(Outcome::Refused(format!(
+            "the file exceeds the limit of {max} bytes"
+        )));
     }
-    std::str::from_utf8(body)
-        .is_err()
-        .then(|| "the file is not UTF-8 text".to_owned())
+    source::check_utf8(&body).map_err(Outcome::Refused)?;
+    Ok(body)
 }
 
 #[cfg(test)]
@@ -154,10 +165,17 @@ mod tests {
 
     #[test]
     fn what_is_no_document_is_named_before_it_is_sent() {
-        assert_eq!(no_document("\u{feff}a\r\n".as_bytes()), None);
-        assert!(no_document(b"").unwrap().contains("empty"));
-        assert!(no_document(b"caf\xe9").unwrap().contains("UTF-8"));
-        let long = vec![b'x'; limits::BODY_LEN_MAX + 1];
-        assert!(no_document(&long).unwrap().contains("1048576"));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (body, expected) in [
+            ("\u{feff}a\r\n".as_bytes(), "Ok("),
+            (b"", "Skipped"),
+            (b"one\r\ncaf\xe9", "0xe9 on line 2"),
+            (b"\xff\xfea\0", "UTF-16"),
+            (&vec![b'x'; limits::BODY_LEN_MAX + 1], "1048576"),
+        ] {
+            std::fs::write(&file, body).unwrap();
+            let result = format!("{:?}", read_note(file.path()));
+            assert!(result.contains(expected), "{result}");
+        }
     }
 }

@@ -1,0 +1,221 @@
+//! The title and tags in YAML or TOML front matter, as Hugo, Jekyll and Obsidian write it.
+//!
+//! Front matter is part of the body and is never changed. If it is invalid, it is ignored.
+
+use saphyr_parser::{Event, Parser, ScalarStyle};
+use wire::limits::{FRONT_MATTER_LEN_MAX, PUBLISHER_LEN_MAX};
+
+/// The fields of front matter that LOOKUP searches.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct FrontMatter {
+    /// The title, on one line and not empty.
+    pub(crate) title: Option<String>,
+    /// Comma-separated tags; as many as fit in [`PUBLISHER_LEN_MAX`] bytes.
+    pub(crate) tags: String,
+}
+
+impl FrontMatter {
+    /// Parses the front matter of `body`, and returns it with the text that follows it.
+    pub(crate) fn split(body: &[u8]) -> (Self, &[u8]) {
+        let body = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
+        let (parse, (block, rest)): (fn(&str) -> Option<Self>, _) =
+            if let Some(parts) = delimited(body, b"---", b"...") {
+                (Self::from_yaml, parts)
+            } else if let Some(parts) = delimited(body, b"+++", b"+++") {
+                (Self::from_toml, parts)
+            } else {
+                return (Self::default(), body);
+            };
+        let text = std::str::from_utf8(block).ok();
+        let text = text.filter(|text| text.len() <= FRONT_MATTER_LEN_MAX);
+        (text.and_then(parse).unwrap_or_default(), rest)
+    }
+
+    /// Reads parser events instead of building values: aliases are never expanded, nesting needs no
+    /// recursion, and `title: 1.10` keeps its spelling.
+    fn from_yaml(text: &str) -> Option<Self> {
+        // Hugo and Jekyll accept a closing bracket that is not indented, but YAML 1.2 does not.
+        let text = text.replace("\n]", "\n ]").replace("\n}", "\n }");
+        let mut fields = Self::default();
+        let mut depth = 0_usize;
+        // The top-level key whose value is being read.
+        let mut key: Option<String> = None;
+        let mut is_list = false;
+        for event in Parser::new_from_str(&text) {
+            let scalar = match event.ok()?.0 {
+                Event::SequenceStart(..) if depth == 0 => return None,
+                start @ (Event::MappingStart(..) | Event::SequenceStart(..)) => {
+                    depth += 1;
+                    if depth == 2 {
+                        is_list = matches!(start, Event::SequenceStart(..));
+                    }
+                    continue;
+                }
+                Event::MappingEnd | Event::SequenceEnd => {
+                    depth = depth.checked_sub(1)?;
+                    String::new()
+                }
+                Event::Scalar(text, ScalarStyle::Plain, ..) if is_null(&text) => String::new(),
+                Event::Scalar(text, ..) => text.into_owned(),
+                Event::Alias(_) => String::new(),
+                _ => continue,
+            };
+            match (depth, &key) {
+                (1, None) => key = Some(scalar),
+                (1, Some(name)) => {
+                    fields.set(name, &scalar);
+                    key = None;
+                }
+                (2, Some(name)) if is_list => fields.add_item(name, &scalar),
+                _ => {}
+            }
+        }
+        Some(fields)
+    }
+
+    fn from_toml(text: &str) -> Option<Self> {
+        let scalar = |value: &toml::Value| match value {
+            toml::Value::String(text) => text.clone(),
+            toml::Value::Array(_) | toml::Value::Table(_) => String::new(),
+            other => other.to_string(),
+        };
+        let mut fields = Self::default();
+        for (key, value) in &text.parse::<toml::Table>().ok()? {
+            fields.set(key, &scalar(value));
+            for item in value.as_array().into_iter().flatten() {
+                fields.add_item(key, &scalar(item));
+            }
+        }
+        Some(fields)
+    }
+
+    /// Applies a scalar value. Keys ignore case, as in Hugo.
+    fn set(&mut self, key: &str, value: &str) {
+        if key.eq_ignore_ascii_case("title") {
+            self.title = Some(one_line(value)).filter(|title| !title.is_empty());
+        } else if key.eq_ignore_ascii_case("tags") && !value.contains(',') {
+            // Jekyll splits `tags` at spaces, but not `tag`.
+            for tag in value.split_whitespace() {
+                self.add_item(key, tag);
+            }
+        } else {
+            self.add_item(key, value);
+        }
+    }
+
+    /// Applies one item of a list. Obsidian allows a `#` before a tag.
+    fn add_item(&mut self, key: &str, item: &str) {
+        if !key.eq_ignore_ascii_case("tags") && !key.eq_ignore_ascii_case("tag") {
+            return;
+        }
+        for tag in item.split(',') {
+            let tag = one_line(tag.trim_start().trim_start_matches('#'));
+            if !tag.is_empty() && self.tags.len() + tag.len() < PUBLISHER_LEN_MAX {
+                if !self.tags.is_empty() {
+                    self.tags.push(',');
+                }
+                self.tags.push_str(&tag);
+            }
+        }
+    }
+}
+
+/// Splits `body` into the block between a leading `open` line and the next `open` or `close` line,
+/// and the rest.
+fn delimited<'a>(body: &'a [u8], open: &[u8], close: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let mut lines = body.split_inclusive(|byte| *byte == b'\n');
+    let first = lines.next().filter(|line| line.trim_ascii_end() == open)?;
+    let mut end = first.len();
+    for line in lines {
+        if [open, close].contains(&line.trim_ascii_end()) {
+            return Some((&body[first.len()..end], &body[end + line.len()..]));
+        }
+        end += line.len();
+    }
+    None
+}
+
+fn is_null(plain: &str) -> bool {
+    matches!(plain, "~" | "null" | "Null" | "NULL")
+}
+
+fn one_line(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn titles_and_tags_are_read_in_each_dialect_and_line_ending() {
+        for (fence, block, title, tags) in [
+            ("---", "title: Rye\ntags:\n- a\n- b c", "Rye", "a,b c"),
+            ("---", "Title: 'It''s: 1'\nTags: [a, 2]", "It's: 1", "a,2"),
+            ("---", "title: 1.10 # note\ntags: a b", "1.10", "a,b"),
+            (
+                "---",
+                "title: >\n  Dark\n\n  rye\ntag: a b",
+                "Dark rye",
+                "a b",
+            ),
+            ("---", "tags: a b, c\ntitle: \"\\u00e9\"", "é", "a b,c"),
+            ("---", "tags: ['#a/b', ~, '', [x], {y: z}]", "", "a/b"),
+            ("---", "tags: [\n  a,\n]\nb: {\n}\ntitle: x", "x", "a"),
+            ("---", "title:\ntags:\nother: x", "", ""),
+            ("---", "title: old\ntitle: new", "new", ""),
+            ("---", "menu:\n  title: x\n  tags: [y]\ntag: a", "", "a"),
+            ("---", "a: &a title\nb: *a\nc: {{date}}\ntitle: x", "x", ""),
+            ("---", "? [k]\n: title\ntags: {a: b}\ntitle: x", "x", ""),
+            ("---", "title: x\nbroken: [", "", ""),
+            ("---", "- title\n- x", "", ""),
+            ("---", "title", "", ""),
+            ("+++", "title = 'Rye'\ntags = ['a', 2]", "Rye", "a,2"),
+            ("+++", "Title = 1984\n[menu]\ntitle = 'x'", "1984", ""),
+            ("+++", "title = unquoted", "", ""),
+        ] {
+            let plain = format!("{fence}\n{block}\n{fence}\nrest");
+            for body in [format!("\u{feff}{}", plain.replace('\n', "\r\n")), plain] {
+                let (fields, rest) = FrontMatter::split(body.as_bytes());
+                let found = fields.title.unwrap_or_default();
+                assert_eq!((&*found, &*fields.tags), (title, tags), "{body:?}");
+                assert_eq!(rest, b"rest");
+            }
+        }
+        let (fields, _) = FrontMatter::split(b"---\ntag: a\n...");
+        assert_eq!(fields.tags, "a");
+    }
+
+    #[test]
+    fn large_and_deep_front_matter_is_bounded() {
+        let parse = |body: String| FrontMatter::split(body.as_bytes()).0;
+        let many = parse(format!("---\ntags: {}\n---", "tag ".repeat(5000)));
+        assert_eq!(many.tags.split(',').count(), PUBLISHER_LEN_MAX / 4);
+        for body in [
+            format!("---\ntitle: {}\n---", "x".repeat(FRONT_MATTER_LEN_MAX)),
+            format!("---\ntags: {}\n---", "[".repeat(60_000)),
+            format!("---\ntags:\n{}x\n---", "- ".repeat(30_000)),
+            format!("+++\ntags = {}\n+++", "[".repeat(60_000)),
+            format!("+++\n{}a = 1\n+++", "a.".repeat(30_000)),
+        ] {
+            assert_eq!(parse(body), FrontMatter::default());
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(2000))]
+
+        #[test]
+        fn any_front_matter_gives_single_line_fields(
+            fence in "---|\\+\\+\\+",
+            block in "(title|tags|: | = |\n|\n  |- |[\\[\\]{}'\"#&*!|>?%,\\\\\r\t\\x00]|\\PC){0,30}",
+        ) {
+            let body = format!("{fence}\n{block}\n{fence}\n");
+            let (fields, _) = FrontMatter::split(body.as_bytes());
+            let text = fields.title.unwrap_or_default() + &fields.tags;
+            prop_assert!(!text.contains(['\n', '\r']));
+        }
+    }
+}

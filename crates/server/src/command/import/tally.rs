@@ -1,0 +1,145 @@
+//! Reports the outcome of each file of an import, and the totals.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use indicatif::ProgressBar;
+use serde::Serialize;
+
+use super::place::Outcome;
+use crate::command::failure::Failure;
+use crate::command::output::{Output, printable};
+use crate::stderr::{self, say};
+
+/// The number of file extensions that the summary names, so that it fits on one line.
+const EXTENSIONS_SHOWN_MAX: usize = 5;
+
+/// The outcome of one file, as `--json` prints it.
+#[derive(Serialize)]
+struct Record<'a> {
+    name: &'a str,
+    outcome: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'a str>,
+}
+
+/// The outcomes so far.
+pub(super) struct Tally {
+    pub(super) hidden: usize,
+    pub(super) refused: usize,
+    imported: usize,
+    unchanged: usize,
+    /// The number of files that are not Markdown, by extension.
+    others: BTreeMap<String, usize>,
+    /// Each change is printed, in place of a progress counter.
+    is_verbose: bool,
+    output: Output,
+    bar: ProgressBar,
+}
+
+impl Tally {
+    pub(super) fn new(json: bool, is_verbose: bool) -> Self {
+        Self {
+            hidden: 0,
+            refused: 0,
+            imported: 0,
+            unchanged: 0,
+            others: BTreeMap::new(),
+            is_verbose,
+            output: Output::new(json),
+            bar: match is_verbose {
+                true => ProgressBar::hidden(),
+                false => stderr::progress("Importing files"),
+            },
+        }
+    }
+
+    /// Sets the total of the progress counter.
+    pub(super) fn expect(&self, total: usize) {
+        self.bar.set_length(total as u64);
+    }
+
+    /// Counts and reports the outcome of the file or document `name`.
+    pub(super) fn count(&mut self, name: &str, outcome: &Outcome) -> Result<(), Failure> {
+        let (word, reason) = match outcome {
+            Outcome::Archived => ("archived", None),
+            Outcome::Created => ("created", None),
+            Outcome::Refused(reason) => ("refused", Some(reason.as_str())),
+            Outcome::Skipped(reason) => ("skipped", Some(reason.as_str())),
+            Outcome::Unchanged => ("unchanged", None),
+            Outcome::Updated => ("updated", None),
+        };
+        match outcome {
+            Outcome::Created | Outcome::Updated => self.imported += 1,
+            Outcome::Refused(_) => self.refused += 1,
+            Outcome::Unchanged => self.unchanged += 1,
+            Outcome::Archived | Outcome::Skipped(_) => {}
+        }
+        if let Some(reason) = reason {
+            let (name, reason) = (printable(name), printable(reason));
+            self.bar.suspend(|| say!("tidings: {name}: {reason}"));
+        }
+        let is_change = reason.is_none() && *outcome != Outcome::Unchanged;
+        let record = Record {
+            name,
+            outcome: word,
+            reason,
+        };
+        self.print(&record, self.is_verbose && is_change)
+    }
+
+    /// Counts a file that is not Markdown.
+    pub(super) fn count_other(&mut self, file: &Path) -> Result<(), Failure> {
+        let extension = file.extension().map_or_else(
+            || "without extension".to_owned(),
+            |extension| format!(".{}", extension.to_string_lossy().to_lowercase()),
+        );
+        *self.others.entry(extension).or_default() += 1;
+        let record = Record {
+            name: &file.to_string_lossy(),
+            outcome: "skipped",
+            reason: Some("not a Markdown file"),
+        };
+        self.print(&record, false)
+    }
+
+    /// Prints the totals.
+    pub(super) fn end(&self) {
+        self.bar.finish_and_clear();
+        let (imported, unchanged, refused) = (self.imported, self.unchanged, self.refused);
+        say!("tidings: {imported} imported, {unchanged} unchanged, {refused} refused");
+        let mut others = Vec::from_iter(&self.others);
+        others.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+        let mut kinds: Vec<_> = others
+            .iter()
+            .take(EXTENSIONS_SHOWN_MAX)
+            .map(|(extension, count)| format!("{count} {}", printable(extension)))
+            .collect();
+        kinds.extend((others.len() > EXTENSIONS_SHOWN_MAX).then(|| "...".to_owned()));
+        let mut skipped = Vec::new();
+        if !kinds.is_empty() {
+            let (total, kinds) = (self.others.values().sum::<usize>(), kinds.join(", "));
+            let files = if total == 1 {
+                "file that is"
+            } else {
+                "files that are"
+            };
+            skipped.push(format!("{total} {files} not Markdown ({kinds})"));
+        }
+        if self.hidden > 0 {
+            skipped.push(format!("{} hidden files and directories", self.hidden));
+        }
+        if !skipped.is_empty() {
+            say!("tidings: skipped {}", skipped.join(" and "));
+        }
+    }
+
+    fn print(&mut self, record: &Record<'_>, is_shown: bool) -> Result<(), Failure> {
+        self.bar.inc(1);
+        if !is_shown && !self.output.is_json() {
+            return Ok(());
+        }
+        let fields = [record.outcome, record.name];
+        self.bar.suspend(|| self.output.line(record, &fields))
+    }
+}

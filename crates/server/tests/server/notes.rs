@@ -1,0 +1,307 @@
+//! A folder of notes through the built binary: importing, mirroring and searching it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::{Child, Command};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use testkit::process::{ServerProcess, ask, wait_for};
+
+const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
+
+/// A server, and a working directory with the folder `notes`.
+struct Setup {
+    server: ServerProcess,
+    dir: TempDir,
+}
+
+/// A running `tidings import --watch`.
+struct Mirror {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Setup {
+    fn new(data: &str, files: &[(&str, &str)]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, text) in files {
+            let file = dir.path().join("notes").join(name);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        let server = ServerProcess::start(TIDINGS, &dir.path().join(data), &["--dev"]);
+        Self { server, dir }
+    }
+
+    fn command(&self, arguments: &str) -> Command {
+        let mut command = Command::new(TIDINGS);
+        command
+            .args(arguments.split(' '))
+            .env_clear()
+            .env("TIDINGS_URL", self.server.url())
+            .current_dir(&self.dir);
+        command
+    }
+
+    /// Runs a command, checks its exit code, and returns stdout followed by stderr.
+    fn run(&self, arguments: &str, code: i32) -> String {
+        let output = self.command(arguments).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{arguments}: {output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    }
+
+    fn shell(&self, script: &str) -> String {
+        let mut command = Command::new("sh");
+        let output = command
+            .args(["-ec", script])
+            .current_dir(&self.dir)
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{script}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    fn web(&self, method: &str, path: &str, body: &str) -> String {
+        let (status, text) = self.server.web(method, path, "", body).unwrap();
+        assert!(status < 300, "{path}: {text}");
+        text
+    }
+
+    fn mirror(&self, arguments: &str) -> Mirror {
+        let (file, log) = tempfile::NamedTempFile::new_in(&self.dir)
+            .unwrap()
+            .keep()
+            .unwrap();
+        let mut command = self.command(&format!("import --watch {arguments}"));
+        command.stdout(File::try_clone(&file).unwrap()).stderr(file);
+        let child = command.spawn().unwrap();
+        let mirror = Mirror { child, log };
+        mirror.expect("tidings: watching");
+        mirror
+    }
+
+    /// Waits until the live documents and their titles are `expected`, as in `/a.md=Title`.
+    fn expect(&self, expected: &str) {
+        wait_for(expected, || {
+            let (status, text) = self.server.web("GET", "/v1/lookup", "", "").unwrap();
+            let page: Value = serde_json::from_str(&text).unwrap();
+            let rows = page["matches"].as_array().into_iter().flatten();
+            let titles: BTreeMap<_, _> = rows
+                .map(|row| {
+                    (
+                        row["path"].as_str().unwrap(),
+                        row["title"].as_str().unwrap(),
+                    )
+                })
+                .collect();
+            let found = titles.iter().map(|(path, title)| format!("{path}={title}"));
+            status == 200 && Vec::from_iter(found).join(" ") == expected
+        });
+    }
+}
+
+impl Mirror {
+    fn output(&self) -> String {
+        fs::read_to_string(&self.log).unwrap()
+    }
+
+    fn expect(&self, text: &str) {
+        wait_for(text, || self.output().contains(text));
+    }
+}
+
+impl Drop for Mirror {
+    fn drop(&mut self) {
+        _ = self.child.kill();
+        _ = self.child.wait();
+        if std::thread::panicking() {
+            eprintln!("{}", self.output());
+        }
+    }
+}
+
+fn assert_contains(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part:?} is not in {text}");
+    }
+}
+
+#[test]
+fn imported_notes_are_found_by_front_matter_and_headings() {
+    let yaml = "---\r\ntitle: Rye loaf\r\ntags:\r\n- Gebäck\r\n---\r\nKnead.";
+    let files = [
+        ("yaml.md", yaml),
+        ("toml.MD", "+++\ntitle = 'Bagel'\ntags = ['geback']\n+++\n"),
+        ("setext.markdown", "Pa\u{302}te brisée\n==\n"),
+        ("rice.md", "# 白米"),
+        ("blank.md", ""),
+        ("a.jpg", "x"),
+        ("b.JPG", "x"),
+    ];
+    let setup = Setup::new("data", &files);
+    let output = setup.run("import notes", 0);
+    let summary = "skipped 2 files that are not Markdown (2 .jpg)";
+    assert_contains(&output, &["4 imported", "/blank.md: skipped", summary]);
+    assert_eq!(setup.run("fetch /yaml.md", 0), yaml);
+    for (query, expected) in [
+        ("RYE", "/yaml.md\t0.50\tRye loaf\tGebäck\n"),
+        ("bagel", "/toml.md\t0.50\tBagel\tgeback\n"),
+        ("pâte", "/setext.md\t0.50\tPa\u{302}te brisée\t\n"),
+        ("米", "/rice.md\t0.50\t白米\t\n"),
+    ] {
+        assert_eq!(setup.run(&format!("lookup {query}"), 0), expected);
+    }
+    for (limit, complete) in [(1, false), (2, true)] {
+        let output = setup.run(&format!("lookup --tag GEBÄCK --limit {limit}"), 0);
+        assert_eq!(output.contains("cut off"), !complete, "{output}");
+        let page = setup.web("GET", &format!("/v1/lookup?tag=geback&limit={limit}"), "");
+        assert_contains(&page, &[&format!("\"complete\":{complete}")]);
+    }
+    fs::write(setup.dir.path().join("latin"), b"\n\nna\xefve").unwrap();
+    assert_contains(&setup.run("publish /l.md latin", 1), &["line 3", "iconv"]);
+}
+
+#[test]
+fn notes_in_a_data_directory_are_explained_and_every_skipped_one_is_named() {
+    let files = [("a.md", "# A"), ("versions/b.md", "b"), ("c.txt", "c")];
+    let mut setup = Setup::new("notes", &files);
+    assert_contains(&setup.server.log(), &["not imported", "count=2"]);
+    assert_contains(&setup.run("list /", 0), &["tidings import"]);
+    assert_contains(&setup.run("import --watch notes", 2), &["--data"]);
+    setup.server.stop();
+
+    let other = Setup::new("data", &[]);
+    let copy = format!("import notes /n --url {}", other.server.url());
+    assert_contains(&setup.run(&copy, 1), &["versions/b.md", "rename"]);
+    other.expect("/n/a.md=A");
+    assert!(!setup.dir.path().join("notes/a.md").is_symlink());
+
+    setup.shell("ln -s c.txt notes/link.md");
+    let output = setup.run("import notes", 0);
+    assert_contains(
+        &output,
+        &["1 imported", "versions/b.md", "link.md", "(1 .txt)"],
+    );
+    assert!(!output.contains("a.md"), "{output}");
+}
+
+#[test]
+fn a_mirror_follows_saves_renames_deletions_and_a_server_restart() {
+    let mut setup = Setup::new(
+        "data",
+        &[("a.md", "# A"), ("d/b.md", "# B"), ("p.png", "x")],
+    );
+    let snapshot = "ls -AlRi notes";
+    let before = setup.shell(snapshot);
+    let mirror = setup.mirror("notes /n");
+    setup.expect("/n/a.md=A /n/d/b.md=B");
+    assert_eq!(setup.shell(snapshot), before);
+    for (script, expected) in [
+        (
+            "echo '# A2' > a.md.tmp; mv a.md.tmp a.md",
+            "/n/a.md=A2 /n/d/b.md=B",
+        ),
+        ("mv d e; mv a.md c.markdown", "/n/c.md=A2 /n/e/b.md=B"),
+        ("echo '# B2' > e/b.md; : > c.markdown", "/n/e/b.md=B2"),
+        ("mv e d; echo '# A' > a.md", "/n/a.md=A /n/d/b.md=B2"),
+    ] {
+        setup.shell(&format!("cd notes; {script}"));
+        setup.expect(expected);
+    }
+    mirror.expect("archived\t/n/e/b.md\n");
+    setup.server.stop();
+    setup.shell("rm -r notes/d; echo '# A3' > notes/a.md");
+    setup.server.restart();
+    setup.expect("/n/a.md=A3");
+    setup.shell("rm notes/a.md");
+    setup.expect("");
+}
+
+#[test]
+fn a_restarted_mirror_catches_up_and_changes_only_its_own_documents() {
+    let names = [
+        "appended.md",
+        "edited.md",
+        "gone.md",
+        "kept.md",
+        "mounted.md",
+        "taken.md",
+    ];
+    let setup = Setup::new("data", &names.map(|name| (name, "# Old")));
+    for (name, text) in [("foreign", "# F"), ("gone", "# Old"), ("taken", "# T")] {
+        setup.web("PUT", &format!("/v1/documents/{name}.md"), text);
+    }
+    setup.shell("mkdir more; echo '# M' > more/m.md");
+    drop(setup.mirror("more"));
+    setup
+        .mirror("notes")
+        .expect("/taken.md: the document is different");
+
+    setup.web("POST", "/v1/documents/appended.md?append", "more");
+    // The marker of a file that was on a more deeply mounted file system.
+    let document: Value = serde_json::from_str(&setup.run("fetch /mounted.md --json", 0)).unwrap();
+    let marker = document["metadata"]["import-source"].as_str().unwrap();
+    setup.run(
+        &format!("publish /mounted.md notes/mounted.md --meta import-source={marker}9"),
+        0,
+    );
+    setup.shell("cd notes; rm appended.md gone.md mounted.md taken.md; echo '# New' > edited.md");
+    let mirror = setup.mirror("notes");
+    mirror.expect("/appended.md: not archived");
+    mirror.expect("/mounted.md: not archived");
+    let others = "/kept.md=Old /m.md=M /mounted.md=Old /taken.md=T";
+    setup.expect(&format!(
+        "/appended.md=Old /edited.md=New /foreign.md=F {others}"
+    ));
+    assert_eq!(setup.run("versions /kept.md", 0).lines().count(), 1);
+    drop(mirror);
+
+    setup.shell("echo '# Mine' > notes/foreign.md");
+    let _mirror = setup.mirror("notes --update");
+    setup.expect(&format!(
+        "/appended.md=Old /edited.md=New /foreign.md=Mine {others}"
+    ));
+}
+
+#[test]
+fn a_folder_that_disappears_keeps_its_documents_and_is_watched_when_it_returns() {
+    let setup = Setup::new("data", &[("a.md", "# A"), ("b.md", "# B")]);
+    let mirror = setup.mirror("notes --source vault");
+    setup.shell("mv notes away");
+    mirror.expect("No such file");
+    setup.shell("mkdir notes");
+    mirror.expect("may be unmounted");
+    setup.expect("/a.md=A /b.md=B");
+    setup.shell("echo '# A2' > away/a.md; rmdir notes; mv away notes");
+    setup.expect("/a.md=A2 /b.md=B");
+    assert!(!mirror.output().contains("archived\t"));
+    drop(mirror);
+
+    setup.shell("mv notes moved; rm moved/b.md");
+    let _mirror = setup.mirror("moved --source vault");
+    setup.expect("/a.md=A2");
+}
+
+#[test]
+fn a_restored_backup_replays_idempotency_keys() {
+    let mut setup = Setup::new("data", &[]);
+    setup.web("PUT", "/v1/documents/log.md", "start");
+    let append = |server: &ServerProcess, key: &str| {
+        let (path, header) = (
+            "/v1/documents/log.md?append",
+            format!("Idempotency-Key: {key}\r\n"),
+        );
+        ask(server.http(), "POST", path, &header, key).unwrap()
+    };
+    let first = append(&setup.server, "one");
+    for _ in 0..2 {
+        setup.server.stop();
+        setup.shell("cp -RP data copy; rm -r data; mv copy data");
+        setup.server.restart();
+        assert_eq!(append(&setup.server, "one"), first);
+        append(&setup.server, "two");
+    }
+    assert_eq!(setup.run("fetch /log.md", 0), "start\none\ntwo");
+}
