@@ -210,7 +210,7 @@ mod tests {
         #[test]
         fn any_front_matter_gives_single_line_fields(
             fence in "---|\\+\\+\\+",
-            block in "(title|tags|: | = |\n|\n  |- |[\\[\\]{}'\"#&*!|>?%,\\\\\r\t\\x00]|\\PC){0,30}",
+            block in "(title|tags|: |=|\n|\n |- |[\\[\\]{}'\"#&*!|>?%,\\\\\r\t\\x00]|\\PC){0,30}",
         ) {
             let body = format!("{fence}\n{block}\n{fence}\n");
             let (fields, _) = FrontMatter::split(body.as_bytes());

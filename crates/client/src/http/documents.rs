@@ -17,7 +17,7 @@ use wire::{ContentHash, Request, Response, Status, Verb};
 
 use super::api::{ApiError, HttpClient, escaped};
 use crate::exchange::{AnswerError, ExchangeError};
-use crate::{Client, Entry, Error, History, HistoryEntry, Match, Page};
+use crate::{Client, Entry, Error, History, HistoryEntry, LookupPage, Match, Page};
 
 const META_PREFIX: &str = "tidings-meta-";
 
@@ -252,6 +252,8 @@ struct Version {
 #[derive(Deserialize)]
 struct Matches {
     matches: Vec<Found>,
+    /// Absent in responses of release 0.1.0.
+    complete: Option<bool>,
 }
 
 #[derive(Deserialize)]
@@ -291,15 +293,18 @@ impl Client {
         })
     }
 
-    pub(crate) fn decode_matches(&self, response: &Response) -> Result<Vec<Match>, Error> {
-        let Matches { matches } = self.decode(response, "matches")?;
+    pub(crate) fn decode_matches(&self, response: &Response) -> Result<LookupPage, Error> {
+        let Matches { matches, complete } = self.decode(response, "matches")?;
         let matches = matches.into_iter().map(|found| Match {
             path: found.path,
             importance: found.importance,
             title: found.title,
             tags: found.tags,
         });
-        Ok(matches.collect())
+        Ok(LookupPage {
+            matches: matches.collect(),
+            is_complete: complete != Some(false),
+        })
     }
 
     fn decode<T: DeserializeOwned>(

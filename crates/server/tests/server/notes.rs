@@ -154,8 +154,13 @@ fn imported_notes_are_found_by_front_matter_and_headings() {
         assert_eq!(setup.run(&format!("lookup {query}"), 0), expected);
     }
     for (limit, complete) in [(1, false), (2, true)] {
-        let output = setup.run(&format!("lookup --tag GEBÄCK --limit {limit}"), 0);
-        assert_eq!(output.contains("cut off"), !complete, "{output}");
+        for url in [setup.server.url(), setup.server.http_url()] {
+            let output = setup.run(
+                &format!("lookup --tag GEBÄCK --limit {limit} --url {url}"),
+                0,
+            );
+            assert_eq!(output.contains("cut off"), !complete, "{output}");
+        }
         let page = setup.web("GET", &format!("/v1/lookup?tag=geback&limit={limit}"), "");
         assert_contains(&page, &[&format!("\"complete\":{complete}")]);
     }
@@ -188,14 +193,23 @@ fn notes_in_a_data_directory_are_explained_and_every_skipped_one_is_named() {
 }
 
 #[test]
-fn a_mirror_follows_saves_renames_deletions_and_a_server_restart() {
+fn a_mirror_follows_the_folder_over_mark() {
+    follow_saves_renames_deletions_and_a_server_restart(ServerProcess::url);
+}
+
+#[test]
+fn a_mirror_follows_the_folder_over_http() {
+    follow_saves_renames_deletions_and_a_server_restart(ServerProcess::http_url);
+}
+
+fn follow_saves_renames_deletions_and_a_server_restart(url: fn(&ServerProcess) -> String) {
     let mut setup = Setup::new(
         "data",
         &[("a.md", "# A"), ("d/b.md", "# B"), ("p.png", "x")],
     );
     let snapshot = "ls -AlRi notes";
     let before = setup.shell(snapshot);
-    let mirror = setup.mirror("notes /n");
+    let mirror = setup.mirror(&format!("notes /n --url {}", url(&setup.server)));
     setup.expect("/n/a.md=A /n/d/b.md=B");
     assert_eq!(setup.shell(snapshot), before);
     for (script, expected) in [
