@@ -16,8 +16,8 @@ use crate::topic::Topic;
 
 /// Why a publication is refused. It is one text for every cause, so that it does not reveal which
 /// channels exist.
-pub const PUBLISH_DENIED: &str = "the channel is unknown, its params are invalid, it has no `publish` policy \
-                      (`channels.NAME.publish`), or that policy denies access";
+pub const PUBLISH_DENIED: &str = "the channel is unknown, its params are invalid, it has no \
+    `publish` policy (`channels.NAME.publish`), or that policy denies access";
 
 /// The permission to publish to one topic.
 #[derive(Clone, Debug)]

@@ -69,8 +69,8 @@ pub trait Subscription: Debug + Send + Sync {
         None
     }
 
-    /// True if its cohort's [selective](Batch::is_selective) batch is not for this subscriber, which
-    /// then reads that range on its own reader.
+    /// True if its cohort's [selective](Batch::is_selective) batch is not for this subscriber,
+    /// which then reads that range on its own reader.
     fn skips(&self, _batch: &Batch) -> bool {
         false
     }

@@ -149,7 +149,8 @@ proptest! {
                     let since = head.saturating_sub(back);
                     let after = told[topic].iter().filter(|seq| **seq > since).count();
                     let cursor = at(&timeline, since);
-                    let followed = timeline.follow(&topics[topic..=topic], Some(&cursor), 0, &Outlet::new());
+                    let own = &topics[topic..=topic];
+                    let followed = timeline.follow(own, Some(&cursor), 0, &Outlet::new());
                     prop_assert_eq!(followed.head.seq.get(), head);
                     let whole = after <= keeps[topic] as usize;
                     prop_assert_eq!(followed.missed.is_ok(), whole);

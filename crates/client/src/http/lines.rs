@@ -37,11 +37,26 @@ impl HttpClient {
         scopes: &[String],
         since: Option<&Cursor>,
     ) -> Result<Lines, ApiError> {
+        self.lines_with(scopes, since, &[]).await
+    }
+
+    /// Like [`lines`](Self::lines), with further query parameters, such as a channel's `last`.
+    pub async fn lines_with(
+        &self,
+        scopes: &[String],
+        since: Option<&Cursor>,
+        options: &[(&str, String)],
+    ) -> Result<Lines, ApiError> {
         let mut params: Vec<_> = scopes
             .iter()
             .map(|it| format!("scope={}", escaped(it)))
             .collect();
         params.extend(since.map(|since| format!("since={}", escaped(&since.to_string()))));
+        params.extend(
+            options
+                .iter()
+                .map(|(name, value)| format!("{name}={}", escaped(value))),
+        );
         let path = format!("/v1/watch?{}", params.join("&"));
         let request = Request::get("/").header(ACCEPT, "application/x-ndjson");
         let response = timeout(SILENCE_MAX, self.send(&path, request, Bytes::new())).await;

@@ -26,6 +26,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(4);
 pub(super) struct Wanted<'a> {
     pub(super) scopes: &'a [String],
     pub(super) since: Option<&'a Cursor>,
+    /// Further query parameters.
+    pub(super) options: Vec<(&'static str, String)>,
     pub(super) exit_after: Option<u64>,
     pub(super) until_caught_up: bool,
     pub(super) fail_on_gap: bool,
@@ -68,7 +70,7 @@ enum End {
 /// Follows until what was asked for is printed, or the server refuses. Cancel-safe.
 pub(super) async fn run(server: &HttpClient, wanted: &Wanted<'_>) -> Result<(), Failure> {
     let head = match wanted.until_caught_up {
-        true => Some(head(server, wanted.scopes).await?),
+        true => Some(head(server, wanted).await?),
         false => None,
     };
     let mut follower = Follower {
@@ -110,7 +112,11 @@ impl Follower<'_> {
     /// Follows one stream to its end.
     async fn follow(&mut self, server: &HttpClient) -> Result<End, Failure> {
         let mut stream = match server
-            .lines(self.wanted.scopes, self.position.as_ref())
+            .lines_with(
+                self.wanted.scopes,
+                self.position.as_ref(),
+                &self.wanted.options,
+            )
             .await
         {
             Ok(stream) => stream,
@@ -241,8 +247,10 @@ fn awaits_snapshot(scopes: &[String], position: &Cursor) -> bool {
 }
 
 /// The position at which a watch that begins now begins.
-async fn head(server: &HttpClient, scopes: &[String]) -> Result<Cursor, Failure> {
-    let mut stream = server.lines(scopes, None).await?;
+async fn head(server: &HttpClient, wanted: &Wanted<'_>) -> Result<Cursor, Failure> {
+    let (scopes, mut options) = (wanted.scopes, wanted.options.clone());
+    options.retain(|(name, _)| *name != "last");
+    let mut stream = server.lines_with(scopes, None, &options).await?;
     while let Some(text) = stream.next().await {
         let line: Line<'_> = serde_json::from_slice(&text)?;
         if let Some(cursor) = line.cursor.and_then(|it| it.parse().ok())

@@ -33,6 +33,12 @@ pub(crate) struct WatchArgs {
     /// Resume after this cursor [default: the current position].
     #[arg(long, value_name = "CURSOR")]
     since: Option<Cursor>,
+    /// Start with the last N events in each channel's history, unless resuming.
+    #[arg(long, value_name = "N")]
+    last: Option<u64>,
+    /// Watch channels as a backend, without joining their rosters.
+    #[arg(long)]
+    observe: bool,
     #[command(flatten)]
     until: Until,
     #[command(flatten)]
@@ -63,6 +69,11 @@ fn parse_scope(text: &str) -> Result<String, wire::ScopeError> {
 
 pub(super) async fn run(args: &WatchArgs) -> Result<(), Failure> {
     args.scopes.iter().for_each(|scope| warn_of_silence(scope));
+    if (args.last.is_some() || args.observe) && !args.scopes[0].starts_with("channel:") {
+        return Err(Failure::usage(
+            "--last and --observe apply only to `channel:` scopes",
+        ));
+    }
     if args.scopes.iter().any(|it| it.starts_with("events:")) {
         let [scope] = &args.scopes[..] else {
             return Err(
@@ -111,7 +122,10 @@ fn warn_of_silence(scope: &str) {
 
 impl WatchArgs {
     fn wanted(&self) -> Wanted<'_> {
+        let last = self.last.map(|count| ("last", count.to_string()));
+        let observe = self.observe.then(|| ("observe", true.to_string()));
         Wanted {
+            options: last.into_iter().chain(observe).collect(),
             scopes: &self.scopes,
             since: self.since.as_ref(),
             exit_after: self.until.exit_after,

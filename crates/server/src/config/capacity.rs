@@ -10,6 +10,9 @@ const QUIC_CONNECTION_BYTES: u64 = 48 << 10;
 const HTTP_CONNECTION_BYTES: u64 = 4 << 10;
 const SUBSCRIPTION_BYTES: u64 = 2 << 10;
 
+/// An allowance for a channel topic: its roster, its cohort and one subscription.
+const TOPIC_BYTES: u64 = 8 << 10;
+
 /// The memory budget where the system does not report its memory.
 const ASSUMED_MEMORY_BYTES: u64 = 2 << 30;
 
@@ -77,6 +80,10 @@ impl Settings {
         );
         let subscribers = &mut self.events.limits.subscribers;
         derive("limits.events.subscribers", subscribers, subscriptions);
+        let (channels, topics) = (&mut self.channel_limits, capacity.fitting(TOPIC_BYTES));
+        let topics = topics.max(channels::limits::NODE_TOPICS_DEFAULT);
+        derive("limits.channels.topics", &mut channels.topics, topics);
+        derive("limits.channels.histories", &mut channels.histories, topics);
 
         // A proxied request also has a socket to its backend.
         let for_backends = if self.front.to.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use channels::Hub;
+use channels::{Hub, Stats};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -70,21 +70,25 @@ impl Collector for ChannelMetrics {
         ] {
             to.counter(name, help, value)?;
         }
-        to.counters(
-            ("refusals", "cause"),
-            "Joins and publications refused.",
-            [
-                ("denied", stats.denied),
-                ("denied_again", stats.denied_again),
-                ("event", stats.refused_events),
-                ("leaving", stats.refused_leaving),
-                ("taken", stats.refused_taken),
-                ("topics", stats.refused_node_topics),
-                ("topics_per_socket", stats.refused_socket_topics),
-                ("topics_per_user", stats.refused_user_topics),
-                ("undecided", stats.undecided),
-                ("undeclared", stats.undeclared),
-            ],
-        )
+        encode_refusals(&stats, &mut to)
     }
+}
+
+fn encode_refusals(stats: &Stats, to: &mut Encoder<'_>) -> fmt::Result {
+    to.counters(
+        ("refusals", "cause"),
+        "Joins and publications refused.",
+        [
+            ("denied", stats.denied),
+            ("denied_again", stats.denied_again),
+            ("event", stats.refused_events),
+            ("leaving", stats.refused_leaving),
+            ("taken", stats.refused_taken),
+            ("topics", stats.refused_node_topics),
+            ("topics_per_socket", stats.refused_socket_topics),
+            ("topics_per_user", stats.refused_user_topics),
+            ("undecided", stats.undecided),
+            ("undeclared", stats.undeclared),
+        ],
+    )
 }

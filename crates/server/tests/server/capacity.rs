@@ -75,6 +75,7 @@ fn the_effective_limits_are_printed_and_diagnosed() {
     let limits = &config["limits"];
     assert_eq!(limits["watches"].as_integer(), Some(524_288));
     assert_eq!(limits["events"]["subscribers"].as_integer(), Some(524_288));
+    assert_eq!(limits["channels"]["topics"].as_integer(), Some(131_072));
     assert_eq!(limits["web"]["connections"].as_integer(), Some(300));
 
     let too_many = "[limits]\nwatches = 7\n[limits.web]\nconnections = 1000\n";
