@@ -345,3 +345,15 @@ fn a_back_end_has_words_said_in_a_silence_or_later() {
     let refused = world.answer(&mut socket, 200, &unknown).unwrap_err();
     assert!(matches!(refused, Trouble::Control(_)), "{refused}");
 }
+
+#[test]
+fn subscriptions_are_limited_by_channels_per_hold() {
+    let world = World::new();
+    world.hub.set_channels_per_hold(30);
+    let subscribe = |n| control(&format!(r#"{{"type":"subscribe","channel":"c{n}"}}"#));
+    let mut socket = world.grip(&(0..30).map(subscribe).collect::<String>());
+    socket.take(text("a"), world.now);
+    world.asked(&mut socket);
+    let refused = world.answer(&mut socket, 200, &subscribe(30)).unwrap_err();
+    assert!(refused.to_string().contains("holds.channels_per_hold"));
+}
