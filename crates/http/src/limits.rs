@@ -117,11 +117,18 @@ const COUNT_MAX: usize = u32::MAX as usize >> 1;
 impl Limits {
     /// The bounds of admission. There is no budget of dials: a connection costs nothing before its
     /// first request, and streams have a budget of their own.
+    ///
+    /// The listener waits for a free slot instead of rejecting at `connections`. Admission must not
+    /// count them again, because a closing connection may release its slot first.
     pub const fn bounds(&self) -> Bounds {
+        let is_stricter = self.connections_per_address < self.connections;
         Bounds {
             accepts_per_second: 0,
-            connections: self.connections,
-            connections_per_address: self.connections_per_address,
+            connections: usize::MAX,
+            connections_per_address: match is_stricter {
+                true => self.connections_per_address,
+                false => usize::MAX,
+            },
             handshakes: self.handshakes,
             handshakes_unproved: self.handshakes,
         }

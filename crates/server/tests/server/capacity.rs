@@ -61,6 +61,21 @@ fn streams_use_the_hard_file_limit_and_leave_room_for_writes_and_probes() {
 }
 
 #[test]
+fn a_burst_above_the_connection_limit_waits_and_is_served() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(&dir, "[limits.web]\nconnections = 8\n");
+    std::thread::scope(|scope| {
+        for _ in 0..32 {
+            scope.spawn(|| {
+                for _ in 0..50 {
+                    assert_eq!(server.web("GET", "/livez", "", "").unwrap().0, 200);
+                }
+            });
+        }
+    });
+}
+
+#[test]
 fn the_effective_limits_are_printed_and_diagnosed() {
     let dir = tempfile::tempdir().unwrap();
     let binary = with_few_files(dir.path());
