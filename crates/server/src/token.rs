@@ -10,7 +10,7 @@ use auth::{Keyring, Listing, NewToken, Pattern};
 use clap::{Args, Subcommand};
 use jiff::{SignedDuration, Timestamp};
 
-use crate::config::{FileFlags, Settings};
+use crate::config::{FileFlags, Settings, value};
 use crate::stderr::say;
 use crate::terminal::{printable_json, printable_lines};
 
@@ -274,21 +274,9 @@ impl Expiry {
 }
 
 pub(crate) fn parse_expiry(text: &str) -> Result<Expiry, String> {
-    const MINUTE: i64 = 60;
-    let unit = match text.chars().last() {
-        Some('m') => MINUTE,
-        Some('h') => 60 * MINUTE,
-        Some('d') => 24 * 60 * MINUTE,
-        Some('w') => 7 * 24 * 60 * MINUTE,
-        _ => {
-            let instant = text.parse::<Timestamp>();
-            return instant.map(Expiry::At).map_err(|_| expiry_forms());
-        }
-    };
-    let number: u32 = text[..text.len() - 1].parse().map_err(|_| expiry_forms())?;
-    Ok(Expiry::After(SignedDuration::from_secs(
-        i64::from(number) * unit,
-    )))
+    let instant = text.trim().parse().ok().map(Expiry::At);
+    let span = || value::duration(text.trim()).map(Expiry::After);
+    instant.or_else(span).ok_or_else(expiry_forms)
 }
 
 fn expiry_forms() -> String {
@@ -304,12 +292,14 @@ mod tests {
         let day = SignedDuration::from_hours(24);
         assert_eq!(parse_expiry("30d"), Ok(Expiry::After(day * 30)));
         assert_eq!(parse_expiry("4w"), Ok(Expiry::After(day * 28)));
+        assert_eq!(parse_expiry("1h30m"), parse_expiry("5400s"));
+        assert_eq!(parse_expiry("30 days"), Ok(Expiry::After(day * 30)));
         let instant = "2027-01-01T00:00:00Z";
         assert_eq!(
             parse_expiry(instant),
             Ok(Expiry::At(instant.parse().unwrap()))
         );
-        for text in ["", "d", "30", "-1d", "30 d", "tomorrow", "é"] {
+        for text in ["", "d", "30", "-1d", "1M", "tomorrow", "é"] {
             assert!(parse_expiry(text).is_err(), "{text}");
         }
     }

@@ -63,7 +63,7 @@ impl HttpClient {
         // As over QUIC, connecting and waiting for the response can each take this long.
         match tokio::time::timeout(patience * 2, exchange).await {
             Ok(Ok(response)) => Ok(translate(request.verb, response)?),
-            Ok(Err(error)) => refusal(error, &path),
+            Ok(Err(error)) => refusal(&error, &path),
             Err(_) => Err(ExchangeError::Timeout),
         }
     }
@@ -183,8 +183,8 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// The Mark response for an HTTP error, unless the outcome of the request is unknown.
-pub(crate) fn refusal(error: ApiError, path: &str) -> Result<Response, ExchangeError> {
-    let status = match &error {
+pub(crate) fn refusal(error: &ApiError, path: &str) -> Result<Response, ExchangeError> {
+    let status = match error {
         ApiError::Transport(error) => return Err(error.into()),
         ApiError::Request(_) => StatusCode::BAD_REQUEST,
         ApiError::Rejected { status, .. } | ApiError::Status(status, _) => *status,

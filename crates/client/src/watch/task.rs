@@ -164,7 +164,7 @@ impl Task {
             }
             Err(error) => error,
         };
-        match documents::refusal(error, &scope) {
+        match documents::refusal(&error, &scope) {
             Ok(response) => self
                 .state
                 .handle_refusal(Refusal::of(&response), Instant::now())

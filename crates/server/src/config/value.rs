@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use bytesize::ByteSize;
-use jiff::{Span, SpanRelativeTo};
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 
 /// Removes the line ending that `echo`, an editor or a CRLF file leaves after a value.
 pub(crate) fn without_line_ending(text: &str) -> &str {
@@ -28,10 +28,16 @@ pub(super) fn bytes(text: &str) -> Option<u64> {
     integer(text).or_else(|| Some(text.parse::<ByteSize>().ok()?.as_u64()))
 }
 
+/// A duration with units, such as `20s`, `1h30m` or `7 days`.
+pub(crate) fn duration(text: &str) -> Option<SignedDuration> {
+    let span: Span = text.parse().ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    (!duration.is_negative()).then_some(duration)
+}
+
 pub(super) fn milliseconds(text: &str) -> Option<u64> {
     integer(text).or_else(|| {
-        let span: Span = text.parse().ok()?;
-        let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        let duration = duration(text)?;
         let is_whole = duration.subsec_nanos() % 1_000_000 == 0;
         u64::try_from(duration.as_millis())
             .ok()
