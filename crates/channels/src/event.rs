@@ -50,10 +50,22 @@ pub struct Sender {
     pub actor: Option<Arc<str>>,
     /// The id in the topic's roster.
     pub member: Option<Arc<str>>,
-    /// The connection or client, which tells senders apart for conflation. Never delivered.
-    pub origin: Option<Arc<str>>,
+    pub(crate) origin: Origin,
     /// The client that must not receive the event. Never delivered.
     pub exclude: Option<Arc<str>>,
+}
+
+/// Distinguishes senders for conflation. Never delivered.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Origin {
+    #[default]
+    Backend,
+    /// An HTTP request with this client id.
+    Client(Arc<str>),
+    /// The connection with this session id.
+    Connection(Arc<str>),
+    /// An HTTP request without a client id.
+    Unknown,
 }
 
 /// What happened.

@@ -1,7 +1,9 @@
 //! An authorised subscription to one topic, or to the several topics of a stream.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use feed::Outlet;
@@ -13,8 +15,9 @@ use wire::{Cursor, GapReason};
 
 use crate::connection::Connection;
 use crate::grant::Grant;
-use crate::policy::Verdict;
+use crate::policy::{Decision, Verdict};
 use crate::reader::{Audience, PRESENCE, add_member};
+use crate::refusal::Refusal;
 use crate::registration::Registration;
 use crate::seat::{Seat, Settled};
 use crate::socket::{Reservation, Start};
@@ -25,6 +28,9 @@ use crate::watch::Watch;
 /// Each token change restarts a membership's authorisation request. After this many without a
 /// verdict it is suspended, so that a client cannot postpone a denial.
 const UNANSWERED_MAX: u32 = 8;
+
+/// Authorisation requests that one stream has in flight, so that a denied one costs few.
+const CONCURRENT_REQUESTS: usize = 4;
 
 /// The three lists have one element per scope. It ends or is suspended as a whole, since its topics
 /// share one position.
@@ -40,21 +46,75 @@ pub(crate) struct Membership {
 }
 
 impl Membership {
-    /// Adds the reserved topic if its policy allows it.
-    pub(crate) fn confirm(
+    /// Applies the policies of the reserved topics, and stops at the first that does not allow.
+    /// The error has the index of that topic.
+    pub(crate) async fn authorize(
+        &mut self,
+        reserved: Vec<(Reservation, Registration)>,
+        access: &Access,
+    ) -> Result<(), (usize, Fault)> {
+        let (source, principal) = (self.connection.source.clone(), self.connection.principal());
+        let (disconnects, is_observer) =
+            (source.hub.users().disconnects(), self.audience.is_observer);
+        let mut started = reserved.into_iter().map(|(reservation, registration)| {
+            let decision = match is_observer {
+                true => Decision::Made(Verdict::Allowed),
+                false => reservation.decide(),
+            };
+            (
+                source.resolve(decision, &principal),
+                reservation,
+                registration,
+            )
+        });
+        let mut in_flight: VecDeque<_> = started.by_ref().take(CONCURRENT_REQUESTS).collect();
+        while let Some((outcome, reservation, registration)) = in_flight.pop_front() {
+            let index = self.topics.len();
+            self.confirm(
+                &reservation,
+                registration,
+                outcome.await,
+                disconnects,
+                access,
+            )
+            .map_err(|fault| (index, fault))?;
+            in_flight.extend(started.next());
+        }
+        if let Some(id) = &self.audience.client {
+            self.registrations
+                .iter_mut()
+                .for_each(|it| it.set_client(id));
+        }
+        Ok(())
+    }
+
+    /// Adds the reserved topic if `outcome`, requested after `disconnects` disconnects, allows it.
+    fn confirm(
         &mut self,
         reservation: &Reservation,
         registration: Registration,
         outcome: Outcome,
+        disconnects: usize,
         access: &Access,
     ) -> Result<(), Fault> {
-        let state = reservation.confirm(outcome.verdict, self.audience.is_observer)?;
+        let state = match reservation.confirm(outcome.verdict, self.audience.is_observer) {
+            Err(Refusal::Dropped) => return Err(Code::Disconnected.into()),
+            confirmed => confirmed?,
+        };
         state.set_user(outcome.user.clone());
         self.topics.push(reservation.topic().clone());
         self.states.push(state);
-        registration.update(outcome.user, access)?;
+        registration.update(outcome.user.clone(), access)?;
         self.registrations.push(registration);
-        Ok(())
+        // A disconnect could not find this subscription before the endpoint had named its user.
+        let users = self.connection.source.hub.users();
+        match outcome
+            .user
+            .is_some_and(|it| users.was_disconnected(&it, disconnects))
+        {
+            true => Err(Refusal::Undecided.into()),
+            false => Ok(()),
+        }
     }
 
     fn reader(&self, mut watch: Watch) -> Box<dyn Reader> {
@@ -63,7 +123,7 @@ impl Membership {
     }
 
     /// Calls the authorisation endpoint of the topic `index` again, if it has one.
-    fn ask_again(&self, index: usize) -> Option<impl Future<Output = ()> + use<>> {
+    fn ask_again(&self, index: usize) -> Option<BoxFuture<Settled>> {
         let (connection, state) = (self.connection.clone(), self.states[index].clone());
         let question = connection.socket.recheck_topic(&self.topics[index]).err()?;
         if state.unanswered.fetch_add(1, Ordering::Relaxed) >= UNANSWERED_MAX {
@@ -71,7 +131,7 @@ impl Membership {
         }
         let environment = &connection.source.environment;
         let outcome = environment.ask(question.clone(), connection.principal());
-        Some(async move {
+        Some(Box::pin(async move {
             let outcome = outcome.await;
             let settled = connection.socket.settle(&question, outcome.verdict);
             state.unanswered.store(0, Ordering::Relaxed);
@@ -80,7 +140,8 @@ impl Membership {
                 state.set_user(outcome.user);
                 connection.socket.enter_all(connection.now());
             }
-        })
+            settled
+        }))
     }
 }
 
@@ -88,13 +149,7 @@ impl Subscription for Membership {
     fn share_key(&self) -> ShareKey {
         let scopes = self.topics.iter().map(Topic::as_str);
         let mut key = ShareKey::new(scopes, self.audience.is_observer);
-        if self
-            .topics
-            .iter()
-            .any(|it| !it.declaration().conflated().is_empty())
-        {
-            key.min_gap = self.min_gap;
-        }
+        key.min_gap = self.min_gap;
         key
     }
 
@@ -131,7 +186,10 @@ impl Subscription for Membership {
     fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
         let hub = &self.connection.source.hub;
         let mut watch = Watch::resume(hub, &self.topics, &[], &hub.head(), outlet);
-        watch.audience.is_observer = self.audience.is_observer;
+        watch.audience = Audience {
+            client: None,
+            ..self.audience
+        };
         Box::new(watch)
     }
 
@@ -156,8 +214,12 @@ impl Subscription for Membership {
                 socket.leave(topic);
             }
         }
-        if let Some(code) = self.states.iter().find_map(|it| it.end_code()) {
-            return Recheck::End(code);
+        let end_codes = || self.states.iter().filter_map(|it| it.end_code());
+        match end_codes().find(|it| *it != Code::Disconnected) {
+            Some(code) => return Recheck::End(code),
+            // Its own reader delivers the events before the disconnect, and then ends it.
+            None if end_codes().next().is_some() => return Recheck::Suspend,
+            None => {}
         }
         let mut entries = self.registrations.iter().zip(&self.states);
         match entries.try_for_each(|(entry, state)| entry.update(state.user(), access)) {
@@ -172,17 +234,24 @@ impl Subscription for Membership {
     }
 
     fn revalidate(&self) -> Option<BoxFuture<()>> {
-        let requests: Vec<_> = (0..self.topics.len())
+        let mut requests: Vec<_> = (0..self.topics.len())
             .filter_map(|it| self.ask_again(it))
             .collect();
         if requests.is_empty() {
             return None;
         }
-        Some(Box::pin(async move {
-            for request in requests {
-                request.await;
+        Some(Box::pin(std::future::poll_fn(move |cx| {
+            let mut has_ended = false;
+            requests.retain_mut(|request| {
+                let poll = request.as_mut().poll(cx);
+                has_ended |= poll == Poll::Ready(Settled::Ended);
+                poll.is_pending()
+            });
+            match has_ended || requests.is_empty() {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
             }
-        }))
+        })))
     }
 
     fn catch_up_url(&self, scope: usize) -> Option<String> {

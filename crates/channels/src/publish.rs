@@ -6,7 +6,7 @@ use source::{Access, Client, Code, Decision, Fault, Principal};
 use wire::{ChannelScope, Cursor};
 
 use crate::connection::Connection;
-use crate::event::Sender;
+use crate::event::{Origin, Sender};
 use crate::grant::Grant;
 use crate::limits::CLIENT_ID_LEN_MAX;
 use crate::payload::Payload;
@@ -14,7 +14,7 @@ use crate::policy::Right;
 use crate::subscribe::ChannelSource;
 use crate::topic::Topic;
 
-/// Why a publication is refused. It is one text for every cause, so that it does not reveal which
+/// Why a publication is refused. It is one message for every cause, so that it does not reveal which
 /// channels exist.
 pub const PUBLISH_DENIED: &str = "the channel is unknown, its params are invalid, it has no \
     `publish` policy (`channels.NAME.publish`), or that policy denies access";
@@ -55,6 +55,7 @@ impl ChannelSource {
         if grant == Grant::Publish {
             return source::ready(publisher);
         }
+        publisher.sender.origin = Origin::Unknown;
         let decision = self.hub.decide(Right::Publish, scope, &principal.claims)?;
         let outcome = self.resolve(decision, principal);
         Ok(Box::pin(async move {
@@ -82,7 +83,7 @@ impl ChannelSource {
         let connection = Connection::of(self, client);
         // Taken now: the connection may have closed by the time that an endpoint responds.
         let mut sender = connection.socket.sender(&self.hub.topic(scope)?);
-        sender.origin = Some(connection.socket.session().clone());
+        sender.origin = Origin::Connection(connection.socket.session().clone());
         Ok(Box::pin(async move { Ok(publisher.await?.with(sender)) }))
     }
 }
@@ -111,7 +112,8 @@ impl Publisher {
         });
         let mut sender =
             connection.map_or_else(Sender::default, |it| it.socket.sender(&self.topic));
-        sender.origin = client_id("client", Some(id), Code::BadBody)?;
+        let id = client_id("client", Some(id), Code::BadBody)?;
+        sender.origin = id.map_or_else(|| self.sender.origin.clone(), Origin::Client);
         Ok(self.with(sender))
     }
 

@@ -10,7 +10,7 @@ use source::{Access, Batch, Item, Kind, ReadStatus, Reader};
 use wire::Cursor;
 use wire::sync::{self, Member, PresenceKind};
 
-use crate::event::{Content, Event, RECORDS};
+use crate::event::{Content, Event, Origin, RECORDS};
 use crate::member::{Movement, Roster};
 use crate::watch::{Next, Watch};
 
@@ -23,6 +23,8 @@ pub(crate) struct Audience {
     pub(crate) client: Option<Arc<str>>,
     /// Observers bypass the policy, so they receive no database records.
     pub(crate) is_observer: bool,
+    /// It asked for a `min_gap`. That makes losses likely, so they are reported on any channel.
+    pub(crate) is_throttled: bool,
 }
 
 impl Audience {
@@ -32,9 +34,69 @@ impl Audience {
     }
 }
 
+/// The index in a batch of the latest event with each scope and [`ConflationKey`].
+type Latest = HashMap<(usize, ConflationKey), usize>;
+
+/// The event name, the user and the origin.
+type ConflationKey = (Arc<str>, Option<Arc<str>>, Origin);
+
+/// The part of the next batch that a throttled cohort has already taken from the ring.
+#[derive(Debug)]
+pub(crate) struct Prefetched {
+    /// The position before it.
+    after: Cursor,
+    batch: Batch,
+    latest: Latest,
+    status: ReadStatus,
+}
+
 impl Reader for Watch {
     fn read(&mut self, _: &Access, batch: &mut Batch) -> ReadStatus {
-        let mut latest = HashMap::new();
+        if self.prefetched.is_none() {
+            return self.fill(batch, &mut Latest::new());
+        }
+        let prefetched = self.fill_prefetched();
+        *batch = prefetched.batch;
+        prefetched.status
+    }
+
+    fn prefetch(&mut self) {
+        let prefetched = self.fill_prefetched();
+        let Prefetched { batch, status, .. } = &*prefetched;
+        if batch.span().is_some() || batch.is_selective || *status != ReadStatus::Idle {
+            self.prefetched = Some(prefetched);
+        }
+    }
+
+    fn position(&self) -> Cursor {
+        self.prefetched
+            .as_ref()
+            .map_or_else(|| self.position(), |it| it.after.clone())
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        self.all_tokens()
+    }
+}
+
+impl Watch {
+    /// Takes the prefetched batch, or starts one, and adds what is available.
+    fn fill_prefetched(&mut self) -> Box<Prefetched> {
+        let mut next = self.prefetched.take().unwrap_or_else(|| {
+            Box::new(Prefetched {
+                after: Self::position(self),
+                batch: Batch::default(),
+                latest: Latest::new(),
+                status: ReadStatus::Idle,
+            })
+        });
+        if next.status == ReadStatus::Idle {
+            next.status = self.fill(&mut next.batch, &mut next.latest);
+        }
+        next
+    }
+
+    fn fill(&mut self, batch: &mut Batch, latest: &mut Latest) -> ReadStatus {
         let status = loop {
             if batch.is_full() {
                 break ReadStatus::More;
@@ -64,16 +126,9 @@ impl Reader for Watch {
                 }
             }
         };
-        batch.is_selective = std::mem::take(&mut self.saw_disconnect) || !batch.excluded.is_empty();
+        batch.is_selective |=
+            std::mem::take(&mut self.saw_disconnect) || !batch.excluded.is_empty();
         status
-    }
-
-    fn position(&self) -> Cursor {
-        self.position()
-    }
-
-    fn tokens(&self) -> Vec<Token> {
-        self.all_tokens()
     }
 }
 
@@ -91,16 +146,12 @@ fn item(event: &Event, scope: usize) -> Item {
 }
 
 /// Within a topic, an event replaces an undelivered one with the same key.
-fn conflation_key(event: &Event) -> Option<[Option<Arc<str>>; 3]> {
+fn conflation_key(event: &Event) -> Option<ConflationKey> {
     let (name, sender) = (&event.message()?.name, event.sender());
+    let is_identified = sender.actor.is_some() || sender.origin != Origin::Unknown;
     let is_conflated = event.topic().declaration().conflated().contains(&**name);
-    is_conflated.then(|| {
-        [
-            Some(name.clone()),
-            sender.actor.clone(),
-            sender.origin.clone(),
-        ]
-    })
+    (is_conflated && is_identified)
+        .then(|| (name.clone(), sender.actor.clone(), sender.origin.clone()))
 }
 
 /// Adds a string member to a JSON object that has others.

@@ -22,24 +22,34 @@ impl Registration {
     pub(crate) fn new(
         connection: &Arc<Connection>,
         topic: &Topic,
-        client: Option<Arc<str>>,
         access: &Access,
     ) -> Result<Self, Fault> {
         let registration = Self {
             connection: connection.clone(),
             topic: topic.clone(),
-            client,
+            client: None,
             owner: Mutex::new(None),
         };
-        registration.update(None, access)?;
-        if let Some(id) = &registration.client {
-            connection
+        // An endpoint may name the user, who must not be refused for what their address has used.
+        let channel = topic.declaration();
+        let is_named_later = channel.forwards_credentials()
+            && channel.join_policy().is_asked()
+            && connection
                 .source
                 .hub
-                .users()
-                .add_client(topic, id, connection);
+                .user(&connection.socket.claims())
+                .is_none();
+        if !is_named_later {
+            registration.update(None, access)?;
         }
         Ok(registration)
+    }
+
+    /// Lets a publisher with the client id `id` find this subscription.
+    pub(crate) fn set_client(&mut self, id: &Arc<str>) {
+        let users = self.connection.source.hub.users();
+        users.add_client(&self.topic, id, &self.connection);
+        self.client = Some(id.clone());
     }
 
     /// Moves the entry to the current principal, or to the user that an endpoint has `named`.

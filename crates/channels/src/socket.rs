@@ -267,14 +267,14 @@ impl Socket {
         &self.shared.session
     }
 
-    /// What its membership of `topic`, if it has one, says about it as a sender.
+    /// The sender identity that its membership of `topic` gives it, if it has one.
     pub(crate) fn sender(&self, topic: &Topic) -> Sender {
         let own = self.shared.own();
         let Some(Place::Taken(seat)) = own.places.get(topic) else {
             return Sender::default();
         };
         Sender {
-            actor: seat.user(),
+            actor: seat.user().filter(|_| !seat.is_suspended()),
             member: is_listed(topic, seat).then(|| self.session().clone()),
             ..Sender::default()
         }
@@ -289,6 +289,11 @@ impl Socket {
                 .get_or_init(|| self.shared.hub.head().seq);
         }
         self.shared.vacate(topic, &mut own)
+    }
+
+    /// Drops a cached denial of `topic`.
+    pub(crate) fn forget_denial(&self, topic: &Topic) {
+        self.shared.own().denied.remove(topic);
     }
 
     /// Leaves `topic`.

@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::json;
 use source::{
@@ -32,7 +33,7 @@ pub trait Environment: Debug + Send + Sync {
     /// Calls an authorisation endpoint with the principal's credentials.
     fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Outcome>;
 
-    /// Stops using the endpoints' earlier responses, including those still on their way.
+    /// Stops using the endpoints' cached responses, and does not cache those in flight.
     fn forget_outcomes(&self);
 }
 
@@ -103,24 +104,24 @@ impl ChannelSource {
         &self,
         scope: &str,
         connection: &Arc<Connection>,
-        audience: &Audience,
+        options: SubscribeOptions<'_>,
         access: &Access,
     ) -> Result<(Reservation, Registration), Fault> {
         let scope = parse(scope)?;
         let grant = Grant::of(&connection.principal(), scope.name(), access);
-        if audience.is_observer && grant == Grant::None {
+        if options.observe && grant == Grant::None {
             let detail = format!("`observe` needs a token for `/.channels/{}`", scope.name());
             return Err(Fault::detailed(Code::NotPermitted, detail));
         }
         let topic = self.topic(&scope, grant)?;
+        if options.observe {
+            connection.socket.forget_denial(&topic);
+        }
         let Reserved::New(reservation) = connection.socket.reserve(&scope, connection.now())?
         else {
             return Err(Code::SubscriptionTaken.into());
         };
-        Ok((
-            reservation,
-            Registration::new(connection, &topic, audience.client.clone(), access)?,
-        ))
+        Ok((reservation, Registration::new(connection, &topic, access)?))
     }
 }
 
@@ -144,47 +145,45 @@ impl Source for ChannelSource {
         // Before the lookup, so that the error does not reveal whether the channel exists.
         let meta = options.meta.map(|it| Payload::parse_meta(it.as_bytes()));
         let meta = meta.transpose().map_err(bad_frame)?;
-        let audience = Audience {
-            client: client_id("client", options.client, Code::BadFrame)?,
-            is_observer: options.observe,
+        let client_id = client_id("client", options.client, Code::BadFrame)?;
+        let (connection, names): (_, Vec<String>) = (
+            Connection::of(self, client),
+            scopes.iter().map(|it| it.to_string()).collect(),
+        );
+        let in_scope = move |(index, fault): (usize, Fault)| match names.len() {
+            1 => fault,
+            _ => fault.within(&format!("`{}`", names[index])),
+        };
+        let mut reserved = Vec::new();
+        for (index, scope) in scopes.iter().enumerate() {
+            let result = self.reserve(scope, &connection, options, access);
+            let (reservation, registration) = result.map_err(|fault| in_scope((index, fault)))?;
+            reserved.push((reservation.describe(meta.clone()), registration));
+        }
+        let mut channels = reserved.iter().map(|(it, _)| it.topic().declaration());
+        let min_gap = match channels.any(|it| !it.conflated().is_empty()) {
+            true => options.min_gap,
+            false => Duration::ZERO,
         };
         let mut membership = Membership {
-            connection: Connection::of(self, client),
+            connection,
             topics: Vec::with_capacity(scopes.len()),
             states: Vec::with_capacity(scopes.len()),
             registrations: Vec::with_capacity(scopes.len()),
-            audience,
+            audience: Audience {
+                client: client_id,
+                is_observer: options.observe,
+                is_throttled: !min_gap.is_zero(),
+            },
             last: options.last.try_into().unwrap_or(usize::MAX),
-            min_gap: options.min_gap,
+            min_gap,
         };
-        let is_several = scopes.len() > 1;
-        let in_scope = move |scope: &str, fault: Fault| match is_several {
-            true => fault.within(&format!("`{scope}`")),
-            false => fault,
-        };
-        let reserve = |scope: &&str| {
-            self.reserve(scope, &membership.connection, &membership.audience, access)
-                .map_err(|fault| in_scope(scope, fault))
-        };
-        let reserved: Vec<_> = scopes.iter().map(reserve).collect::<Result<_, _>>()?;
-        let decide = |(reservation, registration): (Reservation, _)| {
-            let decision = match options.observe {
-                true => Decision::Made(Verdict::Allowed),
-                false => reservation.decide(),
-            };
-            let outcome = self.resolve(decision, &client.principal);
-            (reservation.describe(meta.clone()), registration, outcome)
-        };
-        let (pending, access) = (
-            reserved.into_iter().map(decide).collect::<Vec<_>>(),
-            access.clone(),
-        );
+        let access = access.clone();
         Ok(Box::pin(async move {
-            for (reservation, registration, outcome) in pending {
-                membership
-                    .confirm(&reservation, registration, outcome.await, &access)
-                    .map_err(|fault| in_scope(reservation.topic().as_str(), fault))?;
-            }
+            membership
+                .authorize(reserved, &access)
+                .await
+                .map_err(in_scope)?;
             Ok(Arc::new(membership) as _)
         }))
     }

@@ -87,7 +87,9 @@ fn value(kind: ParamKind, text: &str) -> Option<Value> {
             (number.to_string() == text).then(|| number.into())
         }
         ParamKind::Text => {
-            (!text.is_empty() && !text.contains(char::is_control)).then(|| text.into())
+            // Dots would change the path of a catch-up URL, even when percent-encoded.
+            let is_reserved = matches!(text, "" | "." | "..");
+            (!is_reserved && !text.contains(char::is_control)).then(|| text.into())
         }
     }
 }
@@ -99,7 +101,7 @@ pub(crate) fn invalid_param(declaration: &Declaration, scope: &ChannelScope) -> 
             (Some(text), _) if value(kind, text).is_some() => return None,
             (None, _) => "is missing",
             (_, ParamKind::Int) => "must be an integer without leading zeros",
-            (_, ParamKind::Text) => "must be a non-empty string without control characters",
+            (_, ParamKind::Text) => "must not be empty, `.` or `..`, or have control characters",
         };
         Some(format!("the param `{name}` {problem}"))
     })

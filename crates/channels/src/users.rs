@@ -2,13 +2,16 @@
 //!
 //! A caller without a user id is counted by its address.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::connection::Connection;
 use crate::limits::{Limits, USER_TOPICS_DEFAULT_MAX};
 use crate::topic::Topic;
+
+/// Disconnects that are remembered for the authorisation requests in flight.
+const RECENT_DISCONNECTS: usize = 4_096;
 
 /// How a hub identifies and limits users.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +41,7 @@ impl Default for UserSettings {
     }
 }
 
-/// Whom a subscription counts against.
+/// The key of a topic quota.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Owner {
     Address(Option<IpAddr>),
@@ -73,6 +76,9 @@ struct State {
     topics: HashMap<Owner, usize>,
     /// The latest connection on which each client id subscribed to a topic.
     clients: HashMap<(Topic, Arc<str>), Weak<Connection>>,
+    /// How many disconnects there were, and the users of the last ones.
+    disconnects: usize,
+    disconnected: VecDeque<Arc<str>>,
 }
 
 impl State {
@@ -130,9 +136,26 @@ impl Users {
         }
     }
 
-    /// The topics of `user`, once for each connection that subscribes to them.
-    pub(crate) fn subscriptions(&self, user: &str) -> Vec<(Topic, Arc<Connection>)> {
-        let (state, owner) = (self.lock(), Owner::User(user.into()));
+    /// How many disconnects there were.
+    pub(crate) fn disconnects(&self) -> usize {
+        self.lock().disconnects
+    }
+
+    /// True if `user` may have been disconnected since there were `count` disconnects.
+    pub(crate) fn was_disconnected(&self, user: &str, count: usize) -> bool {
+        let state = self.lock();
+        let (since, recent) = (state.disconnects - count, state.disconnected.iter().rev());
+        since > recent.len() || recent.take(since).any(|it| &**it == user)
+    }
+
+    /// Records a disconnect. Returns the topics of `user`, once for each of their connections.
+    pub(crate) fn disconnect(&self, user: &str) -> Vec<(Topic, Arc<Connection>)> {
+        let (mut state, owner) = (self.lock(), Owner::User(user.into()));
+        if state.disconnected.len() == RECENT_DISCONNECTS {
+            state.disconnected.pop_front();
+        }
+        state.disconnected.push_back(user.into());
+        state.disconnects += 1;
         let from_first = state.subscriptions.range((owner.clone(), None, 0)..);
         from_first
             .take_while(|((own, ..), _)| *own == owner)

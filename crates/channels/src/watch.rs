@@ -13,7 +13,7 @@ use wire::{Cursor, GapReason, Seq};
 use crate::event::{Content, DISCONNECT, Event};
 use crate::hub::Hub;
 use crate::member::Roster;
-use crate::reader::Audience;
+use crate::reader::{Audience, Prefetched};
 use crate::seat::Seat;
 use crate::topic::Topic;
 
@@ -57,6 +57,7 @@ pub struct Watch {
     /// A member may have been disconnected since this was last reset.
     pub(crate) saw_disconnect: bool,
     pub(crate) audience: Audience,
+    pub(crate) prefetched: Option<Box<Prefetched>>,
 }
 
 impl Watch {
@@ -76,6 +77,7 @@ impl Watch {
             rosters_as_of: vec![Seq::ZERO; topics.len()],
             saw_disconnect: false,
             audience: Audience::default(),
+            prefetched: None,
         }
     }
 
@@ -139,7 +141,9 @@ impl Watch {
             let history = |after: &Cursor, upto: &Cursor| {
                 // A disconnected member gets nothing from after its disconnect.
                 let is_member = !self.memberships.iter().any(|it| it.has_ended());
-                is_member.then(|| {
+                let is_complete =
+                    !self.audience.is_throttled || self.topics.iter().all(Topic::reports_gaps);
+                (is_member && is_complete).then(|| {
                     self.hub
                         .timeline()
                         .between(&self.topics, after.seq, upto.seq)
@@ -158,7 +162,7 @@ impl Watch {
                 }
                 Step::Idle => return (0, Next::Idle),
                 Step::Closed => return (0, Next::Closed),
-                Step::Gap(reason, at) if self.topics.iter().any(Topic::reports_gaps) => {
+                Step::Gap(reason, at) if self.reports_gaps() => {
                     return (0, self.gap(reason, at));
                 }
                 step @ (Step::Gap(..) | Step::Recovered) => {
@@ -173,6 +177,10 @@ impl Watch {
                 }
             }
         }
+    }
+
+    fn reports_gaps(&self) -> bool {
+        self.audience.is_throttled || self.topics.iter().any(Topic::reports_gaps)
     }
 
     /// Delivers the rosters again before anything else.

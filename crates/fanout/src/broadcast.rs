@@ -62,6 +62,7 @@ impl Broadcaster {
             };
             let min_gap = cohort.encoder.key.min_gap;
             if !min_gap.is_zero() && cohort.last_batch.elapsed() < min_gap {
+                cohort.reader.prefetch();
                 let at = cohort.last_batch + min_gap;
                 return tables.watches.set_timer(key, at);
             }

@@ -24,6 +24,10 @@ pub trait Reader: Debug + Send + Sync {
     /// would fall out of it again at every delivery.
     fn stop_at(&mut self, _cohort: &Cursor) {}
 
+    /// Called in place of `read` while a cohort waits for its `min_gap`. A reader can set the
+    /// available items aside, so that its ring does not overwrite them. Its position must not move.
+    fn prefetch(&mut self) {}
+
     /// The tokens by which the outlet wakes this reader. They never change.
     fn tokens(&self) -> Vec<Token>;
 }

@@ -115,6 +115,7 @@ fn params_name_a_topic_exactly_or_not_at_all() {
         "room",
         "room?id=42",
         "room?id=42&team=",
+        "room?id=42&team=..",
         "room?id=42&team=a%0Ab",
         "room?id=42&team=%C2%85",
         "room?id=042&team=a",

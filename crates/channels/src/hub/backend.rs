@@ -34,7 +34,7 @@ impl Hub {
     /// Ends the subscriptions of `user` to the topics that pass `filter`, and returns their number.
     /// They receive no event that is published after this returns.
     pub(crate) fn disconnect(&self, user: &str, filter: impl Fn(&Topic) -> bool) -> usize {
-        let mut ended = self.users().subscriptions(user);
+        let mut ended = self.users().disconnect(user);
         ended.retain(|(topic, connection)| filter(topic) && connection.socket.disconnect(topic));
         for topic in ended
             .iter()

@@ -24,7 +24,7 @@ const BODY_LEN_MAX: usize = PAYLOAD_LEN_MAX + 1_024;
 /// Events in one batch, counting each topic: a quarter of the default ring.
 const BATCH_EVENTS_MAX: usize = 1_024;
 
-/// Bytes of one batch.
+/// Bytes of one batch, and of its data counted once per topic, which the ring has to hold.
 const BATCH_LEN_MAX: usize = 4 << 20;
 
 const ERRORS: &[Code] = &[
@@ -172,8 +172,16 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
     let upload = upload::receive(&mut call, BATCH_LEN_MAX).await?;
     let ChannelBatch { events } = parse_body(&upload.bytes)?;
     let count: usize = events.iter().map(|it| it.channel.as_slice().len()).sum();
-    if count > BATCH_EVENTS_MAX {
-        let detail = format!("{count} events; split them into batches of {BATCH_EVENTS_MAX}");
+    let len = |it: &BatchEvent| it.data.as_ref().map_or(0, |data| data.get().len());
+    let bytes: usize = events
+        .iter()
+        .map(|it| len(it) * it.channel.as_slice().len())
+        .sum();
+    if count > BATCH_EVENTS_MAX || bytes > BATCH_LEN_MAX {
+        let detail = format!(
+            "counting each topic, the batch has {count} events and {bytes} bytes; split it into \
+             batches of up to {BATCH_EVENTS_MAX} events and {BATCH_LEN_MAX} bytes"
+        );
         return Err(Fault::detailed(Code::TooLarge, detail));
     }
     let mut checked = Vec::with_capacity(count);

@@ -25,6 +25,7 @@ jwt_secret = "{secret}"
 user_claim = "uid"
 [limits.web]
 rate_per_second = 0
+heartbeat_ms = 200
 frames_per_second = 0
 [limits.channels]
 topics_per_user = 6
@@ -39,6 +40,12 @@ conflate = ["pointer"]
 history = 20
 presence = true
 catch_up = "/rooms/{{id}}"
+
+[channels.ticker]
+policy = "true"
+publish = "true"
+events = ["message", "price"]
+conflate = ["price"]
 
 [channels.inbox]
 params = {{ id = "string" }}
@@ -60,6 +67,7 @@ events = ["message"]
 presence = true
 
 [channels.guest]
+params = {{ id = "int" }}
 policy = {{ ask = "{ask}" }}
 anonymous = true
 """
@@ -87,6 +95,7 @@ class Application(ThreadingHTTPServer):
 
     def __init__(self):
         self.logins, self.requests = {}, []
+        self.before_responding = lambda: None
         super().__init__(("127.0.0.1", 0), Authorize)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -97,7 +106,9 @@ class Authorize(BaseHTTPRequestHandler):
         credential = self.headers["Cookie"] or self.headers["Authorization"]
         self.server.requests.append(credential)
         body = json.dumps({"user": self.server.logins.get(credential)}).encode()
-        self.send_response(200 if credential in self.server.logins else 403)
+        status = 200 if credential in self.server.logins else 403
+        self.server.before_responding()
+        self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -101,6 +101,45 @@ def test_conflation_keeps_each_senders_latest_and_every_other_event(server, join
     assert join("room?id=1", since=start).until("end") == expected
 
 
+def test_a_throttled_subscriber_keeps_its_events_while_other_topics_lap_the_ring(server, join):
+    subscriber = join("ticker", min_gap_ms=1500)
+    server.publish("ticker", "text")
+    server.publish("ticker", "the backend's", "price")
+    for price in ("a page's", "another page's"):
+        server.call("POST", "channels/ticker", {"event": "price", "data": price}, {})
+    for n in range(200):
+        server.publish("counter?id=1", n)
+    server.publish("ticker", "end")
+    assert subscriber.until("end") == ["text", "the backend's", "a page's", "another page's"]
+
+
+def test_a_throttled_subscriber_receives_the_events_before_its_disconnect(server, join):
+    subscriber = join("ticker", user(7), min_gap_ms=60_000)
+    server.publish("ticker", "goodbye")
+    server.call("POST", "disconnect", {"user": 7})
+    server.publish("ticker", "later")
+    assert subscriber.next("event")["data"] == "goodbye"
+    assert subscriber.next("ended")["code"] == "disconnected"
+
+
+def test_a_ban_applies_to_a_subscription_that_is_being_authorised(server, join):
+    def ban():
+        server.application.logins.clear()
+        server.call("POST", "disconnect", {"user": 42})
+
+    server.application.logins["Bearer opaque"] = 42
+    server.application.before_responding = ban
+    for code in ("policy-undecided", "not-permitted"):
+        with pytest.raises(Refused, match=code):
+            join("club", bearer("opaque"))
+
+
+def test_a_denied_stream_asks_about_few_of_its_topics(server):
+    with pytest.raises(Refused, match="not-permitted"):
+        Stream(server, [f"guest?id={n}" for n in range(64)], server.backend)
+    assert len(server.application.requests) <= 4
+
+
 def test_a_disconnect_ends_only_the_named_subscriptions_after_their_last_events(server, join):
     tabs = [join("room?id=1", user(7)), join("room?id=1", user("7"))]
     elsewhere, other = join("room?id=2", user(7)), join("room?id=1", user(70))
@@ -136,7 +175,7 @@ def test_the_application_authenticates_by_its_own_credential(server, join, heade
         with pytest.raises(Refused, match="not-permitted"):
             join("club", stranger)
     with pytest.raises(Refused, match="not-permitted"):
-        join("guest", headers)
+        join("guest?id=1", headers)
     assert application.requests[-1] is None
 
     # A ban applies at once, although the earlier decision is still cached.
@@ -212,6 +251,8 @@ def test_one_caller_cannot_fill_the_topic_table(server, join, headers):
         join("counter?id=6", headers)
     join("counter?id=5", headers)
     join("counter?id=6", user("bo"))
+    server.application.logins["sid=s3"] = "cy"
+    join("club", {"Cookie": "sid=s3"})
     for n in range(10, 17):
         join(f"counter?id={n}", server.backend)
     first.close()
@@ -233,6 +274,8 @@ def test_a_batch_is_published_in_order_or_not_at_all(server, join):
     ]:
         error = server.call("POST", "channels", {"events": [*events, invalid]}).json()["error"]
         assert error["detail"].startswith(f"events[2]: {cause}")
+    large = {"channel": ["room?id=1"] * 100, "event": "message", "data": "a" * 60_000}
+    assert server.call("POST", "channels", {"events": [large]}).status_code == 413
     results = server.call("POST", "channels", {"events": events}).json()["results"]
     assert [one.next("event")["cursor"] for _ in range(2)] == [it["cursor"] for it in results[::2]]
     assert two.next("event")["cursor"] == results[1]["cursor"]
