@@ -99,6 +99,10 @@ impl Membership {
     ) -> Result<(), Fault> {
         let state = match reservation.confirm(outcome.verdict, self.audience.is_observer) {
             Err(Refusal::Dropped) => return Err(Code::Disconnected.into()),
+            Err(Refusal::NotPermitted) if self.has_token_for(reservation.topic(), access) => {
+                let detail = "the policy denies access; a backend subscribes with `observe`";
+                return Err(Fault::detailed(Code::NotPermitted, detail));
+            }
             confirmed => confirmed?,
         };
         state.set_user(outcome.user.clone());
@@ -115,6 +119,11 @@ impl Membership {
             true => Err(Refusal::Undecided.into()),
             false => Ok(()),
         }
+    }
+
+    fn has_token_for(&self, topic: &Topic, access: &Access) -> bool {
+        let channel = topic.declaration().name();
+        Grant::of_token(&self.connection.principal(), channel, access) > Grant::None
     }
 
     fn reader(&self, mut watch: Watch) -> Box<dyn Reader> {

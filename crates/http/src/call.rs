@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use auth::Operation;
-use hyper::body::{Body as _, Incoming};
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use hyper::{Method, Version};
@@ -19,6 +18,7 @@ use crate::context::Context;
 use crate::limits::Limit;
 use crate::origin;
 use crate::query::Query;
+use crate::upload::RequestBody;
 
 /// Who is at the other end.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +47,7 @@ pub struct Call<S> {
     pub admitted: Option<Admitted>,
     /// The method, URI and headers.
     pub head: Parts,
-    pub(crate) body: Incoming,
+    pub(crate) body: RequestBody,
     /// The decoded query string.
     pub query: Query,
     /// What stands at the names of the route's template.
@@ -96,7 +96,7 @@ impl<S> Call<S> {
         self.peer.is_plain
             && self.head.version == Version::HTTP_11
             && self.head.method == Method::GET
-            && self.body.is_end_stream()
+            && self.body.is_empty()
     }
 
     /// Asks for a right against the grants of this moment.

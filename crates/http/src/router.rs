@@ -25,6 +25,7 @@ use crate::held::Link;
 use crate::limits::Limit;
 use crate::query::{self, Query};
 use crate::route::Route;
+use crate::upload::RequestBody;
 use crate::{origin, principal};
 
 /// The metrics label of requests that match no route.
@@ -51,6 +52,7 @@ pub async fn serve<S: Routed>(
     common.insert(answer::NOSNIFF.0, answer::NOSNIFF.1);
     let mut route = NO_ROUTE;
     let (head, body) = request.into_parts();
+    let body = RequestBody::new(body, &head, context.limits.request_timeout);
     let wants_sse = wants_sse(&head.headers);
     if context.origins.blocks(&head) {
         context.refused_origins.warn(&head, &context.origins);
@@ -102,7 +104,7 @@ async fn answer<S: Routed>(
     app: &Arc<S>,
     peer: Peer,
     head: Parts,
-    body: Incoming,
+    body: RequestBody,
     common: &HeaderMap,
     counted: &mut &'static str,
 ) -> Result<Answer, Fault> {

@@ -27,7 +27,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use serde_json::json;
+use serde_json::{Value, json};
 use source::{BoxFuture, Principal};
 use thiserror::Error;
 use tidings_http::Context;
@@ -124,13 +124,21 @@ impl Credentials {
     }
 }
 
-/// The `user` in an endpoint's JSON response. Any other body names nobody.
-async fn read_user(body: Incoming) -> Result<Option<Arc<str>>, Undecided> {
+/// Reads the 2xx response of an endpoint that authenticates callers. It may have the form that
+/// Centrifugo's proxies use, where `error` or `disconnect` denies and `result` holds the user.
+async fn read_outcome(body: Incoming) -> Result<Outcome, Undecided> {
     let body = Limited::new(body, USER_RESPONSE_LEN_MAX).collect().await;
-    let members = serde_json::from_slice(&body.map_err(|_| Undecided::Body)?.to_bytes());
-    Ok(Claims::new(members.unwrap_or_default(), None)
-        .id("user")
-        .map(Arc::from))
+    let body = body.map_err(|_| Undecided::Body)?.to_bytes();
+    let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+    if json["error"].is_object() || json["disconnect"].is_object() {
+        return Ok(Verdict::Denied.into());
+    }
+    let members = json["result"].as_object().or_else(|| json.as_object());
+    let user = members.and_then(|it| Claims::new(it.clone(), None).id("user"));
+    Ok(Outcome {
+        verdict: Verdict::Allowed,
+        user: user.map(Arc::from),
+    })
 }
 
 pub(crate) type HttpClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
@@ -155,6 +163,8 @@ struct AuthClient {
     answers: Mutex<HashMap<Asked, (Outcome, Instant)>>,
     /// The URLs that did not decide when they were asked last; declarations bound their number.
     troubled: Mutex<HashSet<String>>,
+    /// The URLs that have responded.
+    responded: Mutex<HashSet<String>>,
 }
 
 /// Why a question was not decided.
@@ -198,6 +208,7 @@ impl Default for AuthClient {
             own_turns: Mutex::default(),
             answers: Mutex::default(),
             troubled: Mutex::default(),
+            responded: Mutex::default(),
         }
     }
 }
@@ -283,18 +294,33 @@ impl AuthClient {
             .get_or_init(http_client)
             .request(request)
             .await?;
+        self.log_first_response(question.url(), response.status());
         match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
                 Ok(Verdict::Denied.into())
             }
-            status if status.is_success() => Ok(Outcome {
-                verdict: Verdict::Allowed,
-                user: match topic.declaration().forwards_credentials() {
-                    true => read_user(response.into_body()).await?,
-                    false => None,
-                },
-            }),
+            status if status.is_success() => match topic.declaration().forwards_credentials() {
+                true => read_outcome(response.into_body()).await,
+                false => Ok(Verdict::Allowed.into()),
+            },
             status => Err(Undecided::Status(status)),
+        }
+    }
+
+    /// A wrong URL or a CSRF check denies every caller, and callers cannot see why.
+    fn log_first_response(&self, url: &str, status: StatusCode) {
+        let mut responded = self
+            .responded
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if !responded.contains(url) && responded.insert(url.to_owned()) && status.is_client_error()
+        {
+            info!(
+                url,
+                %status,
+                "the authorisation endpoint denied its first request; if it denies all, check its \
+                 URL, its CSRF exemption and the channel's `forward_cookies`"
+            );
         }
     }
 

@@ -39,6 +39,7 @@ pub(super) struct Wanted<'a> {
 struct Line<'a> {
     cursor: Option<String>,
     op: Option<String>,
+    scope: Option<String>,
     #[serde(default)]
     name: String,
     version: Option<u64>,
@@ -211,6 +212,11 @@ impl Follower<'_> {
         let version = line.version.map(|it| it.to_string()).unwrap_or_default();
         let data = line.data.map_or("null", RawValue::get);
         let members = line.members.map_or("[]", RawValue::get);
+        let topic = line
+            .scope
+            .as_deref()
+            .filter(|_| self.wanted.scopes.len() > 1)
+            .unwrap_or_default();
         let fields: [&str; 6] = match (&line.op, &line.event, &line.kind) {
             (Some(op), _, _) if matches!(&**op, "snapshot" | "patch" | "records") => [
                 cursor,
@@ -231,10 +237,10 @@ impl Follower<'_> {
                     .or(line.reason.as_deref())
                     .unwrap_or_default(),
             ],
-            (None, Some(event), _) => [cursor, "event", event, "", "", data],
+            (None, Some(event), _) => [cursor, "event", event, "", topic, data],
             (None, None, kind) => {
                 let kind = kind.as_deref().unwrap_or_default();
-                [cursor, "presence", kind, "", "", members]
+                [cursor, "presence", kind, "", topic, members]
             }
         };
         self.output.line(&(), &fields)

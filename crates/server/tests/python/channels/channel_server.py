@@ -105,7 +105,8 @@ class Authorize(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers["Content-Length"]))
         credential = self.headers["Cookie"] or self.headers["Authorization"]
         self.server.requests.append(credential)
-        body = json.dumps({"user": self.server.logins.get(credential)}).encode()
+        login = self.server.logins.get(credential)
+        body = json.dumps(login if isinstance(login, dict) else {"user": login}).encode()
         status = 200 if credential in self.server.logins else 403
         self.server.before_responding()
         self.send_response(status)

@@ -2,6 +2,8 @@
 
 import json
 import random
+from contextlib import closing
+from http.client import HTTPConnection
 from urllib.parse import quote
 
 import pytest
@@ -184,6 +186,27 @@ def test_the_application_authenticates_by_its_own_credential(server, join, heade
     assert member.next("ended")["code"] == "disconnected"
     with pytest.raises(Refused, match="not-permitted"):
         join("club", headers)
+
+
+def test_an_endpoint_written_for_centrifugo_denies_and_names_the_user(server):
+    server.application.logins["sid=bo"] = {"result": {"user": "bo"}}
+    server.application.logins["sid=eve"] = {"error": {"code": 403, "message": "no"}}
+    roster = Stream(server, "club", {"Cookie": "sid=bo"}).next("presence")
+    assert [it["actor"] for it in roster["members"]] == ["bo"]
+    with pytest.raises(Refused, match="not-permitted"):
+        Stream(server, "club", {"Cookie": "sid=eve"})
+    with pytest.raises(Refused, match="a backend subscribes with `observe`"):
+        Stream(server, "club", server.backend)
+
+
+@pytest.mark.parametrize("path", ["/v1/disconnect", "/v1/channels/inbox?id=1", "/v1/nowhere"])
+def test_a_connection_outlives_a_refusal_that_precedes_the_body(server, path):
+    with closing(HTTPConnection(server.url.removeprefix("http://"))) as connection:
+        connection.request("POST", path, headers={"Content-Length": "2"})
+        assert b"error" in connection.getresponse().read()
+        connection.send(b"{}")
+        connection.request("GET", "/livez")
+        assert connection.getresponse().status == 200
 
 
 def test_an_applications_credential_opens_nothing_else(server):
