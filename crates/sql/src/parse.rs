@@ -69,6 +69,9 @@ pub(crate) fn view(text: &str, dialect: Dialect) -> Result<Statement, String> {
 /// Parses a policy as SQL. `contains` becomes `<=>`, which has the precedence of a comparison.
 pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Result<Expr, String> {
     let mut tokens = with_inputs(text, catalog, inputs)?;
+    if has_mistaken_and(&tokens, catalog.dialect) {
+        return Err("write `and` instead of `&&`".to_owned());
+    }
     for index in 1..tokens.len() {
         let Token::Word(word) = &tokens[index].token else {
             continue;
@@ -88,6 +91,32 @@ pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Resu
         };
     }
     parse(tokens, catalog.dialect, Parser::parse_expr)
+}
+
+/// True if a `&&` cannot be the overlap operator. SQLite has none. In Postgres, it binds more
+/// tightly than comparisons, so one between two of them chains them, which is a syntax error.
+fn has_mistaken_and(tokens: &[TokenWithSpan], dialect: Dialect) -> bool {
+    let mut overlaps = (0..tokens.len()).filter(|at| tokens[*at].token == Token::Overlap);
+    overlaps.any(|at| {
+        dialect == Dialect::Sqlite
+            || is_compared(tokens[..at].iter().rev()) && is_compared(tokens[at + 1..].iter())
+    })
+}
+
+/// True if `tokens` start with one value, such as `1` or `tasks.id`, and a comparison operator.
+fn is_compared<'a>(mut tokens: impl Iterator<Item = &'a TokenWithSpan>) -> bool {
+    loop {
+        match tokens.nth(1).map(|it| &it.token) {
+            Some(Token::Period) => {}
+            Some(Token::Eq | Token::DoubleEq | Token::Neq) => return true,
+            next => {
+                return matches!(
+                    next,
+                    Some(Token::Lt | Token::LtEq | Token::Gt | Token::GtEq)
+                );
+            }
+        }
+    }
 }
 
 /// Rejects a double-quoted string in a policy that was probably meant as a column.

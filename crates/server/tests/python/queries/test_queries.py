@@ -272,6 +272,7 @@ def test_sql_that_cannot_be_kept_live_stops_start_up(app):
         ("select id from tasks", "ownr = claims.sub", "did you mean `owner`?"),
         ("select id from tasks", "", "a policy is required"),
         ("select id from tasks", "claims.a || claims.b", "write `or`"),
+        ("select id from tasks", "owner = claims.sub && tasks.id > 1", "write `and`"),
         ("select id from tasks", r"claims.sub != \"owner\"", "is ambiguous"),
         ("select current_timestamp", "true", "pass the value as a parameter"),
         ("select date('now')", "true", "pass the value as a parameter"),
