@@ -17,7 +17,9 @@ mod location;
 mod queries;
 mod read;
 mod secret;
+mod suggest;
 pub(crate) mod value;
+mod warnings;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -246,14 +248,26 @@ impl Settings {
 
     /// True if a database is configured, or a declaration needs one.
     pub(crate) fn uses_database(&self) -> bool {
-        let config = &self.queries.config;
-        let declared = config.entities.len() + config.queries.len() + config.mutations.len();
-        self.database_url.is_some() || declared > 0 || self.channels.has_records()
+        self.database_url.is_some() || self.database_user().is_some()
+    }
+
+    /// The full name of a declaration that needs a database.
+    fn database_user(&self) -> Option<String> {
+        let declared = self.queries.first_name();
+        declared.or_else(|| self.channels.first_records_key())
     }
 
     /// The configured database.
     pub(crate) fn database(&self) -> Result<DatabaseUrl<'_>, ConfigError> {
-        let url = self.database_url.as_ref().ok_or(ConfigError::NoDatabase)?;
+        let missing = || match self.database_user() {
+            Some(name) => ConfigError::Problems(vec![format!(
+                "{}: {name}: {}",
+                self.location_of(&name),
+                ConfigError::NoDatabase
+            )]),
+            None => ConfigError::NoDatabase,
+        };
+        let url = self.database_url.as_ref().ok_or_else(missing)?;
         DatabaseUrl::parse(url.as_str())
     }
 
@@ -268,6 +282,16 @@ impl Settings {
             channels: self.channels.specs()?,
             ..self.queries.config.clone()
         })
+    }
+
+    /// Fails if a file is in the place of the data directory or of one of its parents.
+    pub(crate) fn check_data_dir(&self) -> Result<(), ConfigError> {
+        // Without a trailing slash, which would hide a file.
+        let data: PathBuf = self.data.components().collect();
+        match data.ancestors().find(|path| path.is_file()) {
+            Some(file) => Err(self.locate_invalid(ConfigError::DataIsFile(file.to_owned()))),
+            None => Ok(()),
+        }
     }
 
     /// The directory of everything that isn't a document.

@@ -196,6 +196,7 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
         io::stdout().write_all(settings.print().as_bytes())?;
         return Ok(());
     }
+    settings.check_data_dir()?;
     let access = access.map_err(|error| settings.locate(error))?;
     if args.check {
         check(&settings, &access).map_err(|error| settings.locate(error))?;
@@ -209,6 +210,9 @@ fn run_with(args: &ServeArgs, front: &FrontFlags) -> anyhow::Result<()> {
 /// Raises the open-file limit, fills in the defaults that depend on the machine or on other
 /// settings, and warns about settings that cannot take effect.
 fn adapt(settings: &mut Settings) -> Result<(), ConfigError> {
+    for warning in settings.warnings() {
+        say!("warning: {warning}");
+    }
     settings.inherit_limits();
     let capacity = capacity(settings, open_files::raise_limit());
     settings.memory_bytes = Some(memory::budget_bytes(settings.memory_bytes));

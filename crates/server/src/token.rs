@@ -2,6 +2,8 @@
 //!
 //! The raw token is the one line that `token add` writes to stdout, and appears nowhere else.
 
+mod patterns;
+
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -52,12 +54,14 @@ enum Action {
 #[derive(Args, Debug)]
 struct AddArgs {
     /// Paths that the token can read. They become protected: reading them requires a token. A
-    /// directory, such as /private/, includes everything below it.
+    /// directory, such as /private/, includes everything below it. /.channels/NAME is a channel,
+    /// and /.events/ORG/TYPE/ID is an aggregate of the event log.
     #[arg(long, value_name = "GLOB")]
-    read: Vec<Pattern>,
-    /// Paths that the token can publish, append to and archive.
+    read: Vec<String>,
+    /// Paths that the token can publish, append to and archive. /.channels/NAME is a channel, with
+    /// all its topics.
     #[arg(long, value_name = "GLOB")]
-    publish: Vec<Pattern>,
+    publish: Vec<String>,
     /// Expiry: 90m, 12h, 30d, 4w, or a timestamp such as 2027-01-01T00:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
     expires: Option<Expiry>,
@@ -76,11 +80,12 @@ pub(crate) enum Expiry {
 /// Runs the command.
 pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
     let settings = Settings::of_files(&command.files)?;
-    let keyring = keyring(&settings)?;
+    settings.check_data_dir()?;
+    let keyring = || keyring(&settings);
     match &command.action {
-        Action::Add(args) => add(&keyring, args, Timestamp::now()),
+        Action::Add(args) => add(&settings, args, Timestamp::now()),
         Action::List { json } => {
-            let listing = keyring.list()?;
+            let listing = keyring()?.list()?;
             let now = Timestamp::now();
             let text = if *json {
                 printable_json(&as_json(&listing, now))
@@ -91,8 +96,8 @@ pub(crate) fn run(command: &TokenCommand) -> anyhow::Result<()> {
             io::stdout().write_all(text.as_bytes())?;
             Ok(())
         }
-        Action::Revoke { label } => revoke(&keyring, label),
-        Action::Open { pattern } => open(&keyring, pattern),
+        Action::Revoke { label } => revoke(&keyring()?, label),
+        Action::Open { pattern } => open(&keyring()?, pattern),
     }
 }
 
@@ -111,14 +116,15 @@ fn keyring(settings: &Settings) -> anyhow::Result<Keyring> {
     })
 }
 
-fn add(keyring: &Keyring, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> {
-    let expires = args.expires.map(|expiry| expiry.instant(now)).transpose()?;
-    let added = keyring.add(&NewToken {
+fn add(settings: &Settings, args: &AddArgs, now: Timestamp) -> anyhow::Result<()> {
+    let token = NewToken {
         label: args.label.clone(),
-        read: args.read.iter().map(with_contents).collect(),
-        publish: args.publish.iter().map(with_contents).collect(),
-        expires,
-    })?;
+        read: patterns::parse("--read", &args.read, settings)?,
+        publish: patterns::parse("--publish", &args.publish, settings)?,
+        expires: args.expires.map(|expiry| expiry.instant(now)).transpose()?,
+    };
+    let keyring = keyring(settings)?;
+    let added = keyring.add(&token)?;
     say!(
         "Added token `{}` to {}.",
         added.label,

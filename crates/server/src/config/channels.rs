@@ -11,6 +11,7 @@ use channels::{Declaration, Declarations, Spec};
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use super::error::in_toml_terms;
 use super::{ConfigError, value};
 
 /// The section, and what the variables of its keys begin with.
@@ -23,8 +24,17 @@ const RECORDS: &str = "records";
 pub(crate) struct ChannelTables(BTreeMap<String, Table>);
 
 impl ChannelTables {
-    /// Takes the table of one channel.
-    pub(super) fn insert(&mut self, name: &str, table: Table) {
+    /// Takes the table of one channel. A boolean may have any form that other booleans have.
+    pub(super) fn insert(&mut self, name: &str, mut table: Table) {
+        for (key, typed) in &mut table {
+            let text = typed
+                .as_str()
+                .map_or_else(|| typed.to_string(), str::to_owned);
+            let boolean = value::boolean(text.trim()).map(Value::Boolean);
+            if let Some(boolean) = boolean.filter(|it| parse_key(name, key, it).is_ok()) {
+                *typed = boolean;
+            }
+        }
         self.0.insert(name.to_owned(), table);
     }
 
@@ -63,7 +73,7 @@ impl ChannelTables {
     }
 
     /// The names of all channels.
-    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
@@ -82,13 +92,12 @@ impl ChannelTables {
         Ok(Declarations::new(declared?)?)
     }
 
-    /// True if any channel carries records from the database.
-    pub(super) fn has_records(&self) -> bool {
-        let mut records = self
-            .0
-            .values()
-            .filter_map(|table| table.get(RECORDS)?.as_array());
-        records.any(|entities| !entities.is_empty())
+    /// The full name of the first `records` key that lists an entity.
+    pub(super) fn first_records_key(&self) -> Option<String> {
+        self.0.iter().find_map(|(name, table)| {
+            table.get(RECORDS)?.get(0)?;
+            Some(format!("{SECTION}.{name}.{RECORDS}"))
+        })
     }
 
     /// What mutations and records need to know about each channel.
@@ -126,10 +135,7 @@ fn parse_key(name: &str, key: &str, value: &Value) -> Result<(), ConfigError> {
 fn name_key(mut error: ConfigError, key: &str, value: &Value) -> ConfigError {
     if let ConfigError::Channel { name, message } = &mut error {
         if !message.starts_with(key) && !message.contains(&format!("`{key}`")) {
-            *message = format!(
-                "{key}: {}",
-                message.replace("expected i64", "expected an integer")
-            );
+            *message = format!("{key}: {}", in_toml_terms(message));
         }
         let unquoted = value.as_str().and_then(|text| text.parse().ok());
         if unquoted.is_some_and(|value| parse_key(name, key, &value).is_ok()) {

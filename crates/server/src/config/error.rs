@@ -6,8 +6,10 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::key::Key;
-use super::keys;
+use super::{keys, suggest};
+
+pub(super) const BACKSLASH_FIX: &str =
+    "a backslash starts an escape in double quotes, so use single quotes, as in 'C:\\data'";
 
 /// Why the settings can't be used.
 #[derive(Debug, Error)]
@@ -21,6 +23,9 @@ pub(crate) enum ConfigError {
     /// A variable of a channel that nobody declared.
     #[error("{name} does not match a declared channel; declared: {declared}")]
     ChannelVariable { name: String, declared: String },
+    /// A file is where the data directory should be.
+    #[error("serve.data must be a directory, but {0:?} is a file; a database goes in database.url")]
+    DataIsFile(PathBuf),
     /// The value is not quoted, because it may contain a password.
     #[error("database.url must name a SQLite file (sqlite:app.db) or start with postgres://")]
     DatabaseUrl,
@@ -73,6 +78,13 @@ pub(crate) enum ConfigError {
         "auth.audience and auth.issuer require auth.jwt_secret, auth.jwt_public_key or auth.jwks"
     )]
     NoKeys,
+    /// A section is written as a value or as an array of tables.
+    #[error("{place}: {section} is a section; write [{header}] on its own line, then its keys")]
+    NotATable {
+        place: String,
+        section: String,
+        header: String,
+    },
     /// Somebody vouches for a certificate that is not asked for.
     #[error("holds.notify_root requires TLS; remove `sslmode=disable` from holds.notify_url")]
     NotifyPlain,
@@ -138,14 +150,23 @@ impl ConfigError {
         let mut message = error.message().replace('\n', ", ");
         let start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
         let line = text[start..].lines().next().unwrap_or_default();
-        if let Some((key, value)) = assignment(line) {
-            let is_bare = !value.starts_with(['"', '\'', '[', '{']);
-            let is_in_value = text[start..at].contains('=');
-            let fix = match is_bare && is_in_value {
-                true => "; put the value in double quotes",
-                false => "",
+        let (key, value) = assignment(line.trim_start_matches('\u{feff}')).unzip();
+        let (before, after) = (&text[start..at], &text[at..]);
+        let is_bare = value.is_some_and(|it| !it.starts_with(['"', '\'', '[', '{']));
+        if let Some(boolean) = miscased_boolean(before, after) {
+            message = format!("TOML booleans are lower case; write `{boolean}`");
+        } else if is_bare && before.contains('=') {
+            message += match line.contains('\\') {
+                true => "; put the value in single quotes",
+                false => "; put the value in double quotes",
             };
-            message = format!("{key}: {message}{fix}");
+        } else if before.contains('\\')
+            && ["escape", "unicode"].iter().any(|it| message.contains(it))
+        {
+            message = format!("{message}; {BACKSLASH_FIX}");
+        }
+        if let Some(key) = key {
+            message = format!("{key}: {message}");
         }
         if line.contains(['\u{a0}', '“', '”', '‘', '’']) {
             message += "; the line has a non-breaking space or curly quotes";
@@ -171,28 +192,32 @@ impl ConfigError {
     }
 
     pub(super) fn unknown(place: &str, key: &str) -> Self {
+        if keys::is_section(key) || suggest::holds_declarations(key) {
+            return Self::NotATable {
+                place: place.to_owned(),
+                section: key.to_owned(),
+                header: suggest::header(key),
+            };
+        }
         Self::Unknown {
             place: place.to_owned(),
             key: key.to_owned(),
-            nearest: nearest(key, keys::all().map(Key::full_name)),
+            nearest: suggest::key(key),
         }
     }
 
     pub(super) fn unknown_section(place: &str, section: &str) -> Self {
-        let sections = keys::all()
-            .map(|key| key.section)
-            .chain(super::queries::SECTIONS);
         Self::UnknownSection {
             place: place.to_owned(),
             section: section.to_owned(),
-            nearest: nearest(section, sections.map(str::to_owned)),
+            nearest: suggest::section(section),
         }
     }
 
     pub(super) fn unknown_variable(name: &str) -> Self {
         Self::UnknownVariable {
             name: name.to_owned(),
-            nearest: nearest(name, keys::all().map(Key::variable)),
+            nearest: suggest::variable(name),
         }
     }
 }
@@ -206,10 +231,30 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
     (!key.is_empty() && key.chars().all(is_key) && has_value).then_some((key, value))
 }
 
-/// The first candidate with the smallest edit distance from `name`.
-fn nearest(name: &str, candidates: impl Iterator<Item = String>) -> String {
-    let name = name.to_lowercase();
-    candidates
-        .min_by_key(|candidate| strsim::levenshtein(&name, &candidate.to_lowercase()))
-        .unwrap_or_default()
+/// The correct spelling, if `after` starts with a value such as `True`.
+fn miscased_boolean(before: &str, after: &str) -> Option<String> {
+    let key = before.trim_end().strip_suffix('=')?.trim_end();
+    let word = after.split(['\r', '\n', '#', ',', '}']).next()?.trim();
+    let boolean: bool = word.to_ascii_lowercase().parse().ok()?;
+    // A policy is an expression in a string.
+    Some(match key.ends_with("policy") || key.ends_with("publish") {
+        true => format!("\"{boolean}\""),
+        false => boolean.to_string(),
+    })
+}
+
+/// Rewrites a message from serde with the names that TOML has for its types.
+pub(super) fn in_toml_terms(message: &str) -> String {
+    [
+        ("expected i64", "expected an integer"),
+        ("expected usize", "expected a non-negative integer"),
+        ("expected a sequence", "expected a list"),
+        ("expected a map", "expected a table"),
+        ("type: sequence", "type: list"),
+        ("type: map", "type: table"),
+    ]
+    .iter()
+    .fold(message.to_owned(), |text, (from, to)| {
+        text.replace(from, to)
+    })
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
 use super::{ConfigError, NotifyRoot, Settings, value};
 use crate::terminal::printable;
@@ -140,6 +141,19 @@ impl Key {
                 if has_line_ending || plain.starts_with('~') =>
             {
                 Some(format!("is used literally, as the path {plain:?}"))
+            }
+            Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) if plain.starts_with('$') => {
+                Some(format!(
+                    "is used literally, as the path {plain:?}; variables are not expanded, but \
+                     `~/` is the home directory"
+                ))
+            }
+            Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_)
+                if plain.contains(char::is_control) =>
+            {
+                Some(format!(
+                    "has a control character: {plain:?}; {BACKSLASH_FIX}"
+                ))
             }
             // Verification tries a key with and without its line ending, but signing cannot.
             _ if has_line_ending && matches!(self.name, "grant_key" | "grip_key") => {

@@ -83,13 +83,17 @@ impl Settings {
             _ => Vec::new(),
         };
         let message = told(&error.into());
-        let locations = match in_channel.is_empty() {
-            true => self.named_in(&message),
-            false => in_channel,
-        };
-        match locations.is_empty() {
-            true => ConfigError::Problems(vec![message]),
-            false => ConfigError::Problems(vec![format!("{}: {message}", locations.join(", "))]),
+        ConfigError::Problems(vec![match in_channel.is_empty() {
+            true => self.located(message),
+            false => format!("{}: {message}", in_channel.join(", ")),
+        }])
+    }
+
+    /// Prefixes `message` with the locations of the keys that it names.
+    pub(super) fn located(&self, message: String) -> String {
+        match self.named_in(&message).join(", ") {
+            locations if locations.is_empty() => message,
+            locations => format!("{locations}: {message}"),
         }
     }
 

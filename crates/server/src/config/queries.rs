@@ -6,9 +6,12 @@ use serde::Deserialize;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
 
-use super::ConfigError;
+use super::error::in_toml_terms;
+use super::{ConfigError, value};
 
 pub(super) const SECTIONS: [&str; 3] = ["entities", "queries", "mutations"];
+
+pub(super) const NOT_A_LIST: &str = "expected a table, not a list; use single brackets";
 
 /// What the configuration file declares about the database.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +53,8 @@ impl QueryTables {
                 }
                 if let Err(error) = tables.declare(section.get_ref(), name.to_string(), table) {
                     let start = error.span().unwrap_or_else(|| name.span()).start;
-                    problems.push((line(start), format!("[{path}]: {}", error.message())));
+                    let message = explain(error.message(), start, table.get_ref());
+                    problems.push((line(start), format!("[{path}]: {message}")));
                 }
                 tables.lines.insert(path, line(name.span().start));
             }
@@ -64,7 +68,14 @@ impl QueryTables {
         name: String,
         table: &Spanned<DeValue<'_>>,
     ) -> Result<(), toml::de::Error> {
-        let (config, table) = (&mut self.config, ValueDeserializer::from(table.clone()));
+        let mut table = table.clone();
+        if let DeValue::Table(entries) = table.get_mut()
+            && let Some(persist) = entries.get_mut("persist")
+            && let Some(boolean) = boolean(persist.get_ref())
+        {
+            *persist.get_mut() = DeValue::Boolean(boolean);
+        }
+        let (config, table) = (&mut self.config, ValueDeserializer::from(table));
         match section {
             "entities" => drop(
                 config
@@ -84,6 +95,14 @@ impl QueryTables {
             _ => {}
         }
         Ok(())
+    }
+
+    /// The full name of one declaration, if there are any.
+    pub(super) fn first_name(&self) -> Option<String> {
+        self.written.iter().find_map(|(section, tables)| {
+            let name = tables.as_table()?.keys().next()?;
+            Some(format!("{section}.{name}"))
+        })
     }
 
     /// Fails with the file and line of each problem, if there are any.
@@ -115,4 +134,34 @@ impl QueryTables {
             false => format!("\n{}", self.written),
         }
     }
+}
+
+fn boolean(typed: &DeValue<'_>) -> Option<bool> {
+    let text = typed
+        .as_str()
+        .or_else(|| Some(typed.as_integer()?.as_str()))?;
+    value::boolean(text.trim())
+}
+
+/// Adds the key and the fix to serde's `message` about the byte at `offset` in `table`.
+fn explain(message: &str, offset: usize, table: &DeValue<'_>) -> String {
+    if table.is_array() {
+        return NOT_A_LIST.to_owned();
+    }
+    let message = in_toml_terms(message);
+    let entries = table.as_table().into_iter().flatten();
+    let preceding = entries.filter(|(key, _)| key.span().start <= offset);
+    let entry = preceding.max_by_key(|(key, _)| key.span().start);
+    let is_named = |key| message.starts_with(&format!("unknown field `{key}`"));
+    let Some((key, typed)) = entry.filter(|(key, _)| !is_named(*key)) else {
+        return message;
+    };
+    let fix = match typed.get_ref() {
+        DeValue::Boolean(it) if key.get_ref() == "policy" => format!("; write `\"{it}\"`"),
+        DeValue::String(it) if message.ends_with("integer") && it.parse::<usize>().is_ok() => {
+            "; remove the quotes".to_owned()
+        }
+        _ => String::new(),
+    };
+    format!("{key}: {message}{fix}")
 }

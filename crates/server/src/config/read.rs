@@ -8,7 +8,7 @@ use super::key::Key;
 use super::location::Locations;
 use super::queries::{self, QueryTables};
 use super::{ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Settings};
-use super::{channels, keys, value};
+use super::{channels, keys, suggest, value};
 use crate::stderr::say;
 
 impl Settings {
@@ -38,6 +38,11 @@ impl Settings {
         self.locations = Locations::of_file(file, text)?;
         for (section, entries) in &document {
             let location = self.location_of(section);
+            let is_known = keys::is_section(section) || suggest::holds_declarations(section);
+            let has_header = entries.is_table() || entries.get(0).is_some_and(|it| it.is_table());
+            if has_header && !is_known {
+                return Err(ConfigError::unknown_section(&location, section));
+            }
             let Some(entries) = entries.as_table() else {
                 return Err(ConfigError::unknown(&location, section));
             };
@@ -45,15 +50,13 @@ impl Settings {
                 self.read_channels(entries)?;
             } else if keys::is_section(section) {
                 self.read_section(section, entries)?;
-            } else if !queries::SECTIONS.contains(&section.as_str()) {
-                return Err(ConfigError::unknown_section(&location, section));
             }
         }
         self.queries = QueryTables::read(file, text, &document)?;
         Ok(())
     }
 
-    fn location_of(&self, name: &str) -> String {
+    pub(super) fn location_of(&self, name: &str) -> String {
         self.locations.get(name).unwrap_or_default().to_owned()
     }
 
@@ -85,7 +88,10 @@ impl Settings {
             let Some(table) = table.as_table() else {
                 return Err(self.locate_invalid(ConfigError::Channel {
                     name: name.clone(),
-                    message: "expected a table in place of this value".to_owned(),
+                    message: match table.is_array() {
+                        true => queries::NOT_A_LIST.to_owned(),
+                        false => "expected a table in place of this value".to_owned(),
+                    },
                 }));
             };
             self.channels.insert(name, table.clone());
@@ -120,7 +126,11 @@ impl Settings {
                 None if keys::is_in_a_section(&name) => {
                     return Err(ConfigError::unknown_variable(&name));
                 }
-                None => {}
+                None => {
+                    if let Some(meant) = suggest::variable_with_section(&name) {
+                        say!("warning: {name} is ignored; did you mean {meant}?");
+                    }
+                }
             }
         }
         Ok(())

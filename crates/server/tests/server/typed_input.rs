@@ -13,12 +13,17 @@ use crate::web_callers::{SECRET, in_an_hour, web_token};
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 
 fn run(dir: &Path, arguments: &[&str]) -> Output {
+    run_with(dir, arguments, None)
+}
+
+fn run_with(dir: &Path, arguments: &[&str], variable: Option<(&str, &str)>) -> Output {
     Command::new(TIDINGS)
         .args(arguments)
         .current_dir(dir)
         .env_clear()
         .env("HOME", dir.join("home"))
         .env("TIDINGS_CONFIG", "")
+        .envs(variable)
         .output()
         .unwrap()
 }
@@ -54,6 +59,22 @@ fn errors_after_parsing_name_their_line_too() {
             b"[serve]\nlog = 'quic=loud'",
             "tidings.toml:2: invalid log filter",
         ),
+        (
+            b"\n[queries.q]\nsql = 'select 1'",
+            "tidings.toml:2: queries.q: no database",
+        ),
+        (
+            b"[channels.a]\npolicy = 'true'\nrecords = ['t']",
+            "tidings.toml:3: channels.a.records: no database",
+        ),
+        (
+            b"[serve]\ndata = 'tidings.toml'",
+            "tidings.toml:2: serve.data must be a directory",
+        ),
+        (
+            b"[serve]\ndata = 'tidings.toml/a/'\ndev = true",
+            "tidings.toml:2: serve.data must be",
+        ),
         (b"[serve]\n# caf\xe9", "tidings.toml:2: invalid UTF-8"),
         (b"\xff\xfe#\0", "tidings.toml:1: the file is UTF-16"),
     ] {
@@ -63,6 +84,82 @@ fn errors_after_parsing_name_their_line_too() {
             said(&output).contains(expected) && !output.status.success(),
             "{output:?}"
         );
+    }
+}
+
+/// Asserts that the command succeeded with the `expected` warning, or with none if that is empty.
+fn assert_warns(output: &Output, expected: &str) {
+    let said = said(output);
+    assert!(output.status.success(), "{said}");
+    assert!(said.contains(expected), "{expected}: {said}");
+    assert_eq!(said.contains("warning"), !expected.is_empty(), "{said}");
+}
+
+#[test]
+fn settings_that_cannot_work_as_meant_pass_with_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let check = |text: &str, variable| {
+        fs::write(dir.path().join("tidings.toml"), text).unwrap();
+        run_with(dir.path(), &["serve", "--check"], variable)
+    };
+    for (text, expected) in [
+        ("serve.admin = 8080", ":1: serve.http and serve.admin both"),
+        (
+            "limits.memory_bytes = 512",
+            ":1: limits.memory_bytes is only",
+        ),
+        ("limits.memory_bytes = 0", ""),
+        ("serve.data = '$HOME/a'", "variables are not expanded"),
+        (r#"serve.data = "C:\temp""#, "use single quotes"),
+    ] {
+        assert_warns(&check(text, None), expected);
+    }
+    for (name, expected) in [
+        ("TIDINGS_DATA", "did you mean TIDINGS_SERVE_DATA?"),
+        ("TIDINGS_HTTP", "did you mean TIDINGS_SERVE_HTTP?"),
+        ("TIDINGS_PORT", "did you mean TIDINGS_SERVE_HTTP?"),
+        (
+            "TIDINGS_JWT_SECRET",
+            "did you mean TIDINGS_AUTH_JWT_SECRET?",
+        ),
+        ("TIDINGS_URL", ""),
+        ("TIDINGS_TOKEN", ""),
+    ] {
+        assert_warns(&check("", Some((name, "1"))), expected);
+    }
+}
+
+#[test]
+fn a_pattern_that_misses_its_channel_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir_all(dir.path().join("tidings-data/.tidings")).unwrap();
+    fs::create_dir_all(dir.path().join("tidings-data/holds")).unwrap();
+    fs::write(
+        dir.path().join("tidings.toml"),
+        "channels.room.policy = 'true'",
+    )
+    .unwrap();
+    let add = |pattern| run(dir.path(), &["token", "add", "--publish", pattern]);
+    for (pattern, expected) in [
+        ("/.channels/rooom", "declared: room"),
+        ("/.channels/room?id=1", "a topic; use `/.channels/room`"),
+        ("/.channels/room/1", "a topic; use `/.channels/room`"),
+        ("/channels/room", "use `/.channels/room`"),
+        ("/room", "use `/.channels/room`"),
+        ("/events/acme/**", "use `/.events/acme/**`"),
+        ("/.channels/room", ""),
+        ("/.channels/r??m/", ""),
+        ("/.channels/*", ""),
+        ("/channels/news/**", ""),
+        ("/events/*.md", ""),
+        ("/holds/**", ""),
+    ] {
+        assert_warns(&add(pattern), expected);
+    }
+    for (pattern, fix) in [("room", "`/.channels/room`"), ("notes", "`/notes`")] {
+        let output = add(pattern);
+        assert!(said(&output).contains(fix), "{output:?}");
+        assert_eq!(output.status.code(), Some(2));
     }
 }
 

@@ -98,8 +98,8 @@ fn assert_located(text: &str, start: &str, part: &str) {
 fn every_error_starts_with_its_line_and_names_its_key() {
     for (text, start, part) in [
         (
-            "[serve]\ntls = True",
-            "FILE:2: tls: ",
+            "[serve]\nlog = info",
+            "FILE:2: log: ",
             "put the value in double quotes",
         ),
         ("[serve]\nlog = “info”", "FILE:2: log: ", "curly quotes"),
@@ -137,6 +137,99 @@ fn every_error_starts_with_its_line_and_names_its_key() {
         ),
     ] {
         assert_located(text, start, part);
+    }
+}
+
+#[test]
+fn a_suggestion_is_what_the_author_meant() {
+    for (text, part) in [
+        ("serve.tls = True", "write `true`"),
+        ("serve = { tls = FALSE } # no", "write `false`"),
+        ("channels.room.presence=True", "write `true`"),
+        ("queries.q.policy = True", "write `\"true\"`"),
+        (r#"serve.data = "C:\Users\me""#, "use single quotes"),
+        (r#"serve.data = "C:\data""#, "use single quotes"),
+        (r"serve.data = C:\data", "in single quotes"),
+        ("[channel.room]", "did you mean [channels.NAME]?"),
+        ("[[channel]]", "did you mean [channels.NAME]?"),
+        ("[query.q]", "did you mean [queries.NAME]?"),
+        ("[entity.e]", "did you mean [entities.NAME]?"),
+        ("[[channels]]", "write [channels.NAME]"),
+        ("[[queries]]", "write [queries.NAME]"),
+        ("[[limits.web]]", "write [limits.web]"),
+        ("[[channels.room]]", "use single brackets"),
+        ("[[queries.q]]", "use single brackets"),
+        ("port = 8080", "did you mean serve.http?"),
+        ("serve.port = 8080", "did you mean serve.http?"),
+        ("proxy.port = 8080", "did you mean proxy.listen?"),
+        ("database.path = 'a.db'", "did you mean database.url?"),
+        ("serve.jwt_secret = 'a'", "did you mean auth.jwt_secret?"),
+    ] {
+        assert_located(text, "FILE:1: ", part);
+    }
+    let error = load("", &[("TIDINGS_SERVE_PORT", "80")], &[]).unwrap_err();
+    assert!(error.ends_with("TIDINGS_SERVE_HTTP?"), "{error}");
+}
+
+#[test]
+fn a_type_error_in_a_declaration_names_its_key() {
+    for (table, line, part) in [
+        ("queries.q", "policy = true", "write `\"true\"`"),
+        ("queries.q", "sql = 5", "expected a string"),
+        ("queries.q", "key = 5", "a list of strings"),
+        ("queries.q", "max_limit = '5'", "integer; remove the quotes"),
+        ("queries.q", "max_limit = -1", "a non-negative integer"),
+        ("mutations.m", "sql = [5]", "a list of strings"),
+        ("mutations.m", "publish = [{ event = 'e' }]", "`channel`"),
+        ("entities.e", "columns = 'id'", "expected a list"),
+        ("entities.e", "persist = 'maybe'", "expected a boolean"),
+    ] {
+        let key = line.split(' ').next().unwrap();
+        let start = format!("FILE:2: [{table}]: {key}: ");
+        assert_located(&format!("[{table}]\n{line}"), &start, part);
+    }
+    let start = "FILE:1: [queries.q]: missing field";
+    assert_located("[queries.q]\npolicy = 'true'", start, "`sql`");
+}
+
+#[test]
+fn a_boolean_in_a_declaration_has_the_forms_of_other_booleans() {
+    let read = |value: &str| {
+        let text = format!(
+            "entities.e.persist = {value}\n[channels.a]\npolicy = 'true'\nhistory = 1\n\
+             presence = {value}"
+        );
+        let settings = load(&text, &[], &[]).unwrap();
+        (
+            settings.queries.config.entities["e"].persist,
+            settings.channels,
+        )
+    };
+    for (typed, plain) in [
+        ("'True'", "true"),
+        ("'yes'", "true"),
+        ("1", "true"),
+        ("'OFF'", "false"),
+    ] {
+        assert_eq!(read(typed), read(plain), "{typed}");
+    }
+}
+
+#[test]
+fn only_listeners_that_cannot_both_bind_cause_a_warning() {
+    for (text, count) in [
+        ("serve.http = 9309", 1),
+        ("serve.metrics = '0.0.0.0:8080'", 1),
+        ("serve.metrics = '[::]:9309'", 1),
+        ("serve.http = 8081\nproxy.to = 'http://127.0.0.1:1'", 1),
+        ("holds.publish_listen = 8080", 1),
+        ("serve.http = 8081", 0),
+        ("serve.http = 6309", 0),
+        ("serve.http = '127.0.0.2:9309'", 0),
+        ("serve.http = '127.0.0.1:0'\nserve.admin = '127.0.0.1:0'", 0),
+    ] {
+        let warnings = load(text, &[], &[]).unwrap().warnings();
+        assert_eq!(warnings.len(), count, "{text}: {warnings:?}");
     }
 }
 
