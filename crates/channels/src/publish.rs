@@ -14,8 +14,8 @@ use crate::policy::Right;
 use crate::subscribe::ChannelSource;
 use crate::topic::Topic;
 
-/// Why a publication is refused. It is one message for every cause, so that it does not reveal which
-/// channels exist.
+/// Why a publication is refused. It is one message for every cause, so that it does not reveal
+/// which channels exist.
 pub const PUBLISH_DENIED: &str = "the channel is unknown, its params are invalid, it has no \
     `publish` policy (`channels.NAME.publish`), or that policy denies access; a backend needs a \
     token for `/.channels/NAME`";
