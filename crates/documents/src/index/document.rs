@@ -120,12 +120,13 @@ impl Description {
             && (self.folded[self.title_start..].contains(term.as_str()) || self.has_tag(term))
     }
 
-    /// True if `term` is one of the tags.
+    /// True if `term` is one of the tags, with or without a leading `#`.
     pub(crate) fn has_tag(&self, term: &Term) -> bool {
+        let bare = term.as_str().trim_start_matches('#');
         term.may_be_in(self.pairs)
             && self.folded[..self.title_start]
                 .split('\n')
-                .any(|tag| tag == term.as_str())
+                .any(|tag| tag == term.as_str() || !tag.is_empty() && tag == bare)
     }
 
     /// How much the publisher said that it matters.

@@ -39,7 +39,8 @@ impl Term {
     pub(crate) fn new(text: &str) -> Option<Self> {
         let text = fold(text);
         (!text.is_empty()).then(|| Self {
-            pairs: Pairs::of(&text),
+            // A tag matches without the term's leading `#`.
+            pairs: Pairs::of(text.trim_start_matches('#')),
             text: text.into(),
         })
     }

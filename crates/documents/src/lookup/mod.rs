@@ -127,8 +127,10 @@ impl Lookup {
     /// Where a document stands among those that match; `None` if it doesn't.
     fn rank(&self, document: &Document) -> Option<Rank> {
         let description = document.description();
+        let is_tag = |phrase| description.has_tag(phrase);
         let terms_matched = match &self.terms {
             Terms::Any => 0,
+            Terms::Some(terms) if self.phrase.as_ref().is_some_and(is_tag) => terms.len(),
             Terms::Some(terms) => {
                 let answers = |term: &&Term| description.answers(term);
                 let matched = terms.iter().filter(answers).count();

@@ -32,6 +32,8 @@ pub struct LookupRequest<'a> {
 pub struct Lookup {
     pub(super) query: String,
     pub(super) terms: Terms,
+    /// A query of several words as one term, to match a tag that contains spaces.
+    pub(super) phrase: Option<Term>,
     pub(super) filter: Filter,
     pub(super) limit: usize,
     /// The request had a `match`.
@@ -54,8 +56,10 @@ impl Lookup {
             None | Some("catalog" | "body") => {}
             Some(_) => return Err(LookupError::Mode),
         }
+        let words = Vec::from_iter(request.query.split_whitespace());
         Ok(Self {
             terms: terms(request.query)?,
+            phrase: Term::new(&words.join(" ")).filter(|_| words.len() > 1),
             filter: Filter::parse(request.filter.unwrap_or_default())?,
             limit: request.limit.map_or(Ok(LOOKUP_ROWS_DEFAULT), limit)?,
             query: request.query.to_owned(),

@@ -15,14 +15,15 @@ use crate::stderr::say;
 /// Arguments of `tidings lookup`.
 #[derive(Args, Debug)]
 pub(crate) struct LookupArgs {
-    /// Title words or whole tags, regardless of case and accents; `*` matches all documents.
+    /// Title words or whole tags, regardless of case and accents. One match is enough; `*` matches
+    /// all documents.
     #[arg(default_value = "*")]
-    text: String,
-    /// Only documents with this tag; may be repeated.
+    text: Vec<String>,
+    /// Only documents with this tag; repeat it or use commas to require several.
     #[arg(long = "tag", value_name = "TAG")]
     tags: Vec<String>,
     /// Only documents of this type.
-    #[arg(long = "type", value_name = "TYPE")]
+    #[arg(long = "type", value_name = "TYPE", value_parser = parse_value)]
     kind: Option<String>,
     /// Only documents with this metadata; may be repeated.
     #[arg(long = "filter", value_name = "KEY=VALUE", value_parser = parse_filter)]
@@ -46,13 +47,17 @@ struct Record<'a> {
 }
 
 pub(super) async fn run(args: &LookupArgs) -> Result<(), Failure> {
-    let tags = args.tags.iter().map(|tag| ("tag".to_owned(), tag.clone()));
+    let tags = args
+        .tags
+        .iter()
+        .flat_map(|list| list.trim_matches([',', ' ']).split(','));
+    let tags = tags.map(|tag| ("tag".to_owned(), tag.to_owned()));
     let kind = args
         .kind
         .iter()
         .map(|kind| ("type".to_owned(), kind.clone()));
     let query = LookupQuery {
-        text: args.text.clone(),
+        text: args.text.join(" "),
         filters: tags.chain(kind).chain(args.filters.clone()).collect(),
         limit: args.limit,
     };
@@ -74,6 +79,9 @@ pub(super) async fn run(args: &LookupArgs) -> Result<(), Failure> {
             &[&found.path, &found.importance, &found.title, &tags],
         )?;
     }
+    if page.matches.is_empty() {
+        args.connection.explain_empty_result();
+    }
     if !page.is_complete {
         let shown = page.matches.len();
         say!(
@@ -88,8 +96,12 @@ fn parse_filter(text: &str) -> Result<(String, String), String> {
     let (key, value) = text
         .split_once('=')
         .ok_or("expected key=value, such as modified-after=2026-11-01")?;
+    Ok((key.to_owned(), parse_value(value)?))
+}
+
+fn parse_value(value: &str) -> Result<String, String> {
     if value.contains(',') {
         return Err("a filter cannot contain a comma".to_owned());
     }
-    Ok((key.to_owned(), value.to_owned()))
+    Ok(value.to_owned())
 }
