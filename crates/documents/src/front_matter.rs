@@ -14,26 +14,48 @@ pub(crate) struct FrontMatter {
     pub(crate) tags: String,
 }
 
+/// Why front matter is ignored.
+struct Invalid {
+    /// The line within the block, from 1; 0 is the opening delimiter.
+    line: usize,
+    reason: String,
+}
+
+/// Describes the error that makes LOOKUP ignore the front matter of `body`, if there is one.
+pub fn describe_invalid_front_matter(body: &[u8]) -> Option<String> {
+    let Invalid { line, reason } = FrontMatter::parse(body).0.err()?;
+    let (line, reason) = (line + 1, one_line(&reason));
+    Some(format!("invalid front matter on line {line} ({reason})"))
+}
+
 impl FrontMatter {
     /// Parses the front matter of `body`, and returns it with the text that follows it.
     pub(crate) fn split(body: &[u8]) -> (Self, &[u8]) {
+        let (fields, rest) = Self::parse(body);
+        (fields.unwrap_or_default(), rest)
+    }
+
+    fn parse(body: &[u8]) -> (Result<Self, Invalid>, &[u8]) {
         let body = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
-        let (parse, (block, rest)): (fn(&str) -> Option<Self>, _) =
+        let (parse, (block, rest)): (fn(&str) -> Result<Self, Invalid>, _) =
             if let Some(parts) = delimited(body, b"---", b"...") {
                 (Self::from_yaml, parts)
             } else if let Some(parts) = delimited(body, b"+++", b"+++") {
                 (Self::from_toml, parts)
             } else {
-                return (Self::default(), body);
+                return (Ok(Self::default()), body);
             };
-        let text = std::str::from_utf8(block).ok();
-        let text = text.filter(|text| text.len() <= FRONT_MATTER_LEN_MAX);
-        (text.and_then(parse).unwrap_or_default(), rest)
+        let reason = match std::str::from_utf8(block) {
+            Ok(text) if text.len() <= FRONT_MATTER_LEN_MAX => return (parse(text), rest),
+            Ok(_) => format!("longer than {FRONT_MATTER_LEN_MAX} bytes"),
+            Err(_) => "not UTF-8".to_owned(),
+        };
+        (Err(Invalid { line: 0, reason }), rest)
     }
 
     /// Reads parser events instead of building values: aliases are never expanded, nesting needs no
     /// recursion, and `title: 1.10` keeps its spelling.
-    fn from_yaml(text: &str) -> Option<Self> {
+    fn from_yaml(text: &str) -> Result<Self, Invalid> {
         // Hugo and Jekyll accept a closing bracket that is not indented, but YAML 1.2 does not.
         let text = text.replace("\n]", "\n ]").replace("\n}", "\n }");
         let mut fields = Self::default();
@@ -42,8 +64,13 @@ impl FrontMatter {
         let mut key: Option<String> = None;
         let mut is_list = false;
         for event in Parser::new_from_str(&text) {
-            let scalar = match event.ok()?.0 {
-                Event::SequenceStart(..) if depth == 0 => return None,
+            let (event, _) = event.map_err(|error| Invalid {
+                line: error.marker().line(),
+                reason: error.info().to_owned(),
+            })?;
+            let scalar = match event {
+                // A Markdown list between two horizontal rules.
+                Event::SequenceStart(..) if depth == 0 => return Ok(Self::default()),
                 start @ (Event::MappingStart(..) | Event::SequenceStart(..)) => {
                     depth += 1;
                     if depth == 2 {
@@ -52,7 +79,7 @@ impl FrontMatter {
                     continue;
                 }
                 Event::MappingEnd | Event::SequenceEnd => {
-                    depth = depth.checked_sub(1)?;
+                    depth = depth.saturating_sub(1);
                     String::new()
                 }
                 Event::Scalar(text, ScalarStyle::Plain, ..) if is_null(&text) => String::new(),
@@ -70,23 +97,30 @@ impl FrontMatter {
                 _ => {}
             }
         }
-        Some(fields)
+        Ok(fields)
     }
 
-    fn from_toml(text: &str) -> Option<Self> {
+    fn from_toml(text: &str) -> Result<Self, Invalid> {
         let scalar = |value: &toml::Value| match value {
             toml::Value::String(text) => text.clone(),
             toml::Value::Array(_) | toml::Value::Table(_) => String::new(),
             other => other.to_string(),
         };
         let mut fields = Self::default();
-        for (key, value) in &text.parse::<toml::Table>().ok()? {
+        let table = text.parse::<toml::Table>().map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            Invalid {
+                line: 1 + before.filter(|byte| *byte == b'\n').count(),
+                reason: error.message().to_owned(),
+            }
+        })?;
+        for (key, value) in &table {
             fields.set(key, &scalar(value));
             for item in value.as_array().into_iter().flatten() {
                 fields.add_item(key, &scalar(item));
             }
         }
-        Some(fields)
+        Ok(fields)
     }
 
     /// Applies a scalar value. Keys ignore case, as in Hugo.
@@ -186,6 +220,26 @@ mod tests {
         }
         let (fields, _) = FrontMatter::split(b"---\ntag: a\n...");
         assert_eq!(fields.tags, "a");
+    }
+
+    #[test]
+    fn an_error_names_its_line_in_the_file() {
+        let long = format!("---\na: {}\n---", "x".repeat(FRONT_MATTER_LEN_MAX));
+        for (plain, line) in [
+            ("---\ntags: [work]\ntitle: Meeting: budget\n---", Some(3)),
+            ("+++\na = 1\n\ntitle = unquoted\n+++", Some(4)),
+            (&long, Some(1)),
+            ("---\ntitle: 'Meeting: budget'\n---", None),
+            ("---\n- a list\n---", None),
+            ("---\n---", None),
+            ("a: b: c", None),
+        ] {
+            for body in [&format!("\u{feff}{}", plain.replace('\n', "\r\n")), plain] {
+                let text = describe_invalid_front_matter(body.as_bytes());
+                let found = text.map(|it| it.split(' ').nth(5).unwrap().parse().unwrap());
+                assert_eq!(found, line, "{body:?}");
+            }
+        }
     }
 
     #[test]

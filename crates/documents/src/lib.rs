@@ -54,6 +54,7 @@ pub use answer::{
 pub use draft::{Draft, DraftError, MetadataError};
 pub use error::{OpenError, ReadError, WriteError};
 pub use file_store::{Config, FileStore, Health, Progress, Stats};
+pub use front_matter::describe_invalid_front_matter;
 pub use import::{Candidate, Existing, Folder, ImportError, ImportVisit};
 pub use inspect::{CheckpointState, Inspection, inspect};
 pub use journal::Inspected as JournalState;

@@ -297,8 +297,8 @@ fn warn_of_unimported(mut plain_files: BTreeSet<PathBuf>, documents: &[Found]) {
             count = plain_files.len(),
             ?first,
             "Markdown files in the data directory are not imported, so they are not served; to \
-             mirror them unchanged, serve another directory and run `tidings import --watch DIR`; \
-             to convert them in place, stop the server and run `tidings import DIR`"
+             serve them without changing them, restart with another --data directory and run \
+             `tidings import DIR /` (add --watch to follow edits)"
         );
     }
 }

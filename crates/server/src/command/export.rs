@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use client::{Client, Error, ListQuery, Which};
 use serde_json::json;
-use wire::{ContentHash, DocPath};
+use wire::{ContentHash, DocPath, Status};
 
 use super::connect::Connection;
 use super::failure::Failure;
@@ -43,6 +43,8 @@ struct Item {
 }
 
 enum Outcome {
+    /// The document was archived after it was listed.
+    Archived,
     Exported,
     Refused(String),
     Unchanged,
@@ -64,9 +66,14 @@ pub(super) async fn run(args: &ExportArgs) -> Result<(), Failure> {
 async fn export_all(client: &Client, args: &ExportArgs) -> Result<(), Failure> {
     let mut output = Output::new(args.connection.json);
     let (mut exported, mut unchanged, mut refused) = (0, 0, 0);
-    for item in list(client, args).await? {
+    let items = list(client, args).await?;
+    if items.is_empty() {
+        args.connection.explain_empty_result();
+    }
+    for item in items {
         let mut record = json!({ "name": item.path.as_str() });
         let (outcome, count) = match export(client, &item, args.update).await? {
+            Outcome::Archived => continue,
             Outcome::Exported => ("exported", &mut exported),
             Outcome::Unchanged => ("unchanged", &mut unchanged),
             Outcome::Refused(reason) => {
@@ -131,6 +138,7 @@ async fn export(client: &Client, item: &Item, update: bool) -> Result<Outcome, F
     }
     let written = match client.fetch(&item.path, Which::Current).await {
         Ok(document) => write(&item.file, &document.body).map_err(|error| error.to_string()),
+        Err(error) if error.status() == Some(Status::Archived) => return Ok(Outcome::Archived),
         Err(Error::Refused(refusal)) => Err(refusal.to_string()),
         Err(error) => return Err(error.into()),
     };

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use client::{Document, Which};
+use client::{Document, Error, Which};
 use serde::Serialize;
-use wire::DocPath;
+use wire::{DocPath, Status};
 
 use super::connect::Connection;
 use super::failure::Failure;
@@ -41,12 +41,26 @@ pub(super) async fn run(args: &FetchArgs) -> Result<(), Failure> {
     let client = args.connection.client()?;
     let document = client.fetch(path, *which).await;
     client.close().await;
-    let document = document?;
+    let document = document.map_err(|error| explain(path, error))?;
     let mut output = Output::new(args.connection.json);
     if output.is_json() {
         output.line(&record(path, &document), &[])
     } else {
         output.document(&document.body)
+    }
+}
+
+/// Over HTTP, the client fetches a path that cannot be a document as a directory's `index.md`.
+fn explain(path: &DocPath, error: Error) -> Failure {
+    let index = format!("{}index.md not found", path.with_slash());
+    match error {
+        Error::Refused(refusal)
+            if refusal.status == Status::NotFound && refusal.message == index =>
+        {
+            Failure::no(format!("not-found: {path} not found"))
+                .fix("a document's path ends in .md; to see a directory, use `tidings list`")
+        }
+        error => error.into(),
     }
 }
 

@@ -51,8 +51,9 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), Failure> {
     let entries = entries?;
     if entries.is_empty() && args.dir.is_root() && !args.connection.json {
         say!(
-            "tidings: no documents to list. Plain files, even in the data directory, are not \
-             served until you run `tidings import DIR`."
+            "tidings: no documents to list. Plain files are not served until they are imported: \
+             `tidings import DIR /` copies a folder without changing it. If DIR is the data \
+             directory, first restart the server with another --data directory."
         );
     }
     for entry in &entries {

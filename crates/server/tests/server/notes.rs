@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
+use std::thread;
 
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::process::{ServerProcess, ask, wait_for};
+
+use crate::token::{printed, token};
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 
@@ -116,7 +121,7 @@ impl Drop for Mirror {
     fn drop(&mut self) {
         _ = self.child.kill();
         _ = self.child.wait();
-        if std::thread::panicking() {
+        if thread::panicking() {
             eprintln!("{}", self.output());
         }
     }
@@ -172,14 +177,20 @@ fn imported_notes_are_found_by_front_matter_and_headings() {
 fn notes_in_a_data_directory_are_explained_and_every_skipped_one_is_named() {
     let files = [("a.md", "# A"), ("versions/b.md", "b"), ("c.txt", "c")];
     let mut setup = Setup::new("notes", &files);
-    assert_contains(&setup.server.log(), &["not imported", "count=2"]);
-    assert_contains(&setup.run("list /", 0), &["tidings import"]);
+    assert_contains(
+        &setup.server.log(),
+        &["not imported", "count=2", "`tidings import DIR /`"],
+    );
+    assert_contains(&setup.run("list /", 0), &["`tidings import DIR /`"]);
     assert_contains(&setup.run("import --watch notes", 2), &["--data"]);
     setup.server.stop();
 
     let other = Setup::new("data", &[]);
     let copy = format!("import notes /n --url {}", other.server.url());
-    assert_contains(&setup.run(&copy, 1), &["versions/b.md", "rename"]);
+    assert_contains(
+        &setup.run(&copy, 1),
+        &["versions/b.md", "rename", "1 file was not"],
+    );
     other.expect("/n/a.md=A");
     assert!(!setup.dir.path().join("notes/a.md").is_symlink());
 
@@ -189,6 +200,7 @@ fn notes_in_a_data_directory_are_explained_and_every_skipped_one_is_named() {
         &output,
         &["1 imported", "versions/b.md", "link.md", "(1 .txt)"],
     );
+    assert_contains(&output, &["0 refused, 2 skipped"]);
     assert!(!output.contains("a.md"), "{output}");
 }
 
@@ -296,6 +308,156 @@ fn a_folder_that_disappears_keeps_its_documents_and_is_watched_when_it_returns()
     setup.shell("mv notes moved; rm moved/b.md");
     let _mirror = setup.mirror("moved --source vault");
     setup.expect("/a.md=A2");
+}
+
+#[test]
+fn documents_without_a_file_are_reported_and_can_be_adopted() {
+    let files = [("a.md", "# A"), ("c.markdown", "# C"), ("d/b.md", "# B")];
+    let setup = Setup::new("data", &files);
+    setup.web("PUT", "/v1/documents/outside.md", "# O");
+    drop(setup.mirror("notes /m"));
+    assert!(!setup.run("import notes /m", 0).contains("warning"));
+    setup.shell("mv notes moved; rm -r moved/d");
+    let warning = "1 document below /m has no file in the folder: /m/d/b.md\n";
+    assert_contains(
+        &setup.run("import moved /m", 0),
+        &[warning, "tidings archive"],
+    );
+
+    setup.shell("echo '# A2' > moved/a.md");
+    setup
+        .mirror("moved /m")
+        .expect("version 1; --update replaces it, and --source");
+    let mirror = setup.mirror("moved /m --update");
+    mirror.expect(warning);
+    setup.expect("/m/a.md=A2 /m/c.md=C /m/d/b.md=B /outside.md=O");
+    let (file, body) = ("moved/d/b.md", setup.run("fetch /m/d/b.md", 0));
+    setup.shell(&format!("mkdir moved/d; printf '{body}' > {file}"));
+    wait_for("adoption", || {
+        setup.run("versions /m/d/b.md", 0).lines().count() == 2
+    });
+    setup.shell("rm moved/d/b.md");
+    setup.expect("/m/a.md=A2 /m/c.md=C /outside.md=O");
+    assert_eq!(mirror.output().matches("no file").count(), 1);
+}
+
+#[test]
+fn every_kind_of_import_warns_of_invalid_front_matter() {
+    let note = "---\ntags: [work]\ntitle: Meeting: budget\n---\n# Heading";
+    let mut setup = Setup::new("data", &[("a.md", note)]);
+    let warning = "a.md: invalid front matter on line 3";
+    assert_contains(&setup.run("import notes", 0), &[warning, "1 imported"]);
+    setup.mirror("notes /m").expect(warning);
+    setup.expect("/a.md=Heading /m/a.md=Heading");
+    setup.server.stop();
+    setup.shell("cp notes/a.md data/extra.md");
+    assert_contains(&setup.run("import data", 0), &[warning, "1 imported"]);
+}
+
+#[test]
+fn tags_are_found_as_users_write_them() {
+    let files = [
+        ("a.md", "---\ntags: ['#hash', two words]\n---\n# Green"),
+        (
+            "b.md",
+            "---\ntags: [hash]\naliases: [other]\n---\n# Tea for two\n#inline",
+        ),
+    ];
+    let setup = Setup::new("data", &files);
+    setup.run("import notes", 0);
+    setup.run("publish /c.md notes/b.md --title C --tag #literal", 0);
+    for (query, expected) in [
+        ("#hash", "/a.md /b.md /c.md"),
+        ("--tag #HASH", "/a.md /b.md /c.md"),
+        ("#literal", "/c.md"),
+        ("--tag hash,#literal,", "/c.md"),
+        ("green tea", "/a.md /b.md"),
+        ("Two words", "/a.md /b.md"),
+        ("two words --limit 1", "/a.md"),
+        ("words ## #inline inline other", ""),
+    ] {
+        for url in [setup.server.url(), setup.server.http_url()] {
+            let output = setup.run(&format!("lookup {query} --url {url}"), 0);
+            let rows = output.lines().filter_map(|line| line.split_once('\t'));
+            let mut paths = Vec::from_iter(rows.map(|(path, _)| path));
+            paths.sort_unstable();
+            assert_eq!(paths.join(" "), expected, "{query} {url}");
+        }
+    }
+    assert_contains(&setup.run("lookup --type a,b", 2), &["comma"]);
+}
+
+#[test]
+fn an_invalid_token_is_rejected_over_http_and_suspected_over_mark() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let secret = printed(&token(
+        &data,
+        &["add", "--publish", "/**", "--read", "/*.md"],
+    ));
+    let server = ServerProcess::start(TIDINGS, &data, &[]);
+    let (setup, secret) = (Setup { server, dir }, secret.trim());
+    setup.shell("echo '# A' > a.md");
+    setup.run(
+        &format!("publish /a.md a.md --insecure --token {secret}"),
+        0,
+    );
+    for command in ["lookup --insecure", "export out --insecure"] {
+        let wrong = format!("{command} --token wrong");
+        assert_contains(&setup.run(&wrong, 0), &["invalid token"]);
+        setup.run(&format!("{wrong} --url {}", setup.server.http_url()), 4);
+        for quiet in [command, &format!("{command} --token {secret}")] {
+            assert!(!setup.run(quiet, 0).contains("invalid token"));
+        }
+    }
+}
+
+#[test]
+fn an_export_skips_a_document_that_is_archived_after_the_listing() {
+    let setup = Setup::new("data", &[("a.md", "# A"), ("b.md", "# B")]);
+    setup.run("import notes", 0);
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, server) = (proxy.local_addr().unwrap(), setup.server.http());
+    let forward = move |mut client: TcpStream| -> io::Result<()> {
+        let mut upstream = TcpStream::connect(server)?;
+        let (mut from, mut to) = (upstream.try_clone()?, client.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to));
+        let mut buffer = [0; 4096];
+        while let len @ 1.. = client.read(&mut buffer)? {
+            if buffer[..len].starts_with(b"GET /v1/documents/a.md") {
+                ask(server, "DELETE", "/v1/documents/a.md", "", "")?;
+            }
+            upstream.write_all(&buffer[..len])?;
+        }
+        Ok(())
+    };
+    thread::spawn(move || {
+        for client in proxy.incoming().flatten() {
+            thread::spawn(move || forward(client));
+        }
+    });
+    let output = setup.run(&format!("export out --url http://{address}"), 0);
+    assert_contains(&output, &["1 exported, 0 unchanged, 0 refused"]);
+    assert_eq!(setup.shell("ls out"), "b.md\n");
+}
+
+#[test]
+fn errors_name_the_requested_path_and_a_remedy() {
+    let setup = Setup::new("data", &[("d.md/a.md", "# A")]);
+    setup.web("PUT", "/v1/documents/d.md", "# D");
+    setup.run("archive /d.md", 0);
+    let remedy = "rename the file or its directory";
+    for url in [setup.server.url(), setup.server.http_url()] {
+        assert_contains(
+            &setup.run(&format!("import notes --url {url}"), 1),
+            &[remedy],
+        );
+        setup.mirror(&format!("notes --url {url}")).expect(remedy);
+        for path in ["/q/a", "/q/index.md"] {
+            let output = setup.run(&format!("fetch {path} --url {url}"), 1);
+            assert_contains(&output, &[&format!("not-found: {path} not found")]);
+        }
+    }
 }
 
 #[test]

@@ -82,6 +82,9 @@ impl Place {
         let config = documents::Config::default();
         let store = FileStore::open(&self.root, config, &mut |_| {}).map_err(unopened)?;
         crate::owner::warn_if_different(&self.root);
+        for item in walk(&self.folder(), &self.dir).items {
+            tally.check_front_matter(&item.file);
+        }
         let mut told = Ok(());
         let imported = store.import_in_place(&self.dir, &mut |file, result, progress| {
             tally.expect(progress.total);
@@ -97,6 +100,10 @@ impl Place {
         imported?;
         told?;
         self.report_ignored(tally)
+    }
+
+    fn folder(&self) -> PathBuf {
+        self.root.join(self.dir.as_str().trim_start_matches('/'))
     }
 
     /// Converts the store's result for `file`; `None` if the file is not Markdown.
@@ -118,8 +125,7 @@ impl Place {
 
     /// Names the notes that the store ignores because they resemble its own files.
     fn report_ignored(&self, tally: &mut Tally) -> Result<(), Failure> {
-        let dir = self.root.join(self.dir.as_str().trim_start_matches('/'));
-        for (file, reason) in walk(&dir, &self.dir).refused {
+        for (file, reason) in walk(&self.folder(), &self.dir).refused {
             let is_ignored = match reason {
                 Rejection::Link => file
                     .read_link()
@@ -131,7 +137,7 @@ impl Place {
                 let name = file.strip_prefix(&self.root).unwrap_or(&file);
                 tally.count(
                     &name.to_string_lossy(),
-                    &Outcome::Skipped(reason.to_string()),
+                    &Outcome::Skipped(format!("skipped: {reason}")),
                 )?;
             }
         }

@@ -13,6 +13,7 @@
 
 mod in_place;
 mod mirror;
+mod orphans;
 mod place;
 mod tally;
 mod walk;
@@ -99,6 +100,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     ended?;
     match tally.refused {
         0 => Ok(()),
+        1 => Err(Failure::no("1 file was not imported")),
         refused => Err(Failure::no(format!("{refused} files were not imported"))),
     }
 }
@@ -121,7 +123,13 @@ async fn import_over_the_wire(
         )?;
     }
     let client = Arc::new(args.connection.client()?);
+    let paths = found.items.iter().map(|item| item.path.clone()).collect();
     let ended = import(found.items, args.update, &client, tally).await;
+    // Only a repeated import can have left the documents of deleted files behind.
+    if ended.is_ok() && (args.update || tally.unchanged > 0) {
+        tally.hide_progress();
+        orphans::check(&client, &args.dir, prefix, &paths).await;
+    }
     client.close().await;
     ended
 }
@@ -142,6 +150,7 @@ async fn import(
             tally.count(path.as_str(), &outcome)?;
         }
         let known = directory.entry(client, &item.path).await?;
+        tally.check_front_matter(&item.file);
         let client = Arc::clone(client);
         under_way.spawn(async move {
             let outcome = place(&client, &item, known.as_ref(), update).await?;

@@ -122,13 +122,24 @@ fn refused(item: &Item, error: Error) -> Result<Outcome, Failure> {
         Error::Refused(ref refusal)
             if !matches!(refusal.status, Status::Unauthorized | Status::RateLimited) =>
         {
-            Ok(Outcome::Refused(refusal.to_string()))
+            Ok(refusal_of(&error))
         }
         Error::Conflict { .. } | Error::Request(_) | Error::UnknownOutcome { .. } => {
             Ok(Outcome::Refused(error.to_string()))
         }
         error => Err(error.into()),
     }
+}
+
+/// The outcome for a file that the server refused, with a remedy for a path collision.
+pub(super) fn refusal_of(error: &Error) -> Outcome {
+    let mut reason = error.to_string();
+    // Mark has no status of its own for a collision.
+    if reason.contains("path collision") {
+        reason +=
+            "; rename the file or its directory, since even archived documents keep their paths";
+    }
+    Outcome::Refused(reason)
 }
 
 fn archived(item: &Item) -> String {

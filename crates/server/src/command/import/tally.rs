@@ -6,7 +6,7 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use super::place::Outcome;
+use super::place::{Outcome, read_note};
 use crate::command::failure::Failure;
 use crate::command::output::{Output, printable};
 use crate::stderr::{self, say};
@@ -27,8 +27,9 @@ struct Record<'a> {
 pub(super) struct Tally {
     pub(super) hidden: usize,
     pub(super) refused: usize,
+    pub(super) unchanged: usize,
     imported: usize,
-    unchanged: usize,
+    skipped: usize,
     /// The number of files that are not Markdown, by extension.
     others: BTreeMap<String, usize>,
     /// Each change is printed, in place of a progress counter.
@@ -42,8 +43,9 @@ impl Tally {
         Self {
             hidden: 0,
             refused: 0,
-            imported: 0,
             unchanged: 0,
+            imported: 0,
+            skipped: 0,
             others: BTreeMap::new(),
             is_verbose,
             output: Output::new(json),
@@ -73,7 +75,8 @@ impl Tally {
             Outcome::Created | Outcome::Updated => self.imported += 1,
             Outcome::Refused(_) => self.refused += 1,
             Outcome::Unchanged => self.unchanged += 1,
-            Outcome::Archived | Outcome::Skipped(_) => {}
+            Outcome::Skipped(_) => self.skipped += 1,
+            Outcome::Archived => {}
         }
         if let Some(reason) = reason {
             let (name, reason) = (printable(name), printable(reason));
@@ -103,11 +106,30 @@ impl Tally {
         self.print(&record, false)
     }
 
+    /// Warns if the front matter of `file` is invalid, which does not prevent its import.
+    pub(super) fn check_front_matter(&self, file: &Path) {
+        let body = read_note(file).unwrap_or_default();
+        if let Some(error) = documents::describe_invalid_front_matter(&body) {
+            let text = printable(&format!("{}: {error}", file.display()));
+            self.bar
+                .suspend(|| say!("warning: {text}; its title and tags are ignored"));
+        }
+    }
+
+    /// Erases the progress counter.
+    pub(super) fn hide_progress(&self) {
+        self.bar.finish_and_clear();
+    }
+
     /// Prints the totals.
     pub(super) fn end(&self) {
-        self.bar.finish_and_clear();
+        self.hide_progress();
         let (imported, unchanged, refused) = (self.imported, self.unchanged, self.refused);
-        say!("tidings: {imported} imported, {unchanged} unchanged, {refused} refused");
+        let skipped = match self.skipped {
+            0 => String::new(),
+            count => format!(", {count} skipped"),
+        };
+        say!("tidings: {imported} imported, {unchanged} unchanged, {refused} refused{skipped}");
         let mut others = Vec::from_iter(&self.others);
         others.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         let mut kinds: Vec<_> = others
@@ -126,8 +148,10 @@ impl Tally {
             };
             skipped.push(format!("{total} {files} not Markdown ({kinds})"));
         }
-        if self.hidden > 0 {
-            skipped.push(format!("{} hidden files and directories", self.hidden));
+        match self.hidden {
+            0 => {}
+            1 => skipped.push("1 hidden file or directory".to_owned()),
+            count => skipped.push(format!("{count} hidden files and directories")),
         }
         if !skipped.is_empty() {
             say!("tidings: skipped {}", skipped.join(" and "));

@@ -13,7 +13,7 @@ use wire::{ContentHash, DocPath, Metadata, Status};
 use super::folder::mount_depth;
 use super::plan::{Job, Remote, Synced};
 use crate::command::import::ImportArgs;
-use crate::command::import::place::{Outcome, check_note};
+use crate::command::import::place::{Outcome, check_note, refusal_of};
 use crate::command::source::read_file;
 
 /// The metadata key of the marker, whose value is `MIRROR:CONTENT:MOUNT_DEPTH`.
@@ -59,7 +59,7 @@ impl Syncer {
             }
         };
         let outcome = match result {
-            Err(error) if is_refusal(&error) => Some(Outcome::Refused(error.to_string())),
+            Err(error) if is_refusal(&error) => Some(refusal_of(&error)),
             result => result?,
         };
         Ok(Synced {
@@ -178,7 +178,7 @@ fn foreign(remote: &Remote) -> String {
     };
     format!(
         "the document is {state}, and this mirror did not write its version {version}; --update \
-         replaces it"
+         replaces it, and --source NAME keeps a mirror's identity when its folder moves"
     )
 }
 

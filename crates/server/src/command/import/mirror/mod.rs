@@ -28,7 +28,7 @@ use self::folder::Folder;
 use self::plan::{REMOVAL_DELAY, Remote, State};
 use super::place::Outcome;
 use super::tally::Tally;
-use super::{ImportArgs, UNDER_WAY_MAX, list};
+use super::{ImportArgs, UNDER_WAY_MAX, list, orphans};
 use crate::command::failure::Failure;
 use crate::command::output::printable;
 use crate::command::watch::until_told_to_end;
@@ -55,6 +55,7 @@ pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failur
         listed_at: None,
         reported: BTreeSet::new(),
         has_counted_others: false,
+        has_reported_orphans: false,
     };
     let ended = until_told_to_end(mirror.run()).await;
     client.close().await;
@@ -73,6 +74,8 @@ struct Mirror {
     reported: BTreeSet<(String, String)>,
     /// The files that are not Markdown are counted once, even if the first pass is repeated.
     has_counted_others: bool,
+    /// The warning is printed once, because others may keep writing below the prefix.
+    has_reported_orphans: bool,
 }
 
 /// Why a pass ended early.
@@ -123,6 +126,7 @@ impl Mirror {
                         say!("tidings: the mirror is up to date again");
                     }
                     is_failing = false;
+                    self.report_orphans();
                 }
                 Err(Interruption::Fatal(failure)) => return Err(failure),
                 Err(Interruption::Retry(error)) => {
@@ -171,9 +175,27 @@ impl Mirror {
             if let Some(outcome) = self.state.record(&job, synced?)
                 && (is_first || outcome != Outcome::Unchanged)
             {
+                if matches!(
+                    outcome,
+                    Outcome::Created | Outcome::Unchanged | Outcome::Updated
+                ) {
+                    self.tally.check_front_matter(&job.file);
+                }
                 self.tally.count(job.path.as_str(), &outcome)?;
             }
         }
+    }
+
+    fn report_orphans(&mut self) {
+        if self.has_reported_orphans || self.state.has_pending_removals() {
+            return;
+        }
+        let paths = self.state.orphans(&self.folder);
+        self.has_reported_orphans = !paths.is_empty();
+        let advice = "This mirror archives only what it wrote. Archive a document with `tidings \
+                      archive PATH`, or adopt it by restoring its file with `tidings fetch PATH \
+                      > FILE`. A mirror keeps its documents across a move only with --source NAME.";
+        orphans::warn(&self.folder.prefix, &paths, advice);
     }
 
     fn report_scan(&mut self) -> Result<(), Failure> {
@@ -202,7 +224,10 @@ impl Mirror {
 }
 
 /// Lists every document below `prefix`, including the archived ones.
-async fn list_tree(client: &Client, prefix: &DocPath) -> Result<BTreeMap<DocPath, Remote>, Error> {
+pub(super) async fn list_tree(
+    client: &Client,
+    prefix: &DocPath,
+) -> Result<BTreeMap<DocPath, Remote>, Error> {
     let mut documents = BTreeMap::new();
     let mut pending = vec![prefix.clone()];
     while let Some(dir) = pending.pop() {

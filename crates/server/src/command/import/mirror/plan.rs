@@ -15,10 +15,10 @@ pub(super) const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 
 /// A document as the server last reported it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Remote {
+pub(in crate::command::import) struct Remote {
     pub(super) version: u64,
     pub(super) hash: ContentHash,
-    pub(super) is_archived: bool,
+    pub(in crate::command::import) is_archived: bool,
 }
 
 /// A path at which the folder and the server may differ.
@@ -129,6 +129,19 @@ impl State {
     /// Returns true if a file is missing and its [`REMOVAL_DELAY`] is running.
     pub(super) fn has_pending_removals(&self) -> bool {
         !self.missing.is_empty()
+    }
+
+    /// Returns the live documents without a file that were found not to belong to the mirror.
+    pub(super) fn orphans(&self, folder: &Folder) -> Vec<&DocPath> {
+        let is_foreign = |path| {
+            self.handled
+                .get(path)
+                .is_some_and(|it| it.outcome.is_none())
+        };
+        let live = self.remote.iter().filter(|(_, remote)| !remote.is_archived);
+        live.map(|(path, _)| path)
+            .filter(|path| is_foreign(*path) && folder.lacks(path))
+            .collect()
     }
 
     pub(super) fn has_live_documents(&self) -> bool {
