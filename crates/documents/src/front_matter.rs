@@ -37,7 +37,7 @@ impl FrontMatter {
 
     fn parse(body: &[u8]) -> (Result<Self, Invalid>, &[u8]) {
         let body = body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(body);
-        let (parse, (block, rest)): (fn(&str) -> Result<Self, Invalid>, _) =
+        let (parse, (block, rest)): (fn(&str) -> _, _) =
             if let Some(parts) = delimited(body, b"---", b"...") {
                 (Self::from_yaml, parts)
             } else if let Some(parts) = delimited(body, b"+++", b"+++") {
