@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::limits::Limit;
 use crate::origin;
 use crate::query::Query;
-use crate::upload::RequestBody;
+use crate::request_body::RequestBody;
 
 /// Who is at the other end.
 #[derive(Clone, Copy, Debug)]

@@ -16,6 +16,7 @@ pub mod metrics;
 pub mod origin;
 pub mod principal;
 pub mod query;
+mod request_body;
 pub mod route;
 pub mod router;
 pub mod upload;

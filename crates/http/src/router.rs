@@ -24,8 +24,8 @@ use crate::context::{Context, OVERLOAD_SPREAD};
 use crate::held::Link;
 use crate::limits::Limit;
 use crate::query::{self, Query};
+use crate::request_body::RequestBody;
 use crate::route::Route;
-use crate::upload::RequestBody;
 use crate::{origin, principal};
 
 /// The metrics label of requests that match no route.

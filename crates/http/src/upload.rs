@@ -4,27 +4,20 @@
 //! to be is refused there; the rest is never read and the connection ends. A body has one deadline
 //! for all of it. Beyond a few KiB it counts as an upload, of which only so many run at once.
 
-use std::time::Duration;
-
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::Version;
 use hyper::body::{Body as _, Incoming};
-use hyper::header::{CONNECTION, EXPECT, HeaderValue};
-use hyper::http::request::Parts;
+use hyper::header::{CONNECTION, HeaderValue};
 use source::{Code, Fault, RETRY_SOON};
-use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
 use crate::limits::Limit;
 
 /// A body that needs more than this counts as an upload: most documents and every event fit.
 const SMALL_BODY_BYTES: usize = 8 << 10;
-
-/// An unread body up to this size is discarded to keep its connection open.
-const DISCARD_BYTES: u64 = 128 << 10;
 
 /// A body, and the place of a large one until this is dropped.
 #[derive(Debug)]
@@ -33,46 +26,6 @@ pub struct Upload {
     pub bytes: Bytes,
     /// Counts a large body against the upload limit.
     pub place: Option<OwnedSemaphorePermit>,
-}
-
-/// A request body. If it is dropped unread, as when the request is rejected, the rest of a small
-/// one is discarded. hyper would otherwise close a connection that the client is about to reuse.
-#[derive(Debug)]
-pub(crate) struct RequestBody {
-    incoming: Option<Incoming>,
-    /// How long to wait for an unread body; `None` if the client may never send it.
-    discard_within: Option<Duration>,
-}
-
-impl RequestBody {
-    pub(crate) fn new(incoming: Incoming, head: &Parts, timeout: Duration) -> Self {
-        let is_sent = head.version == Version::HTTP_11 && !head.headers.contains_key(EXPECT);
-        Self {
-            incoming: Some(incoming).filter(|it| !it.is_end_stream()),
-            discard_within: is_sent.then_some(timeout),
-        }
-    }
-
-    pub(crate) const fn is_empty(&self) -> bool {
-        self.incoming.is_none()
-    }
-}
-
-impl Drop for RequestBody {
-    fn drop(&mut self) {
-        let is_small = |it: &Incoming| {
-            it.size_hint()
-                .exact()
-                .is_some_and(|len| len <= DISCARD_BYTES)
-        };
-        if let Some(mut body) = self.incoming.take().filter(is_small)
-            && let Some(limit) = self.discard_within
-            && let Ok(runtime) = Handle::try_current()
-        {
-            let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
-            runtime.spawn(async move { timeout(limit, discard).await });
-        }
-    }
 }
 
 /// Reads the body of `call`, which must be at most `len_max` bytes long.
@@ -98,7 +51,7 @@ async fn read<S>(call: &mut Call<S>, len_max: usize) -> Result<Upload, Fault> {
             _ => Fault::new(Code::SlowBody),
         }
     };
-    let Some(mut body) = call.body.incoming.take() else {
+    let Some(mut body) = call.body.take() else {
         return Ok(Upload {
             bytes: Bytes::new(),
             place: None,
