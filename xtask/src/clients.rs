@@ -52,7 +52,7 @@ fn run_suite(mut suite: Command) -> anyhow::Result<()> {
         .env("PYTHONDONTWRITEBYTECODE", "1")
         .env("TIDINGS_BIN", target().join("debug/tidings"))
         .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
-        .env("TIDINGS_XTASK", std::env::current_exe()?)
+        .env("TIDINGS_XTASK", target().join("debug/xtask"))
         .env("TIDINGS_SKIPPED", skipped::path());
     run(suite)
 }
