@@ -3,7 +3,8 @@
 import postgres
 import pushpin
 import pytest
-from processes import KEY, BackEnd, Tidings
+from processes import KEY, BackEnd, Tidings, client
+from waiting import wait_for
 
 
 @pytest.fixture
@@ -36,6 +37,9 @@ def grip(request, tmp_path_factory):
         front = pushpin.Pushpin(folder, back_end)
     front.start()
     back_end.start(GRIP_URL=f"{front.door}?key={KEY}")
+    if request.param == "pushpin":
+        # Its ports can open before its processes are connected to each other.
+        wait_for(lambda: client.get(f"{front.url}/caller").status_code != 502)
     yield front
     back_end.stop()
     front.stop()
