@@ -327,8 +327,8 @@ export class Subscription {
       if (isPast && !isForAll && !follower.takeRows) continue;
       // With `last`, the gap's cursor can precede events that the follower already has.
       const own = isPast && isExpired && this.#askedLast > 0 ? follower.cursor : undefined;
-      const told = own ? { ...notice, cursor: own } : notice;
-      if (this.#tell(follower, [told])) follower.cursor = own ?? cursor;
+      const delivered = own ? { ...notice, cursor: own } : notice;
+      if (this.#tell(follower, [delivered])) follower.cursor = own ?? cursor;
     }
   }
 

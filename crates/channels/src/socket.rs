@@ -253,13 +253,14 @@ impl Socket {
     /// Announces confirmed memberships and starts reading.
     pub(crate) fn enter(
         &self,
-        (topics, seats): (&[Topic], &[Arc<Seat>]),
+        (topics, states): (&[Topic], &[Arc<Seat>]),
         since: Option<&Cursor>,
         last: usize,
         outlet: &Arc<Outlet>,
         now: Now,
     ) -> Entered {
-        self.shared.enter((topics, seats), since, last, outlet, now)
+        self.shared
+            .enter((topics, states), since, last, outlet, now)
     }
 
     /// The id of its members.
@@ -270,12 +271,12 @@ impl Socket {
     /// The sender identity that its membership of `topic` gives it, if it has one.
     pub(crate) fn sender(&self, topic: &Topic) -> Sender {
         let own = self.shared.own();
-        let Some(Place::Taken(seat)) = own.places.get(topic) else {
+        let Some(Place::Taken(state)) = own.places.get(topic) else {
             return Sender::default();
         };
         Sender {
-            actor: seat.user().filter(|_| !seat.is_suspended()),
-            member: is_listed(topic, seat).then(|| self.session().clone()),
+            actor: state.user().filter(|_| !state.is_suspended()),
+            member: is_listed(topic, state).then(|| self.session().clone()),
             ..Sender::default()
         }
     }
@@ -284,8 +285,9 @@ impl Socket {
     /// if there is none.
     pub(crate) fn disconnect(&self, topic: &Topic) -> bool {
         let mut own = self.shared.own();
-        if let Some(Place::Taken(seat)) = own.places.get(topic) {
-            seat.disconnected_at
+        if let Some(Place::Taken(state)) = own.places.get(topic) {
+            state
+                .disconnected_at
                 .get_or_init(|| self.shared.hub.head().seq);
         }
         self.shared.vacate(topic, &mut own)
@@ -304,7 +306,7 @@ impl Socket {
     /// Applies the join policy of `topic` again, or returns the request that will decide it.
     pub(crate) fn recheck_topic(&self, topic: &Topic) -> Result<Settled, Question> {
         let own = self.shared.own();
-        if matches!(own.places.get(topic), Some(Place::Taken(seat)) if seat.is_observer) {
+        if matches!(own.places.get(topic), Some(Place::Taken(state)) if state.is_observer) {
             return Ok(Settled::Kept);
         }
         let (claims, identity) = (own.claims.clone(), own.identity);
@@ -443,6 +445,6 @@ impl Shared {
 }
 
 /// True if the membership appears in a roster.
-fn is_listed(topic: &Topic, seat: &Seat) -> bool {
-    topic.declaration().has_presence() && !seat.is_observer
+fn is_listed(topic: &Topic, state: &Seat) -> bool {
+    topic.declaration().has_presence() && !state.is_observer
 }

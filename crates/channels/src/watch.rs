@@ -197,9 +197,9 @@ impl Watch {
     /// What an ended or suspended membership returns in place of events.
     fn check_memberships(&mut self) -> Option<Next> {
         let is_suspended = self.memberships.iter().any(|it| it.is_suspended());
-        let is_over = |seat: &Arc<Seat>| match seat.disconnected_at.get() {
+        let is_over = |state: &Arc<Seat>| match state.disconnected_at.get() {
             Some(at) if !is_suspended => self.events.position().seq >= *at,
-            _ => seat.has_ended(),
+            _ => state.has_ended(),
         };
         if self.memberships.iter().any(is_over) {
             return Some(Next::Ended);

@@ -158,7 +158,7 @@ impl Shared {
     /// position from which on deltas are told.
     pub(super) fn enter(
         &self,
-        (topics, seats): (&[Topic], &[Arc<Seat>]),
+        (topics, states): (&[Topic], &[Arc<Seat>]),
         since: Option<&Cursor>,
         last: usize,
         outlet: &Arc<Outlet>,
@@ -167,9 +167,9 @@ impl Shared {
         let (hub, own) = (&self.hub, self.own());
         hub.counters().joined.add(topics.len() as u64);
         let mut rooms = hub.rooms();
-        for (topic, seat) in topics.iter().zip(seats) {
-            if is_listed(topic, seat) && !seat.has_ended() {
-                let member = self.member(&own.claims, seat, now);
+        for (topic, state) in topics.iter().zip(states) {
+            if is_listed(topic, state) && !state.has_ended() {
+                let member = self.member(&own.claims, state, now);
                 rooms.enter(self.key, topic, member, now.elapsed);
                 hub.announce(&mut rooms, topic, now);
             }
@@ -196,7 +196,7 @@ impl Shared {
             cursor,
             start,
             rosters,
-            watch: Watch::new(hub, topics, seats, events),
+            watch: Watch::new(hub, topics, states, events),
         }
     }
 }

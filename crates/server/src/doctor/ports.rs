@@ -50,13 +50,13 @@ fn port(key: &str, transport: Transport, address: SocketAddr, holder: Option<u32
             } else {
                 "ifconfig"
             };
-            let mend = format!("{list}   # and set {key} to one of these");
-            Finding::bad(PORTS, what, mend)
+            let fix = format!("{list}   # and set {key} to one of these");
+            Finding::bad(PORTS, what, fix)
         }
         ErrorKind::PermissionDenied => {
             let what = format!("{port}: permission denied");
-            let mend = format!("set {key} to a port above 1023");
-            Finding::bad(PORTS, what, mend)
+            let fix = format!("set {key} to a port above 1023");
+            Finding::bad(PORTS, what, fix)
         }
         _ => Finding::bad(PORTS, format!("{port}: {error}"), format!("set {key}")),
     }
@@ -70,8 +70,8 @@ fn taken(key: &str, port: &str, owner: Option<u32>, holder: Option<u32>) -> Find
         ),
         Some(pid) => {
             let what = format!("{port} is in use by process {pid}{}", name_of(pid));
-            let mend = format!("kill {pid}   # or set {key} to another port");
-            Finding::bad(PORTS, what, mend)
+            let fix = format!("kill {pid}   # or set {key} to another port");
+            Finding::bad(PORTS, what, fix)
         }
         // Without /proc the owner is never known.
         None if !IS_LINUX && holder.is_some() => {
@@ -80,8 +80,8 @@ fn taken(key: &str, port: &str, owner: Option<u32>, holder: Option<u32>) -> Find
         None => {
             let list = if IS_LINUX { "ss -lnptu" } else { "lsof -nP -i" };
             let what = format!("{port} is in use by an unidentified process");
-            let mend = format!("sudo {list}   # shows the process; or set {key} to another port");
-            Finding::bad(PORTS, what, mend)
+            let fix = format!("sudo {list}   # shows the process; or set {key} to another port");
+            Finding::bad(PORTS, what, fix)
         }
     }
 }
@@ -99,12 +99,12 @@ fn buffers(address: SocketAddr, asked: usize) -> Finding {
                 "UDP buffers are {receive} bytes (receive) and {send} (send), below the requested \
                  {asked}; the kernel may drop bursts of packets"
             );
-            let mend = if IS_LINUX {
+            let fix = if IS_LINUX {
                 format!("sudo sysctl -w net.core.rmem_max={asked} net.core.wmem_max={asked}")
             } else {
                 format!("sudo sysctl -w kern.ipc.maxsockbuf={}", 2 * asked)
             };
-            Finding::warn(BUFFERS, what, mend)
+            Finding::warn(BUFFERS, what, fix)
         }
         Ok(_) => Finding::ok(
             BUFFERS,

@@ -117,10 +117,10 @@ def test_a_throttled_subscriber_keeps_its_events_while_other_topics_lap_the_ring
 
 def test_a_throttled_subscriber_receives_the_events_before_its_disconnect(server, join):
     subscriber = join("ticker", user(7), min_gap_ms=60_000)
-    server.publish("ticker", "goodbye")
+    server.publish("ticker", "last")
     server.call("POST", "disconnect", {"user": 7})
     server.publish("ticker", "later")
-    assert subscriber.next("event")["data"] == "goodbye"
+    assert subscriber.next("event")["data"] == "last"
     assert subscriber.next("ended")["code"] == "disconnected"
 
 
@@ -145,16 +145,16 @@ def test_a_denied_stream_asks_about_few_of_its_topics(server):
 def test_a_disconnect_ends_only_the_named_subscriptions_after_their_last_events(server, join):
     tabs = [join("room?id=1", user(7)), join("room?id=1", user("7"))]
     elsewhere, other = join("room?id=2", user(7)), join("room?id=1", user(70))
-    server.publish("room?id=1", "goodbye")
+    server.publish("room?id=1", "last")
     assert server.call("POST", "disconnect", {"user": 7}, user(7)).status_code == 403
     ended = server.call("POST", "disconnect", {"user": 7, "channel": "room?id=1"})
     assert ended.json() == {"count": 2}
     server.publish("room?id=1", "end")
     server.publish("room?id=2", "end")
     for tab in tabs:
-        assert tab.next("event")["data"] == "goodbye"
+        assert tab.next("event")["data"] == "last"
         assert tab.next("ended")["code"] == "disconnected"
-    assert (other.until("end"), elsewhere.until("end")) == (["goodbye"], [])
+    assert (other.until("end"), elsewhere.until("end")) == (["last"], [])
     assert server.call("POST", "disconnect", {"user": "7"}).json() == {"count": 1}
     assert elsewhere.next("ended")["scope"] == "channel:room?id=2"
 
