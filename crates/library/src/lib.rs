@@ -1,0 +1,1 @@
+//! Documents as live web pages.

@@ -1,0 +1,1 @@
+//! Electric's shape protocol on top of live queries.

@@ -1,0 +1,1 @@
+//! Views of documents that follow their changes: a cache, searches and the link graph.
