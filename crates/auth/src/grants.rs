@@ -141,7 +141,8 @@ impl Grants {
         &self.access
     }
 
-    pub(crate) fn closed(&self) -> &[Pattern] {
+    /// The protected paths.
+    pub fn closed(&self) -> &[Pattern] {
         &self.closed
     }
 

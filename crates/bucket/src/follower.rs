@@ -143,10 +143,7 @@ impl Follower {
     /// sequence numbers that subscribers have already seen.
     async fn begin_world(&self, stored: StoredHead) -> Result<StoredHead, Error> {
         tracing::warn!("the bucket's head was replaced by an older copy; starting a new epoch");
-        let restored = Self::load(&self.bucket, self.config, stored).await?;
-        let mut state = restored.catalog.snapshot(Instant::now());
-        state.set_epoch(format::random_epoch());
-        checkpoint::begin_log(&self.bucket, state, Some(&restored.stored.version)).await?;
+        replace_epoch(&self.bucket, self.config, stored).await?;
         let stored = StoredHead::read(&self.bucket).await?;
         let stored = stored.filter(|it| it.head.log != self.stored.head.log);
         stored.ok_or(Error::Diverged)
@@ -204,4 +201,22 @@ impl Follower {
         self.position = segment.end();
         Ok(())
     }
+}
+
+/// Starts a new epoch, as after a restore that no running node has seen. Returns false if the
+/// bucket is empty.
+pub async fn start_epoch(bucket: &Bucket) -> Result<bool, Error> {
+    let Some(stored) = StoredHead::read(bucket).await? else {
+        return Ok(false);
+    };
+    let is_replaced = replace_epoch(bucket, Config::default(), stored).await?;
+    is_replaced.then_some(true).ok_or(Error::Contended)
+}
+
+/// Returns false if another node changed the head first.
+async fn replace_epoch(bucket: &Bucket, config: Config, stored: StoredHead) -> Result<bool, Error> {
+    let loaded = Follower::load(bucket, config, stored).await?;
+    let mut state = loaded.catalog.snapshot(Instant::now());
+    state.set_epoch(format::random_epoch());
+    checkpoint::begin_log(bucket, state, Some(&loaded.stored.version)).await
 }

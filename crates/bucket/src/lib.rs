@@ -26,6 +26,7 @@ mod writer;
 
 pub use bucket::Bucket;
 pub use error::Error;
+pub use follower::start_epoch;
 pub use format::{decode_hint, encode_hint};
 pub use migrate::{Migrated, migrate};
 pub use peers::Peers;

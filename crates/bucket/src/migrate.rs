@@ -26,9 +26,11 @@ pub struct Migrated {
 ///
 /// The documents appear in the bucket atomically, at the end. Cancel-safe: another run skips what
 /// was uploaded. It also adds later writes of `source`, provided that the bucket has had none.
-/// A bucket that holds other documents is refused before anything is uploaded.
+/// A bucket that holds other documents is refused before anything is uploaded. `previous` is the
+/// epoch that `source` had at an earlier migration, if it has another now.
 pub async fn migrate(
     source: &FileStore,
+    previous: Option<&Epoch>,
     bucket: &Bucket,
     mut progress: impl FnMut(Progress),
 ) -> Result<Migrated, Error> {
@@ -44,7 +46,7 @@ pub async fn migrate(
     let old = match StoredHead::read(bucket).await? {
         Some(stored) => {
             let version = stored.version.clone();
-            if is_complete(bucket, stored, &state.head()).await? {
+            if is_complete(bucket, stored, &state.head(), previous).await? {
                 progress(Progress { done: total, total });
                 return Ok(migrated);
             }
@@ -85,7 +87,12 @@ pub async fn migrate(
 }
 
 /// Returns true if the bucket already contains `source`, and false if its head may be replaced.
-async fn is_complete(bucket: &Bucket, stored: StoredHead, source: &Cursor) -> Result<bool, Error> {
+async fn is_complete(
+    bucket: &Bucket,
+    stored: StoredHead,
+    source: &Cursor,
+    previous: Option<&Epoch>,
+) -> Result<bool, Error> {
     let (base, is_unwritten) = (stored.head.base_seq, stored.head.commits.is_empty());
     if Epoch::new(&stored.head.world).is_ok_and(|world| world == source.epoch) {
         return match source.seq.get() {
@@ -93,6 +100,11 @@ async fn is_complete(bucket: &Bucket, stored: StoredHead, source: &Cursor) -> Re
             seq if seq > base && is_unwritten => Ok(false),
             _ => Err(Error::MigratedBefore(base)),
         };
+    }
+    if previous.is_some_and(|it| it.as_str() == stored.head.world) {
+        return is_unwritten
+            .then_some(false)
+            .ok_or(Error::MigratedBefore(base));
     }
     // A node that started before the migration has created an empty world.
     let catalog = Follower::load(bucket, Config::default(), stored)

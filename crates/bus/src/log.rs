@@ -11,10 +11,11 @@ use async_nats::header::{self, HeaderMap};
 use async_nats::jetstream::ErrorCode;
 use async_nats::jetstream::publish::PublishAck;
 use async_nats::jetstream::response::Response;
-use async_nats::jetstream::stream::{self, Info, Republish, StorageType};
+use async_nats::jetstream::stream::{self, Info, PeerInfo, Republish, StorageType};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use broker::{OUTAGE_GRACE, Outage};
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
@@ -39,6 +40,10 @@ const HEADER_BYTES: usize = 1024;
 
 /// How long an append is retried. It outlasts a leader election.
 const APPEND_TIMEOUT: Duration = OUTAGE_GRACE;
+
+/// NATS's shortest election timeout. A leader that has not heard from a majority for this long may
+/// have a successor, but keeps responding for up to 20 s.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The name and limits of a log. The limits apply when its stream is created.
 #[derive(Clone, Debug, Default)]
@@ -106,6 +111,21 @@ impl Bus {
         patiently(|| log.open()).await?;
         lock(&self.0.logs).push(Arc::downgrade(&log.0));
         Ok(log)
+    }
+
+    /// Gives each of the cluster's logs a random epoch, and returns the names of their streams.
+    /// Use it after they were restored from a backup, which no stopped node can detect.
+    pub async fn start_epochs(&self) -> Result<Vec<String>, Error> {
+        let (mut streams, prefix) = (self.jetstream().streams(), format!("{}_", self.name()));
+        let mut names = Vec::new();
+        while let Some(info) = streams.try_next().await.map_err(Error::unavailable)? {
+            let stream::Config { name, metadata, .. } = &info.config;
+            if name.starts_with(&prefix) && metadata.contains_key(EPOCH_KEY) {
+                names.push(name.clone());
+                set_epoch(self, info, random_id().to_string()).await?;
+            }
+        }
+        Ok(names)
     }
 }
 
@@ -192,20 +212,13 @@ impl Log {
     /// Begins a new epoch because the stream has lost records of `old`, whose sequence numbers it
     /// will use again. Every node derives the same successor, so they may all call this.
     pub async fn replace_epoch(&self, old: &Epoch) -> Result<(), Error> {
-        let Info {
-            mut config, state, ..
-        } = self.info().await?;
-        if config.metadata.get(EPOCH_KEY).map(String::as_str) != Some(old.as_str()) {
+        let info = self.info().await?;
+        if info.config.metadata.get(EPOCH_KEY).map(String::as_str) != Some(old.as_str()) {
             return Ok(());
         }
         let (base, count) = old.as_str().split_once('.').unwrap_or((old.as_str(), "0"));
         let next = format!("{base}.{}", count.parse::<u64>().unwrap_or_default() + 1);
-        config.metadata.insert(EPOCH_KEY.into(), next);
-        let start = state.last_sequence.to_string();
-        config.metadata.insert(EPOCH_START_KEY.into(), start);
-        let subject = format!("STREAM.UPDATE.{}", self.0.stream);
-        call::<Info>(self.0.bus.jetstream(), subject, &config).await??;
-        Ok(())
+        set_epoch(&self.0.bus, info, next).await
     }
 
     pub(crate) fn known_head(&self) -> Head {
@@ -259,10 +272,7 @@ impl Log {
             ..stream::Config::default()
         };
         let info = open_stream(bus.jetstream(), &stream).await??;
-        // Without a leader, a replica responds with what it has.
-        if info.cluster.as_ref().is_some_and(|it| it.leader.is_none()) && bus.replicas() > 1 {
-            return Err(Error::unavailable("the stream has no leader"));
-        }
+        check_leader(&info)?;
         Ok(info)
     }
 
@@ -286,6 +296,36 @@ impl Log {
             subject: subject.clone(),
         })
     }
+}
+
+/// Fails unless `info` comes from a leader that is in contact with a majority.
+fn check_leader(info: &Info) -> Result<(), Error> {
+    let replicas = info.config.num_replicas;
+    let Some(cluster) = info.cluster.as_ref().filter(|_| replicas > 1) else {
+        return Ok(());
+    };
+    // Without a leader, a replica responds with what it has.
+    if cluster.leader.is_none() {
+        return Err(Error::unavailable("the stream has no leader"));
+    }
+    // `active` is zero for a replica that has never responded.
+    let is_in_contact = |it: &&PeerInfo| match it.active.is_zero() {
+        true => it.current,
+        false => it.active < MAJORITY_TIMEOUT,
+    };
+    match cluster.replicas.iter().filter(is_in_contact).count() >= replicas / 2 {
+        true => Ok(()),
+        false => Err(Error::unavailable("the stream has no majority")),
+    }
+}
+
+async fn set_epoch(bus: &Bus, info: Info, epoch: String) -> Result<(), Error> {
+    let (mut config, start) = (info.config, info.state.last_sequence);
+    config.metadata.insert(EPOCH_KEY.into(), epoch);
+    (config.metadata).insert(EPOCH_START_KEY.into(), start.to_string());
+    let subject = format!("STREAM.UPDATE.{}", config.name);
+    call::<Info>(bus.jetstream(), subject, &config).await??;
+    Ok(())
 }
 
 /// The second code means that another write is in flight.

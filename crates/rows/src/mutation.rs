@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use auth::Claims;
 use channels::{ChannelSource, Payload};
@@ -17,7 +17,7 @@ use sql::Params;
 use wire::{ChannelScope, ContentHash};
 
 use crate::fault;
-use crate::publish::publish;
+use crate::publish::{Attempt, publish};
 use crate::record::{key_parts, write_row};
 use crate::schema::{Mutation, Schema, placeholder};
 use crate::service::Rows;
@@ -68,6 +68,14 @@ pub struct Mutated {
     /// True if an earlier request with the same key made the write.
     #[serde(skip)]
     pub is_repeated: bool,
+}
+
+/// What is stored with an idempotency key, beside the members of the response.
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    written_at: SystemTime,
+    #[serde(flatten)]
+    response: T,
 }
 
 /// A row and its key.
@@ -125,11 +133,12 @@ impl Rows {
             Written::Denied => return Err(Code::NotPermitted.into()),
         };
         self.0.metrics.mutations.inc_by((!is_repeated).into());
-        if let Some(channels) = request
-            .channels
-            .filter(|_| !is_repeated && !events.is_empty())
-        {
-            publish(&channels, events, &self.0.quota).await;
+        if let Some(channels) = request.channels.filter(|_| !events.is_empty()) {
+            let attempt = Attempt {
+                key: call.key.as_ref().map(|(key, _)| &**key),
+                repeated_after: is_repeated.then(|| age(&response)),
+            };
+            publish(&channels, events, attempt, &self.0.quota).await;
         }
         let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
         let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
@@ -384,5 +393,17 @@ fn records(
 }
 
 fn encode(response: &Mutated) -> String {
-    serde_json::to_string(response).expect("a response is plain data")
+    let stored = Stored {
+        written_at: SystemTime::now(),
+        response,
+    };
+    serde_json::to_string(&stored).expect("a response is plain data")
+}
+
+/// The time since `response` was [encoded](encode), or the maximum if it is unknown.
+fn age(response: &str) -> Duration {
+    let stored = serde_json::from_str::<Stored<()>>(response);
+    stored.map_or(Duration::MAX, |it| {
+        it.written_at.elapsed().unwrap_or_default()
+    })
 }

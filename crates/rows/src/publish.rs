@@ -11,16 +11,29 @@ use crate::quota::Quota;
 /// How long events are retried. It is well within the lifetime of their idempotency key.
 const PUBLISH_RETRY_TIME: Duration = Duration::from_secs(60);
 
+/// For how long after a write its retry publishes the events again, in case the first server died
+/// before it could. With [`PUBLISH_RETRY_TIME`], it is within the lifetime of their key.
+const REPUBLISH_TIME: Duration = Duration::from_secs(180);
+
 /// The mutations whose events are being retried.
 const PUBLISH_RETRIES_MAX: usize = 1_024;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The request that a mutation's events belong to.
+pub(crate) struct Attempt<'a> {
+    /// The mutation's idempotency key.
+    pub(crate) key: Option<&'a str>,
+    /// If an earlier request made the write, how long ago.
+    pub(crate) repeated_after: Option<Duration>,
+}
 
 /// Waits for the first attempt. It reports no error, which would only make the caller repeat the
 /// write. Dropping the future after its first poll does not cancel it.
 pub(crate) async fn publish(
     channels: &ChannelSource,
     events: Vec<(ChannelScope, &str, Payload)>,
+    attempt: Attempt<'_>,
     quota: &Quota,
 ) {
     let (hub, now) = (channels.hub.clone(), channels.environment.now());
@@ -33,9 +46,16 @@ pub(crate) async fn publish(
         reports_gaps |= topic.declaration().tells_gaps();
         prepared.extend(hub.prepare(topic, event, data, Sender::default(), now));
     }
+    if (attempt.repeated_after).is_some_and(|it| !reports_gaps || it > REPUBLISH_TIME) {
+        return;
+    }
     // A key sends events through the log, which those delivered at most once must not wait for.
-    let random = getrandom::u64().ok().filter(|_| reports_gaps);
-    let (key, quota) = (random.map(|it| format!("mutation {it}")), quota.clone());
+    let random = || getrandom::u64().ok().map(|it| it.to_string());
+    let key = attempt.key.map(str::to_owned).or_else(random);
+    let key = key
+        .filter(|_| reports_gaps)
+        .map(|it| format!("mutation {it}"));
+    let quota = quota.clone();
     let first_attempt = tokio::spawn(async move {
         let Err(fault) = hub.publish_all(prepared.clone(), key.as_deref()).await else {
             return;

@@ -13,6 +13,7 @@ use crate::command::ClientCommand;
 use crate::doctor::DoctorArgs;
 use crate::health::HealthArgs;
 use crate::migrate::MigrateArgs;
+use crate::new_epoch::NewEpochArgs;
 use crate::serve::{DemoArgs, ProxyArgs, RelayArgs, ServeArgs};
 use crate::token::TokenCommand;
 
@@ -55,6 +56,8 @@ pub(crate) enum Command {
     Restore(RestoreArgs),
     /// Copy a stopped server's documents and event log to a cluster.
     Migrate(MigrateArgs),
+    /// Invalidate a stopped cluster's cursors, after NATS or the bucket was restored.
+    NewEpoch(NewEpochArgs),
     /// Print a completion script for a shell.
     ///
     /// For example, add `source <(tidings completions bash)` to ~/.bashrc.

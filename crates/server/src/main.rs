@@ -18,6 +18,7 @@ mod holder;
 mod log;
 mod metrics;
 mod migrate;
+mod new_epoch;
 mod open_files;
 mod outcome;
 mod owner;
@@ -52,6 +53,7 @@ fn main() -> ExitCode {
         Command::Backup(args) => outcome::exit_code(backup::backup(&args)),
         Command::Restore(args) => outcome::exit_code(backup::restore(&args)),
         Command::Migrate(args) => outcome::exit_code(migrate::run(&args)),
+        Command::NewEpoch(args) => outcome::exit_code(new_epoch::run(&args)),
         Command::Completions { shell } => outcome::exit_code(cli::print_completions(shell)),
         Command::Health(args) => outcome::exit_code(health::run(&args)),
         Command::Client(command) => command::run(command),

@@ -3,6 +3,8 @@
 //! The engines record how far a copy has come, so a repeated run continues it. The source is opened
 //! as a server would open it, and no document or event in it changes.
 
+pub(crate) mod marker;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -57,7 +59,7 @@ pub(crate) fn run(args: &MigrateArgs) -> anyhow::Result<()> {
     }
     let copied = engine::block_on(async {
         let bus = target.bus.connect().await?;
-        copy_documents(&store, url.as_ref()).await?;
+        copy_documents(&store, &source, url.as_ref()).await?;
         copy_events(log.as_ref(), bus.as_ref()).await
     });
     if let Some(log) = log {
@@ -115,7 +117,11 @@ fn changes(log: &EventLog) -> u64 {
     shards.iter().map(|shard| shard.cursor.seq.get()).sum()
 }
 
-async fn copy_documents(store: &FileStore, url: Option<&BucketUrl>) -> anyhow::Result<()> {
+async fn copy_documents(
+    store: &FileStore,
+    source: &Settings,
+    url: Option<&BucketUrl>,
+) -> anyhow::Result<()> {
     let count = store.health().documents;
     if count == 0 {
         say!("There are no documents to copy.");
@@ -127,8 +133,10 @@ async fn copy_documents(store: &FileStore, url: Option<&BucketUrl>) -> anyhow::R
     };
     let mut report = stderr::reporter("Copying document versions");
     let progress = move |it: documents::Progress| report(it.done as u64, it.total as u64);
-    let copied = Box::pin(bucket::migrate(store, &url.connect()?, progress)).await;
+    let (previous, bucket) = (marker::read(source)?, url.connect()?);
+    let copied = Box::pin(bucket::migrate(store, previous.as_ref(), &bucket, progress)).await;
     let copied = copied.with_context(|| format!("copy the documents to {url}"))?;
+    marker::write(source, &store.feed().head().epoch)?;
     say!(
         "Copied {count} documents with {} versions to {url}; {} were already there.",
         copied.versions,

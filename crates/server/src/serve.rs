@@ -5,6 +5,7 @@
 //! a large tree. Nothing is admitted before everything is open.
 
 mod access;
+mod agreement;
 mod banner;
 mod bucket;
 mod channels;

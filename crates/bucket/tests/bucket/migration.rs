@@ -12,7 +12,7 @@ use crate::support::*;
 fn run(source: &FileStore, objects: &Objects) -> Result<Migrated, Error> {
     let mut last = None;
     let bucket = Bucket::new(objects.clone());
-    let migrated = RUNTIME.block_on(migrate(source, &bucket, |it| last = Some(it)))?;
+    let migrated = RUNTIME.block_on(migrate(source, None, &bucket, |it| last = Some(it)))?;
     assert_eq!(
         last.map(|it| (it.done, it.total)),
         Some((migrated.versions, migrated.versions))

@@ -140,3 +140,26 @@ async fn a_stream_restored_from_an_old_copy_gets_a_new_epoch() {
     assert!(cursor.epoch != lost.epoch && payload == "kept");
     assert_eq!(record(&mut follower).await.0.seq, lost.seq);
 }
+
+#[tokio::test]
+async fn a_leader_that_has_lost_its_majority_is_not_believed() {
+    let mut nats = Nats::start(3);
+    let bus = connect(&nats.url(), "t").await;
+    let log = open(&bus).await;
+    append(&log, "stored").await;
+    let stream = bus.jetstream().get_stream(log.stream()).await.unwrap();
+    let cluster = stream.cached_info().cluster.clone().unwrap();
+    for replica in cluster.replicas {
+        nats.kill(replica.name[1..].parse().unwrap());
+    }
+    let mut attempts = tokio::time::interval(std::time::Duration::from_millis(100));
+    loop {
+        attempts.tick().await;
+        let error = log.head().await.err().map(|it| it.to_string());
+        let error = error.unwrap_or_default();
+        assert!(!error.contains("no leader"), "it stepped down first");
+        if error.contains("no majority") {
+            return;
+        }
+    }
+}

@@ -1,6 +1,6 @@
 //! Opens the document bucket, and exchanges commit hints with the other nodes.
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use bucket::{BucketStore, BucketUrl, Config, Peers, decode_hint, encode_hint};
 use bus::Bus;
 use documents::replica::Bounds;
@@ -17,9 +17,6 @@ pub(super) async fn open(
     bus: Option<&Bus>,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<BucketStore> {
-    if let Some(bus) = bus {
-        agree_on_url(url, bus, tasks).await?;
-    }
     let config = Config {
         bounds: Bounds {
             ring_len: settings.ring_len,
@@ -50,30 +47,6 @@ pub(super) async fn open(
         exchange_hints(&store, bus, tasks).await?;
     }
     Ok(store)
-}
-
-/// Fails if a running node of the cluster uses another bucket, and responds to later nodes.
-async fn agree_on_url(url: &BucketUrl, bus: &Bus, tasks: &mut JoinSet<()>) -> anyhow::Result<()> {
-    let (client, subject) = (bus.client().clone(), bus.subject(&["documents", "store"]));
-    let own = url.to_string();
-    if let Ok(response) = client.request(subject.clone(), "".into()).await {
-        let other = String::from_utf8_lossy(&response.payload);
-        ensure!(
-            other == own,
-            "the cluster `{}` keeps its documents in {other:?}, not in {own:?}; correct \
-             `documents.store`, or choose another `bus.name`",
-            bus.name()
-        );
-    }
-    let mut requests = client.subscribe(subject).await?;
-    tasks.spawn(async move {
-        while let Some(request) = requests.next().await {
-            if let Some(reply) = request.reply {
-                let _ = client.publish(reply, own.clone().into()).await;
-            }
-        }
-    });
-    Ok(())
 }
 
 /// Uses core NATS, since a lost hint only delays a change until the next poll.

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 
 use crate::admin::Status;
 use crate::config::Settings;
+use crate::migrate::marker;
 
 /// The server's document store.
 #[derive(Debug)]
@@ -41,6 +42,9 @@ pub(super) async fn open(
         Arc::new(relay.insert(connected).clone())
     } else if let Some(url) = settings.bucket.url()? {
         data_lock = Some(lock(settings)?);
+        if let Some(bus) = bus {
+            super::agreement::check(&url, authority, bus, &mut tasks).await?;
+        }
         Arc::new(super::bucket::open(&url, settings, bus, &mut tasks).await?)
     } else if bus.is_some() {
         data_lock = Some(lock(settings)?);
@@ -70,9 +74,28 @@ pub(super) fn lock(settings: &Settings) -> anyhow::Result<Box<dyn Lock>> {
 }
 
 async fn open_files(settings: &Settings, status: &Arc<Status>) -> anyhow::Result<FileStore> {
+    let store = open_file_store(settings, status, false).await?;
+    if marker::read(settings)? != Some(store.feed().head().epoch) {
+        return Ok(store);
+    }
+    tracing::warn!(
+        "these documents were migrated to a bucket, which does not receive this server's writes; \
+         starting a new epoch"
+    );
+    store.close()?;
+    drop(store);
+    open_file_store(settings, status, true).await
+}
+
+async fn open_file_store(
+    settings: &Settings,
+    status: &Arc<Status>,
+    new_epoch: bool,
+) -> anyhow::Result<FileStore> {
     let (root, status) = (settings.data.clone(), status.clone());
     let config = documents::Config {
         ring_len: settings.ring_len,
+        new_epoch,
         ..documents::Config::default()
     };
     let opening = tokio::task::spawn_blocking(move || {

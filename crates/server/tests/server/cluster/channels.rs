@@ -4,7 +4,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 use testkit::postgres;
-use testkit::process::{ServerProcess, wait_for};
+use testkit::process::{ServerProcess, ask, wait_for};
 use testkit::tcp::Link;
 
 use super::Cluster;
@@ -201,7 +201,7 @@ fn limit_entries(cluster: &Cluster, bytes: i32) {
 }
 
 #[test]
-fn the_events_of_a_mutation_are_retried_until_the_stream_takes_them() {
+fn the_events_of_a_mutation_are_retried_by_its_node_or_after_its_death_by_the_caller() {
     let postgres = postgres::Cluster::start();
     postgres.sql("create table notes (id int primary key)");
     let cluster = Cluster::new(&format!(
@@ -224,4 +224,20 @@ fn the_events_of_a_mutation_are_retried_until_the_stream_takes_them() {
     assert_eq!(stream.event()["data"], json!({ "id": 1 }));
     call(&node, "POST", "/v1/mutations/add", &json!({ "id": 2 }));
     assert_eq!(stream.event()["data"], json!({ "id": 2 }));
+
+    let add = |node: &ServerProcess| {
+        let (key, body) = ("idempotency-key: k\r\n", r#"{"id":3}"#);
+        let response = ask(node.http(), "POST", "/v1/mutations/add", key, body).unwrap();
+        assert_eq!(response.0, 200, "{response:?}");
+    };
+    let mut dying = cluster.node("b");
+    limit_entries(&cluster, 1);
+    add(&dying);
+    dying.kill();
+    limit_entries(&cluster, -1);
+    add(&node);
+    add(&node);
+    publish(&node, "room", 4);
+    assert_eq!(stream.event()["data"], json!({ "id": 3 }));
+    assert_eq!(stream.event()["data"], 4);
 }

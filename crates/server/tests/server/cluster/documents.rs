@@ -264,17 +264,28 @@ fn invalid_settings_name_the_key() {
 }
 
 #[test]
-fn a_node_with_another_bucket_than_its_cluster_does_not_start() {
+fn a_node_with_another_bucket_or_without_a_protected_path_does_not_start() {
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");
-    let _first = cluster.node("first");
-    let mut command = Command::new(BINARY);
-    command.args(["serve", "--dev", "--http", "off"]);
-    command.args(["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
-    command.envs(environment(&minio, "mistyped"));
-    let output = command.current_dir(&cluster.directory).output().unwrap();
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(stderr.contains("correct `documents.store`"), "{stderr}");
+    let file = cluster.directory.path().join("protected.toml");
+    std::fs::write(&file, "closed = ['/hr/**']").unwrap();
+    let protected = [("TIDINGS_AUTH_PROTECTED", file.to_str().unwrap())];
+    let _first = cluster.node_with("first", &[], &protected);
+    for (prefix, error) in [
+        ("mistyped", "correct `documents.store`"),
+        (&cluster.name, r#"another node protects "/hr/**""#),
+    ] {
+        let mut command = Command::new(BINARY);
+        command.args(["serve", "--http", "off"]);
+        command.args(["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]);
+        command.envs(environment(&minio, prefix));
+        let output = command.current_dir(&cluster.directory).output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains(error), "{stderr}");
+    }
+    cluster
+        .node_with("second", &[], &protected)
+        .assert_quiet(&["tokens"]);
 }
 
 #[test]

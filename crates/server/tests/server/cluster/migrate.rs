@@ -1,4 +1,4 @@
-//! `tidings migrate` from a real data directory, and `tidings doctor` on a cluster's services.
+//! `tidings migrate` from a real data directory, and `doctor` and `new-epoch` on a cluster.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -13,6 +13,7 @@ use testkit::minio::{BUCKET, Minio};
 use testkit::process::{ServerProcess, wait_for};
 
 use super::{BINARY, Cluster};
+use crate::channel_history::CHANNELS;
 
 /// More than the uploads that run at once.
 const VERSIONS: usize = 160;
@@ -181,6 +182,82 @@ fn an_interrupted_migration_resumes_and_keeps_data_and_cursors() {
     old.restart();
     assert!(contents(&cluster, &old) == before);
     node.assert_quiet(&[]);
+}
+
+/// Whether a watch of `scope` on `node` from the cursor of `written` begins with a gap.
+fn is_gap(cluster: &Cluster, node: &ServerProcess, scope: &str, written: &Value) -> bool {
+    let (since, url) = (written["cursor"].as_str().unwrap(), node.http_url());
+    let line = format!("watch {scope} --since {since} --json --exit-after 1 --url {url}");
+    let output = command(cluster, &line)
+        .arg("--fail-on-gap")
+        .output()
+        .unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(text.contains("gap"), !output.status.success(), "{text}");
+    !output.status.success()
+}
+
+#[test]
+fn a_migrated_server_writes_in_a_new_epoch_and_can_be_migrated_again() {
+    let minio = Minio::shared();
+    let cluster = cluster(&minio, "");
+    let mut old = ServerProcess::start(BINARY, &cluster.directory.path().join("old"), &["--dev"]);
+    let put = |server: &ServerProcess, body| request(server, "PUT", "/v1/documents/a.md", body);
+    let migrate = |code| {
+        let line = "migrate --config old.toml --to-config tidings.toml";
+        run(code, &mut command(&cluster, line))
+    };
+    fs::write(
+        cluster.directory.path().join("old.toml"),
+        "serve.data = 'old'",
+    )
+    .unwrap();
+    put(&old, "1");
+    old.stop();
+    migrate(0);
+    old.restart();
+    let migrated = put(&old, "2");
+    old.stop();
+    assert!(migrate(0).contains("with 2 versions"));
+
+    old.restart();
+    let stray = put(&old, "stray");
+    assert!(old.log().contains("were migrated"), "{}", old.log());
+    old.stop();
+    let node = cluster.node("new");
+    put(&node, "3");
+    put(&node, "4");
+    assert!(!is_gap(&cluster, &node, "/", &migrated));
+    assert!(is_gap(&cluster, &node, "/", &stray));
+    assert!(migrate(1).contains("diverged"));
+}
+
+#[test]
+fn new_epoch_keeps_the_data_and_turns_every_cursor_into_a_gap() {
+    let minio = Minio::shared();
+    let cluster = cluster(&minio, CHANNELS);
+    let write = |node: &ServerProcess, n: usize| {
+        let (event, message) = (r#"{"type":"t"}"#, r#"{"event":"message","data":1}"#);
+        let document = request(node, "PUT", "/v1/documents/a.md", &n.to_string());
+        let event = request(node, "POST", "/v1/events/o/t/0", event);
+        assert_eq!([&document["version"], &event["version"]], [n, n]);
+        let message = request(node, "POST", "/v1/channels/room", message);
+        [
+            ("/", document),
+            ("events:o/t/0", event),
+            ("channel:room", message),
+        ]
+    };
+    assert!(run(1, &mut command(&cluster, "new-epoch")).contains("no streams"));
+    let mut node = cluster.node("a");
+    let written = write(&node, 1);
+    node.stop();
+    run(0, &mut command(&cluster, "new-epoch"));
+    node.restart();
+    write(&node, 2);
+    for (scope, written) in &written {
+        assert!(is_gap(&cluster, &node, scope, written), "{scope}");
+    }
 }
 
 #[test]

@@ -1,0 +1,75 @@
+//! Compares a starting node's document settings with those of a running node.
+
+use anyhow::{bail, ensure};
+use auth::Authority;
+use bucket::BucketUrl;
+use bus::Bus;
+use futures_util::StreamExt;
+use tokio::task::JoinSet;
+
+/// Fails if a running node uses another bucket, or protects a path that this one would serve to
+/// anyone. Adds a task that responds to later nodes.
+pub(super) async fn check(
+    url: &BucketUrl,
+    authority: &Authority,
+    bus: &Bus,
+    tasks: &mut JoinSet<()>,
+) -> anyhow::Result<()> {
+    let (own, name) = (url.to_string(), bus.name());
+    if let Some(other) = ask(bus, "store").await {
+        ensure!(
+            other == own,
+            "the cluster `{name}` keeps its documents in {other:?}, not in {own:?}; correct \
+             `documents.store`, or choose another `bus.name`"
+        );
+    }
+    let authority = authority.clone();
+    let protected = move || {
+        let grants = authority.current();
+        let patterns = grants.closed().iter();
+        patterns.map(|it| format!("{it}\n")).collect::<String>()
+    };
+    if let Some(other) = ask(bus, "protected").await {
+        compare_protected(&protected(), &other)?;
+    }
+    respond(bus, "store", move || own.clone(), tasks).await?;
+    respond(bus, "protected", protected, tasks).await
+}
+
+/// Each argument has one pattern per line.
+fn compare_protected(own: &str, other: &str) -> anyhow::Result<()> {
+    const FIX: &str = "give every node the same `auth.tokens` and `auth.protected` files";
+    let is_in = |list: &str, pattern: &str| list.lines().any(|it| it == pattern);
+    if let Some(path) = other.lines().find(|it| !is_in(own, it)) {
+        bail!("another node protects {path:?}, which this one would serve to anyone; {FIX}");
+    }
+    if let Some(path) = own.lines().find(|it| !is_in(other, it)) {
+        tracing::warn!("another node serves the protected path {path:?} to anyone; {FIX}");
+    }
+    Ok(())
+}
+
+/// The first response, if any node is running.
+async fn ask(bus: &Bus, setting: &str) -> Option<String> {
+    let subject = bus.subject(&["documents", setting]);
+    let response = bus.client().request(subject, "".into()).await.ok()?;
+    Some(String::from_utf8_lossy(&response.payload).into_owned())
+}
+
+async fn respond(
+    bus: &Bus,
+    setting: &str,
+    value: impl Fn() -> String + Send + 'static,
+    tasks: &mut JoinSet<()>,
+) -> anyhow::Result<()> {
+    let (client, subject) = (bus.client().clone(), bus.subject(&["documents", setting]));
+    let mut requests = client.subscribe(subject).await?;
+    tasks.spawn(async move {
+        while let Some(request) = requests.next().await {
+            if let Some(reply) = request.reply {
+                let _ = client.publish(reply, value().into()).await;
+            }
+        }
+    });
+    Ok(())
+}
