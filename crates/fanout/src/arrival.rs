@@ -46,8 +46,11 @@ impl Stream {
     }
 }
 
+/// A sync session with WebSocket framing, which WebTransport streams use too.
 #[derive(Debug)]
 pub(crate) struct WebSocket {
+    /// The label in metrics.
+    pub(crate) transport: &'static str,
     pub(crate) decoder: Decoder,
     pub(crate) session: Session,
 }

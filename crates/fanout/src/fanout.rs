@@ -1,5 +1,6 @@
 //! Turns HTTP requests into connections of the workers.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::available_parallelism;
@@ -18,7 +19,8 @@ use tidings_http::Context;
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer};
 use tidings_http::held::{self, Held};
-use tokio::sync::{mpsc, watch};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 use wire::limits::SYNC_FRAME_LEN_MAX;
 use wire::websocket::Decoder;
@@ -121,15 +123,7 @@ impl Fanout {
         admitted: Admitted,
         upgrade: Option<OnUpgrade>,
     ) -> Answer {
-        let (credential, client) = (
-            principal.credential(),
-            self.shared.context.client(principal),
-        );
-        let socket = Box::new(WebSocket {
-            decoder: Decoder::new(SYNC_FRAME_LEN_MAX),
-            session: Session::new(self.sessions.clone(), client, build, Instant::now()),
-        });
-        let protocol = Protocol::WebSocket(socket, credential);
+        let protocol = self.session("websocket", principal, build);
         let (status, permits) = (StatusCode::SWITCHING_PROTOCOLS, self.permits(admitted));
         let Some(upgrade) = upgrade else {
             return self.take_socket(status, headers, Bytes::new(), protocol, permits);
@@ -138,7 +132,10 @@ impl Fanout {
         self.shared.context.connections.spawn(async move {
             match upgrade.await {
                 Ok(upgraded) => fanout.assign(Arrival {
-                    io: Io::Upgraded(Box::new(TokioIo::new(upgraded))),
+                    io: Io::Duplex {
+                        stream: Box::new(TokioIo::new(upgraded)),
+                        _owner: None,
+                    },
                     input: Bytes::new(),
                     output: Vec::new(),
                     protocol,
@@ -148,6 +145,30 @@ impl Fanout {
             }
         });
         answer::bare(status, headers).into()
+    }
+
+    /// Runs a sync session on a WebTransport stream, and returns when the stream has been dropped.
+    ///
+    /// Cancelling the call does not end a session that has started.
+    pub async fn webtransport(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Debug + Send + Unpin + 'static,
+        principal: Principal,
+        build: Option<&str>,
+        admitted: Admitted,
+    ) {
+        let (owner, dropped) = oneshot::channel();
+        self.assign(Arrival {
+            io: Io::Duplex {
+                stream: Box::new(stream),
+                _owner: Some(owner),
+            },
+            input: Bytes::new(),
+            output: Vec::new(),
+            protocol: self.session("webtransport", principal, build),
+            permits: self.permits(admitted),
+        });
+        let _ = dropped.await;
     }
 
     /// Sets the application's current build. Sessions that run another one are notified.
@@ -166,6 +187,22 @@ impl Fanout {
     /// The `tidings_stream_*` metrics.
     pub fn metrics(&self) -> &StreamMetrics {
         &self.shared.metrics
+    }
+
+    fn session(
+        &self,
+        transport: &'static str,
+        principal: Principal,
+        build: Option<&str>,
+    ) -> Protocol {
+        let credential = principal.credential();
+        let client = self.shared.context.client(principal);
+        let socket = Box::new(WebSocket {
+            transport,
+            decoder: Decoder::new(SYNC_FRAME_LEN_MAX),
+            session: Session::new(self.sessions.clone(), client, build, Instant::now()),
+        });
+        Protocol::WebSocket(socket, credential)
     }
 
     fn permits(&self, mut admitted: Admitted) -> Permits {

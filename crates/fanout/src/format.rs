@@ -192,11 +192,14 @@ impl Format for Records {
 
 /// Sync frames in WebSocket text messages. The session opens and closes the connection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SyncFrames;
+pub(crate) struct SyncFrames {
+    /// The label in metrics.
+    pub(crate) transport: &'static str,
+}
 
 impl Format for SyncFrames {
     fn name(&self) -> &'static str {
-        "websocket"
+        self.transport
     }
 
     fn batch(&self, scopes: &Scopes, batch: &Batch, after: &Cursor, out: &mut Vec<u8>) {
@@ -233,6 +236,10 @@ mod tests {
 
     const CHANGES: [Kind; 2] = [Kind::Change("publish"), Kind::Change("append")];
 
+    const SYNC: SyncFrames = SyncFrames {
+        transport: "websocket",
+    };
+
     fn encoded(format: &dyn Format, kinds: &[Kind]) -> String {
         let mut batch = Batch::default();
         for (seq, &kind) in (1..).zip(kinds) {
@@ -264,11 +271,11 @@ mod tests {
     #[test]
     fn websockets_have_one_frame_per_run_of_one_kind() {
         assert_eq!(
-            encoded(&SyncFrames, &CHANGES).trim_start_matches(|c| c != '{'),
+            encoded(&SYNC, &CHANGES).trim_start_matches(|c| c != '{'),
             r#"{"t":"changes","scope":"doc:/","cursor":"e:9","changes":[{"n":1},{"n":2}]}"#
         );
         let (event, presence) = (Kind::Event, Kind::Frame("presence"));
-        let frames = encoded(&SyncFrames, &[event, presence, event, event]);
+        let frames = encoded(&SYNC, &[event, presence, event, event]);
         let expected = [
             r#"{"t":"events","scope":"doc:/","cursor":"e:1","events":[{"n":1}]}"#,
             r#"{"t":"presence","n":2,"scope":"doc:/"}"#,

@@ -1,25 +1,34 @@
-//! The byte stream under a connection: plain TCP, an upgraded TLS stream, or a response body.
+//! The byte stream under a connection: plain TCP, a TLS or QUIC stream, or a response body.
 
+use std::fmt::Debug;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::TokioIo;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 
 use crate::body::BodyPipe;
+
+/// An encrypted byte stream in both directions.
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Debug + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Debug + Send + Unpin> Duplex for T {}
 
 /// A socket that is polled and never waited for.
 #[derive(Debug)]
 pub(crate) enum Io {
     Body(BodyPipe),
+    Duplex {
+        stream: Box<dyn Duplex>,
+        /// Wakes the owner of the underlying connection when it is dropped.
+        _owner: Option<oneshot::Sender<()>>,
+    },
     Plain(TcpStream),
-    Upgraded(Box<TokioIo<Upgraded>>),
 }
 
 impl Io {
@@ -33,7 +42,7 @@ impl Io {
     pub(crate) fn socket(&self) -> Option<BorrowedFd<'_>> {
         match self {
             Self::Plain(stream) => Some(stream.as_fd()),
-            Self::Body(_) | Self::Upgraded(_) => None,
+            Self::Body(_) | Self::Duplex { .. } => None,
         }
     }
 
@@ -55,7 +64,7 @@ impl Io {
                     written => Poll::Ready(written),
                 }
             }
-            Self::Upgraded(stream) => Pin::new(&mut **stream).poll_write(cx, bytes),
+            Self::Duplex { stream, .. } => Pin::new(&mut **stream).poll_write(cx, bytes),
         }
     }
 
@@ -63,7 +72,7 @@ impl Io {
     pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
             Self::Body(_) | Self::Plain(_) => Poll::Ready(Ok(())),
-            Self::Upgraded(stream) => Pin::new(&mut **stream).poll_flush(cx),
+            Self::Duplex { stream, .. } => Pin::new(&mut **stream).poll_flush(cx),
         }
     }
 
@@ -77,7 +86,7 @@ impl Io {
         let read = match self {
             Self::Body(body) => body.poll_dropped(cx).map(Ok),
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, &mut buf),
-            Self::Upgraded(stream) => Pin::new(&mut **stream).poll_read(cx, &mut buf),
+            Self::Duplex { stream, .. } => Pin::new(&mut **stream).poll_read(cx, &mut buf),
         };
         std::task::ready!(read)?;
         let len = buf.filled().len();
@@ -89,7 +98,7 @@ impl Io {
         match self {
             Self::Body(body) => body.close(),
             Self::Plain(stream) => _ = SockRef::from(&*stream).shutdown(std::net::Shutdown::Write),
-            Self::Upgraded(stream) => _ = Pin::new(&mut **stream).poll_shutdown(cx),
+            Self::Duplex { stream, .. } => _ = Pin::new(&mut **stream).poll_shutdown(cx),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Delivers subscriptions to SSE, NDJSON and WebSocket clients, plain or over TLS.
+//! Delivers subscriptions to SSE, NDJSON, WebSocket and WebTransport clients.
 //!
 //! Each connection belongs to one worker task. Watches that receive the same bytes form a cohort
 //! with one reader: a batch is read once, encoded once and sent to many sockets per system call,

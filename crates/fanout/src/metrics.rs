@@ -8,7 +8,7 @@ use tidings_http::metrics::add;
 use wire::GapReason;
 
 /// The values of the `face` label.
-const TRANSPORTS: [&str; 4] = ["hold", "ndjson", "sse", "websocket"];
+const TRANSPORTS: [&str; 5] = ["hold", "ndjson", "sse", "websocket", "webtransport"];
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 

@@ -85,7 +85,8 @@ impl Transport for Subscriber<'_> {
     }
 
     fn open(&mut self, subscription: Arc<dyn Subscription>, since: &Since) -> (Key, Start) {
-        self.add(subscription, Arc::new(SyncFrames), since)
+        let transport = self.connection.state().transport;
+        self.add(subscription, Arc::new(SyncFrames { transport }), since)
     }
 
     fn start(&mut self, watch: Key, start: Start) {

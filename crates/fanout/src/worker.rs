@@ -19,7 +19,6 @@ use crate::broadcast::Broadcaster;
 use crate::client::{Client, Scratch};
 use crate::connection::Connection;
 use crate::connections::{Connections, Peer};
-use crate::format::{Format, SyncFrames};
 use crate::lifetime::Lifetime;
 use crate::metrics::End;
 use crate::shared::Shared;
@@ -122,13 +121,13 @@ impl Worker {
 
     fn accept(&mut self, arrival: Arrival) {
         let (shared, connections) = (&self.tables.shared, &mut self.tables.connections);
+        let (transport, deadline) = match &arrival.protocol {
+            Protocol::Stream(stream) => (stream.format.name(), stream.deadline),
+            Protocol::WebSocket(socket, _) => (socket.transport, None),
+        };
         let (credential, stream, websocket) = match arrival.protocol {
             Protocol::Stream(mut stream) => (stream.credential.take(), Some(stream), None),
             Protocol::WebSocket(socket, credential) => (credential, None, Some(socket)),
-        };
-        let (transport, deadline) = match &stream {
-            Some(stream) => (stream.format.name(), stream.deadline),
-            None => (SyncFrames.name(), None),
         };
         let mut lifetime = Lifetime::new(&shared.context, deadline);
         lifetime.observe(&shared.context, shared.context.phase());

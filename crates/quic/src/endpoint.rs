@@ -18,6 +18,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use thiserror::Error;
 use tracing::info;
 
+use crate::http3::{self, Certificates, Http3Service};
 use crate::limits::Limits;
 
 /// The protocol's name in the handshake.
@@ -41,13 +42,19 @@ const INCOMING_TOTAL_BYTES: u64 = 8 << 20;
 /// within a second. Noise asks for nothing: an id that we never gave out fails its keyed hash.
 const RESET_INTERVAL_MIN: Duration = Duration::from_micros(100);
 
+/// HTTP/3 needs a control stream and two for QPACK, and WebTransport needs datagrams to be allowed.
+/// Both are advertised before the protocol is known, so they also apply to Mark connections. Their
+/// buffers are allocated only on use, and the streams share the connection's window.
+const HTTP3_UNI_STREAMS: u32 = 3;
+const HTTP3_DATAGRAM_BYTES: usize = 1_500;
+
 /// Binds `addr` and serves QUIC on it.
 pub(crate) fn bind(
     addr: SocketAddr,
     limits: &Limits,
     certificate: &Certificate,
 ) -> Result<quinn::Endpoint, EndpointError> {
-    let server = server_config(limits, certificate)?;
+    let server = server_config(limits, certificate, None)?;
     let socket = socket(addr, limits.udp_buffer_bytes)
         .map_err(|source| EndpointError::Socket { addr, source })?;
     quinn::Endpoint::new(
@@ -92,21 +99,30 @@ fn socket(addr: SocketAddr, buffer_bytes: usize) -> io::Result<UdpSocket> {
     Ok(socket.into())
 }
 
-fn server_config(
+pub(crate) fn server_config(
     limits: &Limits,
     certificate: &Certificate,
+    http3: Option<Arc<dyn Http3Service>>,
 ) -> Result<ServerConfig, EndpointError> {
+    let (mut protocols, mut transport) = (vec![ALPN.to_vec()], transport(limits)?);
+    if http3.is_some() {
+        protocols.push(http3::ALPN.to_vec());
+        transport
+            .max_concurrent_uni_streams(VarInt::from_u32(HTTP3_UNI_STREAMS))
+            .datagram_receive_buffer_size(Some(HTTP3_DATAGRAM_BYTES));
+    }
+    let mark = certificate.clone();
     let provider = Arc::new(tls_provider::default_provider());
     let mut tls = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certificate.clone()));
-    tls.alpn_protocols = vec![ALPN.to_vec()];
+        .with_cert_resolver(Arc::new(Certificates { mark, http3 }));
+    tls.alpn_protocols = protocols;
     // A replayed request must never have an effect, so there is no early data.
     tls.max_early_data_size = 0;
     let mut server = ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(tls)?));
     server
-        .transport_config(Arc::new(transport(limits)?))
+        .transport_config(Arc::new(transport))
         .migration(true)
         .max_incoming(limits.handshakes)
         .incoming_buffer_size(INCOMING_BYTES)

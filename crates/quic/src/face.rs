@@ -1,7 +1,7 @@
 //! What all connections of one Mark listener share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use auth::Authority;
@@ -12,6 +12,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::TaskTracker;
 
 use crate::handler::Handler;
+use crate::http3::Http3;
 use crate::limits::Limits;
 use crate::metrics::Metrics;
 use crate::share::Shares;
@@ -42,6 +43,7 @@ pub(crate) struct Face {
     pub(crate) authority: Authority,
     pub(crate) feed: Feed<Change>,
     pub(crate) handler: Handler,
+    pub(crate) http3: OnceLock<Http3>,
     pub(crate) limits: Limits,
     pub(crate) memory: Memory,
     pub(crate) metrics: Metrics,
@@ -89,6 +91,7 @@ impl Face {
             answer_shares: Shares::new(limits.answer_bytes_per_address()),
             feed: store.feed().clone(),
             handler: Handler::new(Service::new(store.clone(), authority.clone())),
+            http3: OnceLock::new(),
             memory,
             metrics,
             pending: TaskTracker::new(),

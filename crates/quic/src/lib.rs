@@ -10,6 +10,7 @@ mod connection;
 mod endpoint;
 mod face;
 mod handler;
+mod http3;
 mod limits;
 mod metrics;
 mod rate;
@@ -21,5 +22,6 @@ mod watch;
 
 pub use endpoint::{ALPN, EndpointError};
 pub use gate::{Certificate, CertificateError};
+pub use http3::Http3Service;
 pub use limits::{Limits, LimitsError};
 pub use server::{BindError, Config, MarkServer};

@@ -18,11 +18,13 @@ use quinn::{Incoming, VarInt};
 use thiserror::Error;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::{debug, info};
 
 use crate::connection;
 use crate::endpoint::{self, EndpointError};
 use crate::face::{Face, Shared};
+use crate::http3::{self, Http3, Http3Service};
 use crate::limits::{Limit, Limits, LimitsError};
 use crate::metrics::Metrics;
 
@@ -114,6 +116,21 @@ impl MarkServer {
         }
         let scheme = if is_tls { "https" } else { "http" };
         let _ = self.face.handler.http_url.set(format!("{scheme}://{addr}"));
+    }
+
+    /// Also accepts HTTP/3 connections, and passes them to `service`. Only the first call has an
+    /// effect.
+    pub fn serve_http3(&self, service: Arc<dyn Http3Service>) -> Result<(), EndpointError> {
+        let (limits, shared) = (&self.face.limits, Some(service.clone()));
+        let config = endpoint::server_config(limits, &self.certificate, shared)?;
+        let http3 = Http3 {
+            service,
+            connections: TaskTracker::new(),
+        };
+        if self.face.http3.set(http3).is_ok() {
+            self.endpoint.set_server_config(Some(config));
+        }
+        Ok(())
     }
 
     /// Sets the requests per second and address for valid tokens; 0 is no limit. The default is
@@ -211,6 +228,9 @@ impl MarkServer {
                 "drain timed out; closing remaining connections"
             );
         }
+        if let Some(http3) = face.http3.get() {
+            http3.drained().await;
+        }
         self.endpoint.close(CLOSED, connection::LEFT_REASON);
         if timeout(FAREWELL_MAX, self.endpoint.wait_idle())
             .await
@@ -245,6 +265,15 @@ async fn shake_hands(incoming: Incoming, mut seat: Seat, face: Arc<Face>) {
         Ok(Ok(connection)) => {
             face.metrics.handshakes.inc();
             seat.established();
+            if let Some(http3) = face.http3.get()
+                && http3::is_negotiated(&connection)
+            {
+                face.metrics.connections.inc();
+                let serving = http3.service.clone().serve(connection);
+                http3.connections.track_future(serving).await;
+                face.metrics.connections.dec();
+                return;
+            }
             let serving = connection::serve(connection, seat, face.clone());
             face.pending.track_future(serving).await;
         }

@@ -387,6 +387,7 @@ impl Settings {
         self.web_limits.check()?;
         self.origins()?;
         self.deployment.http()?;
+        self.webtransport()?;
         self.channels.declarations()?;
         self.events.config()?;
         self.bucket.check()?;

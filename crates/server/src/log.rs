@@ -51,6 +51,8 @@ pub(crate) fn start(text: &str, format: LogFormat) -> anyhow::Result<()> {
     // The verifier logs an error even for a certificate that is then accepted by its pin. Real
     // failures are logged by the code that made the connection.
     let filter = filter(text)?.add_directive("rustls_platform_verifier=off".parse()?);
+    // It warns about each malformed frame, so any client could flood the log.
+    let filter = filter.add_directive("web_transport_quinn=off".parse()?);
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_span_events(FmtSpan::NONE)

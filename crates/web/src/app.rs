@@ -12,6 +12,7 @@ use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
 use crate::auth_client::HttpClient;
+use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;
 pub(crate) type Route = tidings_http::route::Route<App>;
@@ -32,6 +33,7 @@ pub(crate) struct App {
     pub(crate) routes: Vec<&'static Route>,
     /// Limits the open status streams.
     pub(crate) viewers: Arc<Semaphore>,
+    pub(crate) webtransport: Arc<OnceLock<Arc<WebTransport>>>,
 }
 
 impl App {

@@ -21,6 +21,7 @@ mod server;
 mod socket;
 mod status;
 mod watch;
+mod webtransport;
 mod whoami;
 
 pub use hold_proxy::{Front, SignedUrls};
@@ -29,3 +30,4 @@ pub use server::{BindError, Config, OptionalSources, StreamConfig, WebServer};
 pub use tidings_http::limits::{Limits, LimitsError, StreamLimits};
 pub use tidings_http::origin::{Origins, OriginsError};
 pub use tidings_http::{Deployment, InvalidPrefix, PathPrefix, Readiness, WebTokens};
+pub use webtransport::{InvalidAddress, PublicAddress, WebTransportConfig};

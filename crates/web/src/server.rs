@@ -20,6 +20,7 @@ use hold_proxy::{Front, HoldProxy, Publisher, serve_front, serve_publish};
 use idempotency::{Keys, KeysError};
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
+use quic::{EndpointError, MarkServer};
 use rows::{RecordChannels, Rows};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
@@ -42,6 +43,7 @@ use tracing::{debug, info, warn};
 
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
+use crate::webtransport::{WebTransport, WebTransportConfig};
 use crate::{queries, routes, status};
 
 /// Dials that wait in the kernel. A herd that comes back fills it faster than it is emptied; the
@@ -150,6 +152,7 @@ pub struct WebServer {
     api: Listener,
     front: Option<Listener>,
     publish: Option<Listener>,
+    webtransport: Arc<OnceLock<Arc<WebTransport>>>,
 }
 
 impl WebServer {
@@ -238,7 +241,21 @@ impl WebServer {
             api,
             front: front.transpose()?,
             publish: publish.transpose()?,
+            webtransport: app.webtransport.clone(),
         })
+    }
+
+    /// Also serves the sync protocol over WebTransport, on the UDP port of `mark`. Only the first
+    /// call has an effect.
+    pub fn serve_webtransport(
+        &self,
+        mark: &MarkServer,
+        config: WebTransportConfig,
+    ) -> Result<(), EndpointError> {
+        let (udp, http_port) = (mark.local_addr(), self.api.addr.port());
+        let (context, fanout) = (self.context.clone(), self.fanout.clone());
+        let service = || Arc::new(WebTransport::new(config, udp, http_port, context, fanout));
+        mark.serve_http3(self.webtransport.get_or_init(service).clone())
     }
 
     /// Where it listens.
@@ -462,6 +479,7 @@ fn assemble(
         rows: optional.rows,
         routes: routes::all(),
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
+        webtransport: Arc::default(),
     })
 }
 

@@ -1,19 +1,23 @@
-//! `GET /v1/socket`: the sync protocol over a WebSocket (`docs/protocol/sync.md`).
+//! The routes that open a connection for the sync protocol (`docs/protocol/sync.md`).
 
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::upgrade::OnUpgrade;
-use hyper::{Method, Version};
+use hyper::{Method, StatusCode, Version};
 use source::{Code, Fault};
 use tidings_http::admission::Admitted;
-use tidings_http::answer::Answer;
-use tidings_http::route::{Parameter, Reply, Shape};
+use tidings_http::answer::{self, Answer};
+use tidings_http::route::{Content, Parameter, Reply, Shape};
 use tidings_http::websocket::{accept, upgrade_required};
 use tidings_http::{Context, origin};
 
 use crate::app::{Call, Route};
 use crate::watch::TOKEN;
+use crate::webtransport::Discovery;
 
-pub(crate) const ROUTES: &[Route] = &[Route {
+pub(crate) const ROUTES: &[Route] = &[SOCKET, WEBTRANSPORT];
+
+const SOCKET: Route = Route {
     template: "/v1/socket",
     id: "socket",
     summary: "Open a WebSocket for the sync protocol",
@@ -33,7 +37,26 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     serves_channels: true,
     handler: |call| Box::pin(async move { open(call) }),
     ..Route::BLANK
-}];
+};
+
+const WEBTRANSPORT: Route = Route {
+    template: "/v1/webtransport",
+    id: "webtransport",
+    summary: "Get the WebTransport endpoint",
+    about: "Returns the UDP address and certificate hashes for the sync protocol over \
+            WebTransport. Request it before each connection. After an error, use a WebSocket.",
+    answers: &[Reply {
+        status: 200,
+        about: "The endpoint.",
+        content: &[Content::of::<Discovery>()],
+        headers: &[],
+    }],
+    errors: &[Code::ForeignOrigin, Code::NotFound],
+    admit: Some(admit),
+    serves_channels: true,
+    handler: |call| Box::pin(async move { discover(&call) }),
+    ..Route::BLANK
+};
 
 /// Browsers do not apply CORS to WebSockets, so the origin is checked here.
 fn admit(context: &Context, head: &Parts) -> Result<Option<Admitted>, Fault> {
@@ -57,4 +80,24 @@ fn open(mut call: Call) -> Result<Answer, Fault> {
     };
     let (fanout, build) = (&call.app.fanout, call.query.one("build")?);
     Ok(fanout.websocket(call.principal, build, headers, admitted, upgrade))
+}
+
+fn discover(call: &Call) -> Result<Answer, Fault> {
+    let unavailable = |detail| Fault::detailed(Code::NotFound, detail);
+    let service = call.app.webtransport.get();
+    let service =
+        service.ok_or_else(|| unavailable("WebTransport is off (`serve.webtransport`)"))?;
+    // The session would be anonymous, where a WebSocket is not.
+    let has_token_cookie =
+        call.principal.token.is_some() && !call.headers().contains_key(AUTHORIZATION);
+    if has_token_cookie || call.principal.cookies.is_some() {
+        return Err(unavailable(
+            "WebTransport does not carry cookies; use a WebSocket",
+        ));
+    }
+    let discovery = Discovery::new(service, &call.head, call.context.now())?;
+    let mut response = answer::json(StatusCode::OK, &discovery);
+    let no_store = HeaderValue::from_static("no-store");
+    response.headers_mut().insert(CACHE_CONTROL, no_store);
+    Ok(response.into())
 }

@@ -92,8 +92,10 @@ export class Browser {
   }
 }
 
-export function launch() {
-  return chromium.launch(launchOptions());
+/** WebTransport needs `quic`. */
+export function launch({ quic = false } = {}) {
+  const args = FLAGS.filter((flag) => !quic || flag !== "--disable-quic");
+  return chromium.launch({ ...launchOptions(), args });
 }
 
 /** Starts a browser whose profile is in a temporary directory. Other contexts store in memory. */

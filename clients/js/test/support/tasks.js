@@ -52,14 +52,19 @@ presence = true
 policy = "true"
 `;
 
-const SCHEMA = `
+export const SCHEMA = `
 create table tasks (id integer primary key, team integer, owner text, likes integer check (likes >= 0));
 insert into tasks values (1, 1, 'one', 2), (2, 1, 'two', 0), (3, 2, 'a&b (é)!', 0);
 `;
 
+/** A server to be started with `SCHEMA`. */
+export function createTasks(config = "") {
+  return new Tidings(config + CONFIG);
+}
+
 /** Starts a server that stops when test `t` ends. */
 export function startTasks(t, config = "") {
-  const server = new Tidings(config + CONFIG);
+  const server = createTasks(config);
   t.after(() => server.stop());
   return server.start(SCHEMA);
 }

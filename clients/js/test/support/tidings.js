@@ -42,6 +42,10 @@ export class Tidings {
   url = process.env.TIDINGS_HTTP;
   /** Set to false before `start` to enforce access control. */
   isDev = true;
+  /** The subcommand and the listeners besides HTTP, which can also be set before `start`. */
+  command = ["serve"];
+  mark = "127.0.0.1:0";
+  admin = "127.0.0.1:0";
   #process;
   #folder;
   #port;
@@ -75,11 +79,11 @@ export class Tidings {
   }
 
   async restart() {
-    const flags = ["serve", "--data", join(this.#folder, "data")];
+    const flags = [...this.command, "--data", join(this.#folder, "data")];
     if (this.isDev) flags.push("--dev");
     flags.push("--config", join(this.#folder, "tidings.toml"));
     flags.push("--http", `127.0.0.1:${this.#port}`);
-    flags.push("--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0");
+    flags.push("--mark", this.mark, "--admin", this.admin);
     const stdio = ["ignore", "ignore", "inherit"];
     const [program, ...args] = [...LAUNCHER, resolve(process.env.TIDINGS_BIN), ...flags];
     this.#process = spawn(program, args, { cwd: this.#folder, stdio });

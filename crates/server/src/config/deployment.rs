@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gate::TrustedProxies;
 
-use super::{ConfigError, Settings};
+use super::{ConfigError, Settings, value};
 
 /// Longer than the 60 s for which nginx and AWS load balancers reuse an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(75);
@@ -20,6 +20,7 @@ pub(crate) struct DeploymentSettings {
     pub(super) keep_alive: Duration,
     pub(super) path_prefix: Option<String>,
     pub(super) trusted_proxies: Vec<String>,
+    pub(super) webtransport: Option<String>,
 }
 
 impl Default for DeploymentSettings {
@@ -31,6 +32,7 @@ impl Default for DeploymentSettings {
             keep_alive: KEEP_ALIVE,
             path_prefix: None,
             trusted_proxies: Vec::new(),
+            webtransport: None,
         }
     }
 }
@@ -49,6 +51,21 @@ impl DeploymentSettings {
 }
 
 impl Settings {
+    /// The WebTransport settings, unless it is off.
+    pub(crate) fn webtransport(&self) -> Result<Option<web::WebTransportConfig>, ConfigError> {
+        let mut config = web::WebTransportConfig::default();
+        config.is_certificate_trusted = self.certificate.is_some();
+        // Otherwise the UDP port would expose sources that only a reverse proxy can reach.
+        let is_http_private = self.http.is_some_and(|http| http.ip().is_loopback());
+        match self.deployment.webtransport.as_deref() {
+            None if is_http_private && !self.mark.ip().is_loopback() => return Ok(None),
+            None => {}
+            Some(text) if value::boolean(text) == Some(false) => return Ok(None),
+            Some(text) => config.address = Some(text.parse()?),
+        }
+        Ok(Some(config))
+    }
+
     /// Applies a configured general limit in place of the default of a more specific one.
     pub(crate) fn inherit_limits(&mut self) {
         let inherits = |section: &str, specific: &str, general: &str| {

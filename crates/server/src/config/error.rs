@@ -109,6 +109,9 @@ pub(crate) enum ConfigError {
     /// An invalid address of a trusted proxy.
     #[error("serve.trusted_proxies")]
     TrustedProxies(#[from] gate::InvalidProxy),
+    /// An invalid WebTransport address.
+    #[error("serve.webtransport")]
+    WebTransport(#[from] web::InvalidAddress),
     /// A value outside its range or of the wrong kind.
     #[error("{place}: {key} must be {wanted}, not {found}")]
     Range {

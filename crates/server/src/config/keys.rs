@@ -84,6 +84,14 @@ const SERVER: &[Key] = &[
     ),
     key(
         "serve",
+        "webtransport",
+        Kind::OptionalText(|s| &mut s.deployment.webtransport),
+        "Address at which browsers reach the UDP port for WebTransport, as `HOST:PORT` or `:PORT`, \
+         or `off`. Default: the port of `mark` on the HTTP host, or `off` if `http` is on loopback \
+         and `mark` is not.",
+    ),
+    key(
+        "serve",
         "build",
         Kind::OptionalText(|s| &mut s.build),
         "Current build ID of the application. Clients on another build are notified of an update. \

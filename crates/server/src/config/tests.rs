@@ -43,6 +43,25 @@ fn a_flag_beats_the_environment_which_beats_the_file() {
 }
 
 #[test]
+fn webtransport_is_not_more_public_than_http_unless_configured() {
+    let is_on = |serve: &str| {
+        let settings = load(&format!("[serve]\n{serve}"), &[], &[]);
+        settings.map(|settings| settings.webtransport().unwrap().is_some())
+    };
+    for (serve, expected) in [
+        ("", true),
+        ("webtransport = 'Off'", false),
+        ("mark = '[::]:6309'", false),
+        ("mark = '[::]:6309'\nhttp = '[::]:8080'", true),
+        ("mark = '[::]:6309'\nwebtransport = ':443'", true),
+    ] {
+        assert_eq!(is_on(serve), Ok(expected), "{serve}");
+    }
+    let error = is_on("webtransport = 'https://a.example'").unwrap_err();
+    assert!(error.contains("serve.webtransport"), "{error}");
+}
+
+#[test]
 fn an_unknown_key_is_refused_and_the_nearest_named() {
     for (text, expected) in [
         (

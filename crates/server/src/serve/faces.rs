@@ -51,6 +51,9 @@ impl Faces {
         let web = web.transpose()?;
         if let Some(web) = &web {
             mark.advertise_http(web.server().local_addr(), settings.tls);
+            if let Some(config) = settings.webtransport()? {
+                web.server().serve_webtransport(&mark, config)?;
+            }
         }
         Ok(Self { mark, web })
     }

@@ -6,19 +6,20 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
-use hyper::upgrade::Upgraded;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use web_transport_quinn::Session;
 use wire::Cursor;
 
 use super::server::Server;
+use super::webtransport;
 use crate::listener::{Heard, masked, unframe};
 use crate::world::within;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Transport {
     /// As in the metrics.
     pub(super) name: &'static str,
@@ -26,9 +27,25 @@ pub(super) struct Transport {
     pub(super) alpn: Option<&'static str>,
 }
 
+impl Transport {
+    pub(super) const WEBTRANSPORT: Self = Self {
+        name: "webtransport",
+        alpn: Some("h3"),
+    };
+
+    /// True if it carries the sync protocol.
+    pub(super) fn is_sync(self) -> bool {
+        matches!(self.name, "websocket" | "webtransport")
+    }
+}
+
+trait Socket: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Socket for T {}
+
 enum Input {
     Body(Incoming),
-    Socket(TokioIo<Upgraded>),
+    Socket(Box<dyn Socket>),
 }
 
 pub(super) struct Client {
@@ -36,6 +53,7 @@ pub(super) struct Client {
     pub(super) position: Cursor,
     scope: &'static str,
     input: Input,
+    _session: Option<Session>,
     bytes: Vec<u8>,
     records: VecDeque<Value>,
 }
@@ -48,25 +66,30 @@ impl Client {
         token: &str,
         since: Option<&str>,
     ) -> Result<Self, String> {
-        let response = connect(server, transport, token, since).await;
-        let input = match response.status().as_u16() {
-            101 => Input::Socket(TokioIo::new(hyper::upgrade::on(response).await.unwrap())),
-            200 => Input::Body(response.into_body()),
-            _ => {
-                let body = response.collect().await.unwrap().to_bytes();
-                let body: Value = serde_json::from_slice(&body).unwrap();
-                return Err(text(&body["error"]["code"]));
-            }
+        let (input, session) = if transport == Transport::WEBTRANSPORT {
+            let session = webtransport::open(server).await;
+            let (send, receive) = session.open_bi().await.unwrap();
+            (
+                Input::Socket(Box::new(tokio::io::join(receive, send))),
+                Some(session),
+            )
+        } else {
+            (
+                input(connect(server, transport, token, since).await).await?,
+                None,
+            )
         };
+        let hello = json!({"t": "hello", "v": 1, "token": session.as_ref().map(|_| token)});
         let mut client = Self {
             position: "none:0".parse().unwrap(),
             scope: server.scope,
             input,
+            _session: session,
             bytes: Vec::new(),
             records: VecDeque::new(),
         };
-        if transport.name == "websocket" {
-            client.send(json!({"t": "hello", "v": 1})).await;
+        if transport.is_sync() {
+            client.send(hello).await;
             assert_eq!(client.record().await.unwrap()["t"], "hello");
             let frame = json!({"t": "subscribe", "id": "1", "scope": server.scope, "since": since});
             client.send(frame).await;
@@ -177,6 +200,22 @@ impl Client {
             }
         }
         self.records.pop_front()
+    }
+}
+
+/// What follows `response`, or its error code.
+async fn input(response: Response<Incoming>) -> Result<Input, String> {
+    match response.status().as_u16() {
+        101 => {
+            let upgraded = hyper::upgrade::on(response).await.unwrap();
+            Ok(Input::Socket(Box::new(TokioIo::new(upgraded))))
+        }
+        200 => Ok(Input::Body(response.into_body())),
+        _ => {
+            let body = response.collect().await.unwrap().to_bytes();
+            let body: Value = serde_json::from_slice(&body).unwrap();
+            Err(text(&body["error"]["code"]))
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 mod client;
 mod server;
 mod ticker;
+mod webtransport;
 
 use std::time::Duration;
 
@@ -67,10 +68,12 @@ fn cases(configure: fn(&mut Limits)) -> impl Iterator<Item = Case> {
         .into_iter()
         .flat_map(over)
         .filter(|it| (it.name, it.alpn) != ("websocket", Some("h2")))
+        .chain([Transport::WEBTRANSPORT])
         .flat_map(|transport| scopes().map(|scope| (scope, transport)))
         .map(move |(scope, transport)| {
             println!("{scope} on {transport:?}");
-            let server = Server::start(scope, transport.alpn.is_some(), limits.clone());
+            let udp = (transport == Transport::WEBTRANSPORT).then(webtransport::trusted);
+            let server = Server::start(scope, transport.alpn.is_some(), udp, limits.clone());
             Case { server, transport }
         })
 }
@@ -121,7 +124,7 @@ async fn whatever_cannot_be_delivered_is_a_gap_with_its_reason() {
 
 #[tokio::test]
 async fn a_subscription_follows_the_current_token() {
-    for case in cases(|_| {}).filter(|case| case.transport.name == "websocket") {
+    for case in cases(|_| {}).filter(|case| case.transport.is_sync()) {
         let mut client = case.subscribe("first", None).await;
         let subscribe = json!({"t": "subscribe", "id": "2", "scope": case.server.scope});
         client.send(json!({"t": "token", "token": "second"})).await;
@@ -151,9 +154,9 @@ async fn nothing_is_delivered_without_permission() {
         let mut other = case.subscribe("second", None).await;
         case.server.revoke_first_token();
         case.server.publish(1);
-        let expected = match case.transport.name {
-            "websocket" => "error unauthorized",
-            _ => "closing revoked",
+        let expected = match case.transport.is_sync() {
+            true => "error unauthorized",
+            false => "closing revoked",
         };
         assert_eq!(revoked.next().await, expected);
         // A WebSocket may report the subscription and then the token.
@@ -192,9 +195,9 @@ async fn a_slow_reader_of_a_durable_source_is_cut_off_and_resumes_without_loss()
             case.server.publish(count);
             fast.items(count).await;
         }
-        let expected = match case.transport.name {
-            "websocket" => "error too-slow",
-            _ => "closing too-slow",
+        let expected = match case.transport.is_sync() {
+            true => "error too-slow",
+            false => "closing too-slow",
         };
         assert_eq!(slow.after_items().await, expected);
         let missed = fast.position.seq.get() - slow.position.seq.get();

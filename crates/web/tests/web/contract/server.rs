@@ -11,9 +11,10 @@ use events::{Append, Command, EventLog};
 use feed::Feed;
 use gate::Certificate;
 use prometheus_client::registry::Registry;
+use quic::MarkServer;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use web::{Config, Limits, StreamConfig, WebServer};
+use web::{Config, Limits, StreamConfig, WebServer, WebTransportConfig};
 use wire::{ContentHash, DocPath, Epoch, Seq};
 
 use super::ticker::{Tick, Tickers};
@@ -35,6 +36,7 @@ pub(super) const PENDING: usize = 3 * RETAINED;
 
 pub(super) struct Server {
     pub(super) addr: SocketAddr,
+    pub(super) udp: Option<SocketAddr>,
     pub(super) certificate: Option<Certificate>,
     pub(super) scope: &'static str,
     pub(super) drain: CancellationToken,
@@ -49,15 +51,14 @@ pub(super) struct Server {
 
 impl Server {
     /// The tokens `first` and `second` can subscribe to `scope`, and `weak` cannot.
-    pub(super) fn start(scope: &'static str, is_tls: bool, limits: Limits) -> Self {
+    pub(super) fn start(
+        scope: &'static str,
+        is_tls: bool,
+        webtransport: Option<WebTransportConfig>,
+        limits: Limits,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        write_tokens(&dir, &["first", "second"]);
-        let files = Files {
-            tokens: dir.path().join("tokens.toml"),
-            tokens_required: true,
-            closed: dir.path().join("closed.toml"),
-        };
-        let authority = Authority::open(files).unwrap();
+        let authority = authority(&dir);
         let config = documents::Config {
             ring_len: RETAINED,
             ..Default::default()
@@ -95,10 +96,18 @@ impl Server {
         )
         .unwrap();
         let (addr, drain) = (server.local_addr(), CancellationToken::new());
+        let udp = webtransport.map(|webtransport| {
+            let (mark, draining) = (mark(&config, &store, &authority), drain.clone());
+            server.serve_webtransport(&mark, webtransport).unwrap();
+            let udp = mark.local_addr();
+            tokio::spawn(async move { mark.run(draining).await });
+            udp
+        });
         let draining = drain.clone();
         tokio::spawn(async move { server.run(draining).await });
         Self {
             addr,
+            udp,
             certificate: config.certificate,
             scope,
             drain,
@@ -175,6 +184,32 @@ impl Server {
         })
         .await;
     }
+}
+
+fn authority(dir: &TempDir) -> Authority {
+    write_tokens(dir, &["first", "second"]);
+    let files = Files {
+        tokens: dir.path().join("tokens.toml"),
+        tokens_required: true,
+        closed: dir.path().join("closed.toml"),
+    };
+    Authority::open(files).unwrap()
+}
+
+fn mark(web: &Config, store: &FileStore, authority: &Authority) -> MarkServer {
+    let config = quic::Config {
+        addr: web.addr,
+        certificate: web.certificate.clone().unwrap(),
+        limits: Default::default(),
+        memory: Default::default(),
+    };
+    MarkServer::bind(
+        config,
+        store.clone(),
+        authority.clone(),
+        &mut Registry::default(),
+    )
+    .unwrap()
 }
 
 /// A log in which `name` exists, so that each further batch is one change.
