@@ -13,7 +13,6 @@
 //! Nothing is stored on disk. An upstream watch per token was rejected: it would need no copy of
 //! the permissions, but the origin's load would grow with the number of users.
 
-mod cache;
 mod follower;
 mod reader;
 mod recent;

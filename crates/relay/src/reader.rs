@@ -3,16 +3,22 @@
 //! A read that started before a change may return the state before it. A change therefore detaches
 //! the reads that it affects: their results are not cached, and later callers do not join them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use documents::{CanRead, Change, Unavailable};
-use wire::{ContentHash, DocPath};
+use bytes::Bytes;
+use documents::relay::Missing;
+use documents::{CanRead, Change, Fetched, Resolved, Unavailable};
+use views::{Cache, CacheKey, Cacheable, Ticket};
+use wire::ContentHash;
 
-use crate::cache::{Cache, Key, Value};
 use crate::lock;
+
+/// How long an entry is used. This bounds the effect of what the origin does without a change in
+/// its feed, such as deleting old versions just after one.
+pub(crate) const AGE_MAX: Duration = Duration::from_secs(60);
 
 type Result = std::result::Result<Value, Unavailable>;
 
@@ -20,7 +26,26 @@ type Result = std::result::Result<Value, Unavailable>;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Target {
     Content(ContentHash),
-    Path(Key),
+    Path(CacheKey),
+}
+
+/// The result of a read.
+#[derive(Clone, Debug)]
+pub(crate) struct Value {
+    pub(crate) resolved: Resolved,
+    pub(crate) document: std::result::Result<Fetched, Missing>,
+}
+
+impl Cacheable for Value {
+    fn heap_bytes(&self) -> usize {
+        let metadata = self.document.iter().flat_map(|it| it.info.metadata.iter());
+        metadata.map(|(key, value)| key.len() + value.len()).sum()
+    }
+
+    fn content(&mut self) -> Option<(ContentHash, &mut Bytes)> {
+        let fetched = self.document.as_mut().ok()?;
+        Some((fetched.info.content_hash, &mut fetched.body))
+    }
 }
 
 #[derive(Debug)]
@@ -31,22 +56,21 @@ pub(crate) struct Reader {
 
 #[derive(Debug)]
 struct State {
-    cache: Cache,
+    cache: Cache<Value>,
     pending: HashMap<Target, Pending>,
 }
 
 /// An upstream read in progress.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Pending {
     result: Arc<OnceLock<Result>>,
-    /// The paths that changed during a read by hash, whose own path is unknown until it ends.
-    changed: HashSet<DocPath>,
+    ticket: Ticket,
 }
 
 impl Reader {
     pub(crate) fn new(cache_bytes: usize) -> Self {
         let state = State {
-            cache: Cache::new(cache_bytes),
+            cache: Cache::new(cache_bytes, AGE_MAX),
             pending: HashMap::new(),
         };
         Self {
@@ -74,12 +98,15 @@ impl Reader {
         if let Some(value) = cached {
             return Ok(value);
         }
-        let shared = state
+        let ticket = state.cache.ticket();
+        let pending = state
             .pending
             .entry(target.clone())
-            .or_default()
-            .result
-            .clone();
+            .or_insert_with(|| Pending {
+                result: Arc::default(),
+                ticket,
+            });
+        let shared = pending.result.clone();
         drop(state);
         let result = shared.get_or_init(|| {
             let result = load();
@@ -92,11 +119,8 @@ impl Reader {
     pub(crate) fn invalidate(&self, change: &Change) {
         let mut state = lock(&self.state);
         state.cache.invalidate(&change.path);
-        state.pending.retain(|target, pending| match target {
-            Target::Content(hash) => {
-                pending.changed.insert(change.path.clone());
-                *hash != change.hash
-            }
+        state.pending.retain(|target, _| match target {
+            Target::Content(hash) => *hash != change.hash,
             Target::Path((path, _)) => *path != change.path && !change.path.is_below(path),
         });
     }
@@ -124,11 +148,10 @@ impl State {
         };
         let key = match (target, &value.document) {
             (Target::Path(key), _) => key.clone(),
-            (Target::Content(_), Ok(found)) if !pending.changed.contains(&found.path) => {
-                (found.path.clone(), Some(found.info.version))
-            }
-            (Target::Content(_), _) => return,
+            (Target::Content(_), Ok(found)) => (found.path.clone(), Some(found.info.version)),
+            (Target::Content(_), Err(_)) => return,
         };
-        self.cache.insert(key, value.clone(), Instant::now());
+        self.cache
+            .insert(key, value.clone(), pending.ticket, Instant::now());
     }
 }

@@ -8,7 +8,7 @@ use documents::Change;
 use documents::relay::INLINE_BYTES_MAX;
 use wire::{ContentHash, DocPath};
 
-use crate::cache::AGE_MAX;
+use crate::reader::AGE_MAX;
 
 /// The latest versions, for coalescing, and the small bodies of the last `len_max` changes.
 #[derive(Debug, Default)]

@@ -14,8 +14,7 @@ use feed::Feed;
 use source::BoxFuture;
 use wire::{ContentHash, DocPath};
 
-use crate::cache::Value;
-use crate::reader::Target;
+use crate::reader::{Target, Value};
 use crate::state::State;
 use crate::upstream::Error;
 use crate::{Config, Stats, lock};
