@@ -15,10 +15,9 @@ pub trait Row: Clone + PartialEq {
     fn path(&self) -> &str;
 }
 
-/// One difference between two results.
+/// One difference between two results. Apply a list of them in order.
 ///
-/// To apply a list of them, remove every row that it names, and then insert the added and changed
-/// rows in the order given.
+/// A row that moves relative to the others is removed and added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RowChange<R> {
     /// A row entered the result.
@@ -28,7 +27,7 @@ pub enum RowChange<R> {
         /// The row.
         row: R,
     },
-    /// A row has other values, or has moved relative to the unchanged rows.
+    /// A row has other values.
     Changed {
         /// Its position in the new result.
         index: usize,
@@ -102,19 +101,16 @@ impl<R: Row> LiveLookup<R> {
     }
 }
 
-/// Returns the shortest list of changes from `old` to `new`, with the removals first.
+/// Returns the changes from `old` to `new`, with the removals first and as few moves as possible.
 fn diff<R: Row>(old: &[R], new: &[R]) -> Vec<RowChange<R>> {
     let positions: HashMap<_, _> = old.iter().map(R::path).zip(0_usize..).collect();
     let position = |row: &R| positions.get(row.path()).copied();
-    let equal = new.iter();
-    let equal = equal.filter_map(|row| position(row).filter(|at| old[*at] == *row));
-    let unchanged = longest_increasing(equal);
-    let kept: HashSet<_> = new.iter().map(R::path).collect();
-    let removed = old.iter().filter(|row| !kept.contains(row.path()));
-    let mut changes = Vec::from_iter(removed.cloned().map(RowChange::Removed));
+    let kept = longest_increasing(new.iter().filter_map(position));
+    let removed = (0..old.len()).filter(|at| !kept.contains(at));
+    let mut changes = Vec::from_iter(removed.map(|at| RowChange::Removed(old[at].clone())));
     for (index, row) in new.iter().cloned().enumerate() {
-        match position(&row) {
-            Some(at) if unchanged.contains(&at) => {}
+        match position(&row).filter(|at| kept.contains(at)) {
+            Some(at) if old[at] == row => {}
             Some(_) => changes.push(RowChange::Changed { index, row }),
             None => changes.push(RowChange::Added { index, row }),
         }

@@ -28,13 +28,15 @@ fn result() -> impl Strategy<Value = Vec<Match>> {
 
 fn apply(rows: &mut Vec<Match>, changes: &[RowChange<Match>]) {
     for change in changes {
-        if let RowChange::Removed(row) | RowChange::Changed { row, .. } = change {
-            rows.remove(rows.iter().position(|it| it.0 == row.0).unwrap());
-        }
-    }
-    for change in changes {
-        if let RowChange::Added { index, row } | RowChange::Changed { index, row } = change {
-            rows.insert(*index, *row);
+        match *change {
+            RowChange::Added { index, row } => rows.insert(index, row),
+            RowChange::Changed { index, row } => {
+                let old = std::mem::replace(&mut rows[index], row);
+                assert!(old.0 == row.0 && old != row);
+            }
+            RowChange::Removed(row) => {
+                rows.remove(rows.iter().position(|it| *it == row).unwrap());
+            }
         }
     }
 }
@@ -87,11 +89,11 @@ proptest! {
 }
 
 #[test]
-fn a_row_that_moves_is_one_change() {
+fn only_the_row_that_moves_is_reported() {
     let [a, b, c] = ["a", "b", "c"].map(|path| Match(path, false));
     let mut live = LiveLookup::new(Instant::now());
     live.finish(vec![a, b, c]);
-    let moved = |index| [RowChange::Changed { index, row: a }];
+    let moved = |index| [RowChange::Removed(a), RowChange::Added { index, row: a }];
     assert_eq!(live.finish(vec![b, c, a]), moved(2));
     assert_eq!(live.finish(vec![a, b, c]), moved(0));
     assert_eq!(live.finish(vec![a, b, c]), []);
