@@ -2,7 +2,7 @@
 //!
 //! A write is sent again only when that can't write twice. Where the server can't have begun it is
 //! sent again at once. Where it may have arrived the client looks first: a write that expected
-//! version N landed if version N+1 has its content, and was overtaken if N+1 has another; if there
+//! version N landed if N+1 has its content and metadata, and was overtaken otherwise; if there
 //! is no N+1 yet it is sent again with the same expectation, which lets at most one of the two
 //! through. A write without an expectation landed if the current version is the same in content and
 //! metadata; if there is no document yet it is sent again as the first version. Everything else is
@@ -31,6 +31,15 @@ const APPEND_PAUSE_MAX: Duration = Duration::from_millis(640);
 /// found nobody; doubled each time. Together they outlast a server's restart.
 const LOOKS_MAX: u32 = 6;
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
+
+/// The metadata of a write that the server does not store.
+const UNSTORED_KEYS: [&str; 5] = [
+    "auth",
+    "expected-version",
+    "if-modified-since",
+    "if-none-match",
+    "retention",
+];
 
 /// A version that is to be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -344,7 +353,9 @@ impl Attempt<'_> {
             }
         };
         let version = expected.saturating_add(1);
-        Ok(if next.content_hash == mine {
+        // Two writers can send the same text with different metadata.
+        let is_mine = next.content_hash == mine && says(&next.metadata, &self.draft.metadata);
+        Ok(if is_mine {
             Look::Landed(version)
         } else {
             Look::Overtaken {
@@ -398,11 +409,16 @@ const fn created(version: u64) -> Written {
 
 /// True if `stored` has all that `written` says; a server takes the blanks out of tags.
 fn says(stored: &Metadata, written: &Metadata) -> bool {
-    let bare = |text: &str| text.replace(' ', "");
+    fn items(text: &str) -> Vec<&str> {
+        text.split(',')
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .collect()
+    }
     written
         .iter()
-        .filter(|(key, _)| *key != "retention")
-        .all(|(key, value)| stored.get(key).map(bare) == Some(bare(value)))
+        .filter(|(key, _)| !UNSTORED_KEYS.contains(key))
+        .all(|(key, value)| stored.get(key).map(items) == Some(items(value)))
 }
 
 /// The hash of `base` with `addition` after it, on a line of its own.

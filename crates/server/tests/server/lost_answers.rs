@@ -106,6 +106,27 @@ async fn a_network_cut_at_any_packet_of_a_publish_leaves_it_done_once() {
     }
 }
 
+#[tokio::test]
+async fn a_lost_publish_is_not_confused_with_the_same_text_from_another_writer() {
+    let bench = Bench::new().await;
+    let draft = |agent: &str| Draft {
+        body: "version 1\n".into(),
+        expected: Some(1),
+        metadata: [("agent".to_owned(), agent.to_owned())]
+            .into_iter()
+            .collect(),
+    };
+    let (path, winner, loser) = (path(), draft("ann"), draft("bob"));
+    bench.client.publish(&path, &winner).await.unwrap();
+    bench.link.set_cut(true);
+    let restore = async {
+        tokio::time::sleep(PATIENCE * 2).await;
+        bench.link.set_cut(false);
+    };
+    let (result, ()) = tokio::join!(bench.client.publish(&path, &loser), restore);
+    assert!(matches!(result, Err(Error::Conflict { .. })), "{result:?}");
+}
+
 // D2
 #[tokio::test]
 async fn a_server_killed_at_any_packet_of_a_publish_leaves_it_done_once() {
