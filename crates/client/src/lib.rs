@@ -4,6 +4,7 @@
 //! with its clones. Reads are tried again by themselves; a write whose answer was lost is looked
 //! for, and comes back as done, as a conflict, or as [`Error::UnknownOutcome`], never as the wrong
 //! one of the three. [`Client::watch`] follows changes through cuts and restarts.
+//! [`live`] keeps cached reads, searches and link graphs current, and [`mailbox`] queues tasks.
 //! Live queries and the event log are in [`http`]. Where UDP is blocked,
 //! [`HttpClient::documents`](http::HttpClient::documents) returns a `Client` that uses HTTP.
 //!
@@ -39,6 +40,8 @@ mod failover;
 pub mod http;
 mod known;
 mod listing;
+pub mod live;
+pub mod mailbox;
 mod network;
 mod pool;
 mod trust;

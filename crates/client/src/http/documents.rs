@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::{CONTENT_TYPE, ETAG, HeaderMap};
+use hyper::header::{CONTENT_TYPE, DATE, ETAG, HeaderMap};
 use hyper::http::request::Builder;
 use hyper::{Method, StatusCode};
 use percent_encoding::percent_decode_str;
@@ -158,6 +158,9 @@ fn translate(verb: Verb, http: hyper::Response<Bytes>) -> Result<Response, Answe
     }
     if let Some(time) = header(headers, "tidings-modified") {
         response.metadata.set("modified", whole_seconds(time));
+    }
+    if let Some(date) = header(headers, DATE.as_str()).filter(|_| verb == Verb::List) {
+        response.metadata.set("date", date);
     }
     if verb == Verb::Fetch {
         // A web application at a wrong URL may respond to any path with a page.

@@ -16,11 +16,16 @@ const INDEX_NAME: &str = "index.md";
 impl Handler {
     pub(super) fn fetch(&self, ask: &Ask) -> Answer {
         if ask.path.as_str() == HEALTH_PATH {
-            let wants_details = ask.request.metadata.get("details") == Some("true");
-            return Ok(match self.http_url.get().filter(|_| wants_details) {
-                Some(url) => self.health().with("http", url),
-                None => self.health(),
-            });
+            let mut response = self.health();
+            if ask.request.metadata.get("details") == Some("true") {
+                response
+                    .metadata
+                    .set("time", jiff::Timestamp::now().to_string());
+                if let Some(url) = self.http_url.get() {
+                    response.metadata.set("http", url);
+                }
+            }
+            return Ok(response);
         }
         let resolved = self.resolve(ask)?;
         let (path, which) = match &resolved {

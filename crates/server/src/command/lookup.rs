@@ -1,7 +1,8 @@
 //! `tidings lookup`: searches titles and tags.
 
 use clap::Args;
-use client::LookupQuery;
+use client::live::RowChange;
+use client::{Client, LookupQuery, Match};
 use serde::Serialize;
 use wire::DocPath;
 use wire::limits::LOOKUP_ROWS_MAX;
@@ -10,6 +11,7 @@ use super::connect::Connection;
 use super::failure::Failure;
 use super::output::Output;
 use super::source::parse_path;
+use super::watch::until_told_to_end;
 use crate::stderr::say;
 
 /// Arguments of `tidings lookup`.
@@ -34,12 +36,19 @@ pub(crate) struct LookupArgs {
     /// Maximum number of results [default: 10].
     #[arg(long, value_name = "N")]
     limit: Option<u32>,
+    /// Keep running, and print the rows that are added, changed or removed.
+    #[arg(long)]
+    watch: bool,
     #[command(flatten)]
     connection: Connection,
 }
 
 #[derive(Serialize)]
 struct Record<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    op: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    index: Option<usize>,
     name: &'a str,
     importance: &'a str,
     title: &'a str,
@@ -62,34 +71,81 @@ pub(super) async fn run(args: &LookupArgs) -> Result<(), Failure> {
         limit: args.limit,
     };
     let client = args.connection.client()?;
-    let page = client.lookup_page(&args.scope, &query).await;
+    let result = match args.watch {
+        true => until_told_to_end(follow(args, &query, &client)).await,
+        false => search(args, &query, &client).await,
+    };
     client.close().await;
-    let page = page?;
+    result
+}
+
+async fn search(args: &LookupArgs, query: &LookupQuery, client: &Client) -> Result<(), Failure> {
+    let page = client.lookup_page(&args.scope, query).await?;
     let mut output = Output::new(args.connection.json);
     for found in &page.matches {
-        let record = Record {
-            name: &found.path,
-            importance: &found.importance,
-            title: &found.title,
-            tags: &found.tags,
-        };
-        let tags = found.tags.join(",");
-        output.line(
-            &record,
-            &[&found.path, &found.importance, &found.title, &tags],
-        )?;
+        print(&mut output, None, None, found)?;
     }
     if page.matches.is_empty() {
         args.connection.explain_empty_result();
     }
     if !page.is_complete {
-        let shown = page.matches.len();
-        say!(
-            "tidings: results cut off after {shown}; narrow the search or raise --limit (at most \
-             {LOOKUP_ROWS_MAX})"
-        );
+        warn_cut_off(page.matches.len());
     }
     Ok(())
+}
+
+async fn follow(args: &LookupArgs, query: &LookupQuery, client: &Client) -> Result<(), Failure> {
+    let mut lookup = client.live_lookup(&args.scope, query).await?;
+    let mut output = Output::new(args.connection.json);
+    let (mut changes, mut was_complete) = (lookup.next().await?, true);
+    say!(
+        "tidings: watching the search in {}",
+        args.scope.with_slash()
+    );
+    loop {
+        for change in &changes {
+            let (op, index, found) = match change {
+                RowChange::Added { index, row } => ("added", Some(*index), row),
+                RowChange::Changed { index, row } => ("changed", Some(*index), row),
+                RowChange::Removed(row) => ("removed", None, row),
+            };
+            print(&mut output, Some(op), index, found)?;
+        }
+        if std::mem::replace(&mut was_complete, lookup.is_complete()) && !was_complete {
+            warn_cut_off(lookup.rows().len());
+        }
+        changes = lookup.next().await?;
+    }
+}
+
+fn print(
+    output: &mut Output,
+    op: Option<&str>,
+    index: Option<usize>,
+    found: &Match,
+) -> Result<(), Failure> {
+    let record = Record {
+        op,
+        index,
+        name: &found.path,
+        importance: &found.importance,
+        title: &found.title,
+        tags: &found.tags,
+    };
+    let (index, tags) = (index.map(|it| it.to_string()), found.tags.join(","));
+    let change = op.map(|op| [op, index.as_deref().unwrap_or_default()]);
+    let row = [record.name, record.importance, record.title, &tags];
+    output.line(
+        &record,
+        &Vec::from_iter(change.into_iter().flatten().chain(row)),
+    )
+}
+
+fn warn_cut_off(shown: usize) {
+    say!(
+        "tidings: results cut off after {shown}; narrow the search or raise --limit (at most \
+         {LOOKUP_ROWS_MAX})"
+    );
 }
 
 fn parse_filter(text: &str) -> Result<(String, String), String> {

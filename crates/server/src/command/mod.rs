@@ -12,6 +12,7 @@ mod events;
 mod export;
 mod failure;
 mod fetch;
+mod graph;
 mod hold;
 mod import;
 mod init;
@@ -19,6 +20,7 @@ mod interface;
 mod lines;
 mod list;
 mod lookup;
+mod mailbox;
 mod mutate;
 mod output;
 mod publish;
@@ -55,6 +57,8 @@ pub(crate) enum ClientCommand {
     Export(export::ExportArgs),
     /// Print a document.
     Fetch(fetch::FetchArgs),
+    /// Print the documents that link to or from a document.
+    Graph(graph::GraphArgs),
     /// Publish to held streams, close them, or sign URLs for them.
     #[command(subcommand)]
     Hold(hold::HoldCommand),
@@ -68,6 +72,9 @@ pub(crate) enum ClientCommand {
     List(list::ListArgs),
     /// Search titles and tags.
     Lookup(lookup::LookupArgs),
+    /// Send, claim, answer and close the tasks of agents.
+    #[command(subcommand)]
+    Mailbox(mailbox::MailboxCommand),
     /// Run a mutation, and print its cursor and the changed records.
     Mutate(mutate::MutateArgs),
     /// Create a document or publish a new version.
@@ -123,11 +130,13 @@ async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
         ClientCommand::Events(command) => events::run(command).await,
         ClientCommand::Export(args) => export::run(&args).await,
         ClientCommand::Fetch(args) => fetch::run(&args).await,
+        ClientCommand::Graph(args) => graph::run(&args).await,
         ClientCommand::Hold(command) => hold::run(&command).await,
         ClientCommand::Import(args) => import::run(&args).await,
         ClientCommand::Init(args) => init::run(&args).await,
         ClientCommand::List(args) => list::run(&args).await,
         ClientCommand::Lookup(args) => lookup::run(&args).await,
+        ClientCommand::Mailbox(command) => mailbox::run(&command).await,
         ClientCommand::Mutate(args) => mutate::run(&args).await,
         ClientCommand::Publish(args) => publish::run(&args).await,
         ClientCommand::Query(command) => query::run(&command).await,

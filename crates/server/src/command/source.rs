@@ -40,15 +40,19 @@ pub(crate) struct Description {
 impl Source {
     /// Reads the text. An empty one is refused: on the wire it means something else (D12).
     pub(crate) fn read(&self) -> Result<Vec<u8>, Failure> {
-        let body = match &self.file {
-            Some(file) if file.as_os_str() != "-" => {
-                let opened = File::open(file).and_then(read_bounded);
-                opened.map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?
-            }
-            _ => read_stdin()?,
-        };
+        let body = read_input(self.file.as_ref())?;
         check(&body, &self.path)?;
         Ok(body)
+    }
+}
+
+/// Reads `file`, or stdin if it is absent or `-`.
+pub(crate) fn read_input(file: Option<&PathBuf>) -> Result<Vec<u8>, Failure> {
+    match file.filter(|file| file.as_os_str() != "-") {
+        Some(file) => {
+            read_file(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))
+        }
+        None => Ok(read_stdin()?),
     }
 }
 

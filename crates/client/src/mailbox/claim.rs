@@ -1,0 +1,317 @@
+//! Finding a message and taking its lease.
+//!
+//! A scan reads the inbox in name order, which is oldest first, and stops at its first successful
+//! claim. Its cost therefore depends on the number of workers rather than the size of the inbox.
+
+use std::collections::{HashSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use tokio::time::Instant;
+use wire::limits::{PUBLISHER_KEYS_MAX, PUBLISHER_LEN_MAX};
+use wire::{DocPath, Metadata, Op, Status};
+
+use super::clock::ServerClock;
+use super::message::{Message, Stored};
+use super::state::{Holder, LEASE_MAX, State};
+use super::{Mailbox, MailboxError, NAME_BYTES_MAX, check_lease, check_name, unique_id};
+use crate::live::{backoff, is_transient, sleep_until, subtree};
+use crate::{Client, Error, ListQuery, Notice, Refusal, Watch, WatchError};
+
+/// Usually enough to get past the messages that other workers hold.
+const PAGE_SIZE: u32 = 100;
+
+/// After fetching this many messages that are leased, a scan tries the unclaimed ones first.
+const LEASED_FETCHES_MAX: usize = 16;
+
+/// After a lost race, a scan continues at random among this many messages, so that workers
+/// do not collide again on the next one.
+const SPREAD: usize = 16;
+
+/// A message whose lease a worker has taken.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Claim {
+    /// The message.
+    pub path: DocPath,
+    /// The version that records the claim.
+    pub version: u64,
+    /// The number of claims so far. Above 1, an earlier worker may have done part of the task.
+    pub attempt: u32,
+    /// The text, including any replies.
+    pub body: Bytes,
+}
+
+impl Claim {
+    /// Returns a handle that can change the message until this claim is taken over.
+    pub fn message<'a>(&'a self, client: &'a Client) -> Message<'a> {
+        Message::new(client, &self.path, Holder::Attempt(self.attempt))
+    }
+}
+
+/// The state of one pass over the inbox.
+struct Scan<'a> {
+    worker: &'a str,
+    lease: Duration,
+    /// Read when the first lease is found.
+    clock: Option<ServerClock>,
+    /// When the first of the leases seen expires.
+    next_expiry: Option<Instant>,
+    leased_fetches: usize,
+}
+
+enum Outcome {
+    Claimed(Claim),
+    /// Another writer changed the message first. It may still be open.
+    Conflict,
+    Unavailable,
+}
+
+impl Mailbox {
+    /// Claims a message that is open or whose lease has expired, preferring the oldest.
+    /// Returns `None` if there is none.
+    ///
+    /// If cancelled, a message may be claimed; it returns to the inbox when its lease expires.
+    pub async fn claim(
+        &mut self,
+        worker: &str,
+        lease: Duration,
+    ) -> Result<Option<Claim>, MailboxError> {
+        Ok(self.scan(&mut Scan::new(worker, lease)?).await?)
+    }
+
+    /// Like [`claim`](Self::claim), but sleeps until a message arrives or a lease expires, and
+    /// waits through outages. Returns `None` only after `timeout`.
+    pub async fn wait(
+        &mut self,
+        worker: &str,
+        lease: Duration,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Claim>, MailboxError> {
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let is_over = || deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        let mut scan = Scan::new(worker, lease)?;
+        let mut watch = self.client.watch(&subtree(&self.inbox), None).await?;
+        let mut backoff = backoff();
+        loop {
+            match self.scan(&mut scan).await {
+                Ok(None) if !is_over() => backoff.reset(),
+                Err(error) if is_transient(&error) && !is_over() => {
+                    tracing::warn!("{error}; retrying");
+                    tokio::time::sleep(backoff.pause()).await;
+                    continue;
+                }
+                result => return Ok(result?),
+            }
+            tokio::select! {
+                changed = wait_for_change(&mut watch) => changed?,
+                () = sleep_until(scan.next_expiry) => {}
+                () = sleep_until(deadline) => return Ok(None),
+            }
+            scan = Scan::new(worker, lease)?;
+        }
+    }
+
+    async fn scan(&mut self, scan: &mut Scan<'_>) -> Result<Option<Claim>, Error> {
+        let mut query = ListQuery {
+            page_size: Some(PAGE_SIZE),
+            details: true,
+            ..ListQuery::default()
+        };
+        let (mut listed, mut deferred) = (HashSet::new(), VecDeque::new());
+        loop {
+            let page = match self.client.list(&self.inbox, &query).await {
+                Err(error) if error.status() == Some(Status::NotFound) => break,
+                result => result?,
+            };
+            let documents = page.entries.iter().filter(|entry| !entry.is_directory);
+            let candidates: VecDeque<_> = documents
+                .filter_map(|entry| Some((self.inbox.child(&entry.name).ok()?, entry.version)))
+                .collect();
+            listed.extend(candidates.iter().map(|(path, _)| path.clone()));
+            // Messages that have left the listed range were closed.
+            let end = candidates.back().filter(|_| page.next.is_some());
+            self.unavailable.retain(|path, _| {
+                listed.contains(path) || end.is_some_and(|(last, _)| path > last)
+            });
+            if let Some(claim) = self
+                .claim_any(candidates, Some(&mut deferred), scan)
+                .await?
+            {
+                return Ok(Some(claim));
+            }
+            query.cursor = page.next;
+            if query.cursor.is_none() {
+                break;
+            }
+        }
+        self.claim_any(deferred, None, scan).await
+    }
+
+    /// Tries each candidate, given with its listed version, or moves it to `deferred`.
+    async fn claim_any(
+        &mut self,
+        mut candidates: VecDeque<(DocPath, Option<u64>)>,
+        mut deferred: Option<&mut VecDeque<(DocPath, Option<u64>)>>,
+        scan: &mut Scan<'_>,
+    ) -> Result<Option<Claim>, Error> {
+        while let Some((path, version)) = candidates.pop_front() {
+            let known = self.unavailable.get(&path).copied();
+            if let Some((_, expiry)) = known.filter(|(known, _)| Some(*known) == version)
+                && !self.has_expired(expiry, scan).await?
+            {
+                continue;
+            }
+            if let Some(deferred) = &mut deferred
+                && scan.leased_fetches >= LEASED_FETCHES_MAX
+                && version != Some(1)
+            {
+                deferred.push_back((path, version));
+                continue;
+            }
+            match self.try_claim(&path, scan).await? {
+                Outcome::Claimed(claim) => return Ok(Some(claim)),
+                Outcome::Conflict => {
+                    candidates.push_back((path, None));
+                    let random = getrandom::u32().unwrap_or(0) as usize;
+                    candidates.rotate_left(random % candidates.len().min(SPREAD));
+                }
+                Outcome::Unavailable => {}
+            }
+        }
+        Ok(None)
+    }
+
+    async fn try_claim(&mut self, path: &DocPath, scan: &mut Scan<'_>) -> Result<Outcome, Error> {
+        let stored = match Stored::fetch(&self.client, path).await {
+            Err(error) if is_gone(&error) => return Ok(Outcome::Unavailable),
+            result => result?,
+        };
+        let mut state = match State::decode(&stored.document.metadata) {
+            Ok(state) => state,
+            Err(rejection) => return Ok(self.skip(path, &stored, &rejection)),
+        };
+        if state.is_closed {
+            // Its worker has not archived it yet, and may have crashed.
+            self.client.archive(path).await?;
+            return Ok(Outcome::Unavailable);
+        }
+        let expiry = state.expiry(stored.modified);
+        if expiry.is_some() && !self.has_expired(expiry, scan).await? {
+            scan.leased_fetches += 1;
+            self.unavailable
+                .insert(path.clone(), (stored.version, expiry));
+            return Ok(Outcome::Unavailable);
+        }
+        let lease = state.next_lease(scan.worker, scan.lease);
+        let attempt = state.lease.insert(lease).attempt;
+        match self.client.publish(path, &stored.with_state(&state)).await {
+            Ok(written) => Ok(Outcome::Claimed(Claim {
+                path: path.clone(),
+                version: written.version,
+                attempt,
+                body: stored.document.body,
+            })),
+            Err(Error::Conflict { .. }) => Ok(Outcome::Conflict),
+            Err(error) if is_gone(&error) => Ok(Outcome::Unavailable),
+            Err(error) if error.status() == Some(Status::BadRequest) => {
+                Ok(self.skip(path, &stored, &error))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns true if the server's clock has passed `expiry`, and otherwise records it in `scan`.
+    async fn has_expired(
+        &self,
+        expiry: Option<Timestamp>,
+        scan: &mut Scan<'_>,
+    ) -> Result<bool, Error> {
+        let Some(expiry) = expiry else {
+            return Ok(false);
+        };
+        let clock = match scan.clock {
+            Some(clock) => clock,
+            None => *scan
+                .clock
+                .insert(ServerClock::read(&self.client, &self.inbox).await?),
+        };
+        let instant = clock.instant_of(expiry);
+        let has_expired = instant.is_some_and(|instant| instant <= Instant::now());
+        if !has_expired {
+            scan.next_expiry = scan.next_expiry.into_iter().chain(instant).min();
+        }
+        Ok(has_expired)
+    }
+
+    /// Passes over a message that cannot be claimed, so that it does not block the others.
+    fn skip(&mut self, path: &DocPath, stored: &Stored, cause: &dyn std::error::Error) -> Outcome {
+        tracing::warn!("skipping {path}: {cause}");
+        self.unavailable
+            .insert(path.clone(), (stored.version, None));
+        Outcome::Unavailable
+    }
+}
+
+impl<'a> Scan<'a> {
+    fn new(worker: &'a str, lease: Duration) -> Result<Self, MailboxError> {
+        check_name(worker)?;
+        check_lease(lease)?;
+        Ok(Self {
+            worker,
+            lease,
+            clock: None,
+            next_expiry: None,
+            leased_fetches: 0,
+        })
+    }
+}
+
+/// Rejects metadata that would exceed the server's limits once the message is claimed.
+pub(super) fn check_room_for_lease(metadata: &Metadata) -> Result<(), Error> {
+    let mut lease = State::default().next_lease(&"w".repeat(NAME_BYTES_MAX), LEASE_MAX);
+    lease.attempt = u32::MAX;
+    let mut claimed = metadata.clone();
+    let state = State {
+        lease: Some(lease),
+        is_closed: false,
+    };
+    state.encode(&unique_id(), &mut claimed);
+    // The server adds a default type.
+    claimed.set("type", metadata.get("type").unwrap_or("Document"));
+    let bytes: usize = claimed
+        .iter()
+        .map(|(key, value)| key.len() + value.len())
+        .sum();
+    if bytes <= PUBLISHER_LEN_MAX && claimed.len() <= PUBLISHER_KEYS_MAX {
+        return Ok(());
+    }
+    Err(Error::Refused(Refusal {
+        status: Status::BadRequest,
+        message: format!(
+            "metadata too large: with a lease it has {bytes} bytes in {} keys (limits \
+             {PUBLISHER_LEN_MAX} and {PUBLISHER_KEYS_MAX})",
+            claimed.len()
+        ),
+    }))
+}
+
+/// Waits for a change that can make a message available, and takes all queued notices.
+async fn wait_for_change(watch: &mut Watch) -> Result<(), WatchError> {
+    loop {
+        match watch.next().await? {
+            Notice::Change(change) if change.op == Op::Archive => {}
+            Notice::Position(_) => {}
+            Notice::Change(_) | Notice::Gap(_) => break,
+        }
+    }
+    for _ in 0..watch.queued() {
+        watch.next().await?;
+    }
+    Ok(())
+}
+
+fn is_gone(error: &Error) -> bool {
+    matches!(error.status(), Some(Status::Archived | Status::NotFound))
+}

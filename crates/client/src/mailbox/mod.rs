@@ -1,0 +1,143 @@
+//! Task queues for agents, stored as documents at `/agents/ID/inbox/ULID.md`.
+//!
+//! Every change to a message is a write with an expected version, so at most one worker holds its
+//! lease, and only that worker can reply or close. Clocks decide only when a lease can be taken
+//! over, and only the server's clock is used. A worker that crashes after doing the work but
+//! before closing causes a second attempt: tasks run at least once, and are closed once.
+//!
+//! ```no_run
+//! # async fn work(client: &client::Client) -> Result<(), client::mailbox::MailboxError> {
+//! use client::mailbox::{DEFAULT_LEASE, Mailbox};
+//!
+//! let mut mailbox = Mailbox::new(client, "translator")?;
+//! while let Some(claim) = mailbox.wait("worker-1", DEFAULT_LEASE, None).await? {
+//!     let message = claim.message(client);
+//!     message.reply(b"Done.").await?;
+//!     message.close().await?;
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod claim;
+mod clock;
+mod message;
+mod state;
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use thiserror::Error;
+use ulid::Ulid;
+use wire::{DocPath, Metadata};
+
+use crate::{Client, Draft, Error, WatchError};
+pub use claim::Claim;
+pub use message::Message;
+use state::State;
+pub use state::{Holder, LEASE_MAX, Rejection};
+
+/// Long enough for most tasks of a language model, which cannot renew while it generates.
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(600);
+
+/// Keeps the state within the metadata limit of a document.
+const NAME_BYTES_MAX: usize = 64;
+
+/// Why a mailbox operation failed.
+#[derive(Clone, Debug, Error)]
+#[non_exhaustive]
+pub enum MailboxError {
+    /// The lease is zero or longer than [`LEASE_MAX`].
+    #[error("invalid lease: it must be between 1 ms and 7 days")]
+    InvalidLease,
+    /// The name of an agent or worker is not valid.
+    #[error(
+        "invalid name {0:?}: use 1 to {NAME_BYTES_MAX} bytes of letters, digits and `-_.@`, \
+         starting with a letter or digit"
+    )]
+    InvalidName(String),
+    /// The path is not in an inbox.
+    #[error("{0} is not a message; expected a path such as /agents/NAME/inbox/ID.md")]
+    InvalidPath(DocPath),
+    /// The message's state does not allow the operation.
+    #[error("{path}: {rejection}")]
+    Rejected {
+        /// The message.
+        path: DocPath,
+        /// The cause.
+        rejection: Rejection,
+    },
+    /// A request failed.
+    #[error(transparent)]
+    Request(#[from] Error),
+    /// The watch of the inbox was rejected or has ended.
+    #[error(transparent)]
+    Watch(#[from] WatchError),
+}
+
+/// The inbox of one agent, which any number of workers can share.
+#[derive(Debug)]
+pub struct Mailbox {
+    client: Client,
+    inbox: DocPath,
+    /// The messages that could not be claimed, with the version seen and the end of any lease.
+    /// They are not fetched again until one of these changes.
+    unavailable: HashMap<DocPath, (u64, Option<Timestamp>)>,
+}
+
+impl Mailbox {
+    /// Returns the mailbox of `agent`. It needs no set-up on the server.
+    pub fn new(client: &Client, agent: &str) -> Result<Self, MailboxError> {
+        check_name(agent)?;
+        let inbox = DocPath::parse(&format!("/agents/{agent}/inbox"));
+        Ok(Self {
+            client: client.clone(),
+            inbox: inbox.map_err(|_| MailboxError::InvalidName(agent.to_owned()))?,
+            unavailable: HashMap::new(),
+        })
+    }
+
+    /// Creates a message, and returns its path. If cancelled, the message may have been created.
+    pub async fn send(&self, body: Bytes, mut metadata: Metadata) -> Result<DocPath, MailboxError> {
+        let id = unique_id();
+        let path = self.inbox.child(&format!("{id}.md"));
+        let path = path.expect("a ULID is a valid file name");
+        State::default().encode(&id, &mut metadata);
+        claim::check_room_for_lease(&metadata)?;
+        let draft = Draft {
+            body,
+            expected: Some(0),
+            metadata,
+        };
+        self.client.publish(&path, &draft).await?;
+        Ok(path)
+    }
+}
+
+/// Returns a worker name that no other worker has.
+pub fn unique_worker_name() -> String {
+    // The first ten characters of a ULID are its time.
+    format!("worker-{}", unique_id()[16..].to_lowercase())
+}
+
+fn unique_id() -> String {
+    Ulid::generate().to_string()
+}
+
+fn check_name(name: &str) -> Result<(), MailboxError> {
+    let is_valid = name.len() <= NAME_BYTES_MAX
+        && name.starts_with(char::is_alphanumeric)
+        && name
+            .chars()
+            .all(|it| it.is_alphanumeric() || "-_.@".contains(it));
+    is_valid
+        .then_some(())
+        .ok_or_else(|| MailboxError::InvalidName(name.to_owned()))
+}
+
+fn check_lease(lease: Duration) -> Result<(), MailboxError> {
+    let is_valid = (Duration::from_millis(1)..=LEASE_MAX).contains(&lease);
+    is_valid.then_some(()).ok_or(MailboxError::InvalidLease)
+}

@@ -1,0 +1,235 @@
+//! The state of a message and the rules for changing it, without I/O.
+//!
+//! The state is stored in the document's metadata, in the format that `docs/formats.md` describes.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use thiserror::Error;
+use wire::Metadata;
+
+const FORMAT: &str = "mailbox";
+const STATE: &str = "mailbox-state";
+const WORKER: &str = "mailbox-worker";
+const ATTEMPT: &str = "mailbox-attempt";
+const LEASE_MS: &str = "mailbox-lease-ms";
+const WRITE_ID: &str = "mailbox-write";
+
+const FORMAT_VERSION: &str = "1";
+
+/// A version's time is rounded down to this, so a lease must last this much longer.
+const TIME_RESOLUTION: Duration = Duration::from_secs(1);
+
+/// The longest lease. A task that takes longer renews it.
+pub const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Who asks to change a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Holder<'a> {
+    /// The owner of one claim, by its [`attempt`](super::Claim::attempt).
+    Attempt(u32),
+    /// The worker with this name, which no other running worker may use.
+    Worker(&'a str),
+    /// Anyone, provided that the message has not been claimed more than once.
+    Unspecified,
+}
+
+/// Why a message cannot be changed. Nothing was written.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum Rejection {
+    /// An earlier claimant may still be running, so the caller must identify itself.
+    #[error("the message was claimed {attempts} times, most recently by {worker}")]
+    Ambiguous {
+        /// The number of claims.
+        attempts: u32,
+        /// The current holder.
+        worker: String,
+    },
+    /// The message is finished.
+    #[error("the message is closed")]
+    Closed,
+    /// The caller's lease expired and was taken over, or the caller never held it.
+    #[error("lease lost: the message is now claimed by {worker}")]
+    LeaseLost {
+        /// The current holder.
+        worker: String,
+    },
+    /// There is no lease.
+    #[error("the message is not claimed")]
+    NotClaimed,
+    /// A later release or another program wrote the state.
+    #[error("unsupported value of the metadata key `{key}`")]
+    Unsupported {
+        /// The key.
+        key: &'static str,
+    },
+}
+
+/// A message is open if it has no lease and is not closed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct State {
+    /// The last claim. It is kept after it expires and after the message is closed.
+    pub(super) lease: Option<Lease>,
+    pub(super) is_closed: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Lease {
+    pub(super) worker: String,
+    /// Counts the claims, from 1.
+    pub(super) attempt: u32,
+    /// Measured from the time of the current version.
+    pub(super) duration: Duration,
+}
+
+impl State {
+    /// Reads the state. A document without one is an open message.
+    pub(super) fn decode(metadata: &Metadata) -> Result<Self, Rejection> {
+        fn parse<T: std::str::FromStr>(from: &Metadata, key: &'static str) -> Result<T, Rejection> {
+            let value = from.get(key).and_then(|text| text.parse().ok());
+            value.ok_or(Rejection::Unsupported { key })
+        }
+        let is_closed = match (metadata.get(FORMAT), metadata.get(STATE)) {
+            (None, _) | (Some(FORMAT_VERSION), Some("open")) => return Ok(Self::default()),
+            (Some(FORMAT_VERSION), Some("claimed")) => false,
+            (Some(FORMAT_VERSION), Some("closed")) => true,
+            (Some(FORMAT_VERSION), _) => return Err(Rejection::Unsupported { key: STATE }),
+            (Some(_), _) => return Err(Rejection::Unsupported { key: FORMAT }),
+        };
+        let lease = match metadata.get(WORKER) {
+            None if is_closed => None,
+            _ => Some(Lease {
+                worker: parse(metadata, WORKER)?,
+                attempt: parse(metadata, ATTEMPT)?,
+                duration: Duration::from_millis(parse(metadata, LEASE_MS)?).min(LEASE_MAX),
+            }),
+        };
+        Ok(Self { lease, is_closed })
+    }
+
+    /// Stores the state. `write_id` must be unique: it makes every write create a version, and
+    /// lets a writer whose response was lost recognise its own.
+    pub(super) fn encode(&self, write_id: &str, metadata: &mut Metadata) {
+        let state = match (self.is_closed, &self.lease) {
+            (true, _) => "closed",
+            (false, Some(_)) => "claimed",
+            (false, None) => "open",
+        };
+        metadata.set(FORMAT, FORMAT_VERSION);
+        metadata.set(STATE, state).set(WRITE_ID, write_id);
+        match &self.lease {
+            Some(lease) => {
+                metadata.set(WORKER, &lease.worker);
+                metadata.set(ATTEMPT, lease.attempt.to_string());
+                metadata.set(LEASE_MS, lease.duration.as_millis().to_string());
+            }
+            None => drop(metadata.remove(WORKER)),
+        }
+    }
+
+    /// Returns when the lease expires, given the server's time of the current version.
+    pub(super) fn expiry(&self, modified: Timestamp) -> Option<Timestamp> {
+        let duration = self.lease.as_ref()?.duration + TIME_RESOLUTION;
+        Some(modified.checked_add(duration).unwrap_or(Timestamp::MAX))
+    }
+
+    /// Returns the lease of the next claim.
+    pub(super) fn next_lease(&self, worker: &str, duration: Duration) -> Lease {
+        let attempts = self.lease.as_ref().map_or(0, |lease| lease.attempt);
+        Lease {
+            worker: worker.to_owned(),
+            attempt: attempts.saturating_add(1),
+            duration,
+        }
+    }
+
+    /// Checks that `holder` may change the message. An expired lease stays valid until it is taken
+    /// over, so this does not depend on any clock.
+    pub(super) fn authorize(&self, holder: Holder<'_>) -> Result<(), Rejection> {
+        let Some(Lease {
+            worker, attempt, ..
+        }) = self.lease.clone()
+        else {
+            return match holder {
+                Holder::Attempt(_) => Err(Rejection::NotClaimed),
+                Holder::Worker(_) | Holder::Unspecified => Ok(()),
+            };
+        };
+        match holder {
+            Holder::Attempt(own) if own == attempt => Ok(()),
+            Holder::Worker(name) if name == worker => Ok(()),
+            Holder::Attempt(_) | Holder::Worker(_) => Err(Rejection::LeaseLost { worker }),
+            Holder::Unspecified if attempt <= 1 => Ok(()),
+            Holder::Unspecified => Err(Rejection::Ambiguous {
+                attempts: attempt,
+                worker,
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Format 1 as it is stored. Later releases must read it.
+    const STORED: &str = "mailbox=1 mailbox-state=claimed mailbox-write=01K mailbox-worker=ann \
+                          mailbox-attempt=2 mailbox-lease-ms=60000";
+
+    fn metadata(text: &str) -> Metadata {
+        let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect()
+    }
+
+    #[test]
+    fn format_1_is_stable() {
+        let state = State::decode(&metadata(STORED)).unwrap();
+        let lease = Lease {
+            worker: "ann".to_owned(),
+            attempt: 2,
+            duration: Duration::from_secs(60),
+        };
+        assert_eq!((&state.lease, state.is_closed), (&Some(lease), false));
+        let mut encoded = Metadata::new();
+        state.encode("01K", &mut encoded);
+        assert_eq!(encoded, metadata(STORED));
+    }
+
+    #[test]
+    fn an_unknown_state_is_never_taken_for_open() {
+        assert_eq!(State::decode(&metadata("title=Tea")), Ok(State::default()));
+        for (from, to, key) in [
+            ("mailbox=1", "mailbox=2", FORMAT),
+            ("claimed", "paused", STATE),
+            ("60000", "-1", LEASE_MS),
+            ("mailbox-worker", "other", WORKER),
+        ] {
+            let state = State::decode(&metadata(&STORED.replace(from, to)));
+            assert_eq!(state, Err(Rejection::Unsupported { key }));
+        }
+    }
+
+    #[test]
+    fn a_lease_outlasts_the_rounding_of_its_start() {
+        let state = State::decode(&metadata(STORED)).unwrap();
+        assert_eq!(state.expiry(Timestamp::UNIX_EPOCH).unwrap().as_second(), 61);
+        assert_eq!(state.expiry(Timestamp::MAX), Some(Timestamp::MAX));
+    }
+
+    #[test]
+    fn only_the_last_claimant_is_authorised() {
+        let state = State::decode(&metadata(STORED)).unwrap();
+        for (holder, expected) in [
+            (Holder::Attempt(2), true),
+            (Holder::Worker("ann"), true),
+            (Holder::Attempt(1), false),
+            (Holder::Worker("bob"), false),
+            (Holder::Unspecified, false),
+        ] {
+            assert_eq!(state.authorize(holder).is_ok(), expected, "{holder:?}");
+        }
+    }
+}
