@@ -2,6 +2,7 @@
 //!
 //! A scan reads the inbox in name order, which is oldest first, and stops at its first successful
 //! claim. Its cost therefore depends on the number of workers rather than the size of the inbox.
+//! A listing shows versions but no metadata, so only a message at version 1 is surely open.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -20,10 +21,13 @@ use crate::live::{backoff, is_transient, sleep_until, subtree};
 use crate::{Client, Error, ListQuery, Notice, Refusal, Watch, WatchError};
 
 /// Usually enough to get past the messages that other workers hold.
-const PAGE_SIZE: u32 = 100;
+const PAGE_SIZE: u32 = 32;
 
 /// After fetching this many messages that are leased, a scan tries the unclaimed ones first.
 const LEASED_FETCHES_MAX: usize = 16;
+
+/// A busy worker looks for expired leases this often, and otherwise tries unclaimed messages first.
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After a lost race, a scan continues at random among this many messages, so that workers
 /// do not collide again on the next one.
@@ -58,7 +62,7 @@ struct Scan<'a> {
     clock: Option<ServerClock>,
     /// When the first of the leases seen expires.
     next_expiry: Option<Instant>,
-    leased_fetches: usize,
+    leased_fetches_left: usize,
 }
 
 enum Outcome {
@@ -119,6 +123,10 @@ impl Mailbox {
             details: true,
             ..ListQuery::default()
         };
+        if self.next_lease_check <= Instant::now() {
+            self.next_lease_check = Instant::now() + LEASE_CHECK_INTERVAL;
+            scan.leased_fetches_left = LEASED_FETCHES_MAX;
+        }
         let (mut listed, mut deferred) = (HashSet::new(), VecDeque::new());
         loop {
             let page = match self.client.list(&self.inbox, &query).await {
@@ -164,7 +172,7 @@ impl Mailbox {
                 continue;
             }
             if let Some(deferred) = &mut deferred
-                && scan.leased_fetches >= LEASED_FETCHES_MAX
+                && scan.leased_fetches_left == 0
                 && version != Some(1)
             {
                 deferred.push_back((path, version));
@@ -199,7 +207,7 @@ impl Mailbox {
         }
         let expiry = state.expiry(stored.modified);
         if expiry.is_some() && !self.has_expired(expiry, scan).await? {
-            scan.leased_fetches += 1;
+            scan.leased_fetches_left = scan.leased_fetches_left.saturating_sub(1);
             self.unavailable
                 .insert(path.clone(), (stored.version, expiry));
             return Ok(Outcome::Unavailable);
@@ -263,7 +271,7 @@ impl<'a> Scan<'a> {
             lease,
             clock: None,
             next_expiry: None,
-            leased_fetches: 0,
+            leased_fetches_left: 0,
         })
     }
 }

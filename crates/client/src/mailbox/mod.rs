@@ -30,6 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jiff::Timestamp;
 use thiserror::Error;
+use tokio::time::Instant;
 use ulid::Ulid;
 use wire::{DocPath, Metadata};
 
@@ -85,6 +86,7 @@ pub struct Mailbox {
     /// The messages that could not be claimed, with the version seen and the end of any lease.
     /// They are not fetched again until one of these changes.
     unavailable: HashMap<DocPath, (u64, Option<Timestamp>)>,
+    next_lease_check: Instant,
 }
 
 impl Mailbox {
@@ -96,6 +98,7 @@ impl Mailbox {
             client: client.clone(),
             inbox: inbox.map_err(|_| MailboxError::InvalidName(agent.to_owned()))?,
             unavailable: HashMap::new(),
+            next_lease_check: Instant::now(),
         })
     }
 

@@ -126,7 +126,7 @@ async fn messages_that_cannot_be_claimed_do_not_block_the_others() {
     publish("a-nested/task", &[]).await;
     // More than one page, and more than a scan fetches before it prefers unclaimed messages.
     let mut holder = Mailbox::new(client, "bot").unwrap();
-    for n in 100..205 {
+    for n in 100..140 {
         publish(&format!("b-{n}"), &[]).await;
         holder.claim("ann", DEFAULT_LEASE).await.unwrap().unwrap();
     }
