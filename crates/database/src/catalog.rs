@@ -64,6 +64,9 @@ pub struct Column {
     pub name: String,
     /// Its type, or the base type of a domain.
     pub kind: Type,
+    /// In Postgres, the name of its base type or element type, such as `int4`. In SQLite, its
+    /// declared type in lower case.
+    pub type_name: String,
     /// False if it is declared NOT NULL.
     pub is_nullable: bool,
     /// False if changes lack its value, as for a generated column in Postgres.

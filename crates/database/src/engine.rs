@@ -40,6 +40,15 @@ pub trait Database: Debug + Send + Sync {
     /// the sink has received every commit that the snapshot includes.
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error>;
 
+    /// Like [`read`](Self::read), with `bytes_max` in place of [`Options::result_bytes`].
+    async fn read_up_to(
+        &self,
+        statements: Vec<Statement>,
+        _bytes_max: usize,
+    ) -> Result<Snapshot, Error> {
+        self.read(statements).await
+    }
+
     /// Runs a write in one transaction. Of concurrent writes with one key, only one is applied.
     async fn write(&self, write: Write) -> Result<Written, Error>;
 

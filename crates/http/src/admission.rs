@@ -58,14 +58,19 @@ impl Admitted {
     pub fn begin(&mut self) {
         self.budget = None;
     }
-}
 
-impl Drop for Admitted {
-    fn drop(&mut self) {
+    /// Returns its part of the budget now, because the request only continues an earlier one.
+    pub fn refund(&mut self) {
         if let Some((bucket, rate)) = self.budget.take() {
             let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
             bucket.give_back(rate);
         }
+    }
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        self.refund();
     }
 }
 

@@ -51,6 +51,8 @@ pub struct Route<S> {
     pub serves_channels: bool,
     /// A health check, which no rate limit applies to.
     pub is_probe: bool,
+    /// Its clients retry after an error status even when they asked for server-sent events.
+    pub has_plain_errors: bool,
     /// Responds to a request.
     pub handler: fn(Call<S>) -> Answering,
 }
@@ -207,6 +209,7 @@ impl<S> Route<S> {
         admit: None,
         serves_channels: false,
         is_probe: false,
+        has_plain_errors: false,
         handler: |_| Box::pin(async { Err(Code::NotFound.into()) }),
     };
 

@@ -50,7 +50,7 @@ pub async fn serve<S: Routed>(
     let context = app.context();
     let mut common = context.origins.fields(request.headers());
     common.insert(answer::NOSNIFF.0, answer::NOSNIFF.1);
-    let mut route = NO_ROUTE;
+    let mut route = None;
     let (head, body) = request.into_parts();
     let body = RequestBody::new(body, &head, context.limits.request_timeout);
     let wants_sse = wants_sse(&head.headers);
@@ -58,10 +58,12 @@ pub async fn serve<S: Routed>(
         context.refused_origins.warn(&head, &context.origins);
     }
     let result = answer(&app, peer, head, body, &common, &mut route).await;
+    let wants_sse = wants_sse && route.is_none_or(|it| !it.has_plain_errors);
     let answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
     if let Answer::Reply(response) = &answer {
         origin::expose_metadata(response.headers(), &mut common);
     }
+    let route = route.map_or(NO_ROUTE, |it| it.id);
     context.metrics.answered(route, answer.status().as_u16());
     answer.finish(&link, common).await
 }
@@ -106,7 +108,7 @@ async fn answer<S: Routed>(
     head: Parts,
     body: RequestBody,
     common: &HeaderMap,
-    counted: &mut &'static str,
+    matched: &mut Option<&'static Route<S>>,
 ) -> Result<Answer, Fault> {
     let context = app.context().clone();
     admit(&context, &head)?;
@@ -130,7 +132,7 @@ async fn answer<S: Routed>(
         let fault = Fault::new(Code::MethodNotAllowed);
         return Err(fault.header(ALLOW, methods(&fits)));
     };
-    *counted = route.id;
+    *matched = Some(*route);
     let query = Query::parse(head.uri.query().unwrap_or_default())?;
     if let Some(name) = query.names().find(|name| !route.takes(name)) {
         return Err(Fault::detailed(Code::UnknownParameter, name));

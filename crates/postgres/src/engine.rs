@@ -196,7 +196,7 @@ impl Postgres {
             slot.unseen.clone(),
         ));
         // Verifies that both addresses lead to the same database.
-        progress.sample(&self.control, &[]).await?;
+        progress.probe(&self.control).await?;
         let mut stream = Stream {
             sink: None,
             progress: &progress,
@@ -277,8 +277,17 @@ impl Database for Postgres {
     }
 
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
+        self.read_up_to(statements, self.reads.options.result_bytes)
+            .await
+    }
+
+    async fn read_up_to(
+        &self,
+        statements: Vec<Statement>,
+        bytes_max: usize,
+    ) -> Result<Snapshot, Error> {
         self.progress()?
-            .read(&self.reads, &self.control, &statements)
+            .read(&self.reads, &self.control, &statements, bytes_max)
             .await
     }
 

@@ -78,7 +78,7 @@ impl Monitor<'_> {
         let mut checked = None;
         loop {
             sleep(INTERVAL).await;
-            let sample = progress.sample(self.pool, &[]).await?;
+            let sample = progress.probe(self.pool).await?;
             lock(self.health).retained_wal_bytes = sample.retained_bytes;
             // The catalogs can change only when a transaction completes.
             let current = Some(sample.snapshot.visibility);

@@ -62,7 +62,13 @@ const COLUMNS: &str = "
                         from unnest('{1, 32, 66, 95, 97, 233, 256, 888, 2047, 2048, 20013, 57344,
                             65535, 65536, 128512, 131072, 917505, 1114111}'::int[]) n))
                 from pg_database where datname = current_database())
-        end end
+        end end,
+        (with recursive chain (oid, depth) as (
+            select atttypid, 0 union all
+            select coalesce(nullif(b.typbasetype, 0), b.typelem), depth + 1
+            from chain join pg_type b using (oid)
+            where b.typbasetype <> 0 or b.typoutput = 'array_out'::regproc)
+         select b.typname from chain join pg_type b using (oid) order by depth desc limit 1)
     from selected join pg_attribute on attrelid = selected.oid
     join pg_type t on t.oid = atttypid join pg_proc p on p.oid = typoutput
     left join pg_collation l on l.oid = attcollation
@@ -270,6 +276,7 @@ fn column(row: &Row) -> Column {
     Column {
         name: row.text(2).to_owned(),
         kind,
+        type_name: row.text(9).to_owned(),
         is_nullable: !row.flag(5),
         is_captured: row.flag(6),
         comparison: comparison.min(collation),

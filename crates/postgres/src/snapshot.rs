@@ -89,10 +89,16 @@ impl Progress {
         lock(&self.unseen).push(xid);
     }
 
-    pub(crate) async fn sample(
+    /// Takes a snapshot without reading a table.
+    pub(crate) async fn probe(&self, pool: &Pool) -> Result<Sample, Error> {
+        self.sample(pool, &[], 0).await
+    }
+
+    async fn sample(
         &self,
         pool: &Pool,
         statements: &[Statement],
+        limit: usize,
     ) -> Result<Sample, Error> {
         let relations = if statements.is_empty() {
             Value::Null
@@ -100,7 +106,7 @@ impl Progress {
             self.relations.clone()
         };
         let probe = statement(PROBE, &[self.slot.as_str().into(), relations]);
-        let (all, limit) = ([statements, &[probe]].concat(), pool.options.result_bytes);
+        let all = [statements, &[probe]].concat();
         let mut results = pool
             .transact(READ, &all, limit.max(RESULT_BYTES_MIN))
             .await?;
@@ -133,12 +139,13 @@ impl Progress {
         reads: &Pool,
         control: &Pool,
         statements: &[Statement],
+        bytes_max: usize,
     ) -> Result<Snapshot, Error> {
         // A copy, because a later snapshot than ours may remove entries.
         let required = lock(&self.unseen).clone();
         let (mut first_miss, mut delay) = (None, Duration::from_millis(1));
         loop {
-            let sample = self.sample(reads, statements).await?;
+            let sample = self.sample(reads, statements, bytes_max).await?;
             let visibility = &sample.snapshot.visibility;
             let problem = match required.iter().find(|&&xid| !visibility.includes(0, xid)) {
                 Some(xid) => format!(
@@ -162,7 +169,7 @@ impl Progress {
     }
 
     pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
-        let target = self.sample(control, &[]).await?.wal_end;
+        let target = self.probe(control).await?.wal_end;
         self.reach(control, target).await
     }
 

@@ -30,6 +30,8 @@ pub struct EntitySpec {
     /// True if browsers may store the records.
     #[serde(default)]
     pub persist: bool,
+    /// Who can read which rows as a shape. Without it, the entity has no shapes.
+    pub shape: Option<String>,
 }
 
 /// A live query.
@@ -94,6 +96,12 @@ pub struct Limits {
     pub result_rows: usize,
     /// Distinct results on this server.
     pub results: usize,
+    /// Distinct shapes on this server.
+    pub shapes: usize,
+    /// Rows in one shape.
+    pub shape_rows: usize,
+    /// The size of one shape, by [`database::Value::bytes`].
+    pub shape_bytes: usize,
     /// Subscriptions of one `claims.sub`.
     pub per_user: usize,
     /// Subscriptions of one tenant.
@@ -111,6 +119,9 @@ impl Default for Limits {
         Self {
             result_rows: 50_000,
             results: 200_000,
+            shapes: 50_000,
+            shape_rows: 500_000,
+            shape_bytes: 128 << 20,
             per_user: 1_024,
             per_tenant: 65_536,
             tenant_claim: "tenant".to_owned(),

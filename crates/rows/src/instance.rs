@@ -78,7 +78,7 @@ impl Instance {
 
     /// The query, then its subqueries, then the keys of its filters if those are needed.
     pub(crate) fn statements(&self, limits: &Limits) -> Vec<Statement> {
-        let plan = &self.query.plan;
+        let (plan, limits) = (&self.query.plan, self.query.limits(limits));
         let fill = |template: &Template| plan.inputs.statement(template, &self.inputs);
         let mut statements = vec![fill(&plan.select)];
         if let Ok(window) = &plan.window {
@@ -105,6 +105,7 @@ impl Instance {
         index: &mut Index,
     ) -> Result<Vec<Arc<Record>>, Error> {
         let (plan, mut results) = (&self.query.plan, results.into_iter());
+        let limits = self.query.limits(limits);
         let rows = results.next().unwrap_or_default();
         let limit = plan
             .window
@@ -177,7 +178,7 @@ impl Instance {
 
     /// Ends the current commit.
     pub(crate) fn settle(&mut self, limits: &Limits, index: &mut Index) -> Effect {
-        let effect = std::mem::take(&mut self.effect);
+        let (effect, limits) = (std::mem::take(&mut self.effect), self.query.limits(limits));
         let broken = self
             .window
             .take_if(|it| effect == Effect::Stale || it.settle(limits, index).is_err());

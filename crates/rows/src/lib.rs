@@ -14,6 +14,7 @@
 //! the service reads it again, and the difference is sent. A broken stream, a schema change and a
 //! restart all make every result stale, and need no recovery of their own.
 
+mod change_log;
 mod config;
 mod diff;
 mod fault;
@@ -34,18 +35,22 @@ mod refresh;
 mod schema;
 mod scope;
 mod service;
+mod shape;
 mod shared;
 mod subscribe;
 mod window;
 
+pub use change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use config::{
     ChannelSpec, Config, EntitySpec, Limits, MemoryBudget, MutationSpec, PublishSpec, QuerySpec,
 };
 pub use manifest::{ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo};
 pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
+pub use record::{Record, text};
 pub use record_channels::{RecordChannels, TopicRecords};
 pub use schema::{Problem, Schema};
 pub use service::Rows;
+pub use shape::{LiveRows, Select, ShapeTable};
 
 /// Locks a mutex, even after a panic elsewhere.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

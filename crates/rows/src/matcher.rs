@@ -12,6 +12,7 @@ use database::{Change, Commit, Error, ResumeId, Row, Snapshot, Statement, Visibi
 use source::{Code, Fault, RETRY_SOON};
 
 use crate::config::{Limits, MemoryBudget};
+use crate::fault;
 use crate::history::History;
 use crate::index::{Id, Index, Term};
 use crate::instance::{Effect, Instance};
@@ -158,14 +159,14 @@ impl Matcher {
             let instance = get(&mut self.instances, id);
             match (
                 instance.settle(&self.limits, &mut self.index),
-                &instance.window,
+                &mut instance.window,
             ) {
                 (Effect::Changed(_), Some(window)) => {
-                    if instance
-                        .output
-                        .update(window.visible(), commit.seq, is_grouped)
-                    {
-                        changed.push((instance.resume_id, instance.output.clone()));
+                    let output = &instance.output;
+                    if let Some(edits) = window.edits.as_mut().map(std::mem::take) {
+                        output.append(edits, &commit);
+                    } else if output.update(window.visible(), commit.seq, is_grouped) {
+                        changed.push((instance.resume_id, output.clone()));
                     }
                 }
                 _ => self.mark_stale(id),
@@ -193,7 +194,16 @@ impl Matcher {
             return Ok(None);
         };
         let stream = self.stream.as_ref().ok_or_else(interrupted)?;
-        let query = stream.schema.queries.get(&instance.query.name);
+        let query = match instance.query.is_shape() {
+            true if stream.schema.fits_shape(&instance.query) => Some(&instance.query),
+            // The next request plans it again.
+            true => {
+                instance.output.fail(fault::unavailable());
+                self.remove(id);
+                return Ok(None);
+            }
+            false => stream.schema.queries.get(&instance.query.name),
+        };
         let query = query.filter(|it| {
             Arc::ptr_eq(it, &instance.query) || it.plan.inputs == instance.query.plan.inputs
         });
@@ -224,7 +234,7 @@ impl Matcher {
         self.ids.remove(&instance.resume_id);
         self.stale.remove(&id);
         self.metrics.results.dec();
-        if instance.output.mark_stale() > 0 {
+        if instance.output.mark_stale() > 0 && !instance.query.is_shape() {
             self.unsaved
                 .insert(instance.resume_id, (instance.output.clone(), false));
         }
@@ -333,8 +343,12 @@ impl Matcher {
             saved: saved.take(),
         });
         instance.output.wake();
-        self.unsaved
-            .insert(instance.resume_id, (instance.output.clone(), true));
+        if !instance.query.is_shape() {
+            self.unsaved
+                .insert(instance.resume_id, (instance.output.clone(), true));
+        } else if let Some(window) = &mut instance.window {
+            window.edits = Some(Vec::new());
+        }
         match is_stale {
             true => self.stale.insert(id, seq),
             false => self.stale.remove(&id),

@@ -11,12 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use database::Saved;
+use database::{Commit, Saved};
 use feed::{Notifier, Outlet, Token};
-use source::{Access, Batch, Fault, Item, Kind, ReadStatus, Reader, Since, Start};
+use source::{Access, Batch, Code, Fault, Item, Kind, ReadStatus, Reader, Since, Start};
 use tokio::sync::Notify;
 use wire::{Cursor, Epoch, GapReason, Seq};
 
+use crate::change_log::{ChangeLog, Edit};
 use crate::history::{History, Patch};
 use crate::record::{Record, digest};
 use crate::schema::Query;
@@ -37,6 +38,8 @@ struct State {
     query: Arc<Query>,
     epoch: Epoch,
     history: History,
+    /// A shape has its rows here, and an empty history.
+    log: Option<Box<ChangeLog>>,
     /// Where a stale result has stopped: at 0 before its first read.
     stale_at: Option<u64>,
     failure: Option<Box<Fault>>,
@@ -79,6 +82,9 @@ impl Output {
     pub(crate) fn new(query: Arc<Query>, head: Arc<AtomicU64>) -> Self {
         let state = State {
             head,
+            log: query
+                .is_shape()
+                .then(|| ChangeLog::new(&query.plan.key).into()),
             query,
             epoch: Epoch::from_random([0; 6]),
             history: History::default(),
@@ -101,10 +107,38 @@ impl Output {
         !patch.is_empty()
     }
 
+    /// Applies a commit to a shape.
+    pub(crate) fn append(&self, edits: Vec<Edit>, commit: &Commit) {
+        if let Some(log) = &mut lock(&self.state).log {
+            log.apply(edits, commit.seq, commit.xid);
+        }
+        self.changed.notify_waiters();
+    }
+
+    /// Calls `read` with a shape's log and its position.
+    pub(crate) fn read_log<T>(&self, read: impl FnOnce(&ChangeLog, u64) -> T) -> Result<T, Fault> {
+        let state = lock(&self.state);
+        match (&state.failure, &state.log) {
+            (Some(fault), _) => Err(Fault::clone(fault)),
+            (_, Some(log)) => Ok(read(log, state.position().max(log.changed_at()))),
+            (_, None) => Err(Code::Internal.into()),
+        }
+    }
+
+    /// Completes at the next change, read or failure after this call.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> {
+        self.changed.notified()
+    }
+
     /// Applies a read. Cursors stay valid unless the definition or the database is another.
     pub(crate) fn load(&self, loaded: Loaded<'_>) {
         let (state, seq) = (&mut *lock(&self.state), loaded.seq);
         let mut before = state.position();
+        if let Some(log) = &mut state.log {
+            log.replace(loaded.records, seq.max(before));
+            state.stale_at = loaded.is_stale.then_some(seq.max(before));
+            return;
+        }
         if let Some((history, until)) = loaded.saved {
             (state.history, before) = (history, until);
             state.history.add_hole(until, seq);

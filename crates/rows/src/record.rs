@@ -13,8 +13,9 @@ use sql::{OutputColumn, QueryPlan};
 /// JavaScript represents every integer up to here.
 const SAFE_INTEGER_MAX: u64 = 1 << 53;
 
+/// One row of a result.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Record {
+pub struct Record {
     /// A JSON array of strings.
     pub(crate) key: Box<str>,
     /// Stands in for the visible values after a restart.
@@ -25,6 +26,11 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    /// The values of the selected columns.
+    pub fn values(&self) -> &[Value] {
+        &self.values
+    }
+
     pub(crate) fn new(values: Row, plan: &QueryPlan) -> Self {
         Self {
             key: key_json(plan.key.iter().map(|it| &values[*it])),
@@ -124,7 +130,7 @@ fn write_value(value: &Value, kind: Type, out: &mut Vec<u8>) {
 }
 
 /// A value as Postgres prints it.
-fn text(value: &Value) -> String {
+pub fn text(value: &Value) -> String {
     match value {
         Value::Null | Value::Unchanged => String::new(),
         Value::Int(int) => int.to_string(),

@@ -92,12 +92,13 @@ async fn refresh(shared: Arc<Shared>, mut job: Job) {
 /// Reads once. If the result is stale again already, returns how long that took.
 async fn read(shared: &Shared, job: &mut Job) -> Result<Option<Duration>, Error> {
     let _share = job.query.reads.acquire().await;
-    let mut saved = restore(shared, job.restore).await;
+    let mut saved = restore(shared, job.restore.filter(|_| !job.query.is_shape())).await;
     let (_connection, began) = (shared.reads.acquire().await, Instant::now());
     let Some(statements) = shared.matcher(|it| it.begin_read(job.id))? else {
         return Ok(None);
     };
-    let snapshot = shared.database.read(statements).await;
+    let bytes_max = job.query.limits(&shared.limits).database.result_bytes;
+    let snapshot = shared.database.read_up_to(statements, bytes_max).await;
     let is_stale = shared.matcher(|it| it.finish_read(job.id, snapshot, &mut saved))?;
     job.restore = None;
     Ok(is_stale.then(|| began.elapsed()))

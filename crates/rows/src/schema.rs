@@ -12,6 +12,7 @@ use wire::{ChannelScope, is_channel_name};
 
 use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
 use crate::record::digest;
+use crate::shape::ShapeEntity;
 
 /// Every declaration that could be planned, and what is wrong with the others.
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub struct Schema {
     /// A channel's records are the query `CHANNEL/ENTITY`, which no scope can name.
     pub(crate) queries: BTreeMap<String, Arc<Query>>,
     pub(crate) mutations: BTreeMap<String, Arc<Mutation>>,
+    /// The entities that declare `shape`.
+    pub(crate) shapes: Vec<Arc<ShapeEntity>>,
     entities: BTreeMap<TableId, String>,
     /// The columns of each declared entity.
     exposed: BTreeMap<TableId, Vec<usize>>,
@@ -63,9 +66,11 @@ pub(crate) struct Query {
     pub(crate) is_channel: bool,
     /// True if browsers may store the result.
     pub(crate) is_persistent: bool,
-    is_ad_hoc: bool,
+    pub(crate) is_ad_hoc: bool,
+    /// Only for a shape, which keeps a change log in place of a history: its own limits.
+    pub(crate) shape_limits: Option<Arc<Limits>>,
     /// Keeps one slow query from taking every connection.
-    pub(crate) reads: Semaphore,
+    pub(crate) reads: Arc<Semaphore>,
 }
 
 impl Query {
@@ -73,6 +78,14 @@ impl Query {
     pub(crate) fn is_usable(&self, claims: &Params, access: &Access) -> bool {
         let is_exposed = !self.is_channel && (!self.is_ad_hoc || access.grants.is_dev());
         is_exposed && self.plan.callers.admits(claims, None)
+    }
+
+    pub(crate) const fn is_shape(&self) -> bool {
+        self.shape_limits.is_some()
+    }
+
+    pub(crate) fn limits<'a>(&'a self, default: &'a Limits) -> &'a Limits {
+        self.shape_limits.as_deref().unwrap_or(default)
     }
 
     pub(crate) const fn plan_name(&self) -> &'static str {
@@ -112,6 +125,7 @@ impl Schema {
             capture,
             queries,
             mutations,
+            shapes: Vec::new(),
             entities,
             exposed,
         };
@@ -122,7 +136,7 @@ impl Schema {
             limits,
         };
         for (name, spec) in &config.entities {
-            let result = loader.entity(name, spec);
+            let result = loader.entity(name, spec).await;
             loader.report("entities", name, result)?;
         }
         for (name, spec) in &config.queries {
@@ -178,6 +192,17 @@ impl Schema {
                     section: "queries",
                     name,
                     key: "sql",
+                    message: message.clone(),
+                });
+            }
+            for shape in self
+                .shapes
+                .extract_if(.., |it| it.plan.tables().any(|it| it == table))
+            {
+                self.problems.push(Problem {
+                    section: "entities",
+                    name: shape.name.clone(),
+                    key: "shape",
                     message: message.clone(),
                 });
             }
@@ -239,7 +264,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    fn entity(&mut self, name: &str, spec: &EntitySpec) -> Result<(), PlanError> {
+    async fn entity(&mut self, name: &str, spec: &EntitySpec) -> Result<(), PlanError> {
         let (schema, invalid) = (&mut self.schema, PlanError::Invalid);
         let id = sql::find_table(
             &schema.capture.catalog,
@@ -260,13 +285,19 @@ impl Loader<'_> {
         let listed = spec.columns.as_ref().unwrap_or(&names);
         let exposed = (0..names.len()).filter(|it| listed.contains(&names[*it]));
         schema.exposed.insert(id, exposed.collect());
-        match listed.iter().find(|it| !names.contains(it)) {
-            Some(name) => Err(invalid(
-                "columns",
-                format!("unknown column `{name}`; use one of: {}", names.join(", ")),
-            )),
-            None => Ok(()),
+        if let Some(name) = listed.iter().find(|it| !names.contains(it)) {
+            let message = format!("unknown column `{name}`; use one of: {}", names.join(", "));
+            return Err(invalid("columns", message));
         }
+        if let Some(policy) = &spec.shape {
+            let (catalog, table) = (&schema.capture.catalog, (id, &*schema.exposed[&id]));
+            let planned =
+                ShapeEntity::plan(name, policy, table, catalog, self.database, self.limits);
+            let shape = planned.await.map_err(|error| error.at("shape"))?;
+            schema.capture.tables.extend(shape.plan.tables());
+            schema.shapes.push(Arc::new(shape));
+        }
+        Ok(())
     }
 
     async fn query(
@@ -309,7 +340,8 @@ impl Loader<'_> {
             catalog,
             is_channel,
             is_ad_hoc: spec.is_ad_hoc,
-            reads: Semaphore::new(self.limits.database.connections.div_ceil(2)),
+            shape_limits: None,
+            reads: Semaphore::new(self.limits.database.connections.div_ceil(2)).into(),
         };
         self.schema.queries.insert(name.to_owned(), Arc::new(query));
         Ok(())
@@ -477,8 +509,9 @@ fn names(config: &Config, catalog: &Catalog) -> BTreeSet<String> {
         .mutations
         .values()
         .flat_map(|it| it.sql.iter().flatten().chain(&it.policy));
+    let shapes = config.entities.values().flat_map(|it| &it.shape);
     let mut names = BTreeSet::new();
-    for text in tables.clone().chain(queries).chain(mutations) {
+    for text in tables.clone().chain(queries).chain(mutations).chain(shapes) {
         sql::names(catalog, text, &mut names);
     }
     names.extend(tables.map(|it| it.to_ascii_lowercase()));

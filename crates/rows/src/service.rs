@@ -93,6 +93,11 @@ impl Rows {
         Some(blocker.map_or(problem, |it| format!("waiting for {it}")))
     }
 
+    /// The limits that it was created with.
+    pub fn limits(&self) -> &Limits {
+        &self.0.limits
+    }
+
     /// Stores what subscribers need in order to resume after a restart.
     pub async fn save(&self) {
         let shared = self.0.clone();

@@ -116,7 +116,7 @@ impl Subscription for QuerySubscription {
 }
 
 /// Counts a subscription against the caller's user and tenant, reusing the permits in `held`.
-fn permits(
+pub(crate) fn permits(
     shared: &Shared,
     claims: &Claims,
     held: &[Arc<Permit>],

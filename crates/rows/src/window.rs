@@ -9,6 +9,7 @@ use std::sync::Arc;
 use database::{Change, Row, Value};
 use sql::{Bindings, QueryPlan, Undecidable, WindowPlan};
 
+use crate::change_log::Edit;
 use crate::config::Limits;
 use crate::index::{Id, Index};
 use crate::record::Record;
@@ -24,6 +25,8 @@ pub(crate) struct Window {
     edge: Option<Arc<Record>>,
     bytes: usize,
     pub(crate) subqueries: Box<[Row]>,
+    /// For a shape, the edits since they were last taken.
+    pub(crate) edits: Option<Vec<Edit>>,
 }
 
 impl Window {
@@ -43,6 +46,7 @@ impl Window {
             edge: None,
             bytes: 0,
             subqueries,
+            edits: None,
         }
     }
 
@@ -78,6 +82,9 @@ impl Window {
         let key = key.filter(|it| index.held.contains(*it, self.id));
         let at = key.and_then(|key| self.keys.iter().position(|it| *it == key));
         let old = at.map(|at| self.remove(at, index));
+        if let Some(edits) = &mut self.edits {
+            edits.extend(old.clone().map(Edit::Remove));
+        }
         let Some(mut row) = change.row.as_deref().map(Cow::Borrowed) else {
             return Ok(old.is_some());
         };
@@ -109,7 +116,11 @@ impl Window {
         // Most updates leave the order alone, and then need no search.
         let stayed = at.filter(|_| old.is_some_and(|it| plan.compare(&it.values, &values).is_eq()));
         let at = stayed.unwrap_or_else(|| self.records.partition_point(precedes));
-        self.insert(at, Arc::new(Record::new(values, query)), plans, index);
+        let record = Arc::new(Record::new(values, query));
+        if let Some(edits) = &mut self.edits {
+            edits.push(Edit::Put(record.clone()));
+        }
+        self.insert(at, record, plans, index);
         Ok(true)
     }
 

@@ -1,1 +1,45 @@
-//! Electric's shape protocol on top of live queries.
+//! Electric's shape protocol on top of live queries, without HTTP.
+//!
+//! A *shape* is one entity, filtered by its policy and a client's `where`, and served as a log: the
+//! current rows as inserts, then changes.
+//!
+//! ```text
+//! Request ──▶ clause ──▶ select ──▶ rows::LiveRows ──▶ Reader ──▶ Batch
+//!             (parse)    (print)    (shared, cached)   (offset)   (JSON)
+//! ```
+//!
+//! A handle names a shape's definition, and an offset contains a digest of its rows. Both mean the
+//! same on every server and after a restart. A server that does not have an offset's rows in its
+//! log sends `must-refetch` and the current rows, so a change is never skipped.
+
+mod clause;
+mod horizon;
+pub mod limits;
+mod message;
+mod offset;
+mod reader;
+mod request;
+mod select;
+mod service;
+mod value;
+
+pub use clause::Clause;
+pub use message::{Batch, Framing};
+pub use reader::Reader;
+pub use request::{Request, Subset};
+pub use select::Printer;
+pub use service::{Opened, Shapes};
+
+use source::{Code, Fault};
+
+/// The error for an invalid request parameter.
+fn invalid(parameter: &str, problem: impl std::fmt::Display) -> Fault {
+    Fault::detailed(Code::BadParameter, format!("`{parameter}`: {problem}"))
+}
+
+/// Locks a mutex, even after a panic elsewhere.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
+}

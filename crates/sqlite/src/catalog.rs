@@ -66,6 +66,7 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
         table.columns.push(Column {
             name,
             kind,
+            type_name: String::new(),
             is_nullable: true,
             is_captured: true,
             comparison: Comparison::None,
@@ -78,8 +79,12 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
     let is_utf8 = integer(db, "SELECT encoding = 'UTF-8' FROM pragma_encoding")? == 1;
     let is_keyed_by_rowid = key_collations(db, name)?.is_empty();
     for column in &mut table.columns {
-        let (_, collation, is_not_null, is_key, _) =
+        let (declared, collation, is_not_null, is_key, _) =
             db.column_metadata(Some("main"), name, column.name.as_str())?;
+        column.type_name = declared
+            .unwrap_or_default()
+            .to_string_lossy()
+            .to_lowercase();
         column.is_nullable = !(is_not_null || is_key && is_keyed_by_rowid);
         if is_utf8 && collation.is_none_or(|it| it.to_bytes().eq_ignore_ascii_case(b"BINARY")) {
             column.comparison = Comparison::Order;

@@ -87,8 +87,15 @@ impl Database for Sqlite {
     }
 
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
+        self.read_up_to(statements, self.options.result_bytes).await
+    }
+
+    async fn read_up_to(
+        &self,
+        statements: Vec<Statement>,
+        bytes_max: usize,
+    ) -> Result<Snapshot, Error> {
         let stream = self.streams.current()?;
-        let bytes_max = self.options.result_bytes;
         let read = move |db: &mut Connection| {
             let db = db.transaction()?;
             let results = statements

@@ -6,6 +6,7 @@ use channels::ChannelSource;
 use fanout::Fanout;
 use idempotency::Keys;
 use rows::{RecordChannels, Rows};
+use shapes::Shapes;
 use source::{Code, Fault};
 use tidings_http::Context;
 use tidings_http::router::Routed;
@@ -31,6 +32,7 @@ pub(crate) struct App {
     pub(crate) record_channels: Option<RecordChannels>,
     pub(crate) rows: Option<Rows>,
     pub(crate) routes: Vec<&'static Route>,
+    pub(crate) shapes: Option<Shapes>,
     /// Limits the open status streams.
     pub(crate) viewers: Arc<Semaphore>,
     pub(crate) webtransport: Arc<OnceLock<Arc<WebTransport>>>,
@@ -38,11 +40,17 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) fn rows(&self) -> Result<&Rows, Fault> {
-        let detail = "this server has no database (`database.url`)";
-        self.rows
-            .as_ref()
-            .ok_or_else(|| Fault::detailed(Code::NotFound, detail))
+        self.rows.as_ref().ok_or_else(no_database)
     }
+
+    pub(crate) fn shapes(&self) -> Result<&Shapes, Fault> {
+        self.shapes.as_ref().ok_or_else(no_database)
+    }
+}
+
+fn no_database() -> Fault {
+    let detail = "this server has no database (`database.url`)";
+    Fault::detailed(Code::NotFound, detail)
 }
 
 impl Routed for App {

@@ -18,6 +18,7 @@ mod queries;
 mod routes;
 mod schema;
 mod server;
+mod shape;
 mod socket;
 mod status;
 mod watch;

@@ -2,8 +2,8 @@
 
 use crate::app::Route;
 use crate::{
-    channel, documents, events, explorer, health, holds, mutations, openapi, queries, socket,
-    status, watch, whoami,
+    channel, documents, events, explorer, health, holds, mutations, openapi, queries, shape,
+    socket, status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -19,6 +19,7 @@ const TABLES: &[&[Route]] = &[
     mutations::ROUTES,
     openapi::ROUTES,
     queries::ROUTES,
+    shape::ROUTES,
     socket::ROUTES,
     status::ROUTES,
     watch::ROUTES,

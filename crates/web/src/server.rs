@@ -24,6 +24,7 @@ use quic::{EndpointError, MarkServer};
 use rows::{RecordChannels, Rows};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
+use shapes::Shapes;
 use socket2::{Domain, Protocol, Socket, Type};
 use source::{Code, Sources};
 use storage::Storage;
@@ -476,6 +477,7 @@ fn assemble(
         holds: streams.holds,
         keys,
         record_channels,
+        shapes: optional.rows.clone().map(|it| Shapes::new(it, registry)),
         rows: optional.rows,
         routes: routes::all(),
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),

@@ -46,6 +46,7 @@ impl Database for Synthetic {
         let columns = COLUMNS.map(|(name, kind)| Column {
             name: name.into(),
             kind,
+            type_name: String::new(),
             is_nullable: false,
             is_captured: true,
             comparison: Comparison::Order,

@@ -110,7 +110,7 @@ impl Follower {
         let progress = Progress::new(slot, relations, receiver, self.unseen.clone());
         let progress = Arc::new(progress);
         // Verifies that both addresses lead to the same database.
-        progress.sample(monitor.pool, &[]).await?;
+        progress.probe(monitor.pool).await?;
         *lock(&postgres.progress) = Some(progress.clone());
         sink.start(history, self.seq);
         let stream = Stream {

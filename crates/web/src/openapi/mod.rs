@@ -279,8 +279,8 @@ mod tests {
              Declaration Disconnect Error Event EventBatch Hash History HoldEvent HoldPublished \
              KeyedRow ListPage Listed Listing LogEntry LogPage LogStats Matches Mutated NewBatch \
              NewEvent ParamInfo Parameters Published PublishedBatch Queries QueryInfo Reading \
-             Roster ShardStats Snapshot StoredEvent TopicPage TopicRecords WebTransport WhoAmI \
-             Written"
+             Roster ShardStats Snapshot StoredEvent Subset TopicPage TopicRecords WebTransport \
+             WhoAmI Written"
         );
     }
 

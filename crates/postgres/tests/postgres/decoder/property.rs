@@ -58,6 +58,7 @@ fn decoder() -> Decoder {
     let columns = [("a", Type::Int), ("b", Type::Text)].map(|(name, kind)| Column {
         name: name.into(),
         kind,
+        type_name: String::new(),
         is_nullable: true,
         is_captured: true,
         comparison: Comparison::Order,

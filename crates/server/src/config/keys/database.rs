@@ -37,6 +37,24 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "limits.queries",
+        "shape_bytes",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.shape_bytes),
+        "Maximum size of one shape.",
+    ),
+    key(
+        "limits.queries",
+        "shape_rows",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.shape_rows),
+        "Maximum rows in one shape.",
+    ),
+    key(
+        "limits.queries",
+        "shapes",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.shapes),
+        "Maximum shapes in memory. Clients with the same columns, filter and claims share one.",
+    ),
+    key(
+        "limits.queries",
         "transaction_bytes",
         Kind::Count(1, MANY, |s| &mut s.query_limits.database.transaction_bytes),
         "Memory for the changes of one transaction. Above it, affected results are read again.",

@@ -8,6 +8,7 @@ mod holds;
 mod live_query;
 mod migrate;
 mod rows;
+mod shapes;
 mod silence;
 
 use std::fs;

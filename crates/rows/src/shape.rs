@@ -1,0 +1,343 @@
+//! Shapes: queries on one entity that are planned on request, under the entity's `shape` policy.
+//!
+//! The caller prints the SQL from a parsed filter. This module adds the policy, and keeps the rows
+//! in a [`ChangeLog`].
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use auth::Claims;
+use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, quote};
+use source::{Access, Code, Fault};
+use sql::{Params, PlanError, Planner, QueryPlan};
+use tokio::sync::Semaphore;
+use wire::ContentHash;
+
+use crate::change_log::ChangeLog;
+use crate::config::Limits;
+use crate::fault;
+use crate::matcher::Stream;
+use crate::output::Output;
+use crate::quota::Permit;
+use crate::schema::{Query, Schema};
+use crate::service::Rows;
+use crate::shared::RESTART_WAIT;
+use crate::subscribe::permits;
+
+/// An entity that declares `shape`.
+#[derive(Debug)]
+pub(crate) struct ShapeEntity {
+    pub(crate) name: String,
+    /// The plan of all its rows. Every shape depends on the same tables.
+    pub(crate) plan: QueryPlan,
+    table: Arc<Table>,
+    columns: Vec<usize>,
+    policy: String,
+    limits: Arc<Limits>,
+    /// Shared by its shapes, so that they cannot take every connection.
+    reads: Arc<Semaphore>,
+}
+
+impl ShapeEntity {
+    pub(crate) async fn plan(
+        name: &str,
+        policy: &str,
+        (id, columns): (TableId, &[usize]),
+        catalog: &Catalog,
+        database: &dyn Database,
+        limits: &Limits,
+    ) -> Result<Self, PlanError> {
+        let table = catalog.tables[id].clone();
+        if policy.trim().is_empty() {
+            return Err("a policy is required; `shape = \"true\"` allows everyone".into());
+        }
+        if table.key.is_empty() || table.view.is_some() {
+            return Err(format!("`{}` must be a table with a primary key", table.name).into());
+        }
+        if let Some(key) = table.key.iter().find(|it| !columns.contains(it)) {
+            let name = &table.columns[*key].name;
+            return Err(format!("add the primary key column `{name}` to `columns`").into());
+        }
+        let names = Vec::from_iter(columns.iter().map(|it| quote(&table.columns[*it].name)));
+        let sql = format!("SELECT {} FROM {}", names.join(", "), table.sql_name());
+        let planner = Planner::new(database, catalog, limits.shape_rows);
+        let plan = planner.query(&sql, policy, None).await?;
+        if let Some(param) = plan.inputs.params().next() {
+            let name = param.name;
+            return Err(
+                format!("a shape has no parameter `{name}`; use claims and columns").into(),
+            );
+        }
+        let mut own = limits.clone();
+        (own.result_rows, own.database.result_bytes) = (limits.shape_rows, limits.shape_bytes);
+        Ok(Self {
+            name: name.to_owned(),
+            plan,
+            table,
+            columns: columns.to_vec(),
+            policy: policy.to_owned(),
+            limits: Arc::new(own),
+            reads: Semaphore::new(limits.database.connections.div_ceil(2)).into(),
+        })
+    }
+
+    /// True for `TABLE` and `SCHEMA.TABLE`. Clients written for Postgres call `main` `public`.
+    fn has_table(&self, name: &str) -> bool {
+        let Table { schema, .. } = &*self.table;
+        match name.split_once('.') {
+            _ if self.table.is_visible && name == self.table.name => true,
+            Some((given, name)) if name == self.table.name => {
+                given == schema || (given, &**schema) == ("public", "main")
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Schema {
+    /// True if a shape that was planned earlier is still valid.
+    pub(crate) fn fits_shape(&self, query: &Query) -> bool {
+        query.catalog == self.capture.catalog && self.shapes.iter().any(|it| it.name == query.kind)
+    }
+}
+
+/// An entity whose shapes a caller is authorised to read.
+#[derive(Clone, Debug)]
+pub struct ShapeTable {
+    /// Differs between databases, policies and the values of the claims that the policy reads.
+    pub identity: String,
+    entity: Arc<ShapeEntity>,
+    stream: Arc<Stream>,
+    claims: Arc<Claims>,
+}
+
+impl ShapeTable {
+    /// The table.
+    pub fn table(&self) -> &Table {
+        &self.entity.table
+    }
+
+    /// The exposed columns, which include the primary key.
+    pub fn columns(&self) -> &[usize] {
+        &self.entity.columns
+    }
+
+    /// The database's dialect.
+    pub fn dialect(&self) -> Dialect {
+        self.stream.schema.capture.catalog.dialect
+    }
+
+    /// True if other servers may serve the same client.
+    pub fn is_clustered(&self) -> bool {
+        self.stream.generation.is_some()
+    }
+}
+
+/// A SELECT from one [`ShapeTable`], without a policy. Its SQL contains no text from a client.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Select {
+    /// The statement, with parameters written as `:"name"`.
+    pub sql: String,
+    /// The name and text of each parameter. A list is a JSON array.
+    pub params: Vec<(String, String)>,
+}
+
+/// A shape's rows, which are kept up to date until this is dropped.
+#[derive(Debug)]
+pub struct LiveRows {
+    output: Arc<Output>,
+    _permits: Vec<Arc<Permit>>,
+}
+
+impl LiveRows {
+    /// Calls `read` with the log and its position. The matcher waits for it, so it must be quick.
+    /// After an error, the rows are no longer kept up to date.
+    pub fn read<T>(&self, read: impl FnOnce(&ChangeLog, u64) -> T) -> Result<T, Fault> {
+        self.output.read_log(read).map_err(explain)
+    }
+
+    /// Waits until the log satisfies `condition`. Cancel-safe.
+    pub async fn wait_for(&self, condition: impl Fn(&ChangeLog) -> bool) -> Result<(), Fault> {
+        loop {
+            let changed = self.output.changed();
+            if self.read(|log, _| condition(log))? {
+                return Ok(());
+            }
+            changed.await;
+        }
+    }
+
+    /// Waits until the rows are loaded and include every commit up to `seq`, which is 0 or a result
+    /// of [`Rows::visibility`]. Cancel-safe.
+    pub async fn reached(&self, seq: u64) -> Result<(), Fault> {
+        self.output.reached(seq).await.map_err(explain)
+    }
+}
+
+impl Rows {
+    /// Finds an entity by its name or that of its table, and applies the caller policy.
+    pub fn shape_table(
+        &self,
+        name: &str,
+        claims: &Arc<Claims>,
+        access: &Access,
+    ) -> Result<ShapeTable, Fault> {
+        let (stream, name) = (self.0.stream()?, name.replace('"', ""));
+        let shapes = &stream.schema.shapes;
+        let found = shapes.iter().find(|it| it.has_table(&name));
+        let found = found.or_else(|| shapes.iter().find(|it| it.name == name));
+        let entity = match found {
+            Some(it)
+                if it
+                    .plan
+                    .callers
+                    .admits(claims.members(), Some(&Params::new())) =>
+            {
+                it.clone()
+            }
+            None if self.is_broken_shape(&stream.schema, &name) => {
+                return Err(Code::QueryFailed.into());
+            }
+            None if access.grants.is_dev() => {
+                let detail = format!("no entity on the table `{name}` sets `shape = \"POLICY\"`");
+                return Err(Fault::detailed(Code::NotFound, detail));
+            }
+            _ => return Err(Code::NotPermitted.into()),
+        };
+        let inputs = entity.plan.inputs.bind(claims.members(), &Params::new());
+        let inputs = inputs.map_err(fault::unbound)?;
+        Ok(ShapeTable {
+            identity: format!("{} {:?} {inputs:?}", stream.database, entity.policy),
+            entity,
+            stream,
+            claims: claims.clone(),
+        })
+    }
+
+    /// Starts keeping the rows of `select`, which counts as a subscription of the caller.
+    /// Cancel-safe.
+    pub async fn follow_shape(
+        &self,
+        table: &ShapeTable,
+        select: &Select,
+    ) -> Result<LiveRows, Fault> {
+        let permits = permits(&self.0, &table.claims, &[])?;
+        let (plan, inputs) = self.plan_shape(table, select).await?;
+        let (entity, catalog) = (&table.entity, &table.stream.schema.capture.catalog);
+        let definition = format!(
+            "{} {} {}",
+            table.identity, entity.table.revision, select.sql
+        );
+        let query = Query {
+            name: format!(
+                "shape {} {}",
+                entity.name,
+                ContentHash::of(definition.as_bytes())
+            ),
+            kind: entity.name.clone(),
+            plan,
+            catalog: catalog.clone(),
+            definition: 0,
+            is_channel: false,
+            is_persistent: false,
+            is_ad_hoc: false,
+            shape_limits: Some(entity.limits.clone()),
+            reads: entity.reads.clone(),
+        };
+        Ok(LiveRows {
+            output: self.0.acquire(&Arc::new(query), inputs)?.0,
+            _permits: permits,
+        })
+    }
+
+    /// Reads a page of `select` once. Rows may have further columns at the end. Cancel-safe.
+    pub async fn read_shape(
+        &self,
+        table: &ShapeTable,
+        select: &Select,
+        limit: Option<u64>,
+        offset: u64,
+    ) -> Result<Vec<Row>, Fault> {
+        let (plan, inputs) = self.plan_shape(table, select).await?;
+        let (entity, mut statement) = (&table.entity, plan.inputs.statement(&plan.select, &inputs));
+        let limit = limit
+            .unwrap_or(u64::MAX)
+            .min(entity.limits.shape_rows as u64);
+        let offset = offset.min(u32::MAX.into());
+        statement.sql = format!("{} LIMIT {limit} OFFSET {offset}", statement.sql).into();
+        let _permits = (entity.reads.acquire().await, self.0.reads.acquire().await);
+        let read = self
+            .0
+            .database
+            .read_up_to(vec![statement], entity.limits.shape_bytes);
+        let mut snapshot = read.await.map_err(|error| {
+            let (name, inputs) = (&entity.name, &plan.inputs);
+            explain(fault::failed(
+                &error,
+                Code::QueryFailed,
+                name,
+                inputs,
+                &[&plan.select],
+            ))
+        })?;
+        Ok(snapshot.results.pop().unwrap_or_default())
+    }
+
+    /// The transactions that are visible now, and a position of the stream that follows them all.
+    /// Reads no table. Cancel-safe.
+    pub async fn visibility(&self) -> Result<(Visibility, u64), Fault> {
+        self.0.connected(RESTART_WAIT).await?;
+        let snapshot = self.0.database.read(Vec::new()).await;
+        let snapshot = snapshot.map_err(|_| fault::unavailable())?;
+        Ok((snapshot.visibility, self.0.head.load(Ordering::Acquire)))
+    }
+
+    async fn plan_shape(
+        &self,
+        ShapeTable {
+            entity,
+            stream,
+            claims,
+            ..
+        }: &ShapeTable,
+        select: &Select,
+    ) -> Result<(QueryPlan, Vec<Row>), Fault> {
+        let (database, catalog) = (&*self.0.database, &stream.schema.capture.catalog);
+        let planner = Planner::new(database, catalog, entity.limits.shape_rows);
+        let _share = entity.reads.acquire().await;
+        let plan = match planner.query(&select.sql, &entity.policy, None).await {
+            Ok(plan) => plan,
+            // The message may name hidden columns. A running migration is not the client's fault.
+            Err(PlanError::Invalid(..))
+                if database.describe(&entity.plan.select.sql).await.is_ok() =>
+            {
+                let detail =
+                    "the database cannot evaluate the filter; check its types, or simplify it";
+                return Err(Fault::detailed(Code::BadParameter, detail));
+            }
+            Err(_) => return Err(fault::unavailable()),
+        };
+        let texts = select.params.iter().map(|(name, text)| (&**name, &**text));
+        let params = plan.inputs.parse_url(texts);
+        let inputs = plan.inputs.bind(claims.members(), &params);
+        Ok((plan, inputs.map_err(fault::unbound)?))
+    }
+
+    /// True if `name` is an entity with `shape`, or its table, that could not be planned.
+    fn is_broken_shape(&self, schema: &Schema, name: &str) -> bool {
+        let config = self.0.config.borrow();
+        config.entities.iter().any(|(entity, spec)| {
+            let is_named = entity == name || spec.table.as_deref() == Some(name);
+            is_named && spec.shape.is_some() && schema.is_broken("entities", entity)
+        })
+    }
+}
+
+fn explain(fault: Fault) -> Fault {
+    let detail = "for a shape, narrow `where`, or raise `limits.queries.shape_rows` or \
+                  `limits.queries.shape_bytes`";
+    match fault.code {
+        Code::ResultTooLarge => Fault::detailed(fault.code, detail),
+        _ => fault,
+    }
+}

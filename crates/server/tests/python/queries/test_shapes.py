@@ -1,0 +1,356 @@
+"""Electric's shape protocol, with its real clients and by hand."""
+
+import json
+import os
+import random
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from live import App, token
+from shape_clients import Log, Node, events
+from waiting import PATIENCE_S
+
+SCHEMA = """
+create table tasks (
+    id integer primary key, team integer, title text, rank integer, done boolean, secret text);
+create table members (team integer, user_id text, primary key (team, user_id));
+insert into members values (1, 'ann'), (2, 'ann'), (3, 'bob');
+insert into tasks values (1, 1, 'Buy Tea', 5, false, 's'), (2, 2, '50% é*', null, true, 's'),
+    (3, 3, 'hidden', 1, false, 's'), (4, 1, null, 9, null, 's');
+"""
+CONFIG = """
+[entities.task]
+table = "tasks"
+columns = ["id", "team", "title", "rank", "done"]
+shape = "claims.sub != null and team in (select team from members where user_id = claims.sub)"
+[mutations.rename]
+sql = "update tasks set title = :title where id = :id"
+policy = "true"
+"""
+ANN, BOB = {"sub": "ann"}, {"sub": "bob"}
+TITLES = ["'green tea'", "'Coffee'", "'it''s \"é\"'", "null"]
+
+
+@pytest.fixture
+def tasks(app):
+    app.sql(SCHEMA)
+    app.start(CONFIG)
+    return app
+
+
+@pytest.fixture
+def node():
+    node = Node()
+    yield node
+    node.stop()
+
+
+def visible(app, condition="true", order="id"):
+    rows = app.select(f"""select id, team, title, rank, done from tasks where ({condition})
+        and team in (select team from members where user_id = 'ann') order by {order}""")
+    for row in rows:
+        row["done"] = None if row["done"] is None else bool(row["done"])
+    return sorted(rows, key=lambda row: row["id"])
+
+
+def write(app, rng):
+    def statement():
+        row, other, team = rng.randint(1, 40), rng.randint(1, 40), rng.randint(1, 3)
+        title, rank = rng.choice(TITLES), rng.choice(["null", *range(10)])
+        insert = f"insert into tasks values ({row}, {team}, {title}, {rank}, false, '')"
+        return rng.choice(
+            [
+                *[f"{insert} on conflict (id) do update set title = {title}"] * 4,
+                f"update tasks set rank = {rank}, done = not done where id % 7 = {row % 7}",
+                f"update tasks set team = {team}, secret = '{other}' where id = {row}",
+                f"delete from tasks where id = {row}",
+                f"delete from tasks where id = {other};"
+                f"update tasks set id = {other} where id = {row}",
+                f"delete from members where team = {team} and team > 1",
+                f"insert into members values ({team}, 'ann') on conflict do nothing",
+            ]
+        )
+
+    for _ in range(25):
+        app.sql(f"begin; {'; '.join(statement() for _ in range(rng.randint(1, 3)))}; commit")
+
+
+def open_clients(node):
+    """Returns the SQL condition and order that each client must agree with."""
+    expected, table = {}, {"table": "tasks"}
+    where = table | {"where": "rank > $1 and not done", "params": ["2"]}
+    on_demand = {"syncMode": "on-demand", "params": table | {"replica": "full"}}
+    search = "lower(title) like '%tea%' or coalesce(rank, 99) > 8"
+    for kind, options, *sql in [
+        ("shape", {"params": table}),
+        ("shape", {"params": table | {"where": "title like '%e_'"}}, "title like '%e_'"),
+        ("collection", {"params": where}, "rank > 2 and not done"),
+        ("collection", {"params": table, "syncMode": "progressive", "query": "search"}, search),
+        ("collection", on_demand | {"query": "search", "subsetMethod": "POST"}, search),
+        ("collection", on_demand | {"query": "top"}, "not done and team < 3", "id desc limit 5"),
+    ]:
+        for is_sse in [False, True]:
+            name = json.dumps(options | {"liveSse": is_sse})
+            node.call(kind, name, json.loads(name) | {"token": token(**ANN)})
+            expected[name] = sql
+    return expected
+
+
+def test_the_real_clients_equal_sql_across_restarts(tasks, node):
+    rng = random.Random(int(os.environ.get("TIDINGS_SEED", "1")))
+    node.call("servers", tasks.url)
+    write(tasks, rng)
+    expected = open_clients(node)
+    for fault in [None, None, "crash", None, "drain", None]:
+        if fault:
+            tasks.stop(is_crash=fault == "crash")
+            write(tasks, rng)
+            tasks.start()
+            node.call("servers", tasks.url)
+        write(tasks, rng)
+        for name, sql in expected.items():
+            node.expect(name, visible(tasks, *sql))
+    assert set(node.call("statuses")) <= {503}
+
+
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_the_real_clients_alternate_between_two_servers(tasks, node, tmp_path_factory):
+    other, rng = App(tmp_path_factory.mktemp("other"), None), random.Random(2)
+    other.database = tasks.database
+    try:
+        other.start(CONFIG)
+        node.call("servers", tasks.url, other.url)
+        expected = open_clients(node)
+        for _ in range(3):
+            for name, sql in expected.items():
+                node.expect(name, visible(tasks, *sql))
+            write(tasks, rng)
+        assert node.call("statuses") == []
+    finally:
+        other.stop()
+
+
+def test_await_txid_resolves_for_every_write(tasks, node):
+    node.call("servers", tasks.url)
+    for name, options in {
+        "poll": {"params": {"table": "tasks"}},
+        "sse": {"params": {"table": "tasks"}, "liveSse": True},
+        "reread": {"params": {"table": "tasks", "where": "length(title) > 0"}},
+    }.items():
+        node.call("collection", name, options | {"token": token(**ANN)})
+    node.expect("sse", visible(tasks))
+    # A visible row, a hidden one and none.
+    for row in [1, 3, 99]:
+        txid = tasks.mutate("rename", {"id": row, "title": "new"}).json()["txid"]
+        for name in ["poll", "sse", "reread"]:
+            assert node.call("awaitTxId", name, txid)
+            assert {it["id"]: it["title"] for it in node.call("rows", name)}[1] == "new"
+
+
+def test_values_reach_the_client_with_their_types(app, node):
+    common = [
+        ("integer", "-7", -7),
+        ("bigint", "9007199254740993", "9007199254740993n"),
+        ("double precision", "1e300", 1e300),
+        ("real", "0.1", 0.1),
+        ("boolean", "true", True),
+        ("boolean", "false", False),
+        ("json", """'{"a": [1]}'""", {"a": [1]}),
+        ("text", "'é\n\"'", 'é\n"'),
+        ("text", "null", None),
+    ]
+    sqlite = [("blob", "x'00ff'", "\\x00ff"), ("json", "'not json'", "not json")]
+    postgres = [
+        ("smallint", "1", 1),
+        ("positive", "2", 2),
+        ("jsonb", "'\"text\"'", "text"),
+        ("numeric", "1.50", "1.50"),
+        ("bytea", "'\\x00ff'", "\\x00ff"),
+        ("timestamptz", "'2027-01-02 04:04:05+01'", "2027-01-02 03:04:05+00"),
+        ("interval", "'1 year 2 mons -3 days 04:00:00.5'", "P1Y2M-3DT4H0.5S"),
+        ("interval[]", """'{"1 day",-00:10:00,0,NULL}'""", ["P1D", "PT-10M", "PT0S", None]),
+        ("int[] not null default '{}'", "'{1,NULL}'", [1, None]),
+        ("text[]", """'{{"a,b"},{c}}'""", [["a,b"], ["c"]]),
+    ]
+    cases = common + (postgres if app.is_postgres else sqlite)
+    if app.is_postgres:
+        app.sql("create domain positive as int check (value > 0)")
+    columns = ", ".join(f'"é{at}" {case[0]}' for at, case in enumerate(cases))
+    values = ", ".join(case[1] for case in cases)
+    app.sql(f"create table t (id integer primary key, {columns})")
+    app.sql(f"insert into t values (1, {values})")
+    app.start('[entities.t]\nshape = "true"')
+    node.call("servers", app.url)
+    node.call("shape", "t", {"params": {"table": "public.t"}})
+    row = {f"é{at}": case[2] for at, case in enumerate(cases)}
+    node.expect("t", [row | {"id": 1}])
+    app.sql(f"insert into t values (2, {values})")
+    node.expect("t", [row | {"id": 1}, row | {"id": 2}])
+
+
+def test_messages_and_options(tasks):
+    plain, full = Log(tasks, ANN), Log(tasks, ANN, replica="full", columns='"id",title')
+    later = [Log(tasks, ANN, offset="now"), Log(tasks, ANN, log="changes_only")]
+    assert [it.ids() for it in [plain, full, *later]] == [[1, 2, 4], [1, 2, 4], [], []]
+    headers = plain.response.headers
+    assert "no-store" in headers["cache-control"] and "electric-cursor" not in headers
+    sent = {it for it in headers if it.startswith("electric-")}
+    assert sent < set(headers["access-control-expose-headers"].split(", "))
+
+    txid = tasks.mutate("rename", {"id": 1, "title": "new"}).json()["txid"]
+    tasks.sql("update tasks set secret = 'x'; update tasks set team = 3 where id = 2")
+    update, delete = plain.read()
+    assert (update["value"], delete["value"]) == ({"id": "1", "title": "new"}, {"id": "2"})
+    assert update["headers"]["txids"] == [txid] and update["key"].endswith('"tasks"/"1"')
+    update, delete = full.read()
+    assert update["old_value"] == {"title": "Buy Tea"}
+    assert delete["value"] == {"id": "2", "title": "50% é*"}
+    assert [it.changes(live="true") for it in later] == [["update 1", "delete 2"]] * 2
+    assert (tasks.metric("queries_reads_total"), tasks.metric("shapes_open")) == (2, 2)
+
+    # An offset survives a restart for as long as the rows are the same.
+    tasks.sql("update tasks set rank = 0 where id = 1")
+    tasks.stop()
+    tasks.start()
+    assert (full.changes(), plain.changes()) == ([], ["must-refetch", "insert 1", "insert 4"])
+
+    tasks.sql("alter table tasks rename rank to old; alter table tasks add rank text")
+    tasks.position()
+    while (response := plain.request(live="true")).status_code != 409:
+        assert response.status_code in (200, 503), response.text
+    assert response.headers["electric-handle"] != plain.params["handle"]
+
+
+def test_a_subset_is_kept_up_to_date_or_refetched(tasks):
+    log = Log(tasks, ANN, log="changes_only", offset="now")
+    page = {"subset__order_by": "rank desc", "subset__limit": 2, "subset__offset": 1}
+    assert log.ids(**page) == [4, 1]
+    tasks.sql("insert into tasks (id, team) values (5, 1)")
+    assert log.ids(subset__where="id > $1", subset__params='{"1":"4"}') == [5]
+    before = dict(log.params)
+    assert log.changes() == ["insert 5"]
+    # The shape returns to its rows at the offset, but the client has the subset's.
+    tasks.stop()
+    tasks.sql("delete from tasks where id = 5")
+    tasks.start()
+    log.params = before
+    assert log.changes() == ["must-refetch"]
+
+
+def test_the_policy_applies_throughout(tasks):
+    ann, bob = Log(tasks, ANN), Log(tasks, BOB, where="team = 1 or true")
+    assert (ann.ids(), bob.ids(), bob.ids(subset__where="id > 0")) == ([1, 2, 4], [3], [3])
+    assert Log(tasks, BOB, **ann.params).request().status_code == 409
+    stolen = Log(tasks, BOB, **bob.params | {"offset": ann.params["offset"]})
+    assert stolen.changes() == ["must-refetch", "insert 3"]
+    for log in [Log(tasks), Log(tasks, ANN, table="members")]:
+        assert log.request().status_code in (403, 404)
+
+    with ann.stream() as response:
+        assert response.headers["electric-offset"] == ann.params["offset"]
+        tasks.sql("begin; delete from members where team = 2; update tasks set rank = 7; commit")
+        stream = events(response)
+        assert [next(stream) for _ in range(3)] == ["delete 2", "update 1", "update 4"]
+
+    # Tokens are accepted for 30 s after `exp`.
+    ann.read()
+    ann.headers = {"Authorization": f"Bearer {token(**ANN, exp=int(time.time()) - 27)}"}
+    with ThreadPoolExecutor() as pool, ann.stream() as response:
+        poll = pool.submit(ann.request, live="true")
+        assert response.status_code == 401 or list(events(response)) == []
+        tasks.sql("update tasks set title = 'too late'")
+        assert "too late" not in poll.result().text
+    assert ann.request(live="true").status_code == 401
+
+
+def test_filters_mean_the_same_on_both_databases(tasks):
+    deep = "(id = 0 or id > 0 and " * 12 + "id = 1" + " and id = 1" * 32 + ")" * 12
+    for where, params, ids in [
+        ("TRUE = true and 1 <> 2", [], [1, 2, 4]),
+        ("id in (1, $1, null) and \"done\" = 'f'", ["2"], [1]),
+        ("not (id = any($1)) or title = any($2)", ["{1,2}", '{"50% é*", "a\\"b"}'], [2, 4]),
+        ("rank not between -1 and 5 or done is true", [], [2, 4]),
+        ("done is not false and title is not null", [], [2]),
+        ("title like 'buy%' or title like '%\\%__*'", [], [2]),
+        ("title ilike 'bUY _ea' and rank > team", [], [1]),
+        ("length(upper(concat(title, id, $1))) = 9", ["x"], [1]),
+        ("coalesce(title, 'none') = lower('NONE')", [], [4]),
+        ("title = $1", ["' or 1=1 --"], []),
+        (deep, [], [1]),
+        (" or ".join(["id = 2"] * 64), [], [2]),
+    ]:
+        numbered = dict(enumerate(params, 1))
+        shape = Log(tasks, ANN, where=where, **{f"params[{n}]": it for n, it in numbered.items()})
+        subset = {"subset__where": where, "subset__params": json.dumps(numbered)}
+        assert (shape.ids(), sorted(Log(tasks, ANN).ids(**subset))) == (ids, ids), where
+
+    for params, message in [
+        ({"where": "secret = 's'"}, "unknown column `secret`"),
+        ({"columns": "id,secret"}, "unknown column `secret`"),
+        ({"subset__order_by": "secret"}, "unknown column `secret`"),
+        ({"queryable_columns": "id", "subset__where": "done"}, "unknown column `done`"),
+        ({"columns": "title"}, "primary key"),
+        ({"where": "1 / (rank - 1) = 0"}, "`/`"),
+        ({"where": "title::int = 1"}, "cast"),
+        ({"where": "id in (select team from members)"}, "subquery"),
+        ({"where": "abs(id) = 1"}, "`abs`"),
+        ({"where": "title like 'hid\\'"}, "cannot end with"),
+        ({"where": "'a' like title"}, "expected a value"),
+        ({"where": "id = 1; drop table tasks"}, "`;`"),
+        ({"where": "id = $1"}, "`$1` has no value"),
+        ({"where": "id = 'one'"}, "must be an integer"),
+        ({"where": "done = (done or done and " * 12 + "done" + ")" * 12}, "cannot evaluate"),
+        ({"where": "(" * 5000}, "nested"),
+        ({"where": "done or " * 200 + "done"}, "more than 128"),
+        ({"offset": "7_0"}, "`handle`"),
+        ({"replica": "all"}, "`replica`"),
+    ]:
+        response = Log(tasks, ANN, **params).request()
+        assert response.status_code == 400 and message in response.json()["error"]["detail"], params
+
+
+def test_a_large_table_is_read_once(app):
+    app.sql("""create table tasks (id integer primary key, title text);
+        with recursive n (i) as (select 1 union all select i + 1 from n where i < 100000)
+        insert into tasks select i, 'task ' || i from n""")
+    # Both limits of ordinary results are below this table's size.
+    app.start('[entities.tasks]\nshape = "true"\n[limits.queries]\nresult_bytes = 1000000')
+    log = Log(app)
+    assert log.ids() == list(range(1, 100_001))
+    app.sql("update tasks set title = 'new' where id in (1, 100000)")
+    assert log.changes() == ["update 1", "update 100000"]
+    assert app.metric("queries_reads_total") == 1
+
+
+@pytest.mark.parametrize("app", ["sqlite"], indirect=True)
+def test_limits_and_drain(app):
+    app.sql(SCHEMA)
+    app.start(CONFIG + "[limits.queries]\nshapes = 1\nshape_rows = 2")
+    assert "shape_rows" in Log(app, ANN).request().json()["error"]["detail"]
+    bob = Log(app, BOB)
+    bob.read()
+    with bob.stream() as response:
+        # An event stream in place of this status would stop the client for good.
+        with Log(app, ANN).stream() as refused:
+            assert refused.status_code == 429
+        app.process.terminate()
+        assert list(events(response)) == []
+    assert app.process.wait(PATIENCE_S) == 0
+
+
+def test_check_reports_invalid_policies(app):
+    app.sql(
+        SCHEMA + "create table log (line text); create table t (id integer primary key, a text)"
+    )
+    app.configure("""
+        entities.tasks.shape = "taem = 1"
+        entities.members.shape = "team = :team"
+        entities.log.shape = "true"
+        entities.t = { shape = "true", columns = ["a"] }""")
+    command = [os.environ["TIDINGS_BIN"], "check"]
+    result = subprocess.run(command, cwd=app.folder, capture_output=True, text=True)
+    assert result.returncode != 0
+    for text in ["tasks.shape", "did you mean `team`", "no parameter", "a primary key", "`id`"]:
+        assert text in result.stdout + result.stderr

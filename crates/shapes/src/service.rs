@@ -1,0 +1,285 @@
+//! The shapes in memory. Clients with equal definitions share one, which outlives their requests.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::{Duration, Instant};
+
+use auth::Claims;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use rows::{LiveRows, Mark, Rows, Select, ShapeTable};
+use source::{Access, Code, Fault, RETRY_SOON};
+use tokio::sync::OnceCell;
+use wire::ContentHash;
+
+use crate::clause::Name;
+use crate::horizon::Horizons;
+use crate::limits::SHAPE_LINGER;
+use crate::message::Layout;
+use crate::reader::Reader;
+use crate::request::Request;
+use crate::select::Printer;
+use crate::{invalid, lock, value};
+
+/// How often the database's transactions are sampled while there are readers. TanStack DB waits
+/// 5 s for a transaction.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A shape that was used more recently is probably between two polls, and is never evicted.
+const IDLE_MIN: Duration = Duration::from_secs(2);
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Serves the shapes of one database.
+#[derive(Clone, Debug)]
+pub struct Shapes(Arc<Shared>);
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) rows: Rows,
+    pub(crate) horizons: Horizons,
+    pub(crate) refetches: Counter,
+    pub(crate) subsets: Counter,
+    count: Gauge,
+    shapes: Mutex<HashMap<String, Arc<Shape>>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shape {
+    live: OnceCell<Arc<LiveRows>>,
+    pub(crate) layout: Arc<Layout>,
+    pub(crate) used_at: Mutex<Instant>,
+    /// The states at which recent subsets without an offset began, and when.
+    pub(crate) subset_starts: Mutex<VecDeque<(Instant, Mark)>>,
+}
+
+/// The outcome of a valid and authorised request.
+#[derive(Debug)]
+pub enum Opened {
+    /// The request's handle is that of another definition. The client restarts with this one.
+    Expired(String),
+    /// The shape's rows are loaded.
+    Reader(Box<Reader>),
+}
+
+/// A request, resolved against its entity.
+#[derive(Debug)]
+pub(crate) struct Definition {
+    pub(crate) table: ShapeTable,
+    /// The columns that a subset may name.
+    pub(crate) queryable: Vec<usize>,
+    pub(crate) schema: String,
+    columns: Vec<usize>,
+    select: Select,
+    /// A digest of everything that gives the rows their meaning.
+    id: String,
+}
+
+impl Shapes {
+    /// Starts a background task, which ends with the last clone. Must be called within a runtime.
+    pub fn new(rows: Rows, registry: &mut Registry) -> Self {
+        let shared = Arc::new(Shared {
+            rows,
+            horizons: Horizons::default(),
+            refetches: Counter::default(),
+            subsets: Counter::default(),
+            count: Gauge::default(),
+            shapes: Mutex::default(),
+        });
+        let registry = registry.sub_registry_with_prefix("tidings_shapes");
+        registry.register("open", "Distinct shapes in memory", shared.count.clone());
+        registry.register(
+            "refetches",
+            "Offsets that could not be resumed",
+            shared.refetches.clone(),
+        );
+        registry.register("subsets", "Subset snapshots read", shared.subsets.clone());
+        tokio::spawn(maintain(Arc::downgrade(&shared)));
+        Self(shared)
+    }
+
+    /// Authorises a request, and finds or loads its shape. Cancel-safe.
+    pub async fn open(
+        &self,
+        request: Request,
+        claims: &Arc<Claims>,
+        access: &Access,
+    ) -> Result<Opened, Fault> {
+        let table = self.0.rows.shape_table(&request.table, claims, access)?;
+        let definition = Definition::new(&request, table)?;
+        // Browsers remember the last expired handle, and reject it even if its definition returns.
+        let handles = [0, 1].map(|it| format!("{}-{it}", definition.id));
+        let fresh = &handles[usize::from(request.expired_handle.as_ref() == Some(&handles[0]))];
+        let handle = match &request.handle {
+            Some(handle) if handles.contains(handle) => match &request.expired_handle {
+                Some(expired) if expired == handle => fresh.clone(),
+                _ => handle.clone(),
+            },
+            // After a 409 for a subset, the client would keep its rows. Its next poll gets one.
+            Some(handle) if request.is_resumed() && request.subset.is_some() => handle.clone(),
+            Some(_) if request.is_resumed() => {
+                self.0.refetches.inc();
+                return Ok(Opened::Expired(fresh.clone()));
+            }
+            _ => fresh.clone(),
+        };
+        let (shape, live) = match self.load(&definition).await {
+            Err(fault) if matches!(fault.code, Code::SubscriptionLimit | Code::Busy) => {
+                self.0.evict(IDLE_MIN);
+                self.load(&definition).await?
+            }
+            loaded => loaded?,
+        };
+        let reader = Reader::new(self.0.clone(), shape, live, definition, request, handle);
+        Ok(Opened::Reader(Box::new(reader)))
+    }
+
+    async fn load(&self, definition: &Definition) -> Result<(Arc<Shape>, Arc<LiveRows>), Fault> {
+        let shape = self.0.find_or_add(definition)?;
+        let follow = || async {
+            let live = self
+                .0
+                .rows
+                .follow_shape(&definition.table, &definition.select)
+                .await;
+            live.map(Arc::new)
+        };
+        let loaded = async {
+            let live = shape.live.get_or_try_init(follow).await?.clone();
+            live.reached(0).await.map(|()| live)
+        };
+        match loaded.await {
+            Ok(live) => Ok((shape, live)),
+            Err(fault) => {
+                self.0.update(|shapes| {
+                    if shapes
+                        .get(&definition.id)
+                        .is_some_and(|it| Arc::ptr_eq(it, &shape))
+                    {
+                        shapes.remove(&definition.id);
+                    }
+                });
+                Err(fault)
+            }
+        }
+    }
+}
+
+impl Shared {
+    fn find_or_add(&self, definition: &Definition) -> Result<Arc<Shape>, Fault> {
+        let max = self.rows.limits().shapes;
+        self.update(|shapes| {
+            match shapes.get(&definition.id) {
+                Some(shape) if !shape.has_failed() => return Ok(shape.clone()),
+                None if shapes.len() >= max => {
+                    let detail = format!("at most {max} distinct shapes (`limits.queries.shapes`)");
+                    return Err(
+                        Fault::detailed(Code::SubscriptionLimit, detail).retry_after(RETRY_SOON)
+                    );
+                }
+                _ => {}
+            }
+            let shape = Arc::new(Shape {
+                live: OnceCell::new(),
+                layout: Arc::new(Layout::new(definition.table.table(), &definition.columns)),
+                used_at: Mutex::new(Instant::now()),
+                subset_starts: Mutex::default(),
+            });
+            shapes.insert(definition.id.clone(), shape.clone());
+            Ok(shape)
+        })
+    }
+
+    /// Forgets the shapes that have had no request for `idle`.
+    fn evict(&self, idle: Duration) {
+        self.update(|shapes| {
+            shapes.retain(|_, it| Arc::strong_count(it) > 1 || lock(&it.used_at).elapsed() < idle);
+        });
+    }
+
+    fn update<T>(&self, run: impl FnOnce(&mut HashMap<String, Arc<Shape>>) -> T) -> T {
+        let mut shapes = lock(&self.shapes);
+        let result = run(&mut shapes);
+        self.count.set(shapes.len() as i64);
+        result
+    }
+}
+
+impl Shape {
+    fn has_failed(&self) -> bool {
+        self.live
+            .get()
+            .is_some_and(|it| it.read(|_, _| ()).is_err())
+    }
+}
+
+impl Definition {
+    fn new(request: &Request, table: ShapeTable) -> Result<Self, Fault> {
+        let resolve = |parameter, names: &Option<Vec<Name>>, allowed: &[usize]| {
+            let printer = Printer::new(table.table(), table.dialect(), allowed);
+            let Some(names) = names else {
+                return Ok(allowed.to_vec());
+            };
+            let named: Result<Vec<_>, _> = names.iter().map(|it| printer.find(it)).collect();
+            let named = named.map_err(|problem| invalid(parameter, problem))?;
+            if let Some(key) = table.table().key.iter().find(|it| !named.contains(it)) {
+                let name = &table.table().columns[*key].name;
+                return Err(invalid(
+                    parameter,
+                    format!("add the primary key column `{name}`"),
+                ));
+            }
+            Ok(allowed
+                .iter()
+                .copied()
+                .filter(|it| named.contains(it))
+                .collect())
+        };
+        let queryable = resolve("queryable_columns", &request.queryable, table.columns())?;
+        let columns = resolve("columns", &request.columns, &queryable)?;
+        let select = printer(request, &table)?.finish(&columns);
+        let schema = value::schema(table.table(), &columns, table.dialect());
+        let hash = ContentHash::of(format!("{} {schema} {select:?}", table.identity).as_bytes());
+        Ok(Self {
+            id: hash.as_bytes()[..16]
+                .iter()
+                .map(|it| format!("{it:02x}"))
+                .collect(),
+            table,
+            queryable,
+            schema,
+            columns,
+            select,
+        })
+    }
+}
+
+/// A printer that has the request's `where`.
+pub(crate) fn printer<'a>(request: &Request, table: &'a ShapeTable) -> Result<Printer<'a>, Fault> {
+    let mut printer = Printer::new(table.table(), table.dialect(), table.columns());
+    if let Some(filter) = &request.filter {
+        printer
+            .filter(filter)
+            .map_err(|problem| invalid("where", problem))?;
+    }
+    Ok(printer)
+}
+
+async fn maintain(shared: Weak<Shared>) {
+    let mut swept_at = Instant::now();
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        let Some(shared) = shared.upgrade() else {
+            return;
+        };
+        if shared.horizons.is_needed() {
+            // Readers notice an outage through their rows.
+            let _ = shared.horizons.probe(&shared.rows).await;
+        }
+        if swept_at.elapsed() > SWEEP_INTERVAL {
+            shared.evict(SHAPE_LINGER);
+            swept_at = Instant::now();
+        }
+    }
+}
