@@ -86,7 +86,7 @@ impl Mailbox {
     }
 
     /// Like [`claim`](Self::claim), but sleeps until a message arrives or a lease expires, and
-    /// waits through outages. Returns `None` only after `timeout`.
+    /// waits through outages that start meanwhile. Returns `None` only after `timeout`.
     pub async fn wait(
         &mut self,
         worker: &str,
@@ -95,6 +95,10 @@ impl Mailbox {
     ) -> Result<Option<Claim>, MailboxError> {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let is_over = || deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        // A busy inbox needs no watch.
+        if let Some(claim) = self.claim(worker, lease).await? {
+            return Ok(Some(claim));
+        }
         let mut scan = Scan::new(worker, lease)?;
         let mut watch = self.client.watch(&subtree(&self.inbox), None).await?;
         let mut backoff = backoff();

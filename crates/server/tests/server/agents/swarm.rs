@@ -17,6 +17,8 @@ use wire::{DocPath, Metadata};
 use super::{Server, bounded, http_client, path};
 
 const TASKS: usize = 500;
+/// Each task of an agent that uses the binary costs three processes.
+const BINARY_TASKS: usize = 8;
 const SHORT_LEASE: Duration = Duration::from_secs(1);
 
 /// How long each life of an agent lasts after the first.
@@ -52,7 +54,7 @@ impl Swarm {
         self.work(number, &worker(9), Life::Survives).await;
     }
 
-    /// Works until it is cancelled, unless it abandons its first claim.
+    /// Works until it is cancelled, abandons its first claim, or has done its share.
     async fn work(&self, number: usize, worker: &str, life: Life) {
         let lease = match life {
             Life::Survives => DEFAULT_LEASE,
@@ -68,7 +70,7 @@ impl Swarm {
             let line = format!("mailbox {line} --as {worker}");
             self.server.run(url, &line, worker).await
         };
-        loop {
+        for _ in 0..if number < 6 { TASKS } else { BINARY_TASKS } {
             let (path, is_closed) = if number < 6 {
                 let claim = mailbox.wait(worker, lease, None).await.unwrap().unwrap();
                 self.record(&claim.path, claim.attempt.into(), worker);
