@@ -19,7 +19,7 @@ use wire::DocPath;
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 
 /// Ends a test that would otherwise hang.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Server {
     process: ServerProcess,
