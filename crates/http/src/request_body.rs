@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::Version;
 use hyper::body::{Body as _, Incoming};
@@ -18,6 +19,8 @@ const DISCARD_BYTES: u64 = 128 << 10;
 #[derive(Debug)]
 pub(crate) struct RequestBody {
     incoming: Option<Incoming>,
+    /// The body of a subrequest, which is already in memory.
+    pub(crate) buffered: Option<Bytes>,
     /// How long to wait for an unread body; `None` if the client may never send it.
     discard_within: Option<Duration>,
 }
@@ -27,7 +30,16 @@ impl RequestBody {
         let is_sent = head.version == Version::HTTP_11 && !head.headers.contains_key(EXPECT);
         Self {
             incoming: Some(incoming).filter(|it| !it.is_end_stream()),
+            buffered: None,
             discard_within: is_sent.then_some(timeout),
+        }
+    }
+
+    pub(crate) const fn from_bytes(bytes: Bytes) -> Self {
+        Self {
+            incoming: None,
+            buffered: Some(bytes),
+            discard_within: None,
         }
     }
 
@@ -37,7 +49,7 @@ impl RequestBody {
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        self.incoming.is_none()
+        self.incoming.is_none() && self.buffered.is_none()
     }
 }
 

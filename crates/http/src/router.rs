@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use gate::{Network, spread};
 use hyper::body::Incoming;
 use hyper::header::{
@@ -15,7 +16,7 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
-use source::{Code, Fault, RETRY_SOON};
+use source::{Code, Fault, Principal, RETRY_SOON};
 use wire::sse;
 
 use crate::answer::{self, Answer, Body};
@@ -53,7 +54,8 @@ pub async fn serve<S: Routed>(
     let mut route = None;
     let (head, body) = request.into_parts();
     let body = RequestBody::new(body, &head, context.limits.request_timeout);
-    let wants_sse = wants_sse(&head.headers);
+    // An MCP client also accepts event streams when it posts, but must see an error status.
+    let wants_sse = head.method != Method::POST && wants_sse(&head.headers);
     if context.origins.blocks(&head) {
         context.refused_origins.warn(&head, &context.origins);
     }
@@ -66,6 +68,33 @@ pub async fn serve<S: Routed>(
     let route = route.map_or(NO_ROUTE, |it| it.id);
     context.metrics.answered(route, answer.status().as_u16());
     answer.finish(&link, common).await
+}
+
+/// Runs a route within a request that was already admitted, rate limited and authenticated.
+///
+/// Cancel-safe if the route's handler is.
+pub async fn subrequest<S: Routed>(
+    app: Arc<S>,
+    peer: Peer,
+    principal: Principal,
+    request: Request<Bytes>,
+) -> Result<Answer, Fault> {
+    let (head, body) = request.into_parts();
+    let mut fits = find(&*app, head.uri.path())?.into_iter();
+    let fit = fits.find(|(route, _)| route.method == head.method);
+    let (route, params) = fit.ok_or(Code::NotFound)?;
+    let call = Call {
+        admitted: None,
+        params,
+        context: app.context().clone(),
+        peer,
+        principal,
+        app,
+        query: parse_query(route, &head)?,
+        head,
+        body: RequestBody::from_bytes(body),
+    };
+    (route.handler)(call).await
 }
 
 /// True if the client accepts server-sent events.
@@ -133,10 +162,7 @@ async fn answer<S: Routed>(
         return Err(fault.header(ALLOW, methods(&fits)));
     };
     *matched = Some(*route);
-    let query = Query::parse(head.uri.query().unwrap_or_default())?;
-    if let Some(name) = query.names().find(|name| !route.takes(name)) {
-        return Err(Fault::detailed(Code::UnknownParameter, name));
-    }
+    let query = parse_query(route, &head)?;
     // Streams have a budget of their own, in which a herd behind one proxy finds room.
     let is_rated = route.admit.is_none() && !route.is_probe;
     let sender = || principal::sender(&context, &head.headers);
@@ -166,6 +192,14 @@ async fn answer<S: Routed>(
         query,
     };
     (route.handler)(call).await
+}
+
+fn parse_query<S>(route: &Route<S>, head: &Parts) -> Result<Query, Fault> {
+    let query = Query::parse(head.uri.query().unwrap_or_default())?;
+    if let Some(name) = query.names().find(|name| !route.takes(name)) {
+        return Err(Fault::detailed(Code::UnknownParameter, name));
+    }
+    Ok(query)
 }
 
 /// The routes that match a percent-encoded path.

@@ -52,10 +52,11 @@ async fn read<S>(call: &mut Call<S>, len_max: usize) -> Result<Upload, Fault> {
         }
     };
     let Some(mut body) = call.body.take() else {
-        return Ok(Upload {
-            bytes: Bytes::new(),
-            place: None,
-        });
+        let bytes = call.body.buffered.take().unwrap_or_default();
+        let fits = bytes.len() <= len_max;
+        return fits
+            .then_some(Upload { bytes, place: None })
+            .ok_or_else(too_large);
     };
     let announced = body.size_hint();
     if announced.lower() > len_max as u64 {

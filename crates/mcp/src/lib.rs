@@ -1,1 +1,36 @@
-//! The Model Context Protocol server.
+//! The Model Context Protocol server: documents and live queries as resources and tools.
+//!
+//! Reads and writes are subrequests to the HTTP API, so they have its permission checks, limits
+//! and idempotency keys. Subscriptions read the same sources as every other transport.
+//!
+//! ```text
+//! endpoint ─▶ rmcp ─▶ handler ─▶ resources, tools ─▶ api ─▶ the routes of the HTTP API
+//!    │
+//!    └─▶ stream ◀── subscriptions ◀── watch ◀── sources
+//! ```
+//!
+//! rmcp validates and encodes messages, one request at a time. Its sessions are not used, because
+//! they have no owner and no limit, and drop notifications while their stream is disconnected.
+
+mod api;
+mod endpoint;
+mod error;
+mod handler;
+mod limits;
+mod metrics;
+mod resources;
+mod session;
+mod stream;
+mod subscriptions;
+mod tools;
+mod uri;
+mod watch;
+
+pub use endpoint::Endpoint;
+
+/// Locks a mutex, even after a panic elsewhere.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
+}

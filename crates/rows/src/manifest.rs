@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sql::Inputs;
 
-use crate::schema::{Query, Schema};
+use crate::schema::{Mutation, Query, Schema};
 
 /// The interface that clients are written against.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -98,11 +98,8 @@ impl Schema {
     /// Describes every query and mutation that could be planned.
     pub fn manifest(&self) -> Manifest {
         let queries = self.queries.values().filter(|it| !it.is_channel);
-        let mutations = self.mutations.iter().map(|(name, it)| MutationInfo {
-            name: name.clone(),
-            params: params(&it.plan.inputs),
-            action: it.action.is_some(),
-        });
+        let mutations = self.mutations.iter();
+        let mutations = mutations.map(|(name, it)| MutationInfo::of(name, it));
         Manifest {
             queries: queries.map(|it| QueryInfo::of(it)).collect(),
             mutations: mutations.collect(),
@@ -170,6 +167,16 @@ impl QueryInfo {
             params: params(&plan.inputs),
             columns: columns.collect(),
             key: plan.key.iter().map(|it| names[*it].clone()).collect(),
+        }
+    }
+}
+
+impl MutationInfo {
+    pub(crate) fn of(name: &str, mutation: &Mutation) -> Self {
+        Self {
+            name: name.to_owned(),
+            params: params(&mutation.plan.inputs),
+            action: mutation.action.is_some(),
         }
     }
 }

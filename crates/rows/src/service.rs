@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 use crate::config::{Config, Limits, MemoryBudget, QuerySpec};
-use crate::manifest::QueryInfo;
+use crate::manifest::{MutationInfo, QueryInfo};
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
 use crate::output::Output;
@@ -115,6 +115,28 @@ impl Rows {
             .filter(is_usable)
             .map(|it| QueryInfo::of(it))
             .collect())
+    }
+
+    /// The mutations that a caller with `claims` may be able to run.
+    pub fn mutations(&self, claims: &Claims) -> Result<Vec<MutationInfo>, Fault> {
+        let stream = self.0.stream()?;
+        let all = stream.schema.mutations.iter();
+        let usable = all.filter(|(_, it)| it.plan.callers.admits(claims.members(), None));
+        Ok(usable
+            .map(|(name, it)| MutationInfo::of(name, it))
+            .collect())
+    }
+
+    /// Completes when the declarations are next planned, counting from this call. Cancel-safe.
+    pub fn replanned(&self) -> impl Future<Output = ()> + use<> {
+        let stream = |status: &Status| status.stream.as_ref().map(Arc::downgrade);
+        let (rows, mut status) = (self.clone(), self.0.status.subscribe());
+        let known = stream(&status.borrow()).unwrap_or_default();
+        async move {
+            let _sender = rows;
+            let is_new = |status: &Status| stream(status).is_some_and(|it| !it.ptr_eq(&known));
+            drop(status.wait_for(is_new).await);
+        }
     }
 
     /// Returns a snapshot, as JSON, that includes every earlier commit.

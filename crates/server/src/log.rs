@@ -53,6 +53,11 @@ pub(crate) fn start(text: &str, format: LogFormat) -> anyhow::Result<()> {
     let filter = filter(text)?.add_directive("rustls_platform_verifier=off".parse()?);
     // It warns about each malformed frame, so any client could flood the log.
     let filter = filter.add_directive("web_transport_quinn=off".parse()?);
+    // The MCP library logs every request, and clients' mistakes as warnings.
+    let filter = match text.contains("rmcp") {
+        true => filter,
+        false => filter.add_directive("rmcp=off".parse()?),
+    };
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_span_events(FmtSpan::NONE)

@@ -12,6 +12,7 @@ mod explorer;
 mod health;
 mod holds;
 mod idempotency_key;
+mod mcp;
 mod mutations;
 mod openapi;
 mod queries;

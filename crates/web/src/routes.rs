@@ -2,7 +2,7 @@
 
 use crate::app::Route;
 use crate::{
-    channel, documents, events, explorer, health, holds, mutations, openapi, queries, shape,
+    channel, documents, events, explorer, health, holds, mcp, mutations, openapi, queries, shape,
     socket, status, watch, whoami,
 };
 
@@ -26,7 +26,12 @@ const TABLES: &[&[Route]] = &[
     whoami::ROUTES,
 ];
 
-/// Every row.
+/// The routes of the API reference.
 pub(crate) fn all() -> Vec<&'static Route> {
     TABLES.iter().copied().flatten().collect()
+}
+
+/// Those, and the routes that another specification describes.
+pub(crate) fn served() -> Vec<&'static Route> {
+    all().into_iter().chain(mcp::ROUTES).collect()
 }

@@ -449,15 +449,10 @@ fn assemble(
         environment: Arc::new(ChannelEnvironment::new(context.clone())),
     });
 
+    let is_read_only = store.as_relay().is_some();
     let mut sources = Sources::default();
     sources.register("doc", Arc::new(DocumentSource(store)));
-    let both = optional.rows.clone().zip(channels.clone());
-    let record_channels = both.map(|(rows, channels)| RecordChannels::new(rows, channels));
-    match (&record_channels, &channels) {
-        (Some(channels), _) => sources.register("channel", Arc::new(channels.clone())),
-        (_, Some(channels)) => sources.register("channel", Arc::new(channels.clone())),
-        _ => sources.disable("channel", Refusal::NotPermitted.into()),
-    }
+    let record_channels = register_channels(&mut sources, channels.clone(), optional.rows.clone());
     match &streams.holds {
         Some(hub) => sources.register("hold", Arc::new(hub.clone())),
         None => sources.disable("hold", Code::NotFound.into()),
@@ -467,7 +462,9 @@ fn assemble(
 
     let fanout = Fanout::start(context.clone(), sources, registry);
     fanout.set_build(streams.build.as_deref());
+    let (sources, rows) = (fanout.sources().clone(), optional.rows.clone());
     Ok(App {
+        mcp: mcp::Endpoint::new(context.clone(), sources, rows, is_read_only, registry),
         actions: OnceLock::new(),
         channels,
         context,
@@ -479,10 +476,26 @@ fn assemble(
         record_channels,
         shapes: optional.rows.clone().map(|it| Shapes::new(it, registry)),
         rows: optional.rows,
-        routes: routes::all(),
+        routes: routes::served(),
         viewers: Arc::new(Semaphore::new(status::VIEWERS_MAX)),
         webtransport: Arc::default(),
     })
+}
+
+/// Returns the source that adds records to the channels, if there is a database.
+fn register_channels(
+    sources: &mut Sources,
+    channels: Option<ChannelSource>,
+    rows: Option<Rows>,
+) -> Option<RecordChannels> {
+    let both = rows.zip(channels.clone());
+    let record_channels = both.map(|(rows, channels)| RecordChannels::new(rows, channels));
+    match (&record_channels, channels) {
+        (Some(channels), _) => sources.register("channel", Arc::new(channels.clone())),
+        (_, Some(channels)) => sources.register("channel", Arc::new(channels)),
+        _ => sources.disable("channel", Refusal::NotPermitted.into()),
+    }
+    record_channels
 }
 
 fn token_settings(config: &Config) -> TokenSettings {

@@ -92,6 +92,9 @@ pub enum ApiError {
     /// The server ended a stream for this reason, such as `draining` or `too-slow`.
     #[error("the server closed the stream: {0}")]
     Closed(String),
+    /// An [MCP](super::mcp) request failed with this JSON-RPC error object.
+    #[error("{}", .0["message"].as_str().unwrap_or_default())]
+    Rpc(Value),
 }
 
 impl ApiError {
@@ -111,7 +114,8 @@ impl ApiError {
         }
     }
 
-    const fn is_unsent(&self) -> bool {
+    /// True if no connection was made, so that any request can be sent again.
+    pub const fn is_unsent(&self) -> bool {
         matches!(self, Self::Transport(error) if error.is_connect)
     }
 
@@ -129,7 +133,7 @@ impl ApiError {
     /// True if the same call may succeed later.
     pub fn is_transient(&self) -> bool {
         match self {
-            Self::Request(_) | Self::Malformed(_) => false,
+            Self::Request(_) | Self::Malformed(_) | Self::Rpc(_) => false,
             Self::Closed(code) | Self::Rejected { code, .. } if code == "log-damaged" => false,
             Self::Transport(_) | Self::Disconnected | Self::Closed(_) => true,
             Self::Rejected { status, .. } | Self::Status(status, _) => {
@@ -272,7 +276,9 @@ impl HttpClient {
         }
         let body = url.body(response, ERROR_LEN_MAX).await.unwrap_or_default();
         let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
-            return Err(ApiError::Status(status, server.url.to_string()));
+            let rpc = serde_json::from_slice(&body).ok();
+            let rpc = rpc.as_ref().and_then(super::mcp::error_of);
+            return Err(rpc.unwrap_or_else(|| ApiError::Status(status, server.url.to_string())));
         };
         Err(ApiError::Rejected {
             status,

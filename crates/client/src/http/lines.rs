@@ -61,20 +61,25 @@ impl HttpClient {
         let request = Request::get("/").header(ACCEPT, "application/x-ndjson");
         let response = timeout(SILENCE_MAX, self.send(&path, request, Bytes::new())).await;
         let is_query = scopes.iter().any(|scope| scope.starts_with("query:"));
-        Ok(Lines {
-            body: response.map_err(|_| ApiError::Disconnected)??.into_body(),
-            buffer: BytesMut::new(),
-            len_max: if is_query {
-                RESULT_LEN_MAX
-            } else {
-                LINE_LEN_MAX
-            },
-            deadline: Instant::now() + SILENCE_MAX,
-        })
+        let len_max = match is_query {
+            true => RESULT_LEN_MAX,
+            false => LINE_LEN_MAX,
+        };
+        let body = response.map_err(|_| ApiError::Disconnected)??.into_body();
+        Ok(Lines::new(body, len_max))
     }
 }
 
 impl Lines {
+    pub(super) fn new(body: Incoming, len_max: usize) -> Self {
+        Self {
+            body,
+            buffer: BytesMut::new(),
+            len_max,
+            deadline: Instant::now() + SILENCE_MAX,
+        }
+    }
+
     /// The next line, or `None` if the stream has ended, failed or timed out. Cancel-safe.
     pub async fn next(&mut self) -> Option<BytesMut> {
         let mut searched = 0;

@@ -19,6 +19,7 @@ mod api;
 pub(crate) mod documents;
 pub mod events;
 mod lines;
+pub mod mcp;
 mod query;
 mod rows;
 mod url;

@@ -88,6 +88,12 @@ impl Failure {
         self.fix(told)
     }
 
+    /// The message and its fix, as one string.
+    pub(crate) fn with_fix(&self) -> String {
+        let fix = self.fix.iter().map(|fix| format!("; {fix}"));
+        self.text.clone() + &fix.collect::<String>()
+    }
+
     /// Says what went wrong and gives the exit code.
     pub(crate) fn tell(&self) -> ExitCode {
         if self.is_broken_pipe {

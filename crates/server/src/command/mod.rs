@@ -21,6 +21,7 @@ mod lines;
 mod list;
 mod lookup;
 mod mailbox;
+mod mcp;
 mod mutate;
 mod output;
 mod publish;
@@ -75,6 +76,8 @@ pub(crate) enum ClientCommand {
     /// Send, claim, answer and close the tasks of agents.
     #[command(subcommand)]
     Mailbox(mailbox::MailboxCommand),
+    /// Serve the Model Context Protocol on stdin and stdout, through a running server.
+    Mcp(mcp::McpArgs),
     /// Run a mutation, and print its cursor and the changed records.
     Mutate(mutate::MutateArgs),
     /// Create a document or publish a new version.
@@ -137,6 +140,7 @@ async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
         ClientCommand::List(args) => list::run(&args).await,
         ClientCommand::Lookup(args) => lookup::run(&args).await,
         ClientCommand::Mailbox(command) => mailbox::run(&command).await,
+        ClientCommand::Mcp(args) => mcp::run(&args).await,
         ClientCommand::Mutate(args) => mutate::run(&args).await,
         ClientCommand::Publish(args) => publish::run(&args).await,
         ClientCommand::Query(command) => query::run(&command).await,

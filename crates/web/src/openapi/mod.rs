@@ -71,9 +71,15 @@ pub(crate) const COMMON_ERRORS: &[Code] = &[
     Code::UriTooLong,
 ];
 
+/// Omits the routes that declare no responses, which another specification describes.
+fn documented(call: &Call) -> Vec<&'static Route> {
+    let routes = call.app.routes.iter().copied();
+    routes.filter(|route| !route.answers.is_empty()).collect()
+}
+
 fn described(call: &Call) -> Answer {
     static TEXT: OnceLock<String> = OnceLock::new();
-    let text = TEXT.get_or_init(|| document(&call.app.routes).to_string());
+    let text = TEXT.get_or_init(|| document(&documented(call)).to_string());
     let url = call.proxied_base_url().unwrap_or_else(|| "/".to_owned());
     let (members, servers) = (&text[..text.len() - 1], json!([{ "url": url }]));
     let text = format!("{members},\"servers\":{servers}}}");
@@ -82,7 +88,7 @@ fn described(call: &Call) -> Answer {
 
 fn page(call: &Call) -> Answer {
     static TEXT: OnceLock<String> = OnceLock::new();
-    call.page(TEXT.get_or_init(|| page::render(&call.app.routes)))
+    call.page(TEXT.get_or_init(|| page::render(&documented(call))))
 }
 
 /// The description without `servers`, which depends on the request.

@@ -203,7 +203,7 @@ pub(super) const KEYS: &[Key] = &[
         "limits.web",
         "watches_per_socket",
         Kind::Count(1, MANY, |s| &mut s.web_limits.streams.watches_per_socket),
-        "Maximum watches per WebSocket.",
+        "Maximum watches per WebSocket or MCP client.",
     ),
     key(
         "limits.web",

@@ -1,0 +1,111 @@
+//! Declared queries and mutations as tools.
+
+use hyper::Request;
+use rmcp::model::{JsonObject, Tool, ToolAnnotations};
+use rows::{MutationInfo, ParamInfo, QueryInfo};
+use serde_json::{Value, json};
+use source::Code;
+
+use super::{Effect, Result};
+use crate::api::Api;
+use crate::{resources, uri};
+
+pub(super) const MUTATION_PREFIX: &str = "mutate_";
+pub(super) const QUERY_PREFIX: &str = "query_";
+const KEY: &str = "idempotency_key";
+
+pub(super) fn query_tool(query: &QueryInfo) -> Tool {
+    let (name, schema) = (
+        format!("{QUERY_PREFIX}{}", query.name),
+        schema(&query.params),
+    );
+    Tool::new(
+        name,
+        resources::describe(query),
+        rmcp::model::object(schema),
+    )
+    .with_annotations(Effect::Reads.into())
+}
+
+pub(super) fn mutation_tool(mutation: &MutationInfo) -> Tool {
+    let (name, mut schema) = (&mutation.name, schema(&mutation.params));
+    if !declares_key(mutation) {
+        schema["properties"][KEY] = json!({
+            "type": "string",
+            "description": "A unique string for this change. If a call fails without a clear \
+                            result, repeat it with the same key: it is applied at most once.",
+        });
+    }
+    schema["additionalProperties"] = mutation.action.into();
+    let description = match mutation.action {
+        true => format!("Runs the application's action `{name}`, and returns its result."),
+        false => format!(
+            "Runs the database mutation `{name}` in one transaction, and returns the changed \
+             records."
+        ),
+    };
+    let annotations = ToolAnnotations::from(Effect::Unknown).open_world(mutation.action);
+    let name = format!("{MUTATION_PREFIX}{name}");
+    Tool::new(name, description, rmcp::model::object(schema)).with_annotations(annotations)
+}
+
+pub(super) async fn query(api: &Api, name: &str, arguments: JsonObject) -> Result {
+    let params = arguments.iter().filter_map(|(name, value)| match value {
+        Value::Null => None,
+        Value::String(text) => Some((&**name, text.clone())),
+        other => Some((&**name, other.to_string())),
+    });
+    let target = format!("/v1/queries/{name}{}", uri::query_string(params));
+    super::get(api, &target).await
+}
+
+pub(super) async fn mutate(api: &Api, name: &str, mut arguments: JsonObject) -> Result {
+    let mutations = api.mutations()?;
+    let is_parameter = mutations
+        .iter()
+        .any(|it| it.name == name && declares_key(it));
+    let key = match (!is_parameter).then(|| arguments.remove(KEY)).flatten() {
+        None | Some(Value::Null) => None,
+        Some(Value::String(key)) => Some(key),
+        Some(_) => return Err(Code::BadIdempotencyKey.into()),
+    };
+    let request = Request::post(format!("/v1/mutations/{name}"));
+    let body = Value::Object(arguments).to_string();
+    super::write(api, request, key.as_deref(), body.into()).await
+}
+
+fn declares_key(mutation: &MutationInfo) -> bool {
+    mutation.params.iter().any(|it| it.name == KEY)
+}
+
+fn schema(params: &[ParamInfo]) -> Value {
+    let properties = params.iter().map(|it| (it.name.clone(), property(it)));
+    let required = params.iter().filter(|it| !it.optional).map(|it| &it.name);
+    json!({
+        "type": "object",
+        "properties": JsonObject::from_iter(properties),
+        "required": Vec::from_iter(required),
+        "additionalProperties": false,
+    })
+}
+
+fn property(param: &ParamInfo) -> Value {
+    let mut schema = match &*param.kind {
+        "any" => json!({ "description": "A string, number or boolean." }),
+        "array" => json!({ "type": "array", "items": {} }),
+        "bool" => json!({ "type": "boolean" }),
+        "float" => json!({ "type": "number" }),
+        "int" => json!({ "type": "integer" }),
+        "json" => json!({ "description": "Any JSON value." }),
+        "time" => json!({ "type": "string", "description": "An ISO 8601 date or time." }),
+        "uuid" => json!({ "type": "string", "format": "uuid" }),
+        _ => json!({ "type": "string" }),
+    };
+    if param.list {
+        schema = json!({ "type": "array", "items": schema });
+    }
+    if let Some(kind) = schema.get_mut("type").filter(|_| param.nullable) {
+        *kind = json!([kind.take(), "null"]);
+    }
+    schema
+}
