@@ -3,6 +3,7 @@
 //! Connections of both protocols count against the same limits on connections and handshakes.
 
 use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,14 @@ pub trait Http3Service: Debug + Send + Sync {
     fn certificate(&self) -> Option<Arc<CertifiedKey>>;
 
     /// Serves `connection` and closes it.
-    fn serve(self: Arc<Self>, connection: Connection) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+    ///
+    /// `remote` is the address that the handshake validated. The connection's own follows a
+    /// migration before the new path is validated, so a client can forge it.
+    fn serve(
+        self: Arc<Self>,
+        connection: Connection,
+        remote: SocketAddr,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 
     /// How long a drain keeps the port open for the service's connections.
     fn drain_timeout(&self) -> Duration;

@@ -269,7 +269,7 @@ async fn shake_hands(incoming: Incoming, mut seat: Seat, face: Arc<Face>) {
                 && http3::is_negotiated(&connection)
             {
                 face.metrics.connections.inc();
-                let serving = http3.service.clone().serve(connection);
+                let serving = http3.service.clone().serve(connection, remote);
                 http3.connections.track_future(serving).await;
                 face.metrics.connections.dec();
                 return;

@@ -65,7 +65,11 @@ impl WebTransport {
     }
 
     /// Returns when the session is refused, or a worker has dropped its stream.
-    async fn run(&self, connection: &Connection) -> Result<(), Box<dyn Error + Send + Sync>> {
+    async fn run(
+        &self,
+        connection: &Connection,
+        remote: SocketAddr,
+    ) -> Result<(), Box<dyn Error + Send + Sync>> {
         let deadline = Instant::now() + self.context.limits.streams.hello_timeout;
         let request = timeout_at(deadline, Request::accept(connection.clone())).await??;
         let (admitted, query) = match self.admit(&request) {
@@ -80,7 +84,7 @@ impl WebTransport {
         let session = timeout_at(deadline, request.ok()).await??;
         let (send, receive) = timeout_at(deadline, session.accept_bi()).await??;
         let mut principal = Principal::anonymous();
-        principal.address = Some(connection.remote_address().ip().to_canonical());
+        principal.address = Some(remote.ip().to_canonical());
         let (stream, build) = (tokio::io::join(receive, send), query.all("build").next());
         let ended = self.fanout.webtransport(stream, principal, build, admitted);
         ended.await;
@@ -119,10 +123,9 @@ impl Http3Service for WebTransport {
         Some(current)
     }
 
-    fn serve(self: Arc<Self>, connection: Connection) -> BoxFuture<()> {
+    fn serve(self: Arc<Self>, connection: Connection, remote: SocketAddr) -> BoxFuture<()> {
         Box::pin(async move {
-            if let Err(error) = self.run(&connection).await {
-                let remote = connection.remote_address();
+            if let Err(error) = self.run(&connection, remote).await {
                 debug!(%error, %remote, "WebTransport session failed");
             }
             connection.close(H3_NO_ERROR, b"");
