@@ -55,13 +55,15 @@ impl Settings {
     pub(crate) fn webtransport(&self) -> Result<Option<web::WebTransportConfig>, ConfigError> {
         let mut config = web::WebTransportConfig::default();
         config.is_certificate_trusted = self.certificate.is_some();
-        // Otherwise the UDP port would expose sources that only a reverse proxy can reach.
-        let is_http_private = self.http.is_some_and(|http| http.ip().is_loopback());
-        match self.deployment.webtransport.as_deref() {
-            None if is_http_private && !self.mark.ip().is_loopback() => return Ok(None),
-            None => {}
-            Some(text) if value::boolean(text) == Some(false) => return Ok(None),
-            Some(text) => config.address = Some(text.parse()?),
+        let Some(text) = self.deployment.webtransport.as_deref() else {
+            // A public UDP port would bypass a proxy or firewall that guards only HTTP. The HTTP
+            // address does not reveal one: a container listens on all interfaces either way.
+            return Ok(self.mark.ip().is_loopback().then_some(config));
+        };
+        match value::boolean(text) {
+            Some(false) => return Ok(None),
+            Some(true) => {}
+            None => config.address = Some(text.parse()?),
         }
         Ok(Some(config))
     }

@@ -86,9 +86,8 @@ const SERVER: &[Key] = &[
         "serve",
         "webtransport",
         Kind::OptionalText(|s| &mut s.deployment.webtransport),
-        "Address at which browsers reach the UDP port for WebTransport, as `HOST:PORT` or `:PORT`, \
-         or `off`. Default: the port of `mark` on the HTTP host, or `off` if `http` is on loopback \
-         and `mark` is not.",
+        "WebTransport on the UDP port: `on`, `off`, or the address at which browsers reach that \
+         port, as `HOST:PORT` or `:PORT`. Default: `on` if `mark` is on loopback, otherwise `off`.",
     ),
     key(
         "serve",

@@ -43,7 +43,7 @@ fn a_flag_beats_the_environment_which_beats_the_file() {
 }
 
 #[test]
-fn webtransport_is_not_more_public_than_http_unless_configured() {
+fn webtransport_is_public_only_if_configured() {
     let is_on = |serve: &str| {
         let settings = load(&format!("[serve]\n{serve}"), &[], &[]);
         settings.map(|settings| settings.webtransport().unwrap().is_some())
@@ -52,7 +52,8 @@ fn webtransport_is_not_more_public_than_http_unless_configured() {
         ("", true),
         ("webtransport = 'Off'", false),
         ("mark = '[::]:6309'", false),
-        ("mark = '[::]:6309'\nhttp = '[::]:8080'", true),
+        ("mark = '[::]:6309'\nhttp = '[::]:8080'", false),
+        ("mark = '[::]:6309'\nwebtransport = 'on'", true),
         ("mark = '[::]:6309'\nwebtransport = ':443'", true),
     ] {
         assert_eq!(is_on(serve), Ok(expected), "{serve}");

@@ -25,7 +25,7 @@ pub struct PublicAddress {
 
 /// A string that is not a [`PublicAddress`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("expected HOST:PORT or :PORT, as in rt.example:6309, or \"off\", not {0:?}")]
+#[error("expected \"on\", \"off\", :PORT or HOST:PORT, as in rt.example:6309, not {0:?}")]
 pub struct InvalidAddress(String);
 
 impl FromStr for PublicAddress {
