@@ -15,6 +15,7 @@ mod events;
 mod floor;
 mod forward;
 mod herd;
+mod library;
 mod load;
 mod origin;
 mod peers;
@@ -94,6 +95,8 @@ enum Part {
     Holds,
     /// Fifty thousand sockets whose servers are killed; runs when it is named.
     Herd,
+    /// Edits between browsers, shared renders, and pages of 50,000 documents.
+    Library,
     Memory,
     /// Other servers beside ours; takes long, so it runs when it is named.
     Peers,
@@ -253,6 +256,7 @@ async fn measure(
         Part::FanOut => scenario::fan_out(binary, extent, progress).await?,
         Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,
         Part::Holds => web::holds(binary, extent.shapes, progress)?,
+        Part::Library => library::measure(binary, is_quick)?,
         Part::Memory => scenario::memory(binary, extent).await?,
         Part::Peers => return peers::peers(binary, extent.shapes, &note, progress, &save),
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,

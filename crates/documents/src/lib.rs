@@ -30,6 +30,7 @@ pub mod replica;
 mod rules;
 mod service;
 mod store;
+mod summary;
 mod temp;
 mod undo;
 mod version_file;
@@ -75,6 +76,7 @@ pub use open::{Difference, Report, lock_data_dir};
 pub use plain_file::{describe_invalid_utf8, is_markdown};
 pub use service::{Action, ETags, InvalidETag, Precondition, Service, ServiceError, WriteRequest};
 pub use store::{Outage, Store, WriteOp};
+pub use summary::Summary;
 pub use watch::DocumentSource;
 
 /// What happened to a document.

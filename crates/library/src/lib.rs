@@ -1,1 +1,127 @@
 //! Documents as live web pages.
+//!
+//! The server renders every page, as a main pane and a sidebar. The script in `assets` follows the
+//! documents over the sync protocol, fetches a pane again after a change, and patches it in place.
+//!
+//! Markdown is rendered once per version, for all callers. Whatever depends on the caller's
+//! permissions, including where a link leads, is added per request. Methods block, and this crate
+//! knows nothing of HTTP but status codes.
+
+mod diff;
+mod graph;
+mod indexer;
+pub mod limits;
+mod markdown;
+mod memo;
+mod page;
+mod render_cache;
+mod request;
+mod sanitize;
+mod sidebar;
+mod visit;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use auth::{Authority, Caller};
+use documents::{ListPage, LookupPage, Service, ServiceError, Store, Summary, Which};
+use prometheus_client::registry::Registry;
+use wire::DocPath;
+
+use crate::indexer::Indexer;
+use crate::memo::Memo;
+use crate::render_cache::RenderCache;
+use crate::visit::Visit;
+
+pub use page::Page;
+pub use request::{Part, Request, View};
+
+/// The names and paths of the server's pages, starting with the library.
+pub const NAVIGATION: [(&str, &str); 4] = [
+    ("Library", "/library/"),
+    ("Status", "/status"),
+    ("Queries", "/queries"),
+    ("API", "/v1/docs"),
+];
+
+/// Renders the pages of one store. It does no work until the first page is requested.
+#[derive(Debug)]
+pub struct Library {
+    service: Service,
+    store: Arc<dyn Store>,
+    indexer: Indexer,
+    renders: RenderCache,
+    /// By directory and the name to start after.
+    listings: Memo<(Caller, DocPath, Option<String>), ListPage>,
+    searches: Memo<(Caller, String), LookupPage>,
+}
+
+impl Library {
+    /// Creates the library, and registers its metrics.
+    pub fn new(store: Arc<dyn Store>, authority: Authority, registry: &mut Registry) -> Self {
+        let registry = registry.sub_registry_with_prefix("tidings_library");
+        let service = Service::new(store.clone(), authority);
+        let is_remote = store.as_relay().is_some() || store.sequencer().is_some();
+        Self {
+            indexer: Indexer::new(service.clone(), is_remote, registry),
+            renders: RenderCache::new(registry),
+            listings: Memo::default(),
+            searches: Memo::default(),
+            service,
+            store,
+        }
+    }
+
+    /// Renders a page or one of its panes. An error becomes a page that explains it.
+    pub fn page(&self, request: &Request) -> Page {
+        page::render(&Visit::new(self, request))
+    }
+
+    /// Renders a draft of the requested document as an HTML fragment.
+    pub fn preview(&self, request: &Request, draft: &[u8]) -> String {
+        let markup = markdown::render(&request.target.path, &Summary::text(draft));
+        Visit::new(self, request).html(&request.target.path, &markup)
+    }
+
+    /// Applies the changes between the versions `base` and `version` to a draft, and marks the
+    /// lines that conflict. Returns `None` if a text exceeds [`limits::MERGE_LINES_MAX`].
+    pub fn merge(
+        &self,
+        request: &Request,
+        draft: &[u8],
+        base: u64,
+        version: u64,
+    ) -> Result<Option<String>, ServiceError> {
+        self.service.refresh()?;
+        let visit = Visit::new(self, request);
+        let theirs = visit.fetch(Which::Version(version))?.body;
+        let base = visit.body_if_stored(base)?.unwrap_or_default();
+        Ok(diff::merge(&base, draft, &theirs, version))
+    }
+}
+
+/// Returns the media type and content of a script, style sheet or icon.
+pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
+    const CSS: &str = "text/css; charset=utf-8";
+    const SCRIPT: &str = "text/javascript; charset=utf-8";
+    Some(match name {
+        "api.js" => (SCRIPT, include_str!("../assets/api.js")),
+        "editor.js" => (SCRIPT, include_str!("../assets/editor.js")),
+        "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
+        "library.css" => (CSS, include_str!("../assets/library.css")),
+        "library.js" => (SCRIPT, include_str!("../assets/library.js")),
+        "morph.js" => (SCRIPT, include_str!("../assets/morph.js")),
+        "pane.js" => (SCRIPT, include_str!("../assets/pane.js")),
+        "prose.css" => (CSS, include_str!("../assets/prose.css")),
+        "socket.js" => (SCRIPT, include_str!("../assets/socket.js")),
+        _ => return None,
+    })
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn html(template: &impl askama::Template) -> String {
+    let result = template.render();
+    result.expect("templates format only strings and numbers")
+}

@@ -193,10 +193,9 @@ impl LiveGraph {
             if depth == limits.depth || graph.is_truncated {
                 continue;
             }
-            let backlinks = node.backlinks.get_or_insert_with(|| {
-                let all = index.backlinks(&path, can_read);
-                all.iter().take(limits.nodes_max).cloned().collect()
-            });
+            let backlinks = node
+                .backlinks
+                .get_or_insert_with(|| index.first_backlinks(&path, limits.nodes_max, can_read));
             let outgoing = node.outgoing.iter().map(|to| (to, (&path, to)));
             for (next, (from, to)) in outgoing.chain(backlinks.iter().map(|it| (it, (it, &path)))) {
                 if graph.nodes.contains_key(next) {

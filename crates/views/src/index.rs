@@ -94,6 +94,16 @@ impl LinkIndex {
 
     /// Returns the other documents that link to `path`, sorted.
     pub fn backlinks(&self, path: &DocPath, can_read: CanRead<'_>) -> Vec<DocPath> {
+        self.first_backlinks(path, usize::MAX, can_read)
+    }
+
+    /// Returns the first `count` [`backlinks`](Self::backlinks), without visiting the rest.
+    pub fn first_backlinks(
+        &self,
+        path: &DocPath,
+        count: usize,
+        can_read: CanRead<'_>,
+    ) -> Vec<DocPath> {
         if !self.is_visible(path, can_read) {
             return Vec::new();
         }
@@ -102,17 +112,20 @@ impl LinkIndex {
             let Some(sources) = self.sources.get(&link) else {
                 continue;
             };
-            let sources = sources.iter().filter(|source| can_read(source)).cloned();
+            let sources = sources.iter().filter(|it| *it != path && can_read(it));
             if let Link::Wiki(name) = &link {
                 let winners = self.winners(name, can_read);
-                found.extend(sources.filter(|source| {
+                let sources = sources.filter(|source| {
                     directories(source).rev().find_map(|it| winners.get(it)) == Some(&path)
-                }));
+                });
+                found.extend(sources.take(count).cloned());
             } else if self.resolve(path, &link, can_read).as_ref() == Some(path) {
-                found.extend(sources);
+                found.extend(sources.take(count).cloned());
             }
         }
-        sorted_without(path, found)
+        let mut found = sorted_without(path, found);
+        found.truncate(count);
+        found
     }
 
     pub(crate) fn is_visible(&self, path: &DocPath, can_read: CanRead<'_>) -> bool {

@@ -29,6 +29,7 @@ pub(crate) struct App {
     pub(crate) fanout: Arc<Fanout>,
     pub(crate) holds: Option<holds::Hub>,
     pub(crate) keys: Keys,
+    pub(crate) library: library::Library,
     pub(crate) mcp: mcp::Endpoint,
     pub(crate) record_channels: Option<RecordChannels>,
     pub(crate) rows: Option<Rows>,

@@ -2,8 +2,8 @@
 
 use crate::app::Route;
 use crate::{
-    channel, documents, events, explorer, health, holds, mcp, mutations, openapi, queries, shape,
-    socket, status, watch, whoami,
+    channel, documents, events, explorer, health, holds, library, mcp, mutations, openapi, queries,
+    shape, socket, status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -16,6 +16,7 @@ const TABLES: &[&[Route]] = &[
     explorer::ROUTES,
     health::ROUTES,
     holds::ROUTES,
+    library::ROUTES,
     mutations::ROUTES,
     openapi::ROUTES,
     queries::ROUTES,

@@ -449,6 +449,7 @@ fn assemble(
         environment: Arc::new(ChannelEnvironment::new(context.clone())),
     });
 
+    let library = library::Library::new(store.clone(), context.authority.clone(), registry);
     let is_read_only = store.as_relay().is_some();
     let mut sources = Sources::default();
     sources.register("doc", Arc::new(DocumentSource(store)));
@@ -473,6 +474,7 @@ fn assemble(
         fanout,
         holds: streams.holds,
         keys,
+        library,
         record_channels,
         shapes: optional.rows.clone().map(|it| Shapes::new(it, registry)),
         rows: optional.rows,

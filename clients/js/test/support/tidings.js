@@ -36,7 +36,7 @@ export const noBinary =
 const EXIT_TIMEOUT_MS = 60_000;
 
 /** Makes the kernel kill the server if the test process is killed at its deadline. */
-const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "KILL"] : [];
+export const LAUNCHER = process.platform === "linux" ? ["setpriv", "--pdeathsig", "KILL"] : [];
 
 export class Tidings {
   url = process.env.TIDINGS_HTTP;

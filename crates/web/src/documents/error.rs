@@ -4,7 +4,7 @@ use documents::{DraftError, ReadError, ServiceError, WriteError};
 use idempotency::KeyError;
 use source::{Code, Fault, RETRY_SOON};
 
-pub(super) fn fault(error: ServiceError) -> Fault {
+pub(crate) fn fault(error: ServiceError) -> Fault {
     use ServiceError::{Contended, Denied, Idempotency, InvalidETag, Precondition, Read, Write};
     let detail = error.to_string();
     let detailed = |code| Fault::detailed(code, detail);

@@ -18,6 +18,7 @@ use wire::{PathError, Target, limits};
 
 use crate::app::{Call, Route};
 
+pub(crate) use error::fault;
 pub(crate) use write::render_written;
 
 /// Where a document's path stands in the table.
@@ -236,7 +237,7 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 /// The document or directory that the call's path names.
-fn target(call: &Call) -> Result<Target, Fault> {
+pub(crate) fn target(call: &Call) -> Result<Target, Fault> {
     parse_target(call.param("path"))
 }
 

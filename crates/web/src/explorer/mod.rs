@@ -5,6 +5,7 @@
 use tidings_http::route::{Content, Reply};
 
 use crate::app::Route;
+use crate::navigation;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -18,6 +19,6 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         content: &[Content::text("text/html")],
         headers: &[],
     }],
-    handler: |call| Box::pin(async move { Ok(call.page(PAGE)) }),
+    handler: |call| Box::pin(async move { Ok(navigation::page(&call, "/queries", PAGE)) }),
     ..Route::BLANK
 }];

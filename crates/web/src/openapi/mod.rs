@@ -17,7 +17,7 @@ use tidings_http::answer::{self, Answer, JSON};
 use tidings_http::route::{Content, Parameter, Place, Reply, Shape};
 
 use crate::app::{Call, Route};
-use crate::schema;
+use crate::{navigation, schema};
 
 pub(crate) const ROUTES: &[Route] = &[
     Route {
@@ -88,7 +88,8 @@ fn described(call: &Call) -> Answer {
 
 fn page(call: &Call) -> Answer {
     static TEXT: OnceLock<String> = OnceLock::new();
-    call.page(TEXT.get_or_init(|| page::render(&documented(call))))
+    let html = TEXT.get_or_init(|| page::render(&documented(call)));
+    navigation::page(call, "/v1/docs", html)
 }
 
 /// The description without `servers`, which depends on the request.

@@ -23,6 +23,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use wire::{DocPath, DocumentScope};
 
 use crate::app::{App, Call, Route};
+use crate::navigation;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -61,7 +62,7 @@ pub(crate) const ROUTES: &[Route] = &[
             content: &[Content::text("text/html")],
             headers: &[],
         }],
-        handler: |call| Box::pin(async move { Ok(call.page(PAGE)) }),
+        handler: |call| Box::pin(async move { Ok(navigation::page(&call, "/status", PAGE)) }),
         ..Route::BLANK
     },
     Route {

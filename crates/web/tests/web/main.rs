@@ -10,6 +10,7 @@ mod described;
 mod documents;
 mod holds;
 mod idempotency;
+mod library;
 mod listener;
 mod requests;
 mod silence;

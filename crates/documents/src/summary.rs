@@ -1,0 +1,35 @@
+//! A document as a reader sees it.
+
+use crate::Fetched;
+use crate::front_matter::FrontMatter;
+use crate::index::Description;
+
+/// The title and tags of a version, as LOOKUP reports them, and its text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The title from the metadata, the front matter, the first heading or the file name.
+    pub title: String,
+    /// The tags from the metadata and the front matter.
+    pub tags: Vec<String>,
+    /// The body without its byte order mark and front matter.
+    pub text: String,
+}
+
+impl Summary {
+    /// Summarises a stored version.
+    pub fn of(fetched: &Fetched) -> Self {
+        let metadata = fetched.info.metadata.clone();
+        let description = Description::of(&fetched.path, metadata, &fetched.body);
+        Self {
+            title: description.title().to_owned(),
+            tags: description.tags().map(str::to_owned).collect(),
+            text: Self::text(&fetched.body),
+        }
+    }
+
+    /// Returns `body` without its byte order mark and front matter.
+    pub fn text(body: &[u8]) -> String {
+        String::from_utf8_lossy(FrontMatter::split(body).1).into_owned()
+    }
+}

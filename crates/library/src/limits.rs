@@ -1,0 +1,47 @@
+//! The bounds that keep the cost of a page independent of the tree and of unusual documents.
+
+/// Levels of Markdown nesting. Deeper content becomes plain text.
+pub const NESTING_MAX: usize = 64;
+
+/// HTML tags that a document may leave open. An HTML parser can repeat each of them in every later
+/// block, so beyond this or [`UNCLOSED_COST_MAX`] the document's HTML is shown as text.
+pub const UNCLOSED_TAGS_MAX: usize = 256;
+
+/// The unclosed HTML tags of a document, multiplied by all its tags.
+pub const UNCLOSED_COST_MAX: usize = 1_000_000;
+
+/// Bytes of HTML, or of link targets, for one document. A larger one is shown as its source.
+pub const HTML_BYTES_MAX: usize = 8 << 20;
+
+/// Memory for rendered documents.
+pub const RENDER_CACHE_BYTES_MAX: usize = 32 << 20;
+
+/// Listings, and searches, that are shared until the next change.
+pub const SHARED_RESULTS_MAX: usize = 256;
+
+/// Entries of a folder or a history that are shown at once.
+pub const ENTRIES_MAX: usize = 100;
+
+/// Folders that are expanded in the tree.
+pub const OPEN_FOLDERS_MAX: usize = 32;
+
+/// Rows of a search.
+pub const RESULTS_MAX: usize = 50;
+
+/// Backlinks beside a document.
+pub const BACKLINKS_MAX: usize = 50;
+
+/// Headings in an outline.
+pub const OUTLINE_MAX: usize = 200;
+
+/// Documents in the full graph. More labels would not be legible.
+pub const GRAPH_NODES_MAX: usize = 61;
+
+/// Links in a graph.
+pub const GRAPH_EDGES_MAX: usize = 240;
+
+/// Lines of a diff that are shown.
+pub const DIFF_LINES_MAX: usize = 5_000;
+
+/// Lines of each text in a merge, whose time can be quadratic.
+pub const MERGE_LINES_MAX: usize = 20_000;

@@ -1,0 +1,201 @@
+//! Removes everything active from HTML, and takes out the links to other documents.
+//!
+//! Where a link leads depends on which documents exist and on who reads it. The sanitised HTML
+//! therefore has a slot for each, which is filled per request.
+
+use std::borrow::Cow;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use ammonia::Builder;
+use comrak::Anchorizer;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use views::{Destination, Link};
+use wire::DocPath;
+
+use crate::limits::HTML_BYTES_MAX;
+use crate::lock;
+use crate::visit::encode;
+
+/// Carries the target of a wiki link through the HTML.
+const WIKI_SCHEME: &str = "wiki:";
+
+/// Surrounds the number of a slot. An HTML parser never leaves this character in its output.
+const MARKER: char = '\0';
+
+/// The prefix of the ids of the page's own elements.
+const RESERVED_IDS: &str = "ui:";
+
+const ALERT_CLASSES: [&str; 6] = [
+    "markdown-alert",
+    "markdown-alert-caution",
+    "markdown-alert-important",
+    "markdown-alert-note",
+    "markdown-alert-tip",
+    "markdown-alert-warning",
+];
+
+/// Safe HTML whose links to documents are still to be filled in.
+#[derive(Debug)]
+pub(crate) struct Sanitized {
+    pub(crate) text: String,
+    slots: Vec<Slot>,
+}
+
+/// A link to a document.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    pub(crate) link: Link,
+    /// Where to point if the link leads to no document.
+    pub(crate) fallback: DocPath,
+    /// The percent-encoded fragment with its `#`, or the empty string.
+    pub(crate) fragment: String,
+}
+
+impl Sanitized {
+    pub(crate) fn preformatted(text: &str) -> Self {
+        let escaped = text.replace('&', "&amp;").replace('<', "&lt;");
+        Self {
+            text: format!("<pre>{}</pre>", escaped.replace(MARKER, "\u{fffd}")),
+            slots: Vec::new(),
+        }
+    }
+
+    /// Returns the HTML. `resolve` gives a slot's URL, which must need no escaping, and whether its
+    /// document is missing.
+    pub(crate) fn fill(&self, resolve: impl Fn(&Slot) -> (String, bool)) -> String {
+        let mut html = String::with_capacity(self.text.len());
+        let mut pieces = self.text.split(MARKER);
+        while let Some(text) = pieces.next() {
+            html.push_str(text);
+            let number = pieces.next().and_then(|it| it.parse::<usize>().ok());
+            if let Some((url, is_missing)) = number.and_then(|n| self.slots.get(n)).map(&resolve) {
+                html.push_str(&url);
+                if is_missing {
+                    html.push_str("\" data-missing=\"\" aria-description=\"missing document");
+                }
+            }
+        }
+        html
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.text.len() + self.slots.iter().map(Slot::bytes).sum::<usize>()
+    }
+}
+
+impl Slot {
+    /// Returns `None` unless `href` refers to a document.
+    fn parse(source: &DocPath, href: &str) -> Option<Self> {
+        let (destination, fallback) = match href.strip_prefix(WIKI_SCHEME) {
+            Some(target) => {
+                let target = percent_decode_str(target).decode_utf8_lossy();
+                let mut destination = Destination::wiki(source, &target)?;
+                let heading = destination.fragment.take();
+                destination.fragment = heading.map(|it| Anchorizer::new().anchorize(&it));
+                let name = target.split('#').next().unwrap_or_default().trim();
+                let file = format!("{}.md", encode(name.trim_end_matches(".md")));
+                (destination, Destination::markdown(source, &file)?.link)
+            }
+            None => {
+                let destination = Destination::markdown(source, href)?;
+                (destination.clone(), destination.link)
+            }
+        };
+        let ((Link::Path(fallback), _) | (_, Link::Path(fallback))) =
+            (&destination.link, &fallback)
+        else {
+            return None;
+        };
+        let fragment = destination.fragment.map(|it| format!("#{}", encode(&it)));
+        Some(Self {
+            fallback: fallback.clone(),
+            fragment: fragment.unwrap_or_default(),
+            link: destination.link,
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + 2 * self.fallback.as_str().len() + self.fragment.len()
+    }
+}
+
+/// Returns the URL by which [`clean`] recognises a wiki link.
+pub(crate) fn wiki_url(target: &str) -> String {
+    let target = utf8_percent_encode(target, NON_ALPHANUMERIC);
+    format!("{WIKI_SCHEME}{target}")
+}
+
+/// Sanitises the HTML of the document `source`. Returns `None` if the result is too large.
+pub(crate) fn clean(source: &DocPath, html: &str) -> Option<Sanitized> {
+    let found = Arc::new(Mutex::new((Vec::new(), 0)));
+    let (source, shared) = (source.clone(), found.clone());
+    let mut builder = builder();
+    builder.attribute_filter(move |element, attribute, value| {
+        let is_link = (element, attribute) == ("a", "href") && !value.starts_with('#');
+        let Some(slot) = is_link.then(|| Slot::parse(&source, value)).flatten() else {
+            return is_allowed(attribute, value).then_some(Cow::Borrowed(value));
+        };
+        let (slots, bytes) = &mut *lock(&shared);
+        *bytes += slot.bytes();
+        (*bytes <= HTML_BYTES_MAX).then(|| {
+            slots.push(slot);
+            format!("{MARKER}{}{MARKER}", slots.len() - 1).into()
+        })
+    });
+    let mut text = Bounded(Vec::new());
+    builder.clean(html).write_to(&mut text).ok()?;
+    let (slots, bytes) = std::mem::take(&mut *lock(&found));
+    let text = String::from_utf8(text.0).ok()?;
+    (bytes <= HTML_BYTES_MAX).then_some(Sanitized { text, slots })
+}
+
+/// Extends ammonia's defaults by what comrak generates.
+fn builder() -> Builder<'static> {
+    let mut builder = Builder::default();
+    builder
+        .add_tags(["input", "section", "tfoot"])
+        .rm_tags(["area", "map"])
+        .add_generic_attributes(["id"])
+        .add_tag_attributes("a", ["aria-label", "name"])
+        .add_tag_attributes("details", ["open"])
+        .add_tag_attributes("input", ["checked"])
+        .set_tag_attribute_value("input", "type", "checkbox")
+        .set_tag_attribute_value("input", "disabled", "")
+        .set_tag_attribute_value("img", "loading", "lazy")
+        .add_allowed_classes("a", ["anchor"])
+        .add_allowed_classes("div", ALERT_CLASSES)
+        .add_allowed_classes("li", ["task-list-item"])
+        .add_allowed_classes("p", ["markdown-alert-title"])
+        .add_allowed_classes("section", ["footnotes"])
+        .add_url_schemes(["data", "wiki"]);
+    for element in ["div", "h1", "h2", "h3", "p"] {
+        builder.add_tag_attributes(element, ["align"]);
+    }
+    builder
+}
+
+fn is_allowed(attribute: &str, value: &str) -> bool {
+    let scheme = || ammonia::Url::parse(value).map(|url| url.scheme().to_owned());
+    match attribute {
+        "id" => !value.starts_with(RESERVED_IDS),
+        "href" | "cite" => !scheme().is_ok_and(|it| it == "data" || it == "wiki"),
+        // The store holds no images, so a relative one shows its alternative text.
+        "src" => scheme().is_ok_and(|it| it == "https") || value.starts_with("data:image/"),
+        _ => true,
+    }
+}
+
+/// A buffer that fails at [`HTML_BYTES_MAX`].
+struct Bounded(Vec<u8>);
+
+impl io::Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let room = HTML_BYTES_MAX - self.0.len();
+        self.0.write(&bytes[..bytes.len().min(room)])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,134 @@
+//! The sidebar: the folder tree, or the results of a search.
+
+use askama::Template;
+use documents::{ListEntry, ListPage, LookupError, ReadError, ServiceError, Which};
+use wire::DocPath;
+
+use crate::limits::OPEN_FOLDERS_MAX;
+use crate::visit::{Anchor, Visit, encode, stem};
+use crate::{Part, html};
+
+#[derive(Template)]
+#[template(path = "tree.html")]
+struct Tree {
+    rows: Vec<TreeRow>,
+    more: Option<String>,
+}
+
+struct TreeRow {
+    link: Anchor,
+    is_current: bool,
+    folder: Option<DocPath>,
+    /// The HTML of an expanded folder.
+    children: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "results.html")]
+struct Results<'a> {
+    summary: String,
+    rows: Vec<ResultRow<'a>>,
+}
+
+struct ResultRow<'a> {
+    link: Anchor,
+    is_current: bool,
+    path: &'a DocPath,
+    tags: &'a [String],
+}
+
+/// Fails if the store is unavailable. A caller who can read nothing gets an empty sidebar.
+pub(crate) fn render(visit: &Visit<'_>) -> Result<String, ServiceError> {
+    let mut open = match visit.request.part {
+        Part::Sidebar => visit.request.open.clone(),
+        _ => std::iter::successors(Some(visit.path().clone()), DocPath::parent).collect(),
+    };
+    open.truncate(OPEN_FOLDERS_MAX);
+    match visit.request.search.is_empty() {
+        true => tree(visit, &DocPath::root(), &open),
+        false => results(visit),
+    }
+}
+
+fn tree(visit: &Visit<'_>, folder: &DocPath, open: &[DocPath]) -> Result<String, ServiceError> {
+    let page = match visit.list(folder, None) {
+        Err(ServiceError::Denied(_) | ServiceError::Read(ReadError::NotFound)) => {
+            return Ok(String::new());
+        }
+        page => page?,
+    };
+    let mut entries = Vec::from_iter(sorted(&page).map(|it| (&*it.name, it.document.is_none())));
+    entries.extend(entry_beyond(visit, folder, &page));
+    let mut rows = Vec::new();
+    for (name, is_folder) in entries {
+        let Ok(path) = folder.child(name) else {
+            continue;
+        };
+        let is_open = is_folder && open.contains(&path);
+        rows.push(TreeRow {
+            link: match is_folder {
+                true => visit.anchor(&path.with_slash(), name),
+                false => visit.anchor(path.as_str(), stem(name)),
+            },
+            is_current: path == *visit.path(),
+            children: is_open.then(|| tree(visit, &path, open)).transpose()?,
+            folder: is_folder.then_some(path),
+        });
+    }
+    let more = next_page(visit, folder, &page);
+    Ok(html(&Tree { rows, more }))
+}
+
+/// Returns the entry that leads to the open document, if the folder's first page ends before it.
+fn entry_beyond<'a>(
+    visit: &Visit<'a>,
+    folder: &DocPath,
+    page: &ListPage,
+) -> Option<(&'a str, bool)> {
+    let path = Some(visit.path()).filter(|path| !page.complete && path.is_below(folder))?;
+    let mut rest = path.segments().skip(folder.segments().count());
+    let (name, last) = (rest.next()?, page.entries.last()?);
+    let is_beyond = name > last.name.as_str() && visit.fetch(Which::Current).is_ok();
+    is_beyond.then(|| (name, rest.next().is_some()))
+}
+
+/// Returns the entries of a page, folders first, in alphabetical order.
+pub(crate) fn sorted(page: &ListPage) -> impl Iterator<Item = &ListEntry> {
+    let mut entries = Vec::from_iter(&page.entries);
+    entries.sort_by_cached_key(|it| (it.document.is_some(), stem(&it.name).to_lowercase()));
+    entries.into_iter()
+}
+
+/// Returns the URL of the entries that follow `page`, if there are any.
+pub(crate) fn next_page(visit: &Visit<'_>, folder: &DocPath, page: &ListPage) -> Option<String> {
+    let last = page.entries.last().filter(|_| !page.complete)?;
+    let href = visit.href(&folder.with_slash());
+    Some(format!("{href}?after={}", encode(&last.name)))
+}
+
+fn results(visit: &Visit<'_>) -> Result<String, ServiceError> {
+    let message = |summary: String| {
+        let rows = Vec::new();
+        Ok(html(&Results { summary, rows }))
+    };
+    let found = match visit.search(&visit.request.search) {
+        Err(LookupError::Query) => return message("Keep typing…".to_owned()),
+        Err(error) => return message(error.to_string()),
+        Ok(Err(ServiceError::Denied(_))) => return message("Searching needs a token.".to_owned()),
+        Ok(found) => found?,
+    };
+    let rows = found.matches.rows.iter().map(|row| ResultRow {
+        link: visit.anchor(row.path.as_str(), &row.title),
+        is_current: row.path == *visit.path(),
+        path: &row.path,
+        tags: &row.tags,
+    });
+    let summary = match (rows.len(), found.complete) {
+        (0, _) => "No title or tag matches.".to_owned(),
+        (1, _) => "1 result".to_owned(),
+        (count, true) => format!("{count} results"),
+        (count, false) => format!("The first {count} results"),
+    };
+    let rows = rows.collect();
+    Ok(html(&Results { summary, rows }))
+}

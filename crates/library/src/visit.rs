@@ -1,0 +1,159 @@
+//! One request's access to the library: every read applies the caller's permissions.
+
+use std::cell::OnceCell;
+use std::sync::Arc;
+
+use auth::Operation;
+use documents::{Fetched, ListPage, ListRequest, Lookup, LookupPage, ReadError, ServiceError};
+use documents::{LookupError, LookupRequest, Which};
+use jiff::Timestamp;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
+use wire::DocPath;
+
+use crate::indexer::{self, Catalog, Freshness};
+use crate::limits::{ENTRIES_MAX, RESULTS_MAX};
+use crate::markdown::Markup;
+use crate::{Library, Request};
+
+/// What remains is literal in a URL and in an HTML attribute.
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
+
+/// A hyperlink.
+pub(crate) struct Anchor {
+    pub(crate) href: String,
+    pub(crate) text: String,
+}
+
+pub(crate) struct Visit<'a> {
+    pub(crate) library: &'a Library,
+    pub(crate) request: &'a Request,
+    /// Set by the first use of the catalog.
+    freshness: OnceCell<Freshness>,
+}
+
+impl<'a> Visit<'a> {
+    pub(crate) const fn new(library: &'a Library, request: &'a Request) -> Self {
+        Self {
+            library,
+            request,
+            freshness: OnceCell::new(),
+        }
+    }
+
+    pub(crate) const fn path(&self) -> &'a DocPath {
+        &self.request.target.path
+    }
+
+    pub(crate) fn href(&self, path: &str) -> String {
+        format!("{}/library{}", self.request.base_url, encode(path))
+    }
+
+    pub(crate) fn anchor(&self, path: &str, text: impl Into<String>) -> Anchor {
+        Anchor {
+            href: self.href(path),
+            text: text.into(),
+        }
+    }
+
+    pub(crate) fn is_allowed(&self, operation: Operation) -> bool {
+        let (service, caller) = (&self.library.service, &self.request.caller);
+        service.authorize(caller, operation, self.path()).is_ok()
+    }
+
+    pub(crate) fn fetch(&self, which: Which) -> Result<Fetched, ServiceError> {
+        let service = &self.library.service;
+        service.fetch(&self.request.caller, self.path(), which)
+    }
+
+    /// Reads a version that retention may have removed. Version 0 is empty.
+    pub(crate) fn body_if_stored(&self, version: u64) -> Result<Option<Vec<u8>>, ServiceError> {
+        if version == 0 {
+            return Ok(Some(Vec::new()));
+        }
+        match self.fetch(Which::Version(version)) {
+            Err(ServiceError::Read(ReadError::NotFound)) => Ok(None),
+            fetched => Ok(Some(fetched?.body.into())),
+        }
+    }
+
+    pub(crate) fn list(
+        &self,
+        folder: &DocPath,
+        after: Option<String>,
+    ) -> Result<Arc<ListPage>, ServiceError> {
+        let (service, caller) = (&self.library.service, &self.request.caller);
+        let key = (caller.clone(), folder.clone(), after.clone());
+        let request = ListRequest {
+            page_size: ENTRIES_MAX,
+            after,
+            include_archived: false,
+        };
+        let list = || service.list(caller, folder, &request);
+        self.library.listings.get(service, key, list)
+    }
+
+    /// The outer error is that of an invalid query.
+    pub(crate) fn search(
+        &self,
+        query: &str,
+    ) -> Result<Result<Arc<LookupPage>, ServiceError>, LookupError> {
+        let lookup = Lookup::parse(LookupRequest {
+            query,
+            limit: Some(&RESULTS_MAX.to_string()),
+            ..LookupRequest::default()
+        })?;
+        let (service, caller) = (&self.library.service, &self.request.caller);
+        let key = (caller.clone(), query.to_owned());
+        let search = || service.lookup(caller, &DocPath::root(), &lookup);
+        Ok(self.library.searches.get(service, key, search))
+    }
+
+    /// Runs `query` on the link index, with the caller's read filter.
+    pub(crate) fn with_catalog<T>(
+        &self,
+        query: impl FnOnce(&Catalog, views::CanRead<'_>) -> T,
+    ) -> T {
+        let indexer = &self.library.indexer;
+        self.freshness.get_or_init(|| indexer.catch_up());
+        let (grants, now) = (self.library.service.authority().current(), Timestamp::now());
+        let caller = &self.request.caller;
+        let can_read = |path: &DocPath| grants.check(caller, Operation::Read, path, now).is_ok();
+        query(&indexer.catalog(), &can_read)
+    }
+
+    /// How current the link index was, if this request used it.
+    pub(crate) fn freshness(&self) -> Freshness {
+        self.freshness.get().copied().unwrap_or(Freshness::Current)
+    }
+
+    /// Completes the links of a rendered document. An unreadable document counts as missing.
+    pub(crate) fn html(&self, source: &DocPath, markup: &Markup) -> String {
+        self.with_catalog(|catalog, can_read| {
+            markup.html.fill(|slot| {
+                let found = catalog.links.resolve(source, &slot.link, can_read);
+                let is_missing = found.is_none()
+                    && self.freshness() != Freshness::Building
+                    && !indexer::is_hidden(&slot.fallback)
+                    && !catalog.is_folder(&slot.fallback, can_read);
+                let path = found.as_ref().unwrap_or(&slot.fallback);
+                (self.href(path.as_str()) + &slot.fragment, is_missing)
+            })
+        })
+    }
+}
+
+/// Percent-encodes a path, a query value or a fragment.
+pub(crate) fn encode(text: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(text, ENCODED)
+}
+
+/// Returns a file name without `.md`.
+pub(crate) fn stem(name: &str) -> &str {
+    let stem = name.strip_suffix(".md").filter(|stem| !stem.is_empty());
+    stem.unwrap_or(name)
+}

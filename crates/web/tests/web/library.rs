@@ -1,0 +1,333 @@
+//! The library's pages: rendering, permissions and bounds. `clients/js` tests them in a browser.
+
+use tokio::task::JoinSet;
+
+use crate::world::{Answer, World, ask, token, within};
+
+const EDITOR: &[(&str, &str)] = &[("Authorization", "Bearer editor")];
+const READER: &[(&str, &str)] = &[("Authorization", "Bearer reader")];
+
+/// `editor` can publish anything, and only `reader` can read `/private/`.
+async fn protected() -> World {
+    let tokens = token("editor", "/**", &["publish"]) + &token("reader", "/private/**", &["read"]);
+    World::with_tokens(&tokens).await
+}
+
+async fn write(world: &World, path: &str, body: &str) {
+    let url = format!("/v1/documents{path}");
+    let written = world.put(&url, EDITOR, body).await;
+    assert_eq!(written.status, 201, "{}", written.text());
+}
+
+/// Requests a page until the link index is current, as the script does.
+async fn page_as(world: &World, target: &str, headers: &[(&str, &str)]) -> Answer {
+    let url = format!("/library{target}");
+    within(async {
+        loop {
+            let page = world.ask("GET", &url, headers, b"").await;
+            if !page.text().contains(" data-stale") {
+                return page;
+            }
+        }
+    })
+    .await
+}
+
+async fn page(world: &World, target: &str) -> String {
+    page_as(world, target, &[]).await.text().to_owned()
+}
+
+async fn article(world: &World, target: &str) -> String {
+    between(&page(world, target).await, "<article", "</article>").to_owned()
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let rest = text.split_once(start).expect(text).1;
+    rest.split_once(end).expect(text).0
+}
+
+#[track_caller]
+fn assert_contains(html: &str, expected: &[&str]) {
+    for part in expected {
+        assert!(html.contains(part), "no {part:?} in {html}");
+    }
+}
+
+fn metric(world: &World, name: &str) -> u64 {
+    let prefix = format!("\ntidings_library_{name} ");
+    between(&world.metrics(), &prefix, "\n").parse().unwrap()
+}
+
+#[tokio::test]
+async fn markdown_is_rendered_the_same_with_a_bom_and_crlf() {
+    let world = World::open().await;
+    let text = "---\ntitle: Tea <time>\ntags: [drink]\n---\n## Brew it\n\n| a |\n|--:|\n| 1 |\n\n\
+                - [x] boil\n\n> [!TIP]\n> Warm the pot.[^1]\n\n## Brew it\n\n[^1]: Twice.\n";
+    write(&world, "/a.md", text).await;
+    let saved_on_windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    write(&world, "/b.md", &saved_on_windows).await;
+    let expected = [
+        "<h1>Tea &#60;time&#62;</h1>",
+        "<h2 id=\"brew-it-1\">",
+        "<a href=\"#brew-it-1\">Brew it</a>",
+        "<td align=\"right\">1</td>",
+        "type=\"checkbox\"",
+        "markdown-alert-tip",
+        "<li id=\"fn-1\">",
+        "?q=drink",
+    ];
+    assert_contains(&page(&world, "/a.md").await, &expected);
+    // The sanitiser adds a checkbox's attributes in any order.
+    let normalised = |html: String| html.replace(" disabled=\"\"", "");
+    assert_eq!(
+        normalised(article(&world, "/a.md").await),
+        normalised(article(&world, "/b.md").await)
+    );
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn links_follow_documents_as_they_appear_without_another_render() {
+    let world = World::open().await;
+    let text = "[[Green Tea#How Long|brew]] [up](../pot.md#lid) <a href='../pot.md'>raw</a> \
+                [folder](../drinks/) [out](https://example.com/a.md) ![A cup](cup.png)";
+    write(&world, "/notes/a.md", text).await;
+    let before = article(&world, "/notes/a.md").await;
+    let expected = [
+        "href=\"../../library/notes/Green%20Tea.md#how-long\" data-missing",
+        "href=\"../../library/pot.md#lid\" data-missing",
+        "href=\"https://example.com/a.md\"",
+        "alt=\"A cup\"",
+    ];
+    assert_contains(&before, &expected);
+    assert_eq!(before.matches("data-missing").count(), 4);
+    assert!(!before.contains("cup.png"));
+
+    write(&world, "/drinks/green%20tea.md", "# Green").await;
+    write(&world, "/pot.md", "# Pot").await;
+    let after = article(&world, "/notes/a.md").await;
+    assert_contains(&after, &["library/drinks/green%20tea.md#how-long\""]);
+    assert!(!after.contains("data-missing"), "{after}");
+    assert_eq!(metric(&world, "renders_total"), 1);
+
+    let pot = page(&world, "/pot.md").await;
+    assert_contains(between(&pot, "ui:backlinks", "</ul>"), &["/notes/a.md"]);
+    let graph = page(&world, "/pot.md?graph").await;
+    assert_contains(&graph, &["<title>/drinks/green tea.md</title>"]);
+    world
+        .ask("DELETE", "/v1/documents/notes/a.md", &[], b"")
+        .await;
+    assert_contains(&page(&world, "/pot.md").await, &["None yet."]);
+    assert_eq!(page_as(&world, "/notes/a.md", &[]).await.status, 410);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn the_link_index_includes_changes_that_a_gap_hid() {
+    let world = World::open().await;
+    write(&world, "/pot.md", "# Pot").await;
+    let feed = world.store.feed();
+    for round in 1..=20 {
+        let has_link = round % 2 == 1;
+        write(&world, "/tea.md", if has_link { "[[pot]]" } else { "-" }).await;
+        // Whether or not the index has read the change yet, it loses its place in the feed.
+        feed.restart(wire::Epoch::from_random([round; 6]), feed.head().seq);
+        assert_eq!(
+            page(&world, "/pot.md").await.contains("None yet"),
+            !has_link
+        );
+    }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn nothing_in_a_document_or_its_name_becomes_active() {
+    let world = World::open().await;
+    let text = "# <script>bad()</script>\n\n<img src=x onerror=bad()>\n\n[a](javascript:bad()) \
+                <a href=' JAVASCRIPT:bad()'>b</a> [c](data:text/html,bad())\n\n\
+                <svg onload=bad()></svg><iframe src=/bad()></iframe><style>bad()</style>\n\n\
+                <p id='ui:bad()' style='bad()' class='bad()' data-action='bad()'>x</p></article>\n\
+                </textarea><script>bad()</script>";
+    let path = "/%3Cscript%3E%22/%22%3E%3Cscript%3E.md";
+    write(&world, &format!("{path}?tag=%3Cscript%3E"), text).await;
+    let html = article(&world, path).await;
+    // Only the label of the heading's anchor has it, as text.
+    assert!(html.matches("bad()").count() <= 1, "{html}");
+    let views = [
+        "",
+        "?edit",
+        "?diff=1",
+        "?graph",
+        "?history",
+        "?q=%3Cscript%3E",
+    ];
+    for query in views.into_iter().chain(["/missing.md", "/"]) {
+        let page = page_as(&world, &format!("{path}{query}"), &[]).await;
+        assert_eq!(page.text().matches("<script").count(), 1, "{}", page.text());
+        let policy = page.field("content-security-policy").unwrap();
+        assert!(policy.contains("script-src 'self';") && !policy.contains("unsafe"));
+    }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn protected_documents_leave_no_trace_in_public_pages() {
+    let world = protected().await;
+    let text = "# Plans\n[[secret]] [[b]] [x](private/secret.md) [y](private/)";
+    write(&world, "/a.md", text).await;
+    write(&world, "/z/z/b.md", "# B").await;
+    let targets = [
+        "/",
+        "/?q=plans",
+        "/?part=sidebar&open=/private",
+        "/a.md",
+        "/a.md?graph",
+        "/z/z/b.md?graph",
+        "/plans.md",
+        "/private/",
+        "/private/secret.md",
+        "/private/secret.md?edit&base=0",
+        "/private/secret.md?history",
+        "/private/secret.md?diff=1",
+        "/private/secret.md?version=1",
+        "/private/secret.md?graph",
+    ];
+    let public = async || {
+        let mut pages = Vec::new();
+        for target in targets {
+            // Whatever is cached for the reader must not be served to others.
+            page_as(&world, target, READER).await;
+            let page = page_as(&world, target, &[]).await;
+            pages.push((target, page.status, page.text().to_owned()));
+        }
+        pages
+    };
+    let before = public().await;
+    write(&world, "/private/secret.md", "# Secret plans\n[[a]]").await;
+    write(&world, "/private/b.md", "[[z/b]]").await;
+    for (before, after) in before.iter().zip(&public().await) {
+        assert_eq!(before, after);
+    }
+
+    for target in ["/?q=plans", "/a.md", "/private/", "/private/secret.md"] {
+        let page = page_as(&world, target, READER).await;
+        assert_contains(page.text(), &["Secret plans"]);
+    }
+    assert_eq!(page_as(&world, "/private/b.md", &[]).await.status, 401);
+    assert_eq!(page_as(&world, "/private/b.md", EDITOR).await.status, 403);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_thousand_viewers_share_one_render_per_version() {
+    let world = World::open().await;
+    let text = "A *long* [[page]], so that requests overlap its render.\n\n".repeat(200);
+    write(&world, "/a.md", &text).await;
+    assert_eq!(
+        metric(&world, "indexed"),
+        0,
+        "the index starts on first use"
+    );
+    for (version, count) in [(1, 20), (2, 1)] {
+        let mut viewers = JoinSet::new();
+        for _ in 0..50 {
+            let addr = world.addr;
+            viewers.spawn(async move {
+                for _ in 0..count {
+                    let page = ask(addr, "GET", "/library/a.md?part=main", &[], b"").await;
+                    assert_contains(page.text(), &[&format!("Version {version},")]);
+                }
+            });
+        }
+        viewers.join_all().await;
+        assert_eq!(metric(&world, "renders_total"), version);
+        write(&world, "/a.md", &format!("{text}{version}")).await;
+    }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn deep_nesting_keeps_its_text_and_loses_its_depth() {
+    let world = World::open().await;
+    let texts = [
+        format!("{} core", ">".repeat(20_000)),
+        format!("{}core", "- ".repeat(5_000)),
+        format!("{0}core{0}", "*".repeat(20_000)),
+        format!("{}core", "<div>".repeat(20_000)),
+        format!("{}core{}", "<b>".repeat(200), "\n\nx".repeat(3_000)),
+    ];
+    for (number, text) in texts.iter().enumerate() {
+        let path = format!("/{number}.md");
+        write(&world, &path, text).await;
+        let html = article(&world, &path).await;
+        assert!(html.contains("core"), "{path}");
+        let nested = ["<blockquote>", "<ul>", "<strong>", "<div>", "<b>"];
+        let depth: usize = nested.iter().map(|it| html.matches(it).count()).sum();
+        assert!(depth <= library::limits::NESTING_MAX, "{path}: {depth}");
+    }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn large_folders_and_graphs_are_cut_off() {
+    use library::limits::{BACKLINKS_MAX, ENTRIES_MAX, GRAPH_NODES_MAX};
+    let world = World::open().await;
+    write(&world, "/hub.md", "# Hub").await;
+    for number in 0..=ENTRIES_MAX {
+        write(&world, &format!("/many/{number:03}.md"), "[[hub]]").await;
+    }
+    let hub = page(&world, "/hub.md").await;
+    let backlinks = between(&hub, "ui:backlinks", "</section>");
+    assert_eq!(backlinks.matches("<li>").count(), BACKLINKS_MAX);
+    let graph = page(&world, "/hub.md?graph").await;
+    assert_eq!(graph.matches("<circle").count(), GRAPH_NODES_MAX);
+
+    let first = page(&world, "/many/?part=main").await;
+    assert_eq!(first.matches("<li>").count(), ENTRIES_MAX);
+    assert_contains(&first, &["?after=099.md"]);
+    let second = page(&world, "/many/?part=main&after=099.md").await;
+    assert_eq!(second.matches("<li>").count(), 1);
+    let tree = page(&world, "/many/100.md?part=sidebar&open=/many").await;
+    assert_contains(&tree, &["100.md\" aria-current", "More…"]);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_stale_draft_gets_a_diff_and_a_merge() {
+    let world = protected().await;
+    write(&world, "/a.md", "one\r\ntwo\r\nthree cups\r\n").await;
+    write(&world, "/a.md", "one\r\ntwo\r\nthree pots\r\n").await;
+    let changed = ["<mark>cups</mark>", "<mark>pots</mark>"];
+    assert_contains(&page(&world, "/a.md?diff=2").await, &changed);
+    assert_contains(&page(&world, "/a.md?edit&base=1").await, &changed);
+    assert!(!page(&world, "/a.md?edit&base=2").await.contains("Conflict"));
+
+    let url = "/library/a.md?base=1&version=2";
+    let merge = |headers, draft| world.ask("POST", url, headers, draft);
+    let merged = merge(EDITOR, b"ONE\ntwo\nthree cups").await;
+    assert_eq!(merged.text(), "ONE\ntwo\nthree pots\n");
+    let conflict = merge(EDITOR, b"one\ntwo\nthree mugs\n").await;
+    assert_contains(conflict.text(), &["<<<<<<< your draft", "mugs", "pots"]);
+    assert_eq!(merge(READER, b"x").await.status, 403);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn another_origin_can_neither_save_nor_preview() {
+    let world = World::open().await;
+    let foreign = [("Origin", "https://other.example")];
+    for (method, url) in [("PUT", "/v1/documents/a.md"), ("POST", "/library/a.md")] {
+        let response = world.ask(method, url, &foreign, b"x").await;
+        assert_eq!(response.code(), "foreign-origin");
+    }
+    assert_contains(&page(&world, "/").await, &["No documents yet"]);
+    world.stop().await;
+
+    // A browser adds the cookie to any site's request, so it never authorises an edit.
+    let world = protected().await;
+    let forged = [foreign[0], ("Cookie", "tidings=editor")];
+    for (method, url) in [("PUT", "/v1/documents/a.md"), ("POST", "/library/a.md")] {
+        assert_eq!(world.ask(method, url, &forged, b"x").await.status, 401);
+    }
+    world.stop().await;
+}
