@@ -113,7 +113,7 @@ describe("the library", { skip }, () => {
     await click(one, "Merge into my draft");
     await shown(one, ".message", "Merged with version 2");
     await click(one, "Save");
-    await shown(two, "article", "twice");
+    for (const page of [one, two]) await shown(page, "article", "twice");
     const { text, headers } = await origin.request("GET", "/tea.md");
     assert.equal(text, "Boil **twice**.\r\n\r\nPour.\r\n\r\nWait longer.\r\n");
     assert.equal(headers.get("tidings-meta-tags"), "drink");
