@@ -20,6 +20,9 @@ const LINK_BYTES_MAX: usize = 1 << 20;
 
 const EXTENSION: &str = ".md";
 
+/// The extensions that `tidings import` replaces with [`EXTENSION`], in any case.
+const IMPORTED_EXTENSIONS: [&str; 6] = ["md", "markdown", "mdown", "mkd", "mkdn", "mkdown"];
+
 /// The documents that stand for their directory, in order of preference.
 const DIRECTORY_PAGES: [&str; 2] = ["index.md", "README.md"];
 
@@ -133,7 +136,7 @@ impl Destination {
         };
         let segments: Option<Vec<_>> = path.split('/').map(decode).collect();
         Some(Self {
-            link: Link::Path(join(source, &segments?.join("/"))?),
+            link: Link::Path(join(source, &imported_name(&segments?.join("/")))?),
             fragment: fragment.map(|text| percent_decode_str(text).decode_utf8_lossy().into()),
         })
     }
@@ -142,7 +145,7 @@ impl Destination {
     /// A target with a leading slash or a `.` or `..` segment names a whole path.
     pub fn wiki(source: &DocPath, target: &str) -> Option<Self> {
         let (name, fragment) = split_fragment(target);
-        let name = name.trim();
+        let name = &*imported_name(name.trim());
         let link = if name.is_empty() {
             Link::Path(source.clone())
         } else if name.starts_with('/') || name.split('/').any(|it| it == "." || it == "..") {
@@ -172,7 +175,7 @@ impl Links {
     /// Extracts the links from the Markdown text of the document `source`.
     pub fn parse(source: &DocPath, text: &str) -> Self {
         let arena = Arena::new();
-        let root = comrak::parse_document(&arena, text, &markdown_options());
+        let root = comrak::parse_document(&arena, without_front_matter(text), &markdown_options());
         Self::from_ast(source, root)
     }
 
@@ -199,6 +202,36 @@ impl Links {
 
     pub(crate) fn contains(&self, link: &Link) -> bool {
         self.0.binary_search(link).is_ok()
+    }
+}
+
+/// Removes YAML or TOML front matter. The Markdown parser knows only the plainest YAML delimiters,
+/// and would read a TOML table header such as `[[menu]]` as a wiki link.
+fn without_front_matter(text: &str) -> &str {
+    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let mut lines = text.split_inclusive('\n');
+    let first = lines.next().unwrap_or_default();
+    let closers = match first.trim_ascii_end() {
+        "---" => ["---", "..."],
+        "+++" => ["+++", "+++"],
+        _ => return text,
+    };
+    let mut end = first.len();
+    for line in lines {
+        end += line.len();
+        if closers.contains(&line.trim_ascii_end()) {
+            return &text[end..];
+        }
+    }
+    text
+}
+
+/// Returns the name that a Markdown file has once it is imported, and any other name unchanged.
+fn imported_name(name: &str) -> String {
+    let is_markdown = |it: &str| IMPORTED_EXTENSIONS.contains(&&*it.to_ascii_lowercase());
+    match name.rsplit_once('.') {
+        Some((stem, extension)) if is_markdown(extension) => format!("{stem}{EXTENSION}"),
+        _ => name.to_owned(),
     }
 }
 

@@ -41,6 +41,9 @@ fn markdown_links_resolve_as_in_a_browser() {
         ("black.md", "/notes/tea/black.md"),
         ("./black.md?raw=1#top", "/notes/tea/black.md"),
         ("black", "/notes/tea/black.md"),
+        ("black.MD", "/notes/tea/black.md"),
+        ("black.markdown#top", "/notes/tea/black.md"),
+        ("black.txt", ""),
         ("../my%20cup.md", "/notes/my cup.md"),
         ("<../my cup.md>", "/notes/my cup.md"),
         ("../100%.md", "/notes/100%.md"),
@@ -66,6 +69,7 @@ fn wiki_links_resolve_to_the_nearest_match() {
     for (target, expected) in [
         ("BLACK", "/notes/tea/black.md"),
         (" black.MD #Brewing | the other one", "/notes/tea/black.md"),
+        ("black.Markdown", "/notes/tea/black.md"),
         ("my cup", "/notes/my cup.md"),
         ("CAFE\u{301}", "/café.md"),
         ("water", "/notes/Water.md"),
@@ -90,6 +94,9 @@ fn only_markup_counts_as_a_link() {
         "| a |\n|---|\n| [[black\\|alias]] |",
         "![[black]]",
         "\u{feff}---\r\nsee: '[[water]]'\r\n---\r\n[[black]]\r\n",
+        "\u{feff}+++\r\n[[water]]\r\n+++\r\n[[black]]\r\n",
+        "--- \nsee: '[[water]]'\n...\n[[black]]",
+        "+++\n[[black]]",
         "`[[water]]` ![image](/water.md) [[black]]\n\n    [[pot]]",
     ] {
         assert_eq!(targets(text), "/notes/tea/black.md", "{text}");
