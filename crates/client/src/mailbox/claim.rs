@@ -4,7 +4,7 @@
 //! claim. Its cost therefore depends on the number of workers rather than the size of the inbox.
 //! A listing shows versions but no metadata, so only a message at version 1 is surely open.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use wire::limits::{PUBLISHER_KEYS_MAX, PUBLISHER_LEN_MAX};
 use wire::{DocPath, Metadata, Op, Status};
 
 use super::clock::ServerClock;
-use super::message::{Message, Stored};
+use super::message::{Message, Stored, WRITE_TRIES_MAX};
 use super::state::{Holder, LEASE_MAX, State};
 use super::{Mailbox, MailboxError, NAME_BYTES_MAX, check_lease, check_name, unique_id};
 use crate::live::{backoff, is_transient, sleep_until, subtree};
@@ -41,6 +41,8 @@ pub struct Claim {
     pub path: DocPath,
     /// The version that records the claim.
     pub version: u64,
+    /// The name under which it was claimed.
+    pub worker: String,
     /// The number of claims so far. Above 1, an earlier worker may have done part of the task.
     pub attempt: u32,
     /// The text, including any replies.
@@ -50,7 +52,8 @@ pub struct Claim {
 impl Claim {
     /// Returns a handle that can change the message until this claim is taken over.
     pub fn message<'a>(&'a self, client: &'a Client) -> Message<'a> {
-        Message::new(client, &self.path, Holder::Attempt(self.attempt))
+        let (worker, attempt) = (&*self.worker, self.attempt);
+        Message::new(client, &self.path, Holder::Claim { worker, attempt })
     }
 }
 
@@ -68,7 +71,7 @@ struct Scan<'a> {
 enum Outcome {
     Claimed(Claim),
     /// Another writer changed the message first. It may still be open.
-    Conflict,
+    Conflict(Error),
     Unavailable,
 }
 
@@ -96,8 +99,9 @@ impl Mailbox {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let is_over = || deadline.is_some_and(|deadline| Instant::now() >= deadline);
         // A busy inbox needs no watch.
-        if let Some(claim) = self.claim(worker, lease).await? {
-            return Ok(Some(claim));
+        match self.claim(worker, lease).await {
+            Ok(None) | Err(MailboxError::Request(Error::Conflict { .. })) => {}
+            result => return result,
         }
         let mut scan = Scan::new(worker, lease)?;
         let mut watch = self.client.watch(&subtree(&self.inbox), None).await?;
@@ -105,9 +109,10 @@ impl Mailbox {
         loop {
             match self.scan(&mut scan).await {
                 Ok(None) if !is_over() => backoff.reset(),
-                Err(error) if is_transient(&error) && !is_over() => {
+                Err(error) if can_retry(&error) && !is_over() => {
                     tracing::warn!("{error}; retrying");
-                    tokio::time::sleep(backoff.pause()).await;
+                    let retry = Instant::now() + backoff.pause();
+                    sleep_until(deadline.into_iter().chain([retry]).min()).await;
                     continue;
                 }
                 result => return Ok(result?),
@@ -168,6 +173,7 @@ impl Mailbox {
         mut deferred: Option<&mut VecDeque<(DocPath, Option<u64>)>>,
         scan: &mut Scan<'_>,
     ) -> Result<Option<Claim>, Error> {
+        let mut conflicts = HashMap::new();
         while let Some((path, version)) = candidates.pop_front() {
             let known = self.unavailable.get(&path).copied();
             if let Some((_, expiry)) = known.filter(|(known, _)| Some(*known) == version)
@@ -184,7 +190,13 @@ impl Mailbox {
             }
             match self.try_claim(&path, scan).await? {
                 Outcome::Claimed(claim) => return Ok(Some(claim)),
-                Outcome::Conflict => {
+                Outcome::Conflict(error) => {
+                    // Behind a cache that serves an old version, every try conflicts.
+                    let count = conflicts.entry(path.clone()).or_insert(0);
+                    *count += 1;
+                    if *count == WRITE_TRIES_MAX {
+                        return Err(error);
+                    }
                     candidates.push_back((path, None));
                     let random = getrandom::u32().unwrap_or(0) as usize;
                     candidates.rotate_left(random % candidates.len().min(SPREAD));
@@ -222,10 +234,11 @@ impl Mailbox {
             Ok(written) => Ok(Outcome::Claimed(Claim {
                 path: path.clone(),
                 version: written.version,
+                worker: scan.worker.to_owned(),
                 attempt,
                 body: stored.document.body,
             })),
-            Err(Error::Conflict { .. }) => Ok(Outcome::Conflict),
+            Err(error @ Error::Conflict { .. }) => Ok(Outcome::Conflict(error)),
             Err(error) if is_gone(&error) => Ok(Outcome::Unavailable),
             Err(error) if error.status() == Some(Status::BadRequest) => {
                 Ok(self.skip(path, &stored, &error))
@@ -322,6 +335,10 @@ async fn wait_for_change(watch: &mut Watch) -> Result<(), WatchError> {
         watch.next().await?;
     }
     Ok(())
+}
+
+fn can_retry(error: &Error) -> bool {
+    is_transient(error) || matches!(error, Error::Conflict { .. })
 }
 
 fn is_gone(error: &Error) -> bool {

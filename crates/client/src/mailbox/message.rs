@@ -11,7 +11,7 @@ use crate::exchange::AnswerError;
 use crate::{Client, Document, Draft, Error, Which};
 
 /// How often a write is tried while other writers change the message without taking its lease.
-const WRITE_TRIES_MAX: u32 = 16;
+pub(super) const WRITE_TRIES_MAX: u32 = 16;
 
 /// A handle on one message, on behalf of a [`Holder`].
 ///

@@ -26,11 +26,16 @@ pub const LEASE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Who asks to change a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder<'a> {
-    /// The owner of one claim, by its [`attempt`](super::Claim::attempt).
-    Attempt(u32),
+    /// The owner of one [`Claim`](super::Claim).
+    Claim {
+        /// Distinguishes claims with equal attempt numbers: replacing a message resets its count.
+        worker: &'a str,
+        /// Distinguishes the claims of workers that share a name.
+        attempt: u32,
+    },
     /// The worker with this name, which no other running worker may use.
     Worker(&'a str),
-    /// Anyone, provided that the message has not been claimed more than once.
+    /// Anyone, provided that the message is unclaimed or was claimed only once.
     Unspecified,
 }
 
@@ -55,7 +60,7 @@ pub enum Rejection {
         /// The current holder.
         worker: String,
     },
-    /// There is no lease.
+    /// There is no lease: the message was never claimed, or was replaced since.
     #[error("the message is not claimed")]
     NotClaimed,
     /// A later release or another program wrote the state.
@@ -152,14 +157,18 @@ impl State {
         }) = self.lease.clone()
         else {
             return match holder {
-                Holder::Attempt(_) => Err(Rejection::NotClaimed),
-                Holder::Worker(_) | Holder::Unspecified => Ok(()),
+                Holder::Unspecified => Ok(()),
+                _ if self.is_closed => Err(Rejection::Closed),
+                _ => Err(Rejection::NotClaimed),
             };
         };
         match holder {
-            Holder::Attempt(own) if own == attempt => Ok(()),
+            Holder::Claim {
+                worker: name,
+                attempt: own,
+            } if name == worker && own == attempt => Ok(()),
             Holder::Worker(name) if name == worker => Ok(()),
-            Holder::Attempt(_) | Holder::Worker(_) => Err(Rejection::LeaseLost { worker }),
+            Holder::Claim { .. } | Holder::Worker(_) => Err(Rejection::LeaseLost { worker }),
             Holder::Unspecified if attempt <= 1 => Ok(()),
             Holder::Unspecified => Err(Rejection::Ambiguous {
                 attempts: attempt,
@@ -222,10 +231,12 @@ mod tests {
     #[test]
     fn only_the_last_claimant_is_authorised() {
         let state = State::decode(&metadata(STORED)).unwrap();
+        let claim = |worker, attempt| Holder::Claim { worker, attempt };
         for (holder, expected) in [
-            (Holder::Attempt(2), true),
+            (claim("ann", 2), true),
             (Holder::Worker("ann"), true),
-            (Holder::Attempt(1), false),
+            (claim("ann", 1), false),
+            (claim("bob", 2), false),
             (Holder::Worker("bob"), false),
             (Holder::Unspecified, false),
         ] {

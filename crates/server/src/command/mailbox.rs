@@ -16,6 +16,8 @@ use super::source::{Description, check, parse_path, read_input};
 use crate::config::value;
 use crate::stderr::say;
 
+const INPUT_HINT: &str = "pass a file, or text on stdin";
+
 /// The subcommands of `tidings mailbox`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum MailboxCommand {
@@ -191,10 +193,10 @@ impl Worker {
 }
 
 fn read_text(file: Option<&PathBuf>) -> Result<Vec<u8>, Failure> {
-    let text = read_input(file)?;
+    let text = read_input(file).map_err(|failure| failure.fix(INPUT_HINT))?;
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
     if text.is_empty() {
-        return Err(Failure::usage("the input is empty").fix("pass a file, or text on stdin"));
+        return Err(Failure::usage("the input is empty").fix(INPUT_HINT));
     }
     check(text, &DocPath::root())?;
     Ok(text.to_vec())
@@ -210,6 +212,8 @@ fn parse_duration(text: &str) -> Result<Duration, &'static str> {
 impl From<MailboxError> for Failure {
     fn from(error: MailboxError) -> Self {
         match error {
+            MailboxError::Request(client::Error::Conflict { .. }) => Self::no(error)
+                .fix("try again; if this persists, check for a caching proxy at --url"),
             MailboxError::Request(error) => error.into(),
             MailboxError::Watch(error) => error.into(),
             MailboxError::Rejected { ref rejection, .. } => {
@@ -224,7 +228,10 @@ impl From<MailboxError> for Failure {
                         "stop working on it; for long tasks, use `tidings mailbox renew` or a \
                          longer --lease"
                     }
-                    Rejection::NotClaimed => "claim it with `tidings mailbox claim`",
+                    Rejection::NotClaimed => {
+                        "claim it with `tidings mailbox claim`; to cancel it, close it without \
+                         --as and TIDINGS_WORKER"
+                    }
                     _ => "upgrade tidings, or publish the message again without its mailbox keys",
                 })
             }

@@ -81,6 +81,27 @@ async fn a_worker_whose_lease_was_taken_over_cannot_finish() {
 }
 
 #[tokio::test]
+async fn the_claimant_of_a_replaced_message_cannot_close_the_new_task() {
+    let server = Server::start(&[]);
+    let (client, name) = (&server.client, "/agents/bot/inbox/a.md");
+    let mut mailbox = Mailbox::new(client, "bot").unwrap();
+    server.publish(name, "First task.").await;
+    let old = mailbox.claim("ann", DEFAULT_LEASE).await.unwrap().unwrap();
+    server.publish(name, "Second task.").await;
+
+    let (url, line) = (
+        server.process.url(),
+        format!("mailbox close {name} --as ann"),
+    );
+    server.run(&url, &line, "").await.fails(1, "not claimed");
+    let new = mailbox.claim("bob", DEFAULT_LEASE).await.unwrap().unwrap();
+    assert_eq!(new.body, "Second task.");
+    let error = old.message(client).close().await.unwrap_err();
+    assert!(error.to_string().contains("lease lost"), "{error}");
+    new.message(client).close().await.unwrap();
+}
+
+#[tokio::test]
 async fn bad_input_is_rejected_with_its_cause() {
     let server = Server::start(&[]);
     server.publish("/notes/tea.md", "# Tea").await;
@@ -90,6 +111,7 @@ async fn bad_input_is_rejected_with_its_cause() {
         ("send ../bot", "Text.", 2, "invalid name"),
         ("send bot", "", 2, "the input is empty"),
         ("send bot missing.md", "", 2, "missing.md"),
+        ("send bot Translate", "", 2, "text on stdin"),
         (&large, "Text.", 1, "metadata too large"),
         ("claim bot --as a/b", "", 2, "invalid name"),
         ("claim bot --lease 0", "", 2, "invalid lease"),
@@ -98,6 +120,7 @@ async fn bad_input_is_rejected_with_its_cause() {
         ("close /notes/tea.md", "", 2, "is not a message"),
         ("close /agents/bot/inbox/b.md", "", 1, "not found"),
         ("renew /agents/bot/inbox/a.md", "", 1, "not claimed"),
+        ("reply /agents/bot/inbox/a.md --as w", "A", 1, "not claimed"),
     ] {
         let (url, line) = (server.process.url(), format!("mailbox {line}"));
         server.run(&url, &line, stdin).await.fails(code, message);
@@ -145,8 +168,8 @@ async fn messages_that_cannot_be_claimed_do_not_block_the_others() {
     assert_eq!(page.unwrap().entries[0].name, "a-future.md");
 }
 
-/// Forwards HTTP connections to `target`, and moves each response's date to the year 2999.
-async fn future_server(target: SocketAddr) -> SocketAddr {
+/// Forwards HTTP connections to `target`, and overwrites the start of one response header's value.
+async fn proxy(target: SocketAddr, header: &'static str, value: &'static str) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -159,8 +182,10 @@ async fn future_server(target: SocketAddr) -> SocketAddr {
                 while let Ok(bytes @ [_, ..]) = responses.fill_buf().await {
                     let (mut text, len) =
                         (String::from_utf8_lossy(bytes).into_owned(), bytes.len());
-                    if let Some(at) = text.to_ascii_lowercase().find("\r\ndate: ") {
-                        text.replace_range(at + 8..at + 24, "Tue, 01 Jan 2999");
+                    let prefix = format!("\r\n{header}: ");
+                    if let Some(at) = text.to_ascii_lowercase().find(&prefix) {
+                        let start = at + prefix.len();
+                        text.replace_range(start..start + value.len(), value);
                     }
                     let _ = to_client.write_all(text.as_bytes()).await;
                     responses.consume(len);
@@ -169,6 +194,18 @@ async fn future_server(target: SocketAddr) -> SocketAddr {
         }
     });
     address
+}
+
+#[tokio::test]
+async fn a_claim_fails_if_every_read_is_stale() {
+    let server = Server::start(&[]);
+    for text in ["Task.", "Edited task."] {
+        server.publish("/agents/bot/inbox/a.md", text).await;
+    }
+    let address = proxy(server.process.http(), "tidings-version", "1").await;
+    let url = format!("http://{address}");
+    let ran = server.run(&url, "mailbox claim bot", "").await;
+    ran.fails(1, "caching proxy");
 }
 
 #[tokio::test]
@@ -184,7 +221,7 @@ async fn leases_expire_by_the_clock_of_the_server() {
     assert!(now.claim("ann", DEFAULT_LEASE).await.unwrap().is_some());
     assert!(now.claim("bob", DEFAULT_LEASE).await.unwrap().is_none());
 
-    let client = http_client(future_server(server.process.http()).await);
+    let client = http_client(proxy(server.process.http(), "date", "Tue, 01 Jan 2999").await);
     let mut later = Mailbox::new(&client, "bot").unwrap();
     let claim = later.claim("bob", DEFAULT_LEASE).await.unwrap();
     assert_eq!(claim.unwrap().attempt, 2);
