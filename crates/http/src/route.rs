@@ -51,7 +51,7 @@ pub struct Route<S> {
     pub serves_channels: bool,
     /// A health check, which no rate limit applies to.
     pub is_probe: bool,
-    /// Its clients retry after an error status even when they asked for server-sent events.
+    /// Its clients need an error status even when they asked for server-sent events.
     pub has_plain_errors: bool,
     /// Responds to a request.
     pub handler: fn(Call<S>) -> Answering,

@@ -54,8 +54,7 @@ pub async fn serve<S: Routed>(
     let mut route = None;
     let (head, body) = request.into_parts();
     let body = RequestBody::new(body, &head, context.limits.request_timeout);
-    // An MCP client also accepts event streams when it posts, but must see an error status.
-    let wants_sse = head.method != Method::POST && wants_sse(&head.headers);
+    let wants_sse = wants_sse(&head.headers);
     if context.origins.blocks(&head) {
         context.refused_origins.warn(&head, &context.origins);
     }

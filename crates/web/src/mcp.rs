@@ -10,6 +10,7 @@ pub(crate) const ROUTES: &[Route] = &[
         method: Method::POST,
         template: "/mcp",
         id: "mcp",
+        has_plain_errors: true,
         handler: serve,
         ..Route::BLANK
     },
@@ -24,6 +25,7 @@ pub(crate) const ROUTES: &[Route] = &[
         method: Method::DELETE,
         template: "/mcp",
         id: "mcpEndSession",
+        has_plain_errors: true,
         handler: serve,
         ..Route::BLANK
     },
