@@ -1,6 +1,8 @@
 /** The server's MCP endpoint and `tidings mcp`, used through the official client. */
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect } from "node:http2";
 import { test } from "node:test";
 
 import { until } from "./support/clock.js";
@@ -142,6 +144,8 @@ test("the document tools edit safely, and their errors name the fix", options, a
   }
   const append = () => host.call("append_document", { path, text: "Hot.", idempotency_key: "k" });
   assert.deepEqual(await append(), await append());
+  const pruning = await publish(host, path, "# Tea", 2, { metadata: { Retention: "1" } });
+  assert.match(pruning.detail, /would permanently delete earlier versions/);
   assert.equal((await host.call("list_versions", { path })).total, 2);
   assert.equal((await host.call("read_document", { path, version: 1 })).body, "# Tea\n");
   const found = await host.call("search_documents", { tags: ["hot"], folder: "notes" });
@@ -200,6 +204,43 @@ test("folders, searches and the lists are live", options, async (t) => {
   await host.expect(NOTES, search, "resources");
   await server.sql("alter table tasks add column note text");
   await host.expect("tools");
+});
+
+test("a search is announced when two writes restore its order", options, async (t) => {
+  const server = await startServer(t);
+  const [host, search] = [await Host.connect(t, server.url), "tidings://search?q=tea"];
+  const writeBoth = async (body) => {
+    for (const path of ["/a.md", "/b.md"]) await server.write(path, `# Tea\n${body}`);
+  };
+  await writeBoth("one");
+  await host.subscribe(search);
+  // A read between the two writes returns the other order.
+  await writeBoth("two");
+  await host.expect(search);
+});
+
+test("a committed write is not reported as busy", options, async (t) => {
+  const config = "[limits.web]\nanswer_bytes = 4194304\nrequest_timeout_ms = 2000\n";
+  const server = await startServer(t, { config });
+  await server.write("/log.md", "# Log");
+  await server.write("/big.md", "x".repeat(2 ** 20));
+  // With a window of zero, these responses stay in the server and use up its budget.
+  const stalled = connect(server.url, { settings: { initialWindowSize: 0 } }).on("error", () => {});
+  t.after(() => stalled.destroy());
+  for (const _ of [1, 2, 3, 4]) {
+    const request = stalled.request({ ":path": "/v1/documents/big.md" }).on("error", () => {});
+    await once(request, "response");
+  }
+  const call = (name, args) => post(server.url, "tools/call", { name, arguments: args });
+  const responses = await Promise.all([
+    call("append_document", { path: "/log.md", text: "Once." }),
+    call("mutate_like", { id: 1, by: 1 }),
+    post(server.url, "ping"),
+  ]);
+  assert.deepEqual(
+    responses.map((it) => it.status),
+    [200, 200, 503],
+  );
 });
 
 test("the pages of the resource list contain every path once", options, async (t) => {
@@ -261,6 +302,12 @@ test("the listener's limits apply, and a drain ends the streams", options, async
   }
   const subscription = await (await Host.connect(t, server.url)).subscribe(PLAN);
   await until(async () => (await post(server.url, "ping")).status === 429);
+  // On other routes, a client that accepts an event stream receives the error as one.
+  await until(async () => {
+    const request = { method: "POST", headers: { Accept: "text/event-stream" } };
+    const response = await fetch(`${server.url}/v1/mutations/reset`, request);
+    return /^event: ?error\ndata:.*rate-limited/m.test(await response.text());
+  });
   await server.kill("SIGTERM");
   assert.equal(await subscription.closed, "graceful");
 });
@@ -292,4 +339,11 @@ test("the bridge explains a missing server and invalid input", options, async ()
     [-32700, -32600, -32603],
   );
   assert.match(errors[2].message, /start a server with `tidings serve` or check --url/);
+});
+
+test("the bridge explains a URL that already ends in /mcp", options, async (t) => {
+  const running = run(["mcp", "--url", `${(await startServer(t)).url}/mcp`]);
+  const request = { jsonrpc: "2.0", id: 1, method: "initialize", params: INITIALIZE };
+  running.child.stdin.end(JSON.stringify(request));
+  assert.match(JSON.parse((await running).stdout).error.message, /without \/mcp/);
 });

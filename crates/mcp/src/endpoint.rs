@@ -32,6 +32,7 @@ use crate::limits::{MESSAGE_BYTES_MAX, SUBSCRIPTIONS_MAX};
 use crate::metrics::Metrics;
 use crate::session::Sessions;
 use crate::subscriptions::Subscriptions;
+use crate::tools;
 
 const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
 
@@ -54,6 +55,14 @@ struct Envelope {
 struct Params {
     #[serde(default)]
     notifications: SubscriptionFilter,
+    /// The tool of a `tools/call`.
+    name: Option<String>,
+}
+
+impl Envelope {
+    fn is_write(&self) -> bool {
+        self.method == "tools/call" && self.params.name.as_deref().is_some_and(tools::is_write)
+    }
 }
 
 impl Endpoint {
@@ -117,7 +126,12 @@ impl Endpoint {
                     let session = self.sessions.get(id, &handler.api.principal)?;
                     handler.subscriptions = Some(session.subscriptions.clone());
                 }
-                context.reserve(dispatch(handler, request).await).await
+                let response = dispatch(handler, request).await;
+                // `busy` would make the client repeat a write that was already committed.
+                match envelope.is_some_and(|it| it.is_write()) {
+                    true => Ok(response),
+                    false => context.reserve(response).await,
+                }
             }
         }
     }

@@ -35,7 +35,9 @@ fn fix(fault: &Fault) -> &'static str {
     let current_version = fault.members.get("current_version");
     match fault.code {
         Code::Archived => "call restore_document first, or call read_document with a `version`",
-        Code::BadIdempotencyKey => "use 1 to 255 printable ASCII characters as `idempotency_key`",
+        Code::BadIdempotencyKey => {
+            "use 1 to 255 printable ASCII characters, without spaces, as `idempotency_key`"
+        }
         Code::BadPath => "use a path such as /notes/plan.md",
         Code::Busy | Code::Draining => "wait a moment and try again",
         Code::ConditionFailed if current_version.is_some_and(|it| it == 0) => {

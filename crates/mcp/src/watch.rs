@@ -181,7 +181,10 @@ impl Filter {
         match self {
             Self::All | Self::Folder => {}
             Self::Paths(known) => known.clear(),
-            Self::Search(search) => search.lookup.handle_gap(Instant::now()),
+            Self::Search(search) => {
+                search.lookup.handle_gap(Instant::now());
+                search.may_have_reverted = true;
+            }
         }
         matches!(self, Self::Folder | Self::Paths(_))
     }
@@ -194,8 +197,7 @@ struct Search {
     is_complete: Option<bool>,
     /// The documents that changed since the rows were last current.
     changed: HashSet<String>,
-    /// A document changed twice. Two runs can then agree although the client read other rows
-    /// between them.
+    /// Two runs may agree although the client read other rows between them.
     may_have_reverted: bool,
 }
 
@@ -232,7 +234,11 @@ impl Search {
 
     fn handle_change(&mut self, path: String) {
         self.lookup.handle_change(Instant::now());
-        if !self.changed.insert(path) || self.changed.len() > PATHS_MAX {
+        // Ties are ordered by modification time, so a change of a match can undo that of another
+        // document.
+        let may_undo =
+            !self.changed.is_empty() && self.lookup.rows().iter().any(|it| it.path == path);
+        if may_undo || !self.changed.insert(path) || self.changed.len() > PATHS_MAX {
             self.may_have_reverted = true;
             self.changed.clear();
         }

@@ -223,6 +223,11 @@ async fn publish(api: &Api, arguments: &JsonObject) -> Result {
     let target = document(&it.path)? + &present(params.into_iter().chain(tags));
     let mut request = Request::put(target);
     for (key, value) in it.metadata.into_iter().flatten() {
+        if key.eq_ignore_ascii_case("retention") {
+            let detail = "the metadata key `retention` would permanently delete earlier versions; \
+                          use another key";
+            return Err(Fault::detailed(Code::BadDocument, detail));
+        }
         let invalid =
             |_| Fault::detailed(Code::BadDocument, format!("invalid metadata key {key:?}"));
         let name = HeaderName::try_from(format!("{META_PREFIX}{key}")).map_err(invalid)?;

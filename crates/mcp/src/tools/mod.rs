@@ -3,6 +3,8 @@
 mod database;
 mod documents;
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
 use hyper::header::HeaderValue;
 use hyper::http::request::Builder;
@@ -21,6 +23,12 @@ pub(crate) fn list(api: &Api) -> Result<Vec<Tool>> {
     tools.extend(api.queries()?.iter().map(database::query_tool));
     tools.extend(api.mutations()?.iter().map(database::mutation_tool));
     Ok(tools)
+}
+
+/// True if the tool `name` may change data.
+pub(crate) fn is_write(name: &str) -> bool {
+    static WRITERS: LazyLock<Vec<Tool>> = LazyLock::new(documents::writers);
+    name.starts_with(database::MUTATION_PREFIX) || WRITERS.iter().any(|it| it.name == name)
 }
 
 /// Returns `None` if no tool can have this name.

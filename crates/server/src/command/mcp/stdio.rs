@@ -12,6 +12,9 @@ use crate::stderr::say;
 /// The server's limit for one message.
 const LINE_BYTES_MAX: u64 = 8 << 20;
 
+const NO_ENDPOINT: &str = "the server has no MCP endpoint at this URL; give --url or TIDINGS_URL \
+                           without /mcp, and check that the server is recent enough to serve MCP";
+
 const PARSE_ERROR: i32 = -32700;
 const INVALID_REQUEST: i32 = -32600;
 const INTERNAL_ERROR: i32 = -32603;
@@ -66,7 +69,11 @@ pub(super) fn respond(id: &Value, result: Result<Value, ApiError>) {
         Err(ApiError::Rpc(error)) => ("error", error),
         Err(error) => {
             // Hosts show the error to the model, and stderr in their log.
-            let message = Failure::from(error).with_fix();
+            let message = match error.code() {
+                // The bridge uses no sessions, so only the route can be missing.
+                Some("not-found") => NO_ENDPOINT.to_owned(),
+                _ => Failure::from(error).with_fix(),
+            };
             say!("tidings: {message}");
             (
                 "error",
