@@ -1,8 +1,9 @@
 /** Determines the user of a token source, and keeps other users' tokens from being used for it. */
 
-import type { Clock } from "./clock.js";
-import { userChanged } from "./errors.js";
+import { renewalFailed, userChanged } from "./errors.js";
+import type { Link } from "./link.js";
 import { TOKEN_WAIT_MS } from "./persist-limits.js";
+import type { Storage } from "./persist-storage.js";
 import { obtain, principalOf, type TokenSource } from "./token.js";
 
 type Token = string | undefined;
@@ -38,7 +39,7 @@ export class Identity {
   token(isFresh?: boolean, onRenewed?: () => void): TokenSource | undefined {
     if (typeof this.source !== "function") return this.source;
     let calls = 0;
-    return () => (calls++ === 0 && !isFresh && this.#latest) || this.#obtain(onRenewed);
+    return () => (calls++ === 0 && !isFresh && this.#latest) || this.renew(onRenewed);
   }
 
   /** Rejects if the user has changed. Without a token that can happen at any time, by a cookie. */
@@ -46,17 +47,13 @@ export class Identity {
     if (!this.#hasToken) await obtain(undefined).then((token) => this.#check(token));
   }
 
-  /** Returns the user. If the source fails or is slow, as when offline, `readLast` names one. */
-  async resolve(
-    clock: Clock,
-    signal: AbortSignal,
-    onError: (cause: unknown) => void,
-    readLast?: () => Promise<string | undefined>,
-  ): Promise<string> {
+  /** Returns the user. If the source fails or is slow, as when offline, `fallback` names one. */
+  async resolve(link: Link, signal: AbortSignal, fallback?: Storage): Promise<string> {
+    const report = (cause: unknown) => link.report(renewalFailed(cause));
     for (;;) {
-      const timeout = new Promise<void>((resolve) => clock.schedule(TOKEN_WAIT_MS, resolve));
-      await Promise.race([(this.#latest ?? this.#obtain()).catch(onError), timeout]);
-      const last = this.#user ?? (await readLast?.());
+      const timeout = new Promise<void>((resolve) => link.clock.schedule(TOKEN_WAIT_MS, resolve));
+      await Promise.race([(this.#latest ?? this.renew()).catch(report), timeout]);
+      const last = this.#user ?? (await fallback?.readUser());
       this.#user ??= last;
       if (this.#user === undefined) await timeout;
       signal.throwIfAborted();
@@ -64,7 +61,8 @@ export class Identity {
     }
   }
 
-  #obtain(onRenewed?: () => void): Promise<Token> {
+  /** Takes a token from the source. Rejects if it is another user's. */
+  renew(onRenewed?: () => void): Promise<Token> {
     const request = obtain(this.source).then(async (token) => {
       await this.#check(token);
       this.#hasToken = !!token;

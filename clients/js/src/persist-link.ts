@@ -6,10 +6,10 @@
  */
 
 import type { Phase } from "./connection.js";
-import { callListener, renewalFailed, TidingsError, userChanged } from "./errors.js";
+import { callListener, TidingsError, userChanged } from "./errors.js";
 import { Link, type LinkOptions } from "./link.js";
 import { Identity } from "./persist-identity.js";
-import { fromPlain, type Status } from "./persist-messages.js";
+import { copyJson, fromPlain, type Status } from "./persist-messages.js";
 import type { Outbox } from "./persist-outbox.js";
 import { Relay } from "./persist-relay.js";
 import { Storage } from "./persist-storage.js";
@@ -45,10 +45,17 @@ export class OfflineLink extends Link {
   #update: string | undefined;
   /** False once this tab has offered its current token in place of a refused one. */
   #isTokenUntried = true;
+  /** Announces each change of the storage's user to the tabs of all users. */
+  readonly #channel: BroadcastChannel | undefined;
+  /** True while the token is checked at another tab's request. */
+  #isFollowing = false;
 
   constructor(options: OfflineOptions) {
-    const { token, userOf } = options;
-    const identity = new Identity(token, (old) => this.#handleUserChange(old), userOf);
+    const identity = new Identity(
+      options.token,
+      (old) => this.#handleUserChange(old),
+      options.userOf,
+    );
     const verified: OfflineOptions = {
       ...options,
       fetch: async (input, init) => {
@@ -61,10 +68,15 @@ export class OfflineLink extends Link {
     this.identity = identity;
     this.name = `tidings:${options.name ?? options.url ?? ""}`;
     this.storage = new Storage(this.name, this.clock, (cause) => {
-      const message = `cannot use IndexedDB: ${cause}`;
-      const error = new TidingsError("storage-unavailable", message, { cause });
-      callListener(options.onError ?? console.warn, error);
+      callListener(
+        options.onError ?? console.warn,
+        new TidingsError("storage-unavailable", `cannot use IndexedDB: ${cause}`, { cause }),
+      );
     });
+    if (typeof document === "undefined") return;
+    this.#channel = new BroadcastChannel(this.name);
+    this.#channel.onmessage = ({ data }) => this.#follow(data);
+    void this.open();
   }
 
   override get phase(): Phase {
@@ -77,7 +89,7 @@ export class OfflineLink extends Link {
 
   /** Resolves when the user is known and their writes are restored. */
   open(): Promise<Relay> {
-    return this.#opening ?? this.#start(() => this.storage.readUser());
+    return this.#opening ?? this.#start(this.storage);
   }
 
   override join(follower: Follower): void {
@@ -104,7 +116,7 @@ export class OfflineLink extends Link {
     if (isDirect) return super.publish(scope, event, data, options);
     const relay = await this.open();
     if (relay !== this.#relay) throw userChanged();
-    return relay.publish(scope, event, data, options);
+    return relay.publish(scope, event, copyJson("data", data), options);
   }
 
   override requestPosition(scope: string): void {
@@ -143,6 +155,7 @@ export class OfflineLink extends Link {
     if (!isDetected && source === undefined && !userOf?.(undefined)) {
       // This does not wait for anything, because the page may be about to navigate.
       void this.storage.setUser("", true);
+      this.#channel?.postMessage(null);
       this.outbox.forgetOthers(userChanged(), "");
     }
     this.#start();
@@ -156,6 +169,17 @@ export class OfflineLink extends Link {
     this.outbox.forgetOthers(error);
     super.close();
     this.storage.close();
+    this.#channel?.close();
+  }
+
+  /** Another tab has given the storage to `user`, or has signed out if that is null. */
+  async #follow(user: string | null): Promise<void> {
+    if (user === this.#relay?.user) return;
+    // As in storage, an anonymous tab leaves the writes of an expired session.
+    if (user !== "") this.outbox.forgetOthers(userChanged(), user ?? "");
+    this.#isFollowing = true;
+    await this.identity.renew().catch(() => {});
+    this.#isFollowing = false;
   }
 
   #handleUserChange(identity: Identity): void {
@@ -169,28 +193,26 @@ export class OfflineLink extends Link {
     this.handleStatus({ phase: "idle" });
   }
 
-  #start(readLastUser?: () => Promise<string | undefined>): Promise<Relay> {
-    this.#opening = this.#connect(this.#session.signal, readLastUser);
+  #start(fallback?: Storage): Promise<Relay> {
+    this.#opening = this.#connect(this.#session.signal, fallback);
     // Callers that wait for it get the rejection.
     this.#opening.catch(() => {});
     return this.#opening;
   }
 
-  async #connect(
-    signal: AbortSignal,
-    readLastUser?: () => Promise<string | undefined>,
-  ): Promise<Relay> {
+  async #connect(signal: AbortSignal, fallback?: Storage): Promise<Relay> {
     signal.throwIfAborted();
-    const { storage, outbox } = this;
-    const report = (cause: unknown) => this.report(renewalFailed(cause));
-    const user = await this.identity.resolve(this.clock, signal, report, readLastUser);
+    // A followed change is not announced: if every token names a new user, that would never end.
+    const channel = this.#isFollowing ? undefined : this.#channel;
+    const user = await this.identity.resolve(this, signal, fallback);
     // The relay listens before the outbox is read, so that no change to it is missed.
     const relay = new Relay(this, user, signal);
-    await Promise.all([storage.setUser(user), outbox.open(relay)]);
+    await Promise.all([this.storage.setUser(user), this.outbox.open(relay)]);
     signal.throwIfAborted();
+    channel?.postMessage(user);
     this.#relay = relay;
     for (const follower of this.#followers) if (follower.takeRows) relay.join(follower);
-    if (user) outbox.forgetOthers(userChanged(), user);
+    if (user) this.outbox.forgetOthers(userChanged(), user);
     // A listener may have changed the user again.
     if (!signal.aborted) relay.tabs.start();
     return relay;

@@ -11,10 +11,11 @@ import { parseJson } from "./frames.js";
 import { type MutationResult, Mutations } from "./mutations.js";
 import { restoreEdits, storeEdits } from "./persist-edits.js";
 import { PENDING_MAX, RESULT_WAIT_MS } from "./persist-limits.js";
+import type { OfflineLink } from "./persist-link.js";
 import { copyJson, fromPlain, type Message } from "./persist-messages.js";
 import type { Relay } from "./persist-relay.js";
 import { Sender } from "./persist-sender.js";
-import type { Storage, StoredWrite } from "./persist-storage.js";
+import type { StoredWrite } from "./persist-storage.js";
 import { randomId } from "./random-id.js";
 import type { Write } from "./records.js";
 import type { Host } from "./resource.js";
@@ -68,7 +69,7 @@ export class Outbox extends Mutations {
           failed: false,
           error: undefined,
           order: this.#nextOrder(),
-          queuedAt: this.#now(),
+          queuedAt: this.#link.clock.wall(),
         });
       }
       this.#relay?.resume();
@@ -81,8 +82,7 @@ export class Outbox extends Mutations {
   /** The write to send next. */
   head: StoredWrite | undefined;
   readonly #host: Host;
-  readonly #storage: Storage;
-  readonly #whenOpen: () => Promise<Relay>;
+  readonly #link: OfflineLink;
   readonly #entries = new Map<string, Entry>();
   /** The last `PENDING_MAX` removed writes, which a late message or read must not bring back. */
   readonly #removed = new Set<string>();
@@ -92,11 +92,10 @@ export class Outbox extends Mutations {
   /** Resolves when this tab's writes so far are in the queue. */
   #saved: Promise<unknown> | undefined;
 
-  constructor(host: Host, storage: Storage, whenOpen: () => Promise<Relay>) {
+  constructor(host: Host, link: OfflineLink) {
     super(host);
     this.#host = host;
-    this.#storage = storage;
-    this.#whenOpen = whenOpen;
+    this.#link = link;
   }
 
   /** Reads and shows the writes of the relay's user. */
@@ -128,8 +127,8 @@ export class Outbox extends Mutations {
 
   /** Counts the pending writes of all users. */
   async count(): Promise<number> {
-    await Promise.allSettled([this.#whenOpen(), this.#saved]);
-    const stored = (await this.#storage.readWrites()) ?? [];
+    await Promise.allSettled([this.#link.open(), this.#saved]);
+    const stored = (await this.#link.storage.readWrites()) ?? [];
     const others = stored.filter(({ user, failed }) => user !== this.#relay?.user && !failed);
     return others.length + this.pending;
   }
@@ -162,7 +161,7 @@ export class Outbox extends Mutations {
   async refresh(): Promise<void> {
     const relay = this.#relay;
     const missing = new Map([...this.#entries].filter(([, entry]) => entry.stored));
-    const writes = await this.#storage.readWrites();
+    const writes = await this.#link.storage.readWrites();
     if (!writes || relay !== this.#relay) return;
     let hasChanged = false;
     for (const write of writes) {
@@ -173,7 +172,7 @@ export class Outbox extends Mutations {
       if (this.#copyOf(entry)?.isLocal || entry.isGone) continue;
       entry.isGone = true;
       hasChanged = true;
-      this.#host.link.clock.schedule(RESULT_WAIT_MS, () => this.#finish(id));
+      this.#link.clock.schedule(RESULT_WAIT_MS, () => this.#finish(id));
     }
     if (hasChanged) this.#update();
   }
@@ -183,7 +182,7 @@ export class Outbox extends Mutations {
     const old = this.#copyOf(this.#entries.get(id));
     if (!old) return;
     const write = { ...old, ...changes, version: old.version + 1 };
-    const isOutdated = (await this.#storage.saveWrite(write)) === false && !write.isLocal;
+    const isOutdated = (await this.#link.storage.saveWrite(write)) === false && !write.isLocal;
     if (isOutdated) await this.refresh();
     else this.#relay?.broadcast({ t: "write", write });
   }
@@ -193,7 +192,7 @@ export class Outbox extends Mutations {
     // In this order, a crash can cause a repeated request but cannot lose the result.
     this.#relay?.broadcast({ t: "remove", id, result });
     this.#relay?.flush();
-    await this.#storage.deleteWrite(id);
+    await this.#link.storage.deleteWrite(id);
     // A tab that has opened meanwhile may have read the write.
     this.#relay?.broadcast({ t: "remove", id, result });
   }
@@ -225,7 +224,7 @@ export class Outbox extends Mutations {
   async #save(entry: Entry, call: Pick<StoredWrite, "id" | "name" | "body">): Promise<StoredWrite> {
     const { conflict } = entry.write as Write;
     const edits = storeEdits(entry.write as Write, this.#host.records);
-    const relay = await this.#whenOpen();
+    const relay = await this.#link.open();
     if (relay !== this.#relay) throw userChanged();
     entry.user = relay.user;
     // Edits may contain values that cannot be cloned, such as the proxies of reactive stores.
@@ -236,15 +235,15 @@ export class Outbox extends Mutations {
       version: 0,
       edits,
       conflict: typeof conflict === "object" ? conflict : undefined,
-      queuedAt: this.#now(),
+      queuedAt: this.#link.clock.wall(),
     });
-    return (await this.#storage.saveWrite(write)) ? write : { ...write, isLocal: true };
+    return (await this.#link.storage.saveWrite(write)) ? write : { ...write, isLocal: true };
   }
 
   /** The entry's write, marked as local if storage may have lost it. */
   #copyOf(entry: Entry | undefined): StoredWrite | undefined {
     const write = entry?.stored;
-    return write && this.#storage.isLost ? { ...write, isLocal: true } : write;
+    return write && this.#link.storage.isLost ? { ...write, isLocal: true } : write;
   }
 
   /** Takes a version of a write. Returns false if it is not new, or is another user's. */
@@ -312,25 +311,20 @@ export class Outbox extends Mutations {
     }
     const pending = queue.filter((entry) => !entry.stored?.failed);
     const failed = queue.filter((entry) => entry.stored?.failed);
-    const views = (list: Entry[]) => list.map((entry) => entry.view as QueuedWrite);
     this.head = pending[0]?.stored;
     this.pending = pending.length + unsaved.length;
     this.state = reuse(this.state, {
       ...this.state,
-      pending: views(pending),
-      failed: views(failed),
+      pending: pending.map((entry) => entry.view as QueuedWrite),
+      failed: failed.map((entry) => entry.view as QueuedWrite),
     });
     this.#host.commit();
   }
 
   /** Follows every known write even if the clock was set back, and otherwise the clock. */
   #nextOrder(): number {
-    this.#lastOrder = Math.max(this.#lastOrder + 1, this.#now());
+    this.#lastOrder = Math.max(this.#lastOrder + 1, this.#link.clock.wall());
     return this.#lastOrder;
-  }
-
-  #now(): number {
-    return this.#host.link.clock.wall();
   }
 }
 

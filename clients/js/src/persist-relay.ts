@@ -12,8 +12,7 @@ import { Link } from "./link.js";
 import type { Notice } from "./notice.js";
 import { FORMAT, PUBLISH_MS } from "./persist-limits.js";
 import type { OfflineLink } from "./persist-link.js";
-import type { Message, Publish } from "./persist-messages.js";
-import { copyJson, fromPlain, toPlain } from "./persist-messages.js";
+import { fromPlain, type Message, type Publish, toPlain } from "./persist-messages.js";
 import { Replica } from "./persist-replica.js";
 import type { Result } from "./persist-storage.js";
 import { Tabs } from "./persist-tabs.js";
@@ -106,8 +105,7 @@ export class Relay {
     else if (term) this.tabs.post({ t: "join", term, id, request, result });
   }
 
-  publish(...[scope, event, data, options]: Publish): Promise<Published> {
-    const request: Publish = [scope, event, copyJson("data", data), options];
+  publish(...request: Publish): Promise<Published> {
     const id = randomId();
     return new Promise((resolve, reject) => {
       const finish = ({ result, error }: Partial<Of<"ack">> = {}) => {
@@ -201,20 +199,18 @@ export class Relay {
     if (!this.link) return;
     const { phase, lastError } = this.link;
     const status = { phase, error: lastError && toPlain(lastError), update: this.#update };
-    const { build = "" } = this.#owner.options;
-    this.broadcast({ t: "leader", build, term: this.tabs.term, status });
+    this.broadcast({ t: "leader", build: this.tabs.build, term: this.tabs.term, status });
   }
 
   /** `from` is the sending tab, or undefined for this one. */
   #receive(message: Message, from?: string): void {
-    const { link } = this;
     if (message.t === "ping") this.#announce();
     else if (message.t === "leader") this.#owner.handleStatus(message.status);
     else if (message.t === "join") this.#serve(message, from as string);
     else if (message.t === "leave") this.#stopServing(message.id);
     else if (message.t === "deliver") this.#deliver(message);
-    else if (message.t === "position") link?.requestPosition(message.scope);
-    else if (message.t === "reconnect") link?.reconnectNow();
+    else if (message.t === "position") this.link?.requestPosition(message.scope);
+    else if (message.t === "reconnect") this.link?.reconnectNow();
     else if (message.t === "publish") this.#publish(message, from);
     else if (message.t === "ack") this.#publishes.get(message.id)?.(message);
     else this.#owner.outbox.handleMessage(message);

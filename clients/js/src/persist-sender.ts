@@ -64,8 +64,10 @@ export class Sender {
     const { id, name, body, queuedAt, sentAt } = write;
     const now = link.clock.wall();
     if ([queuedAt, sentAt ?? now].some((time) => Math.abs(now - time) > WRITE_AGE_MAX_MS)) {
-      const error = { code: "write-expired", message: "the write is over 6 days old" };
-      await this.#outbox.change(id, { failed: true, error });
+      await this.#outbox.change(id, {
+        failed: true,
+        error: { code: "write-expired", message: "the write is over 6 days old" },
+      });
       return true;
     }
     if (sentAt === undefined) {
@@ -105,9 +107,9 @@ export class Sender {
       await this.#outbox.change(write.id, { failed: isFailed, error: toPlain(error) });
     }
     if (isFailed) return true;
-    if (isDenied) {
-      // Only a new token can help, and that resumes the queue.
-      if (link.clock.now() < this.#renewAt) return false;
+    // After a 401, the queue waits for a new token, or until the next renewal is due.
+    const renewInMs = isDenied ? this.#renewAt - link.clock.now() : 0;
+    if (isDenied && renewInMs <= 0) {
       this.#renewAt = link.clock.now() + RENEW_INTERVAL_MS;
       this.#relay.renew();
     }
@@ -115,7 +117,7 @@ export class Sender {
     this.#isDirected = givenMs > 0;
     const delayMs = this.#isDirected
       ? directedDelay(givenMs, link.random)
-      : delayAfter(this.#failures++, link.random);
+      : Math.max(renewInMs, delayAfter(this.#failures++, link.random));
     this.#cancelPause = link.clock.schedule(delayMs, () => {
       this.#isDirected = false;
       this.resume();

@@ -30,8 +30,8 @@ export class Tabs {
   /** Identifies the current period of leadership, or is empty if no leader is known. */
   term = "";
   isLeader = false;
+  readonly build: string;
   readonly #lock: string;
-  readonly #build: string;
   readonly #clock: Clock;
   readonly #hooks: TabsHooks;
   #channel: BroadcastChannel | undefined;
@@ -45,7 +45,7 @@ export class Tabs {
   /** All tabs with one `name` exchange messages. Each `build` has its own leader. */
   constructor(name: string, build: string, clock: Clock, signal: AbortSignal, hooks: TabsHooks) {
     this.#lock = `${name} ${build}`;
-    this.#build = build;
+    this.build = build;
     this.#clock = clock;
     this.#hooks = hooks;
     signal.addEventListener("abort", () => {
@@ -64,8 +64,10 @@ export class Tabs {
       { signal },
     );
     if (!navigator.locks) return;
-    for (const type of ["freeze", "pagehide"]) listen(type, () => this.#suspend());
-    for (const type of ["resume", "pageshow"]) listen(type, () => this.start());
+    listen("freeze", () => this.#suspend());
+    listen("pagehide", () => this.#suspend());
+    listen("resume", () => this.start());
+    listen("pageshow", () => this.start());
     this.#channel = new BroadcastChannel(name);
     this.#channel.onmessage = ({ data }) => this.#receive(data, data.from);
   }
@@ -103,7 +105,7 @@ export class Tabs {
       .catch(() => signal.aborted || this.#setLeader(this.id, true));
   }
 
-  #stand(steal = false): void {
+  #stand(steal?: boolean): void {
     this.#candidacy?.abort();
     this.#candidacy = new AbortController();
     const { signal } = this.#candidacy;
@@ -125,12 +127,12 @@ export class Tabs {
     this.#cancelTimer?.();
     if (this.isLeader) return;
     if (this.#unanswered++ >= UNANSWERED_PINGS_MAX) this.steal();
-    this.post({ t: "ping", build: this.#build });
+    this.post({ t: "ping", build: this.build });
     this.#cancelTimer = this.#clock.schedule(PING_MS, () => this.#ping());
   }
 
   #receive(message: Message, from: string): void {
-    if ("build" in message && message.build !== this.#build) return;
+    if ("build" in message && message.build !== this.build) return;
     if (message.t === "leader") {
       if (this.isLeader || !this.#candidacy) return;
       this.#unanswered = 0;

@@ -12,17 +12,14 @@ export type { MutationQueue, OfflineOptions, OfflineStore };
  * in IndexedDB. In a browser it starts at once, to send the writes of earlier visits.
  */
 export function createOfflineStore(options: OfflineOptions = {}): OfflineStore {
-  const link = new OfflineLink(options);
-  const store = new OfflineStore(link);
-  if (typeof document !== "undefined") void link.open();
-  return store;
+  return new OfflineStore(new OfflineLink(options));
 }
 
 class OfflineStore extends Store {
   readonly #link: OfflineLink;
 
   constructor(link: OfflineLink) {
-    super(link, (host) => (link.outbox = new Outbox(host, link.storage, () => link.open())));
+    super(link, (host) => (link.outbox = new Outbox(host, link)));
     this.#link = link;
   }
 

@@ -178,6 +178,89 @@ describe("in Chromium", { skip }, () => {
     assert.deepEqual(await tabs[0].evaluate(() => storedRows()), []);
   });
 
+  /** A tab whose token function reads `localStorage`. It counts its `calls`. */
+  async function openSignedIn(device, token) {
+    const tab = await device.open();
+    await tab.evaluate((token) => {
+      localStorage.token = token;
+      globalThis.calls = 0;
+      globalThis.getToken = async () => ++calls && localStorage.token;
+      start({ token: getToken });
+    }, token);
+    return tab;
+  }
+
+  for (const network of ["online", "offline"]) {
+    test(`other tabs follow a sign-out and the next sign-in (${network})`, async (t) => {
+      const [ada, bob, device] = await Promise.all([
+        site.user("a"),
+        site.user("z"),
+        site.device(t),
+      ]);
+      const tabs = [await openSignedIn(device, ada.token), await openSignedIn(device, ada.token)];
+      for (const tab of tabs) {
+        await shows(tab, "ready a0");
+        await tab.evaluate(() => (intercept = () => new Promise(() => {})));
+      }
+      if (network === "offline") await device.disconnect();
+      await mutate(tabs[1], ["vote", { id: ada.id("a"), by: 1 }]);
+      await tabs[0].evaluate(() => {
+        localStorage.removeItem("token");
+        store.setToken(undefined);
+      });
+      await expect(tabs[1], () => [notes.get().rows, queued(), outcomes], [[], [], ["signed-out"]]);
+
+      for (const tab of tabs) await tab.evaluate(() => (intercept = (send) => send()));
+      await tabs[0].evaluate((token) => {
+        localStorage.token = token;
+        store.setToken(getToken);
+      }, bob.token);
+      await device.connect();
+      await shows(tabs[1], "ready z0");
+      await mutate(tabs[1], ["append", { tag: "x" }]);
+      for (const tab of tabs) await shows(tab, "ready z1");
+      await expect(tabs[1], () => storedRows(), ["z"]);
+      assert.deepEqual(await ada.rows("total"), [{ id: "all", votes: 0 }]);
+    });
+  }
+
+  test("a tab follows a page that loads as another user, and ignores one of its own", async (t) => {
+    const [ada, bob, device] = await Promise.all([site.user("a"), site.user("z"), site.device(t)]);
+    const tab = await openSignedIn(device, ada.token);
+    await shows(tab, "ready a0");
+    await shows(await openSignedIn(device, ada.token), "ready a0");
+    assert.equal(await tab.evaluate(() => calls), 1);
+    await openSignedIn(device, bob.token);
+    await shows(tab, "ready z0");
+  });
+
+  test("a tab that follows a change of user does not announce it again", async (t) => {
+    const [ada, bob, device] = await Promise.all([site.user("a"), site.user("z"), site.device(t)]);
+    const tab = await openSignedIn(device, ada.token);
+    await shows(tab, "ready a0");
+    await tab.evaluate(() => {
+      globalThis.announced = [];
+      globalThis.channel = new BroadcastChannel("tidings:test");
+      channel.onmessage = ({ data }) => announced.push(data);
+    });
+    await openSignedIn(device, bob.token);
+    await shows(tab, "ready z0");
+    assert.equal(await tab.evaluate(() => announced.length), 1);
+  });
+
+  test("a tab with a fixed token drops the queue when another signs out", async (t) => {
+    const { user, device, tabs, vote } = await setUp(t, 2);
+    await device.disconnect();
+    await mutate(tabs[0], vote(1), vote(10));
+    await tabs[1].evaluate(() => store.setToken(undefined));
+    await expect(tabs[0], () => [outcomes, queued()], [["signed-out", "signed-out"], []]);
+    await device.connect();
+    await user.call(...vote(100));
+    await shows(tabs[0], "ready a100");
+    await tabs[0].close();
+    await expect(tabs[1], async () => [await storedRows(), await stored("writes")], [[], []]);
+  });
+
   for (let seed = 1; seed <= Number(process.env.TIDINGS_OFFLINE_RUNS ?? 1); seed++) {
     test(`each write applies once despite losses and closed tabs (seed ${seed})`, async (t) => {
       const [user, device] = await Promise.all([site.user("a"), site.device(t)]);

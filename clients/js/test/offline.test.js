@@ -25,7 +25,8 @@ test("server rendering is pending and opens nothing", async (t) => {
 });
 
 test("the outbox remembers a bounded number of removed writes", async () => {
-  const outbox = new Outbox({ records: new Records(), commit() {} }, { readWrites() {} });
+  const link = { storage: { readWrites() {} } };
+  const outbox = new Outbox({ records: new Records(), commit() {} }, link);
   await outbox.open({ user: "ada", flush() {} });
   for (let n = 0; n <= PENDING_MAX; n++) outbox.handleMessage({ t: "remove", id: `${n}` });
   for (const id of ["0", "1", `${PENDING_MAX}`]) {
@@ -453,6 +454,38 @@ describe("in Chromium", { skip }, () => {
       store.queue().get().retry();
     });
     await expect(tab, () => [outcomes, renewals], [["mutation-rejected", "ok"], 3]);
+  });
+
+  test("the token function is called again while a write waits after a 401", async (t) => {
+    const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
+    const tab = await device.open();
+    await tab.evaluate(
+      (expired) => {
+        // The test ends the wait for the next renewal. The storage's timeout is 5 s.
+        globalThis.waits = [];
+        const { setTimeout } = globalThis;
+        globalThis.setTimeout = (run, delayMs) => {
+          if (delayMs <= 5_000 || delayMs >= 10_000) return setTimeout(run, delayMs);
+          waits.push(run);
+        };
+        // While this clock stands still, the wait has a known length.
+        let now = 0;
+        performance.now = () => now;
+        intercept = (send) => send().finally(() => (now += 1));
+        globalThis.token = expired;
+        start({ token: async () => token });
+      },
+      tokenOf(user.name, { exp: 1 }),
+    );
+    await mutate(tab, ["vote", { id: user.id("a"), by: 1 }]);
+    const state = () => [queued(), store.connection().get().phase, waits.length > 0];
+    await expect(tab, state, [["vote:unauthorized"], "failed", true]);
+    await tab.evaluate((valid) => {
+      token = valid;
+      skippedMs = 10_000;
+      for (const run of waits.splice(0)) run();
+    }, user.token);
+    await expect(tab, () => [view(), outcomes], ["ready a1", ["ok"]]);
   });
 
   for (const transport of ["socket", "sse"]) {
