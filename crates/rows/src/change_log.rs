@@ -63,6 +63,10 @@ pub struct ChangeLog {
     transactions: VecDeque<Arc<Transaction>>,
     transactions_bytes: usize,
     is_loaded: bool,
+    /// The position of the oldest state that it still has.
+    starts_at: u64,
+    /// The position of the last read. Between two reads, it may have skipped states.
+    read_at: u64,
 }
 
 impl ChangeLog {
@@ -98,11 +102,12 @@ impl ChangeLog {
                 .chain(differing.map(|(key, new)| (key.clone(), Some(new.clone()))));
             self.commit(states.collect(), seq, 0);
         } else {
+            self.starts_at = seq;
             self.rows_bytes = read.values().map(|it| Value::bytes(&it.values)).sum();
             self.digest = read.values().map(|it| it.digest).fold(0, u64::wrapping_add);
         }
         // The window holds these records, so keeping the equal old ones would double the memory.
-        (self.rows, self.is_loaded) = (read, true);
+        (self.rows, self.is_loaded, self.read_at) = (read, true, seq);
     }
 
     /// The current rows, in the order of their keys.
@@ -123,6 +128,16 @@ impl ChangeLog {
     /// The position of the last transaction, or 0.
     pub fn changed_at(&self) -> u64 {
         self.transactions.back().map_or(0, |it| it.seq)
+    }
+
+    /// From this position on, it has every state that it has shown to a reader.
+    pub const fn starts_at(&self) -> u64 {
+        self.starts_at
+    }
+
+    /// From this position on, it has every commit, and so every state that any log has shown.
+    pub fn exact_from(&self) -> u64 {
+        self.starts_at.max(self.read_at)
     }
 
     /// The transactions that lead from `mark` to the current rows, if the log has that state.
@@ -171,6 +186,7 @@ impl ChangeLog {
             && let Some(oldest) = self.transactions.pop_front()
         {
             self.transactions_bytes -= oldest.bytes;
+            self.starts_at = oldest.seq;
         }
         self.transactions.push_back(Arc::new(Transaction {
             seq,

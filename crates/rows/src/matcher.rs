@@ -163,7 +163,7 @@ impl Matcher {
             ) {
                 (Effect::Changed(_), Some(window)) => {
                     let output = &instance.output;
-                    if let Some(edits) = window.edits.as_mut().map(std::mem::take) {
+                    if let Some(edits) = window.take_edits() {
                         output.append(edits, &commit);
                     } else if output.update(window.visible(), commit.seq, is_grouped) {
                         changed.push((instance.resume_id, output.clone()));
@@ -194,15 +194,23 @@ impl Matcher {
             return Ok(None);
         };
         let stream = self.stream.as_ref().ok_or_else(interrupted)?;
-        let query = match instance.query.is_shape() {
-            true if stream.schema.fits_shape(&instance.query) => Some(&instance.query),
-            // The next request plans it again.
-            true => {
-                instance.output.fail(fault::unavailable());
+        let query = if instance.query.is_shape() {
+            // Clients can queue any number of large shapes while there is still memory.
+            let is_first = self.stale.get(&id) == Some(&0) && instance.bytes == 0;
+            let refusal = if is_first && self.memory.as_ref().is_some_and(|it| it.is_full()) {
+                Some(Fault::new(Code::Busy).retry_after(RETRY_SOON))
+            } else {
+                // The next request plans it again.
+                (!stream.schema.fits_shape(&instance.query)).then(fault::unavailable)
+            };
+            if let Some(fault) = refusal {
+                instance.output.fail(fault);
                 self.remove(id);
                 return Ok(None);
             }
-            false => stream.schema.queries.get(&instance.query.name),
+            Some(&instance.query)
+        } else {
+            stream.schema.queries.get(&instance.query.name)
         };
         let query = query.filter(|it| {
             Arc::ptr_eq(it, &instance.query) || it.plan.inputs == instance.query.plan.inputs
@@ -347,7 +355,7 @@ impl Matcher {
             self.unsaved
                 .insert(instance.resume_id, (instance.output.clone(), true));
         } else if let Some(window) = &mut instance.window {
-            window.edits = Some(Vec::new());
+            window.record_edits();
         }
         match is_stale {
             true => self.stale.insert(id, seq),

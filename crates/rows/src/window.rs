@@ -4,6 +4,7 @@
 //! so that a row that leaves is replaced without a read.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use database::{Change, Row, Value};
@@ -25,8 +26,16 @@ pub(crate) struct Window {
     edge: Option<Arc<Record>>,
     bytes: usize,
     pub(crate) subqueries: Box<[Row]>,
-    /// For a shape, the edits since they were last taken.
-    pub(crate) edits: Option<Vec<Edit>>,
+    shape: Option<Box<Unordered>>,
+}
+
+/// What a shape's window has in place of an order, which would cost O(rows) for each change. A
+/// shape has no LIMIT, and its log orders the rows.
+#[derive(Debug)]
+struct Unordered {
+    /// The index of each hashed key.
+    positions: HashMap<u64, usize>,
+    edits: Vec<Edit>,
 }
 
 impl Window {
@@ -46,7 +55,7 @@ impl Window {
             edge: None,
             bytes: 0,
             subqueries,
-            edits: None,
+            shape: None,
         }
     }
 
@@ -66,6 +75,19 @@ impl Window {
         }
     }
 
+    /// Makes it a shape's window: from now on it records its edits, and keeps no order.
+    pub(crate) fn record_edits(&mut self) {
+        self.shape = Some(Box::new(Unordered {
+            positions: self.keys.iter().copied().zip(0..).collect(),
+            edits: Vec::new(),
+        }));
+    }
+
+    /// For a shape, the edits since the last call.
+    pub(crate) fn take_edits(&mut self) -> Option<Vec<Edit>> {
+        self.shape.as_mut().map(|it| std::mem::take(&mut it.edits))
+    }
+
     pub(crate) fn visible(&self) -> &[Arc<Record>] {
         &self.records[..self.limit.min(self.records.len())]
     }
@@ -80,11 +102,11 @@ impl Window {
     ) -> Result<bool, Undecidable> {
         let key = change.old_key.as_ref().map(|it| index.key(plan.table, it));
         let key = key.filter(|it| index.held.contains(*it, self.id));
-        let at = key.and_then(|key| self.keys.iter().position(|it| *it == key));
+        let at = key.and_then(|key| match &self.shape {
+            Some(shape) => shape.positions.get(&key).copied(),
+            None => self.keys.iter().position(|it| *it == key),
+        });
         let old = at.map(|at| self.remove(at, index));
-        if let Some(edits) = &mut self.edits {
-            edits.extend(old.clone().map(Edit::Remove));
-        }
         let Some(mut row) = change.row.as_deref().map(Cow::Borrowed) else {
             return Ok(old.is_some());
         };
@@ -115,12 +137,11 @@ impl Window {
         }
         // Most updates leave the order alone, and then need no search.
         let stayed = at.filter(|_| old.is_some_and(|it| plan.compare(&it.values, &values).is_eq()));
-        let at = stayed.unwrap_or_else(|| self.records.partition_point(precedes));
-        let record = Arc::new(Record::new(values, query));
-        if let Some(edits) = &mut self.edits {
-            edits.push(Edit::Put(record.clone()));
-        }
-        self.insert(at, record, plans, index);
+        let at = match self.shape {
+            Some(_) => self.records.len(),
+            None => stayed.unwrap_or_else(|| self.records.partition_point(precedes)),
+        };
+        self.insert(at, Arc::new(Record::new(values, query)), plans, index);
         Ok(true)
     }
 
@@ -156,13 +177,26 @@ impl Window {
         let key = index.key(plan.table, query.key.iter().map(|it| &record.values[*it]));
         index.held.insert(key, self.id);
         self.bytes += Value::bytes(&record.values);
+        if let Some(shape) = &mut self.shape {
+            shape.positions.insert(key, at);
+            shape.edits.push(Edit::Put(record.clone()));
+        }
         self.keys.insert(at, key);
         self.records.insert(at, record);
     }
 
     fn remove(&mut self, at: usize, index: &mut Index) -> Arc<Record> {
-        index.held.remove(self.keys.remove(at), self.id);
+        index.held.remove(self.keys[at], self.id);
         self.bytes -= Value::bytes(&self.records[at].values);
-        self.records.remove(at)
+        let Some(shape) = &mut self.shape else {
+            self.keys.remove(at);
+            return self.records.remove(at);
+        };
+        shape.positions.remove(&self.keys.swap_remove(at));
+        shape
+            .positions
+            .extend(self.keys.get(at).map(|moved| (*moved, at)));
+        shape.edits.push(Edit::Remove(self.records[at].clone()));
+        self.records.swap_remove(at)
     }
 }

@@ -256,8 +256,6 @@ fn start(
 ) -> anyhow::Result<()> {
     log::start(&settings.log, settings.log_format)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        // Planning a shape's filter recurses. In a debug build, it can take over 2 MiB.
-        .thread_stack_size(8 << 20)
         .enable_all()
         .build()
         .context("start the runtime")?;

@@ -9,7 +9,10 @@ use std::collections::BTreeMap;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::tokenizer::{Token, Tokenizer};
 
-use crate::limits::{CLAUSE_BYTES_MAX, CLAUSE_DEPTH_MAX, CLAUSE_TERMS_MAX, VALUES_BYTES_MAX};
+use crate::limits::{
+    CLAUSE_BYTES_MAX, CLAUSE_DEPTH_MAX, CLAUSE_HEIGHT_MAX, CLAUSE_JOINS_MAX, CLAUSE_TERMS_MAX,
+    VALUES_BYTES_MAX,
+};
 use crate::value::parse_array;
 
 /// The values of `$1`, `$2` and so on, by their number.
@@ -69,6 +72,23 @@ impl Clause {
     }
 }
 
+impl Expr {
+    /// The number of operators and calls on the longest path to a column or value.
+    fn height(&self) -> usize {
+        1 + match self {
+            Self::Column(_) | Self::Value(_) => return 0,
+            Self::Call(_, parts) | Self::Join(_, parts) => {
+                parts.iter().map(Self::height).max().unwrap_or(0)
+            }
+            Self::Compare(left, _, right) => left.height().max(right.height()),
+            Self::In(inner, _)
+            | Self::Is(inner, _)
+            | Self::Like { text: inner, .. }
+            | Self::Not(inner) => inner.height(),
+        }
+    }
+}
+
 pub(crate) fn parse_order(text: &str, params: &Params) -> Result<Vec<SortKey>, String> {
     Parser::run(text, params, |it| it.list(Parser::sort_key))
 }
@@ -82,6 +102,7 @@ struct Parser<'a> {
     tokens: Vec<Token>,
     params: &'a Params,
     depth: usize,
+    joins: usize,
     terms: usize,
     value_bytes: usize,
 }
@@ -107,6 +128,7 @@ impl<'a> Parser<'a> {
             tokens,
             params,
             depth: 0,
+            joins: 0,
             terms: 0,
             value_bytes: 0,
         };
@@ -118,19 +140,40 @@ impl<'a> Parser<'a> {
     }
 
     fn or(&mut self) -> Parsed {
-        self.join("OR", |it| it.join("AND", Self::not))
+        let expr = self.join("OR", |it| it.join("AND", Self::not))?;
+        match expr.height() > CLAUSE_HEIGHT_MAX {
+            true => Err(format!(
+                "operators and functions are nested more than {CLAUSE_HEIGHT_MAX} levels deep"
+            )),
+            false => Ok(expr),
+        }
     }
 
     fn join(&mut self, word: &'static str, rule: fn(&mut Self) -> Parsed) -> Parsed {
-        let first = rule(self)?;
-        if !self.word(word) {
-            return Ok(first);
+        let mut next = rule(self)?;
+        if !self.is_word(word) {
+            return Ok(next);
         }
-        let mut parts = vec![first, rule(self)?];
-        while self.word(word) {
-            parts.push(rule(self)?);
+        let mut parts = Vec::new();
+        loop {
+            match next {
+                Expr::Join(inner, nested) if inner == word => parts.extend(nested),
+                other => parts.push(other),
+            }
+            if !self.word(word) {
+                return Ok(Expr::Join(word, parts));
+            }
+            self.count_join()?;
+            next = rule(self)?;
         }
-        Ok(Expr::Join(word, parts))
+    }
+
+    fn count_join(&mut self) -> Parsed<()> {
+        self.joins += 1;
+        match self.joins > CLAUSE_JOINS_MAX {
+            true => Err(format!("more than {CLAUSE_JOINS_MAX} ANDs and ORs; use IN")),
+            false => Ok(()),
+        }
     }
 
     fn not(&mut self) -> Parsed {
@@ -199,6 +242,7 @@ impl<'a> Parser<'a> {
         if !self.word("AND") {
             return Err(self.unexpected("AND"));
         }
+        self.count_join()?;
         let high = Expr::Compare(left, "<=", self.operand()?.into());
         Ok(Expr::Join("AND", vec![low, high]))
     }

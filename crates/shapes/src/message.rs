@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use database::{Column, Table, Value, quote};
+use database::{Column, Row, Table, Value, quote};
 use rows::{Mark, Record, RowChange, Transaction};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
@@ -125,6 +125,12 @@ impl Layout {
         }
     }
 
+    /// The values of a row's primary key.
+    pub(crate) fn key_of(&self, record: &Record) -> Row {
+        let values = record.values();
+        self.key.iter().map(|it| values[*it].clone()).collect()
+    }
+
     fn write(&self, message: Message, has_old_values: bool, out: &mut Vec<u8>) {
         match message {
             Message::Control(control, mut headers) => {
@@ -207,7 +213,7 @@ impl Layout {
             }
             write_json(&self.columns[at].name, out);
             out.push(b':');
-            write_json(&value::text(&row[at], &self.columns[at]), out);
+            write_json(&value::parsable_text(&row[at], &self.columns[at]), out);
         }
         out.push(b'}');
     }

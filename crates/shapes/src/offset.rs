@@ -1,8 +1,9 @@
 //! The text form of a client's position. No I/O.
 //!
-//! An offset is `LSN_COUNT` or `LSN_COUNT_LSN`. An LSN is a [`Mark`] as one decimal number, with
-//! the stream's position in its upper 64 bits, so LSNs compare as positions do. The digest must be
-//! in that number, because an SSE client builds its next offset as `global_last_seen_lsn` + `_0`.
+//! An offset is `LSN_COUNT`, or `LSN_COUNT_LOG` after a subset. An LSN is a [`Mark`] as one decimal
+//! number, with the stream's position in its upper 64 bits, so LSNs compare as positions do. The
+//! digest must be in that number, because an SSE client builds its next offset as
+//! `global_last_seen_lsn` + `_0`.
 
 use std::fmt;
 
@@ -24,29 +25,35 @@ pub(crate) struct Offset {
     /// At most the number of completed transactions that the client knows of, or 0. See
     /// [`Horizon`](crate::horizon::Horizon).
     pub(crate) completed: u64,
-    /// A later state, from which the client has received a subset. A log that lacks it may not
-    /// have the changes to those rows.
-    pub(crate) subset: Option<Mark>,
+    /// Set if the client has taken subsets since `mark`, and so may have rows of any later state:
+    /// the ID of the log that served them all, or 0 if there may be several.
+    pub(crate) subset_log: Option<u64>,
+}
+
+impl Offset {
+    /// An offset that no log has, so that the next poll gets `must-refetch`.
+    pub(crate) const REFETCH: Self = Self {
+        mark: Mark { seq: 0, digest: 1 },
+        completed: 0,
+        subset_log: None,
+    };
 }
 
 impl Start {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let mark = |text: &str| {
-            let lsn: u128 = text.parse().ok()?;
-            let (seq, digest) = ((lsn >> 64) as u64, lsn as u64);
-            Some(Mark { seq, digest })
-        };
-        let (own, completed, subset) = match text.split('_').collect::<Vec<_>>()[..] {
+        let (lsn, completed, subset_log) = match text.split('_').collect::<Vec<_>>()[..] {
             ["-1"] => return Some(Self::Beginning),
             ["now"] => return Some(Self::Now),
-            [own, completed] => (own, completed, None),
-            [own, completed, subset] => (own, completed, Some(mark(subset)?)),
+            [lsn, completed] => (lsn, completed, None),
+            [lsn, completed, log] => (lsn, completed, Some(log.parse().ok()?)),
             _ => return None,
         };
+        let lsn: u128 = lsn.parse().ok()?;
+        let (seq, digest) = ((lsn >> 64) as u64, lsn as u64);
         Some(Self::At(Offset {
-            mark: mark(own)?,
+            mark: Mark { seq, digest },
             completed: completed.parse().ok()?,
-            subset,
+            subset_log,
         }))
     }
 }
@@ -58,7 +65,7 @@ impl fmt::Display for Start {
             Self::Now => f.write_str("now"),
             Self::At(offset) => {
                 write!(f, "{}_{}", lsn(offset.mark), offset.completed)?;
-                offset.subset.map_or(Ok(()), |it| write!(f, "_{}", lsn(it)))
+                offset.subset_log.map_or(Ok(()), |it| write!(f, "_{it}"))
             }
         }
     }

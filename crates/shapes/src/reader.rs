@@ -1,15 +1,16 @@
 //! One request's position in a shape.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use database::{Dialect, Visibility};
+use database::{Dialect, Row, Visibility};
 use rows::{ChangeLog, LiveRows, Mark, Transaction};
 use source::Fault;
 
 use crate::horizon::Horizon;
 use crate::message::{Batch, End};
-use crate::offset::{Offset, Start, lsn};
+use crate::offset::{Offset, Start};
 use crate::request::{Request, Subset};
 use crate::service::{Definition, Shape, Shared, printer};
 use crate::{invalid, lock};
@@ -17,8 +18,8 @@ use crate::{invalid, lock};
 /// A client gets at most one batch without changes in this time.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a client may take to receive the subsets that it requested at the same time.
-const SUBSET_OVERLAP: Duration = Duration::from_secs(15);
+/// How often a page is read if its rows keep changing meanwhile.
+const PAGE_READS_MAX: usize = 3;
 
 /// Reads a shape's log from a request's offset.
 ///
@@ -73,11 +74,13 @@ impl Reader {
             self.position = Start::At(Offset {
                 mark: self.mark()?,
                 completed: horizon.as_ref().map_or(0, Horizon::completed),
-                subset: None,
+                subset_log: None,
             });
         }
-        let (batch, has_rows) = self.read(horizon, !self.request.is_live)?;
-        Ok((has_rows || !self.request.is_live).then_some(batch))
+        // An offset with subsets is harder to resume, so it is replaced at once.
+        let is_sent = !self.request.is_live || self.current_offset().subset_log.is_some();
+        let (batch, has_rows) = self.read(horizon, is_sent)?;
+        Ok((has_rows || is_sent).then_some(batch))
     }
 
     /// Waits for changes, or for transactions that missed the shape. Cancel-safe.
@@ -103,8 +106,12 @@ impl Reader {
     pub fn is_continuing(&self) -> Result<bool, Fault> {
         let is_poll = self.request.is_live && self.request.subset.is_none();
         self.live.read(|log, seq| match self.position {
-            Start::At(offset) => is_poll && offset.mark.seq <= seq && resume(log, offset).is_some(),
-            Start::Beginning | Start::Now => false,
+            Start::At(Offset {
+                mark,
+                subset_log: None,
+                ..
+            }) => is_poll && mark.seq <= seq && log.since(mark).is_some(),
+            _ => false,
         })
     }
 
@@ -133,10 +140,7 @@ impl Reader {
     fn read(&mut self, horizon: Option<Horizon>, is_sent: bool) -> Result<(Batch, bool), Fault> {
         let before = self.current_offset();
         let (mark, resumed, rows) = self.live.read(|log, seq| {
-            let resumed = match self.position {
-                Start::At(offset) => resume(log, offset).map(|it| it.cloned().collect::<Vec<_>>()),
-                _ => None,
-            };
+            let resumed = self.pending(log);
             let rows = match resumed.is_some() || self.request.is_changes_only {
                 true => Vec::new(),
                 false => log.rows().cloned().collect(),
@@ -178,7 +182,7 @@ impl Reader {
             self.position = Start::At(Offset {
                 mark,
                 completed,
-                subset: None,
+                subset_log: None,
             });
         }
         Ok((batch, has_rows))
@@ -200,62 +204,87 @@ impl Reader {
                 .sort(key)
                 .map_err(|problem| invalid("subset__order_by", problem))?;
         }
-        let (key, start) = (&table.table().key, self.subset_start()?);
+        let key = &table.table().key;
         let (select, skipped) = (printer.finish(key), subset.offset.unwrap_or(0));
-        let keys = self
-            .shared
-            .rows
-            .read_shape(table, &select, subset.limit, skipped)
-            .await?;
-        let horizon = self.catch_up().await?;
-        let (mark, rows, offset) = self.live.read(|log, seq| {
-            let rows = keys.iter().filter_map(|it| log.row(it.get(..key.len())?));
-            let (mark, mut offset) = (
-                Mark {
-                    seq,
-                    digest: log.digest(),
-                },
-                start,
-            );
-            // An offset that cannot be resumed must stay so.
-            if resume(log, offset).is_some_and(|it| it.len() > 0) {
-                offset.subset = Some(mark);
+        let mut reads = 1;
+        let (keys, horizon) = loop {
+            let (before, rows) = (self.mark()?, &self.shared.rows);
+            let keys = rows
+                .read_shape(table, &select, subset.limit, skipped)
+                .await?;
+            let horizon = self.catch_up().await?;
+            // A row that no longer matches would leave the page short, without a message about it.
+            if subset.limit.is_none()
+                || reads == PAGE_READS_MAX
+                || !self.has_changed(&keys, before)?
+            {
+                break (keys, horizon);
             }
-            (mark, rows.cloned().collect(), offset)
+            reads += 1;
+        };
+        let rows = self.live.read(|log, _| {
+            let rows = keys.iter().filter_map(|it| log.row(it.get(..key.len())?));
+            rows.cloned().collect()
         })?;
-        if self.position != Start::Beginning || self.request.is_changes_only {
-            self.position = Start::At(offset);
-        }
-        let (mut batch, mut metadata) = (self.batch(mark), horizon.to_json());
-        // Until this LSN, the client would skip changes that the snapshot includes. It must skip
-        // none, because it cannot recognise those without a transaction ID.
-        metadata["database_lsn"] = lsn(start.mark).to_string().into();
+        self.position = self.position_after_subset();
+        let (mut batch, mut metadata) = (self.idle(), horizon.to_json());
+        // Until this LSN, the client would skip changes that the snapshot includes. It needs all.
+        metadata["database_lsn"] = "0".into();
         metadata["snapshot_mark"] = (self.shared.subsets.inc() + 1).into();
         (batch.rows, batch.end) = (rows, End::Subset(metadata));
         Ok(batch)
     }
 
-    /// The offset from which the client continues after a subset.
-    ///
-    /// A client that has none may request several subsets at once, and keeps the offset of the
-    /// response that arrives last. That offset must not be later than any of the subsets.
-    fn subset_start(&self) -> Result<Offset, Fault> {
-        let mark = match self.position {
-            Start::At(offset) => return Ok(offset),
-            // Another server may have an earlier subset, so the client must load them again.
-            _ if self.definition.table.is_clustered() => Mark { seq: 0, digest: 1 },
-            _ => {
-                let (mut starts, mark) = (lock(&self.shape.subset_starts), self.mark()?);
-                starts.retain(|(at, _)| at.elapsed() < SUBSET_OVERLAP);
-                let same = starts.pop_back_if(|(_, it)| it.digest == mark.digest);
-                starts.push_back((Instant::now(), same.map_or(mark, |it| it.1)));
-                starts[0].1
+    /// A client may request several subsets at once, and keeps only the offset of the response that
+    /// arrives last. That offset must therefore be safe for subsets that this server never saw.
+    fn position_after_subset(&self) -> Start {
+        match self.position {
+            Start::At(mut offset) => {
+                let own = self.shape.log_id;
+                let is_only = !self.definition.table.is_clustered()
+                    && offset.subset_log.is_none_or(|it| it == own);
+                offset.subset_log = Some(if is_only { own } else { 0 });
+                Start::At(offset)
             }
+            Start::Beginning if !self.request.is_changes_only => Start::Beginning,
+            // No offset is known to precede all of the client's subsets.
+            Start::Beginning | Start::Now => Start::At(Offset::REFETCH),
+        }
+    }
+
+    /// True if a row with one of `keys` may have changed since `mark`.
+    fn has_changed(&self, keys: &[Row], mark: Mark) -> Result<bool, Fault> {
+        let since = self
+            .live
+            .read(|log, _| Some(Vec::from_iter(log.since(mark)?.cloned())))?;
+        let Some(transactions) = since else {
+            return Ok(true);
         };
-        Ok(Offset {
-            mark,
-            ..Offset::default()
-        })
+        let changes = transactions.iter().flat_map(|it| &it.changes);
+        let old = changes.filter_map(|it| it.old.as_ref());
+        let changed: BTreeSet<_> = old.map(|it| self.shape.layout.key_of(it)).collect();
+        let len = self.definition.table.table().key.len();
+        Ok(keys
+            .iter()
+            .filter_map(|it| it.get(..len))
+            .any(|it| changed.contains(it)))
+    }
+
+    /// The transactions that bring the client up to date, if the log has them all.
+    fn pending(&self, log: &ChangeLog) -> Option<Vec<Arc<Transaction>>> {
+        let Start::At(offset) = self.position else {
+            return None;
+        };
+        // A subset's row may have changed back. Only a log with the subset's state shows that.
+        let oldest = match offset.subset_log {
+            None => 0,
+            Some(id) if id == self.shape.log_id => log.starts_at(),
+            Some(_) => log.exact_from(),
+        };
+        let transactions = log
+            .since(offset.mark)
+            .filter(|_| offset.mark.seq >= oldest)?;
+        Some(transactions.cloned().collect())
     }
 
     /// Waits until the rows include every earlier commit.
@@ -295,22 +324,6 @@ impl Drop for Reader {
     fn drop(&mut self) {
         *lock(&self.shape.used_at) = Instant::now();
     }
-}
-
-/// The transactions that bring a client at `offset` up to date, if the log has them all.
-fn resume(
-    log: &ChangeLog,
-    offset: Offset,
-) -> Option<impl ExactSizeIterator<Item = &Arc<Transaction>>> {
-    let (own, subset) = (
-        log.since(offset.mark)?,
-        log.since(offset.subset.unwrap_or(offset.mark))?,
-    );
-    Some(if subset.len() > own.len() {
-        subset
-    } else {
-        own
-    })
 }
 
 /// On SQLite, a mutation's `txid` is the position after it.

@@ -1,6 +1,7 @@
 //! The shapes in memory. Clients with equal definitions share one, which outlives their requests.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
@@ -8,7 +9,7 @@ use auth::Claims;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use rows::{LiveRows, Mark, Rows, Select, ShapeTable};
+use rows::{LiveRows, Rows, Select, ShapeTable};
 use source::{Access, Code, Fault, RETRY_SOON};
 use tokio::sync::OnceCell;
 use wire::ContentHash;
@@ -48,10 +49,10 @@ pub(crate) struct Shared {
 #[derive(Debug)]
 pub(crate) struct Shape {
     live: OnceCell<Arc<LiveRows>>,
+    /// Identifies this log among those of all servers and runs. Never 0.
+    pub(crate) log_id: u64,
     pub(crate) layout: Arc<Layout>,
     pub(crate) used_at: Mutex<Instant>,
-    /// The states at which recent subsets without an offset began, and when.
-    pub(crate) subset_starts: Mutex<VecDeque<(Instant, Mark)>>,
 }
 
 /// The outcome of a valid and authorised request.
@@ -182,9 +183,9 @@ impl Shared {
             }
             let shape = Arc::new(Shape {
                 live: OnceCell::new(),
+                log_id: RandomState::new().hash_one(()) | 1,
                 layout: Arc::new(Layout::new(definition.table.table(), &definition.columns)),
                 used_at: Mutex::new(Instant::now()),
-                subset_starts: Mutex::default(),
             });
             shapes.insert(definition.id.clone(), shape.clone());
             Ok(shape)

@@ -13,7 +13,7 @@ pub(crate) fn schema(table: &Table, columns: &[usize], dialect: Dialect) -> Stri
         let mut info = json!({"type": type_name(column, dialect)});
         if column.kind == Type::Array {
             info["dims"] = 1.into();
-        } else if !column.is_nullable {
+        } else if !column.is_nullable && (dialect == Dialect::Postgres || !is_bigint(column)) {
             // The client would apply it to the elements of an array too.
             info["not_null"] = true.into();
         }
@@ -35,13 +35,23 @@ fn type_name(column: &Column, dialect: Dialect) -> &str {
     match (column.kind, &*column.type_name) {
         (_, name) if dialect == Dialect::Postgres => name,
         (Type::Bool, _) => "bool",
-        (Type::Int, name) if name.contains("big") || name == "int8" => "int8",
+        _ if is_bigint(column) => "int8",
         (Type::Int, _) => "int4",
         (Type::Float, _) => "float8",
         (Type::Json, _) => "json",
         (_, "blob") => "bytea",
         _ => "text",
     }
+}
+
+fn is_bigint(column: &Column) -> bool {
+    column.kind == Type::Int && (column.type_name.contains("big") || column.type_name == "int8")
+}
+
+/// Like [`text`], but NULL for a non-integer in a BIGINT column. SQLite allows one even with NOT
+/// NULL, and the client would stop at it.
+pub(crate) fn parsable_text<'a>(value: &'a Value, column: &Column) -> Option<Cow<'a, str>> {
+    text(value, column).filter(|_| matches!(value, Value::Int(_)) || !is_bigint(column))
 }
 
 /// The string for a value, or `None` for NULL.
@@ -60,6 +70,9 @@ pub(crate) fn text<'a>(value: &'a Value, column: &Column) -> Option<Cow<'a, str>
         (Value::Text(text), kind) if kind != Type::Json || is_json(text) => Cow::Borrowed(&**text),
         // SQLite allows anything in a JSON column, and the client stops at what it cannot parse.
         (Value::Text(_) | Value::Blob(_), Type::Json) => {
+            json!(rows::text(value)).to_string().into()
+        }
+        (Value::Float(float), Type::Json) if float.is_infinite() => {
             json!(rows::text(value)).to_string().into()
         }
         _ => rows::text(value).into(),

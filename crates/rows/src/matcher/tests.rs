@@ -189,3 +189,34 @@ async fn a_cluster_does_not_publish_rows_that_match_no_position() {
     assert_eq!(finish(&mut matcher, &[&[2]], visibility), Ok(true));
     assert_eq!(output.saved(true).until, 0);
 }
+
+#[tokio::test]
+async fn a_queued_shape_is_not_read_once_memory_is_full() {
+    #[derive(Debug)]
+    struct Full;
+
+    impl MemoryBudget for Full {
+        fn is_full(&self) -> bool {
+            true
+        }
+    }
+
+    let (mut matcher, _output) = reading(WINDOW).await;
+    let query = &matcher.instances[&1].query;
+    let shape = Arc::new(Query {
+        name: "shape".into(),
+        kind: "t".into(),
+        plan: query.plan.clone(),
+        catalog: query.catalog.clone(),
+        definition: 0,
+        is_channel: false,
+        is_persistent: false,
+        is_ad_hoc: false,
+        shape_limits: Some(Arc::default()),
+        reads: query.reads.clone(),
+    });
+    let (output, _) = matcher.acquire(&shape, vec![row(&[1])], [1; 16]).unwrap();
+    matcher.memory = Some(Box::new(Full));
+    assert!(matcher.begin_read(2).unwrap().is_none());
+    assert_eq!(output.read_log(|_, _| ()).unwrap_err().code, Code::Busy);
+}

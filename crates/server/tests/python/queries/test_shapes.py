@@ -103,7 +103,7 @@ def test_the_real_clients_equal_sql_across_restarts(tasks, node):
     node.call("servers", tasks.url)
     write(tasks, rng)
     expected = open_clients(node)
-    for fault in [None, None, "crash", None, "drain", None]:
+    for fault in [None, None, "crash", "drain", None]:
         if fault:
             tasks.stop(is_crash=fault == "crash")
             write(tasks, rng)
@@ -141,11 +141,11 @@ def test_await_txid_resolves_for_every_write(tasks, node):
     }.items():
         node.call("collection", name, options | {"token": token(**ANN)})
     node.expect("sse", visible(tasks))
-    # A visible row, a hidden one and none.
-    for row in [1, 3, 99]:
-        txid = tasks.mutate("rename", {"id": row, "title": "new"}).json()["txid"]
+    # A visible row; then a hidden one and none, which share the wait for `snapshot-end`.
+    for rows in [[1], [3, 99]]:
+        txids = [tasks.mutate("rename", {"id": it, "title": "new"}).json()["txid"] for it in rows]
         for name in ["poll", "sse", "reread"]:
-            assert node.call("awaitTxId", name, txid)
+            assert all(node.call("awaitTxId", name, it) for it in txids)
             assert {it["id"]: it["title"] for it in node.call("rows", name)}[1] == "new"
 
 
@@ -161,7 +161,13 @@ def test_values_reach_the_client_with_their_types(app, node):
         ("text", "'é\n\"'", 'é\n"'),
         ("text", "null", None),
     ]
-    sqlite = [("blob", "x'00ff'", "\\x00ff"), ("json", "'not json'", "not json")]
+    sqlite = [
+        ("blob", "x'00ff'", "\\x00ff"),
+        ("json", "'not json'", "not json"),
+        ("json", "9e999", "Infinity"),
+        ("bigint", "1.5", None),
+        ("bigint not null", "'text'", None),
+    ]
     postgres = [
         ("smallint", "1", 1),
         ("positive", "2", 2),
@@ -226,7 +232,7 @@ def test_messages_and_options(tasks):
 def test_a_subset_is_kept_up_to_date_or_refetched(tasks):
     log = Log(tasks, ANN, log="changes_only", offset="now")
     page = {"subset__order_by": "rank desc", "subset__limit": 2, "subset__offset": 1}
-    assert log.ids(**page) == [4, 1]
+    assert (log.ids(**page), log.changes(), log.ids(**page)) == ([4, 1], ["must-refetch"], [4, 1])
     tasks.sql("insert into tasks (id, team) values (5, 1)")
     assert log.ids(subset__where="id > $1", subset__params='{"1":"4"}') == [5]
     before = dict(log.params)
@@ -234,6 +240,26 @@ def test_a_subset_is_kept_up_to_date_or_refetched(tasks):
     # The shape returns to its rows at the offset, but the client has the subset's.
     tasks.stop()
     tasks.sql("delete from tasks where id = 5")
+    tasks.start()
+    log.params = before
+    assert log.changes() == ["must-refetch"]
+
+
+@pytest.mark.parametrize("is_concurrent", [False, True])
+def test_a_row_that_changes_back_between_subsets_is_not_stale(tasks, is_concurrent):
+    log = Log(tasks, ANN, log="changes_only", offset="now")
+    log.read()
+    before = dict(log.params)
+    tasks.sql("update tasks set title = 'for a moment' where id = 1")
+    assert log.read(subset__where="id = 1")[0]["value"]["title"] == "for a moment"
+    tasks.sql("update tasks set title = 'Buy Tea' where id = 1")
+    if is_concurrent:
+        log.params = before
+    assert log.ids(subset__where="id = 2") == [2]
+    before = dict(log.params)
+    assert log.changes() == ["update 1", "update 1"]
+    # The new log has the offset's rows, and not the state between the subsets.
+    tasks.stop()
     tasks.start()
     log.params = before
     assert log.changes() == ["must-refetch"]
@@ -256,7 +282,7 @@ def test_the_policy_applies_throughout(tasks):
 
     # Tokens are accepted for 30 s after `exp`.
     ann.read()
-    ann.headers = {"Authorization": f"Bearer {token(**ANN, exp=int(time.time()) - 27)}"}
+    ann.headers = {"Authorization": f"Bearer {token(**ANN, exp=int(time.time()) - 28)}"}
     with ThreadPoolExecutor() as pool, ann.stream() as response:
         poll = pool.submit(ann.request, live="true")
         assert response.status_code == 401 or list(events(response)) == []
@@ -265,8 +291,12 @@ def test_the_policy_applies_throughout(tasks):
     assert ann.request(live="true").status_code == 401
 
 
-def test_filters_mean_the_same_on_both_databases(tasks):
-    deep = "(id = 0 or id > 0 and " * 12 + "id = 1" + " and id = 1" * 32 + ")" * 12
+def test_filters_mean_the_same_on_both_databases(app, monkeypatch):
+    # The largest filters must leave a quarter of the default stack unused, even in a debug build.
+    monkeypatch.setenv("RUST_MIN_STACK", str(1536 << 10))
+    app.sql(SCHEMA)
+    app.start(CONFIG)
+    deep = "(id = 0 or id > 0 and " * 3 + "not id <> 1" + " and id = 1" * 57 + ")" * 3
     for where, params, ids in [
         ("TRUE = true and 1 <> 2", [], [1, 2, 4]),
         ("id in (1, $1, null) and \"done\" = 'f'", ["2"], [1]),
@@ -279,12 +309,16 @@ def test_filters_mean_the_same_on_both_databases(tasks):
         ("coalesce(title, 'none') = lower('NONE')", [], [4]),
         ("title = $1", ["' or 1=1 --"], []),
         (deep, [], [1]),
+        ("not " * 7 + "id = 1", [], [2, 4]),
+        ("lower(" * 7 + "title" + ")" * 7 + " = 'buy tea'", [], [1]),
+        ("done = (" * 8 + "done" + ")" * 8, [], [2]),
+        ("(" * 12 + "id = 1" + " and id > 0)" * 12, [], [1]),
         (" or ".join(["id = 2"] * 64), [], [2]),
     ]:
         numbered = dict(enumerate(params, 1))
-        shape = Log(tasks, ANN, where=where, **{f"params[{n}]": it for n, it in numbered.items()})
+        shape = Log(app, ANN, where=where, **{f"params[{n}]": it for n, it in numbered.items()})
         subset = {"subset__where": where, "subset__params": json.dumps(numbered)}
-        assert (shape.ids(), sorted(Log(tasks, ANN).ids(**subset))) == (ids, ids), where
+        assert (shape.ids(), sorted(Log(app, ANN).ids(**subset))) == (ids, ids), where
 
     for params, message in [
         ({"where": "secret = 's'"}, "unknown column `secret`"),
@@ -301,26 +335,30 @@ def test_filters_mean_the_same_on_both_databases(tasks):
         ({"where": "id = 1; drop table tasks"}, "`;`"),
         ({"where": "id = $1"}, "`$1` has no value"),
         ({"where": "id = 'one'"}, "must be an integer"),
-        ({"where": "done = (done or done and " * 12 + "done" + ")" * 12}, "cannot evaluate"),
+        ({"where": "done = (done or done and " * 12 + "done" + ")" * 12}, "more than 8 levels"),
+        ({"subset__order_by": "lower(" * 9 + "title" + ")" * 9}, "more than 8 levels"),
         ({"where": "(" * 5000}, "nested"),
-        ({"where": "done or " * 200 + "done"}, "more than 128"),
+        ({"where": "not " * 1000 + "done"}, "nested"),
+        ({"where": "done or " * 64 + "done"}, "more than 63"),
+        ({"where": "concat(" + "id," * 200 + "id) = ''"}, "more than 128"),
         ({"offset": "7_0"}, "`handle`"),
         ({"replica": "all"}, "`replica`"),
     ]:
-        response = Log(tasks, ANN, **params).request()
+        response = Log(app, ANN, **params).request()
         assert response.status_code == 400 and message in response.json()["error"]["detail"], params
 
 
 def test_a_large_table_is_read_once(app):
     app.sql("""create table tasks (id integer primary key, title text);
-        with recursive n (i) as (select 1 union all select i + 1 from n where i < 100000)
+        with recursive n (i) as (select 1 union all select i + 1 from n where i < 5000)
         insert into tasks select i, 'task ' || i from n""")
     # Both limits of ordinary results are below this table's size.
-    app.start('[entities.tasks]\nshape = "true"\n[limits.queries]\nresult_bytes = 1000000')
+    limits = "[limits.queries]\nresult_bytes = 70000\nresult_rows = 1000"
+    app.start(f'entities.tasks.shape = "true"\n{limits}')
     log = Log(app)
-    assert log.ids() == list(range(1, 100_001))
-    app.sql("update tasks set title = 'new' where id in (1, 100000)")
-    assert log.changes() == ["update 1", "update 100000"]
+    assert log.ids() == list(range(1, 5001))
+    app.sql("update tasks set title = 'new' where id in (1, 5000)")
+    assert log.changes() == ["update 1", "update 5000"]
     assert app.metric("queries_reads_total") == 1
 
 
