@@ -202,7 +202,10 @@ impl Rows {
                 let detail = format!("no entity on the table `{name}` sets `shape = \"POLICY\"`");
                 return Err(Fault::detailed(Code::NotFound, detail));
             }
-            _ => return Err(Code::NotPermitted.into()),
+            _ => {
+                let detail = "`table` is not an entity with `shape`, or its policy denies access";
+                return Err(Fault::detailed(Code::NotPermitted, detail));
+            }
         };
         let inputs = entity.plan.inputs.bind(claims.members(), &Params::new());
         let inputs = inputs.map_err(fault::unbound)?;
