@@ -125,6 +125,44 @@ describe("the library", { skip }, () => {
     await shown(two, "article", "Mine.");
   });
 
+  test("a conflict can be merged when the browser's storage is full", async (t) => {
+    await origin.request("PUT", "/full.md", "One.\n\nTwo.\n");
+    const page = await open(t, `${origin.url}/library/full.md?edit`);
+    await page.evaluate(() => {
+      Storage.prototype.setItem = () => {
+        throw new DOMException("full", "QuotaExceededError");
+      };
+    });
+    await editor(page).fill("Mine.\n\nTwo.\n");
+    await origin.request("PUT", "/full.md", "One.\n\nTheirs.\n");
+    await click(page, "Merge into my draft");
+    await shown(page, ".message", "Merged with version 2");
+    assert.equal(await editor(page).inputValue(), "Mine.\n\nTheirs.\n");
+  });
+
+  test("leaving warns of a draft on another page", async (t) => {
+    const page = await open(t, `${origin.url}/library/left.md?edit`);
+    const isSilent = () =>
+      page.evaluate(() => dispatchEvent(new Event("beforeunload", { cancelable: true })));
+    assert.equal(await isSilent(), true);
+    await editor(page).fill("Unsaved.");
+    await page.locator(".crumbs").getByText("Library").click();
+    await editor(page).waitFor({ state: "detached" });
+    assert.equal(await isSilent(), false);
+  });
+
+  test("an error disappears once the unchanged page loads again", async (t) => {
+    await origin.request("PUT", "/steady.md", "Steady.");
+    const page = await open(t, `${origin.url}/library/steady.md`);
+    await origin.request("PUT", "/steady.md", "Still steady.");
+    await shown(page, "article", "Still steady.");
+    await page.route(/part=main/, (route) => route.abort());
+    await origin.request("PUT", "/unrelated.md", "Unrelated.");
+    await page.locator("[id='ui:error']").waitFor();
+    await page.unrouteAll();
+    await page.locator("[id='ui:error']").waitFor({ state: "hidden" });
+  });
+
   test("eight tabs stay live, and catch up after an outage", async (t) => {
     await origin.request("PUT", "/tabs.md", "First. <img src=x onerror='throw 1'>");
     const network = new Network(Number(new URL(origin.url).port));

@@ -3,6 +3,9 @@
 /** The root of the API, with a trailing slash. */
 export const BASE = new URL("../", import.meta.url);
 
+/** A request on a dead connection would otherwise block its pane, or the editor, indefinitely. */
+const TIMEOUT_MS = 30_000;
+
 export function token() {
   return sessionStorage.getItem("token") ?? "";
 }
@@ -14,7 +17,8 @@ export function token() {
 export function request(url, options = {}) {
   const headers = { ...options.headers };
   if (token()) headers.authorization = `Bearer ${token()}`;
-  return fetch(url, { ...options, headers, cache: "no-store" });
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  return fetch(url, { ...options, headers, signal, cache: "no-store" });
 }
 
 /**

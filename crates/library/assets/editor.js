@@ -26,6 +26,11 @@ export function storedDraft(path) {
   return JSON.parse(sessionStorage.getItem(draftKey(path)) ?? "null");
 }
 
+/** Includes the drafts of documents that the tab has navigated away from. */
+export function hasStoredDrafts() {
+  return Object.keys(sessionStorage).some((key) => key.startsWith("draft:"));
+}
+
 /** @param {string} path */
 function draftKey(path) {
   return `draft:${urlOf("library", path).pathname}`;
@@ -65,6 +70,10 @@ export class Editor {
 
   get hasDraft() {
     return this.#draft !== null;
+  }
+
+  get path() {
+    return this.#path;
   }
 
   get isOpen() {
@@ -161,7 +170,7 @@ export class Editor {
       if (this.#draft) sessionStorage.setItem(draftKey(this.#path), JSON.stringify(this.#draft));
       else sessionStorage.removeItem(draftKey(this.#path));
     } catch {
-      this.#report("The browser's storage is full, so a reload would lose this draft.");
+      this.#report(`${message} The browser's storage is full: leaving would lose this draft.`);
     }
     clearTimeout(this.#previewTimer);
     this.#previewTimer = setTimeout(() => this.#preview().catch(() => {}), PREVIEW_DELAY_MS);

@@ -1,7 +1,7 @@
 /** Connects the panes to navigation, the keyboard, the token and change notifications. */
 
 import { BASE, token, ui, urlOf } from "./api.js";
-import { Editor, storedDraft } from "./editor.js";
+import { Editor, hasStoredDrafts, storedDraft } from "./editor.js";
 import { Pane, resolveLinks } from "./pane.js";
 import { Socket } from "./socket.js";
 
@@ -24,7 +24,9 @@ const main = new Pane(ui("main"), {
   url() {
     const url = new URL(page);
     url.searchParams.set("part", "main");
-    const draft = url.searchParams.has("edit") && storedDraft(pathOf(url));
+    // The open editor's draft is not stored if the storage is full.
+    const isOpen = editor?.isOpen && editor.hasDraft && editor.path === pathOf(url);
+    const draft = url.searchParams.has("edit") && (isOpen ? editor : storedDraft(pathOf(url)));
     if (draft) url.searchParams.set("base", String(draft.base));
     return url;
   },
@@ -272,7 +274,9 @@ search.addEventListener("input", () => sidebar.refresh());
 addEventListener("popstate", () => {
   if (location.pathname !== page.pathname || location.search !== page.search) showLocation();
 });
-addEventListener("beforeunload", (event) => editor?.hasDraft && event.preventDefault());
+addEventListener("beforeunload", (event) => {
+  if (editor?.hasDraft || hasStoredDrafts()) event.preventDefault();
+});
 
 resolveLinks(document, page);
 openAncestors();

@@ -18,6 +18,7 @@ const STALE_MS = 500;
 export class Pane {
   #element;
   #options;
+  /** Cleared after an error, because only a rendering removes its message. */
   #etag = "";
   #isLoading = false;
   #isDue = false;
@@ -55,6 +56,7 @@ export class Pane {
     while (this.#isDue) {
       this.#isDue = false;
       delay = await this.#fetch().catch(() => {
+        this.#etag = "";
         this.#options.onError("The server is unreachable.", 0);
         return RETRY_MS;
       });
@@ -71,6 +73,7 @@ export class Pane {
     const isTemporary = response.status === 429 || response.status >= 500;
     const isHtml = response.headers.get("content-type")?.startsWith("text/html");
     if (response.status !== 304 && (!isHtml || (isTemporary && !this.#isNew))) {
+      this.#etag = "";
       this.#options.onError(await describe(response), response.status);
       return isTemporary ? RETRY_MS : 0;
     }

@@ -9,6 +9,7 @@
 
 mod diff;
 mod graph;
+mod html_cost;
 mod indexer;
 pub mod limits;
 mod markdown;
@@ -52,7 +53,8 @@ pub struct Library {
     renders: RenderCache,
     /// By directory and the name to start after.
     listings: Memo<(Caller, DocPath, Option<String>), ListPage>,
-    searches: Memo<(Caller, String), LookupPage>,
+    /// By directory and query.
+    searches: Memo<(Caller, DocPath, String), LookupPage>,
 }
 
 impl Library {

@@ -3,12 +3,11 @@
 /// Levels of Markdown nesting. Deeper content becomes plain text.
 pub const NESTING_MAX: usize = 64;
 
-/// HTML tags that a document may leave open. An HTML parser can repeat each of them in every later
-/// block, so beyond this or [`UNCLOSED_COST_MAX`] the document's HTML is shown as text.
-pub const UNCLOSED_TAGS_MAX: usize = 256;
+/// Levels of HTML nesting. Beyond this or [`HTML_STEPS_MAX`], a document's HTML is shown as text.
+pub const HTML_DEPTH_MAX: usize = 256;
 
-/// The unclosed HTML tags of a document, multiplied by all its tags.
-pub const UNCLOSED_COST_MAX: usize = 1_000_000;
+/// The work of parsing a document's HTML. It allows about 500,000 elements and attributes.
+pub const HTML_STEPS_MAX: usize = 50_000_000;
 
 /// Bytes of HTML, or of link targets, for one document. A larger one is shown as its source.
 pub const HTML_BYTES_MAX: usize = 8 << 20;

@@ -1,19 +1,12 @@
 //! Renders Markdown as HTML that is safe to embed and the same for every reader.
 
-use std::collections::HashMap;
-
 use comrak::nodes::{NodeLink, NodeValue};
 use comrak::{Anchorizer, Arena, Node, node_matches};
 use wire::DocPath;
 
+use crate::html_cost;
 use crate::limits::{HTML_BYTES_MAX, NESTING_MAX, OUTLINE_MAX};
-use crate::limits::{UNCLOSED_COST_MAX, UNCLOSED_TAGS_MAX};
 use crate::sanitize::{self, Sanitized};
-
-/// The elements that need no end tag.
-const SELF_CLOSING: [&str; 13] = [
-    "br", "col", "dd", "dt", "hr", "img", "input", "li", "p", "source", "td", "th", "tr",
-];
 
 /// A rendered text.
 #[derive(Debug)]
@@ -47,7 +40,9 @@ pub(crate) fn render(source: &DocPath, text: &str) -> Markup {
     let mut html = String::new();
     // Writing to a string cannot fail.
     let _ = comrak::format_html(root, &options, &mut html);
-    if has_many_unclosed_tags(&html) {
+    let is_html =
+        |node: Node<'_>| node_matches!(node, NodeValue::HtmlBlock(_) | NodeValue::HtmlInline(_));
+    if root.descendants().any(is_html) && html_cost::is_excessive(&html) {
         options.render.escape = true;
         html.clear();
         let _ = comrak::format_html(root, &options, &mut html);
@@ -119,27 +114,4 @@ fn headings(root: Node<'_>) -> Vec<Heading> {
         })
     });
     headings.collect()
-}
-
-/// Estimates whether parsing `html` would take quadratic time or memory.
-fn has_many_unclosed_tags(html: &str) -> bool {
-    let mut open = HashMap::<String, usize>::new();
-    let (mut tags, mut depth, mut depth_max) = (0, 0, 0);
-    for tag in html.split('<').skip(1) {
-        tags += 1;
-        let rest = tag.strip_prefix('/').unwrap_or(tag);
-        let mut words = rest.split(|it: char| !it.is_ascii_alphanumeric());
-        let name = words.next().unwrap_or_default().to_ascii_lowercase();
-        if name.is_empty() || SELF_CLOSING.contains(&name.as_str()) {
-            continue;
-        }
-        let count = open.entry(name).or_default();
-        if !tag.starts_with('/') {
-            (*count, depth) = (*count + 1, depth + 1);
-            depth_max = depth_max.max(depth);
-        } else if *count > 0 {
-            (*count, depth) = (*count - 1, depth - 1);
-        }
-    }
-    depth_max > UNCLOSED_TAGS_MAX || depth * tags > UNCLOSED_COST_MAX
 }

@@ -62,14 +62,21 @@ impl Sanitized {
     }
 
     /// Returns the HTML. `resolve` gives a slot's URL, which must need no escaping, and whether its
-    /// document is missing.
-    pub(crate) fn fill(&self, resolve: impl Fn(&Slot) -> (String, bool)) -> String {
+    /// document is missing. A short link can lead to a long path, so the links that follow
+    /// [`HTML_BYTES_MAX`] bytes of URLs are left empty.
+    pub(crate) fn fill<'a>(
+        &'a self,
+        mut resolve: impl FnMut(&'a Slot) -> (String, bool),
+    ) -> String {
         let mut html = String::with_capacity(self.text.len());
-        let mut pieces = self.text.split(MARKER);
+        let (mut pieces, mut url_bytes) = (self.text.split(MARKER), 0);
         while let Some(text) = pieces.next() {
             html.push_str(text);
             let number = pieces.next().and_then(|it| it.parse::<usize>().ok());
-            if let Some((url, is_missing)) = number.and_then(|n| self.slots.get(n)).map(&resolve) {
+            let slot = number.and_then(|n| self.slots.get(n));
+            if let Some(slot) = slot.filter(|_| url_bytes < HTML_BYTES_MAX) {
+                let (url, is_missing) = resolve(slot);
+                url_bytes += url.len();
                 html.push_str(&url);
                 if is_missing {
                     html.push_str("\" data-missing=\"\" aria-description=\"missing document");

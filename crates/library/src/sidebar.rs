@@ -45,7 +45,7 @@ pub(crate) fn render(visit: &Visit<'_>) -> Result<String, ServiceError> {
     };
     open.truncate(OPEN_FOLDERS_MAX);
     match visit.request.search.is_empty() {
-        true => tree(visit, &DocPath::root(), &open),
+        true => tree(visit, &visit.root(), &open),
         false => results(visit),
     }
 }
@@ -114,7 +114,9 @@ fn results(visit: &Visit<'_>) -> Result<String, ServiceError> {
     let found = match visit.search(&visit.request.search) {
         Err(LookupError::Query) => return message("Keep typing…".to_owned()),
         Err(error) => return message(error.to_string()),
-        Ok(Err(ServiceError::Denied(_))) => return message("Searching needs a token.".to_owned()),
+        Ok(Err(ServiceError::Denied(_) | ServiceError::Read(ReadError::NotFound))) => {
+            return message("Searching needs a token that can read this folder.".to_owned());
+        }
         Ok(found) => found?,
     };
     let rows = found.matches.rows.iter().map(|row| ResultRow {

@@ -1,6 +1,7 @@
 //! One request's access to the library: every read applies the caller's permissions.
 
 use std::cell::OnceCell;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use auth::Operation;
@@ -11,7 +12,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use wire::DocPath;
 
 use crate::indexer::{self, Catalog, Freshness};
-use crate::limits::{ENTRIES_MAX, RESULTS_MAX};
+use crate::limits::{ENTRIES_MAX, OPEN_FOLDERS_MAX, RESULTS_MAX};
 use crate::markdown::Markup;
 use crate::{Library, Request};
 
@@ -65,6 +66,18 @@ impl<'a> Visit<'a> {
         service.authorize(caller, operation, self.path()).is_ok()
     }
 
+    /// Returns the folder that the tree and the search cover: the outermost one around the page
+    /// that the caller can read. Where everything is protected, a token may open only a part.
+    pub(crate) fn root(&self) -> DocPath {
+        let (service, caller) = (&self.library.service, &self.request.caller);
+        let is_readable = |it: &DocPath| service.authorize(caller, Operation::Read, it).is_ok();
+        let mut names = self.path().segments();
+        let child = |folder: &DocPath| folder.child(names.next()?).ok();
+        let folders = std::iter::successors(Some(DocPath::root()), child);
+        let found = folders.take(OPEN_FOLDERS_MAX).find(is_readable);
+        found.unwrap_or_else(DocPath::root)
+    }
+
     pub(crate) fn fetch(&self, which: Which) -> Result<Fetched, ServiceError> {
         let service = &self.library.service;
         service.fetch(&self.request.caller, self.path(), which)
@@ -108,8 +121,9 @@ impl<'a> Visit<'a> {
             ..LookupRequest::default()
         })?;
         let (service, caller) = (&self.library.service, &self.request.caller);
-        let key = (caller.clone(), query.to_owned());
-        let search = || service.lookup(caller, &DocPath::root(), &lookup);
+        let root = self.root();
+        let key = (caller.clone(), root.clone(), query.to_owned());
+        let search = || service.lookup(caller, &root, &lookup);
         Ok(self.library.searches.get(service, key, search))
     }
 
@@ -134,12 +148,16 @@ impl<'a> Visit<'a> {
     /// Completes the links of a rendered document. An unreadable document counts as missing.
     pub(crate) fn html(&self, source: &DocPath, markup: &Markup) -> String {
         self.with_catalog(|catalog, can_read| {
+            // Either query can visit thousands of documents, and a link can be repeated as often.
+            let (mut targets, mut folders) = (HashMap::new(), HashMap::new());
             markup.html.fill(|slot| {
-                let found = catalog.links.resolve(source, &slot.link, can_read);
+                let resolve = || catalog.links.resolve(source, &slot.link, can_read);
+                let found = targets.entry(&slot.link).or_insert_with(resolve);
+                let is_folder = || catalog.is_folder(&slot.fallback, can_read);
                 let is_missing = found.is_none()
                     && self.freshness() != Freshness::Building
                     && !indexer::is_hidden(&slot.fallback)
-                    && !catalog.is_folder(&slot.fallback, can_read);
+                    && !*folders.entry(&slot.fallback).or_insert_with(is_folder);
                 let path = found.as_ref().unwrap_or(&slot.fallback);
                 (self.href(path.as_str()) + &slot.fragment, is_missing)
             })

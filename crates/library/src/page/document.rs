@@ -3,13 +3,14 @@
 use askama::Template;
 use documents::{ServiceError, Which};
 use views::{Graph, GraphLimits};
+use wire::DocPath;
 
 use super::{Content, format_time};
 use crate::indexer::Freshness;
 use crate::limits::{BACKLINKS_MAX, GRAPH_EDGES_MAX, GRAPH_NODES_MAX};
 use crate::markdown::Heading;
 use crate::render_cache::Rendered;
-use crate::visit::{Anchor, Visit, encode};
+use crate::visit::{Anchor, Visit, encode, stem};
 use crate::{graph, html};
 
 /// The documents in the graph beside a document.
@@ -67,8 +68,8 @@ pub(super) fn render(visit: &Visit<'_>, which: Which) -> Result<Content, Service
         title: rendered.title.to_string(),
         body,
         rail: rail(visit, &rendered.markup.outline),
-        is_wide: false,
         has_tabs: fetched.path == *visit.path(),
+        ..Content::default()
     })
 }
 
@@ -76,7 +77,7 @@ fn rail(visit: &Visit<'_>, outline: &[Heading]) -> String {
     let mut backlinks = visit.with_catalog(|catalog, can_read| {
         let links = &catalog.links;
         let sources = links.first_backlinks(visit.path(), BACKLINKS_MAX + 1, can_read);
-        let anchor = |path: &wire::DocPath| visit.anchor(path.as_str(), catalog.title(path));
+        let anchor = |path: &DocPath| visit.anchor(path.as_str(), stem(catalog.title(path)));
         Vec::from_iter(sources.iter().map(anchor))
     });
     let has_more = backlinks.len() > BACKLINKS_MAX;

@@ -3,6 +3,7 @@
 use askama::Template;
 use auth::Operation;
 use documents::{ServiceError, Which};
+use wire::DocPath;
 
 use super::Content;
 use super::notice::Notice;
@@ -39,23 +40,26 @@ pub(super) fn render(visit: &Visit<'_>) -> Result<Content, ServiceError> {
     });
     let name = folder.segments().next_back().unwrap_or("Library");
     let introduction = after.is_none().then(|| introduction(visit));
+    let (source, introduction) = introduction.flatten().unzip();
     Ok(Content {
         title: name.to_owned(),
         body: html(&Folder {
             name,
-            introduction: introduction.flatten().unwrap_or_default(),
+            introduction: introduction.unwrap_or_default(),
             entries,
             next: sidebar::next_page(visit, folder, &page),
         }),
+        introduction: source,
         ..Content::default()
     })
 }
 
-fn introduction(visit: &Visit<'_>) -> Option<String> {
+fn introduction(visit: &Visit<'_>) -> Option<(DocPath, String)> {
     let (library, caller) = (visit.library, &visit.request.caller);
     let fetched = INTRODUCTIONS.iter().find_map(|name| {
         let path = visit.path().child(name).ok()?;
         library.service.fetch(caller, &path, Which::Current).ok()
     })?;
-    Some(visit.html(&fetched.path, &library.renders.render(&fetched).markup))
+    let html = visit.html(&fetched.path, &library.renders.render(&fetched).markup);
+    Some((fetched.path, html))
 }

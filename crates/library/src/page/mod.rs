@@ -9,6 +9,7 @@ mod notice;
 use askama::Template;
 use auth::Operation;
 use documents::{ReadError, ServiceError, Which};
+use wire::DocPath;
 
 use crate::indexer::Freshness;
 use crate::visit::{Anchor, Visit};
@@ -33,6 +34,8 @@ struct Content {
     is_wide: bool,
     /// True if the path is a document, whose other views are offered.
     has_tabs: bool,
+    /// The document that a folder's page shows.
+    introduction: Option<DocPath>,
 }
 
 #[derive(Template)]
@@ -79,10 +82,11 @@ pub(crate) fn render(visit: &Visit<'_>) -> Page {
         Ok(content) => (200, content),
         Err(error) => notice::of_error(visit, &error),
     };
-    let path = visit.path().as_str();
+    let own = is_document_name(visit).then(|| visit.path());
+    let document = content.introduction.as_ref().or(own);
     let main = html(&Main {
         content: &content,
-        document: if is_document_name(visit) { path } else { "" },
+        document: document.map_or("", DocPath::as_str),
         crumbs: crumbs(visit),
         tabs: tabs(visit).filter(|_| content.has_tabs).collect(),
         is_stale: visit.freshness() != Freshness::Current,
@@ -127,7 +131,7 @@ fn is_document_name(visit: &Visit<'_>) -> bool {
 fn crumbs(visit: &Visit<'_>) -> Vec<Anchor> {
     /// Each link repeats the path, which can have two thousand segments.
     const SHOWN_MAX: usize = 12;
-    let paths = std::iter::successors(Some(visit.path().clone()), wire::DocPath::parent);
+    let paths = std::iter::successors(Some(visit.path().clone()), DocPath::parent);
     let paths = paths.filter(|path| !path.is_root()).take(SHOWN_MAX);
     let crumbs = paths.map(
         |path| match path == *visit.path() && is_document_name(visit) {

@@ -249,22 +249,56 @@ async fn a_thousand_viewers_share_one_render_per_version() {
 #[tokio::test]
 async fn deep_nesting_keeps_its_text_and_loses_its_depth() {
     let world = World::open().await;
+    let unclosed = String::from_iter((0..200).map(|n| format!("<b lang={n}><!-- </b> -->")));
+    let attributes = String::from_iter((0..100_000).map(|n| format!("a{n} ")));
     let texts = [
         format!("{} core", ">".repeat(20_000)),
         format!("{}core", "- ".repeat(5_000)),
         format!("{0}core{0}", "*".repeat(20_000)),
         format!("{}core", "<div>".repeat(20_000)),
-        format!("{}core{}", "<b>".repeat(200), "\n\nx".repeat(3_000)),
+        format!("{}core", "<div title='</div>'>".repeat(20_000)),
+        format!("<p>{unclosed}core{}", "<p>x".repeat(3_000)),
+        format!("<div {attributes}>core"),
     ];
     for (number, text) in texts.iter().enumerate() {
         let path = format!("/{number}.md");
         write(&world, &path, text).await;
         let html = article(&world, &path).await;
         assert!(html.contains("core"), "{path}");
-        let nested = ["<blockquote>", "<ul>", "<strong>", "<div>", "<b>"];
+        assert!(!html.contains("<div") && !html.contains("<b "), "{path}");
+        let nested = ["<blockquote>", "<ul>", "<strong>"];
         let depth: usize = nested.iter().map(|it| html.matches(it).count()).sum();
         assert!(depth <= library::limits::NESTING_MAX, "{path}: {depth}");
     }
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn short_links_to_a_long_path_cannot_inflate_a_page() {
+    let world = World::open().await;
+    let folder = format!("/{}", "%20x".repeat(100)).repeat(10);
+    write(&world, &format!("{folder}/b.md"), "# B").await;
+    write(&world, "/a.md", &"[[b]] ".repeat(5_000)).await;
+    let html = article(&world, "/a.md").await;
+    assert!(html.contains(&format!("{folder}/b.md")));
+    assert!(html.len() < library::limits::HTML_BYTES_MAX + (1 << 20));
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn a_token_for_one_folder_of_a_protected_tree_can_browse_and_search_it() {
+    let tokens = token("editor", "/**", &["publish", "read"]);
+    let world = World::with_tokens(&(tokens + &token("reader", "/team/**", &["read"]))).await;
+    write(&world, "/team/README.md", "# Team plan").await;
+    write(&world, "/other/a.md", "# Other plan").await;
+    for query in ["?part=sidebar", "?part=sidebar&q=plan"] {
+        let sidebar = page_as(&world, &format!("/team/{query}"), READER).await;
+        assert_contains(sidebar.text(), &["/team/README.md"]);
+        assert!(!sidebar.text().contains("/other"));
+    }
+    // The script subscribes to the introduction, so that its edits are not throttled.
+    let folder = page_as(&world, "/team/", READER).await;
+    assert_contains(folder.text(), &["data-path=\"/team/README.md\""]);
     world.stop().await;
 }
 
