@@ -25,6 +25,10 @@ use crate::store::Writer;
 const FORWARD_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 const FORWARD_TIMEOUT_MAX: Duration = Duration::from_secs(8);
 
+/// A round with fewer commands is followed by the next without a wait.
+const GATHER_COMMANDS_MIN: usize = 4;
+const GATHER_TIME_MAX: Duration = Duration::from_millis(5);
+
 pub(super) struct Proposer<'a> {
     replica: &'a Replica,
     inbox: &'a Inbox,
@@ -57,7 +61,8 @@ impl<'a> Proposer<'a> {
                 continue;
             }
             let deadline = deadline.unwrap_or_else(|| Instant::now() + WRITE_TIMEOUT);
-            let result = match Instant::now() < deadline {
+            let (began, served) = (Instant::now(), batch.len() + count(&forwarded));
+            let result = match began < deadline {
                 true => timeout_at(deadline, self.round(&batch, forwarded))
                     .await
                     .ok(),
@@ -66,6 +71,7 @@ impl<'a> Proposer<'a> {
             let fault = match result {
                 Some(Ok(())) => {
                     self.cause = None;
+                    self.gather(served, began.elapsed()).await;
                     continue;
                 }
                 Some(Err(AppendError::Bus(Error::Unavailable(cause)))) => {
@@ -82,6 +88,23 @@ impl<'a> Proposer<'a> {
             let last = batch.last().map_or(0, |(number, _)| *number);
             self.replica.fail(last, &fault);
         }
+    }
+
+    /// Under load, most callers that were just `served` send their next command at once. Starting
+    /// with the first of them would make the others wait for two rounds, so this waits for them,
+    /// at most as long as the last round took.
+    async fn gather(&self, served: usize, round: Duration) {
+        if served < GATHER_COMMANDS_MIN {
+            return;
+        }
+        let waiting = || self.replica.pending_len() + count(&lock(self.inbox));
+        let expected = waiting() + served;
+        let gathering = async {
+            while waiting() < expected {
+                self.replica.has_work.notified().await;
+            }
+        };
+        let _ = timeout(round.min(GATHER_TIME_MAX), gathering).await;
     }
 
     async fn round(
@@ -208,6 +231,10 @@ impl<'a> Proposer<'a> {
         self.replica.resolve(results);
         Ok(())
     }
+}
+
+fn count(forwarded: &HashMap<u64, Forwarded>) -> usize {
+    forwarded.values().map(|it| it.batch.len()).sum()
 }
 
 /// The stream record of the accepted `commands`, if there are any. If the state is newer than

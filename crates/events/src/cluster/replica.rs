@@ -189,6 +189,10 @@ impl Replica {
         (batch.collect(), deadline)
     }
 
+    pub(super) fn pending_len(&self) -> usize {
+        lock(&self.pending).commands.len()
+    }
+
     /// Replies to those commands that are still pending.
     pub(super) fn resolve(&self, results: Vec<(u64, Result<Committed, Fault>)>) {
         let (mut pending, mut replies) = (lock(&self.pending), Vec::new());
