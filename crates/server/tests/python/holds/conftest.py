@@ -1,5 +1,6 @@
 """Back ends behind the built server."""
 
+import httpx
 import postgres
 import pushpin
 import pytest
@@ -26,6 +27,14 @@ def plain(tmp_path):
         process.stop()
 
 
+def is_forwarding(front):
+    """Pushpin's ports can open before its processes are connected to each other."""
+    try:
+        return client.get(f"{front.url}/caller").status_code != 502
+    except httpx.TransportError:
+        return False
+
+
 @pytest.fixture(scope="module", params=["tidings", "pushpin"])
 def grip(request, tmp_path_factory):
     """A Django with the libraries of GRIP, behind our server and behind the reference."""
@@ -38,8 +47,7 @@ def grip(request, tmp_path_factory):
     front.start()
     back_end.start(GRIP_URL=f"{front.door}?key={KEY}")
     if request.param == "pushpin":
-        # Its ports can open before its processes are connected to each other.
-        wait_for(lambda: client.get(f"{front.url}/caller").status_code != 502)
+        wait_for(lambda: is_forwarding(front))
     yield front
     back_end.stop()
     front.stop()
