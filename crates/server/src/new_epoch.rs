@@ -20,7 +20,7 @@ pub(crate) fn run(args: &NewEpochArgs) -> anyhow::Result<()> {
     ensure!(
         url.is_some() || settings.bus.is_enabled(),
         "neither `bus.url` nor `documents.store` is set; pass the cluster's configuration with \
-         `--config`. On a single server, `tidings restore` starts new epochs"
+         `--config`. On a single server, run `tidings doctor --new-epoch`"
     );
     engine::block_on(async {
         if let Some(bus) = settings.bus.connect().await? {
