@@ -8,6 +8,8 @@
 //! finishes its handshakes fills its share, and others still come in.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
@@ -140,6 +142,7 @@ impl Admission {
             admission: self.clone(),
             network,
             shaking_hands: true,
+            handshake_permit: None,
         })
     }
 
@@ -154,11 +157,18 @@ pub struct Seat {
     admission: Admission,
     network: Network,
     shaking_hands: bool,
+    handshake_permit: Option<AssertUnwindSafe<Box<dyn Debug + Send + Sync>>>,
 }
 
 impl Seat {
+    /// Keeps `permit` until the handshake has ended.
+    pub fn hold_during_handshake(&mut self, permit: impl Debug + Send + Sync + 'static) {
+        self.handshake_permit = Some(AssertUnwindSafe(Box::new(permit)));
+    }
+
     /// The handshake is over; the next dial may begin its own.
     pub fn established(&mut self) {
+        drop(self.handshake_permit.take());
         if std::mem::take(&mut self.shaking_hands) {
             let mut counts = self.admission.counts();
             counts.handshakes -= 1;

@@ -31,7 +31,7 @@ pub struct Limits {
     pub drain_timeout: Duration,
     /// A TLS handshake that takes longer is given up.
     pub handshake_timeout: Duration,
-    /// TLS handshakes in progress; beyond it a dial is closed.
+    /// TLS handshakes in progress. Further connections wait for up to `handshake_timeout`.
     pub handshakes: usize,
     /// Bytes of a request's head; beyond it 431.
     pub head_bytes: usize,
@@ -119,7 +119,8 @@ impl Limits {
     /// first request, and streams have a budget of their own.
     ///
     /// The listener waits for a free slot instead of rejecting at `connections`. Admission must not
-    /// count them again, because a closing connection may release its slot first.
+    /// count them again, because a closing connection may release its slot first. It also queues
+    /// for `handshakes` itself.
     pub const fn bounds(&self) -> Bounds {
         let is_stricter = self.connections_per_address < self.connections;
         Bounds {
@@ -129,8 +130,8 @@ impl Limits {
                 true => self.connections_per_address,
                 false => usize::MAX,
             },
-            handshakes: self.handshakes,
-            handshakes_unproved: self.handshakes,
+            handshakes: usize::MAX,
+            handshakes_unproved: usize::MAX,
         }
     }
 

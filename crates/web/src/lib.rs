@@ -9,6 +9,7 @@ mod channel;
 mod documents;
 mod events;
 mod explorer;
+mod handshake_queue;
 mod health;
 mod holds;
 mod idempotency_key;

@@ -44,12 +44,12 @@ use tracing::{debug, info, warn};
 
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
+use crate::handshake_queue::HandshakeQueue;
 use crate::webtransport::{WebTransport, WebTransportConfig};
 use crate::{queries, routes, status};
 
-/// Dials that wait in the kernel. A herd that comes back fills it faster than it is emptied; the
-/// kernel cuts it to its own bound.
-const BACKLOG: i32 = 4_096;
+/// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
+const BACKLOG: i32 = 65_535;
 
 /// After an accept failed for want of descriptors, others need a moment to give some back.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -150,6 +150,7 @@ pub struct WebServer {
     admission: Admission,
     context: Arc<Context>,
     fanout: Arc<Fanout>,
+    handshakes: Arc<HandshakeQueue>,
     api: Listener,
     front: Option<Listener>,
     publish: Option<Listener>,
@@ -239,6 +240,7 @@ impl WebServer {
             admission: Admission::new(config.limits.bounds(), context.started),
             context,
             fanout,
+            handshakes: HandshakeQueue::new(config.limits.handshakes),
             api,
             front: front.transpose()?,
             publish: publish.transpose()?,
@@ -336,7 +338,8 @@ impl WebServer {
     fn admit(&self, listener: &Listener, stream: TcpStream, addr: SocketAddr, place: Place) {
         let network = Network::of(addr.ip());
         let now = Instant::now().into_std();
-        let verdict = match self.context.deployment.trusted_proxies.contains(addr.ip()) {
+        let is_proxy = self.context.deployment.trusted_proxies.contains(addr.ip());
+        let verdict = match is_proxy {
             true => self.admission.dial_from_proxy(network, now),
             false => self.admission.dial(network, true, now),
         };
@@ -356,7 +359,7 @@ impl WebServer {
         if listener.acceptor.is_none() {
             seat.established();
         }
-        let client = Client {
+        let mut client = Client {
             context: self.context.clone(),
             handler: listener.handler.clone(),
             peer,
@@ -365,8 +368,13 @@ impl WebServer {
         };
         let connections = self.context.metrics.connections.clone();
         let acceptor = listener.acceptor.clone();
+        let (handshakes, network) = (self.handshakes.clone(), (!is_proxy).then_some(network));
         self.context.connections.spawn(async move {
             connections.inc();
+            if acceptor.is_some() && !handshakes.admit(network, &stream, &mut client).await {
+                connections.dec();
+                return;
+            }
             match acceptor {
                 Some(acceptor) => connection::serve_tls(stream, client, acceptor).await,
                 None => connection::serve_plain(stream, client).await,

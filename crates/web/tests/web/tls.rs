@@ -113,6 +113,40 @@ async fn what_is_no_handshake_is_counted_and_closed() {
     world.stop().await;
 }
 
+// T47
+#[tokio::test]
+async fn connections_beyond_the_handshake_limit_wait_unless_their_client_has_left() {
+    let dir = tempfile::tempdir().unwrap();
+    let certificate = certificate(dir.path());
+    let limits = web::Limits {
+        handshakes: 1,
+        handshake_timeout: std::time::Duration::from_secs(600),
+        ..limits()
+    };
+    let shown = Some(certificate.clone());
+    let world = World::start(dir, Authority::dev(), limits, Origins::default(), shown).await;
+    let reports = async |metric: &str| {
+        while !world.metrics().contains(&format!("tidings_web_{metric}\n")) {
+            tokio::task::yield_now().await;
+        }
+    };
+    let stalled = TcpStream::connect(world.addr).await.unwrap();
+    within(reports("connections 1")).await;
+    drop(TcpStream::connect(world.addr).await.unwrap());
+    within(reports("connections 2")).await;
+
+    // The first to finish stays open, so the second shows that it has released its permit.
+    let queued = || connect(&world, &certificate, b"http/1.1");
+    let (first, second, ()) = tokio::join!(queued(), queued(), async {
+        within(reports("connections 4")).await;
+        drop(stalled);
+    });
+    within(reports("refusals_total{limit=\"handshakes\"} 1")).await;
+    within(reports("handshakes_failed_total 1")).await;
+    drop((first, second));
+    world.stop().await;
+}
+
 /// Reads until `what` was said.
 async fn read_until(stream: &mut TlsStream<TcpStream>, said: &mut String, what: &str) {
     while !said.contains(what) {
