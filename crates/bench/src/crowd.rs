@@ -4,7 +4,7 @@
 //! for every server, so that what they cost is too. One thread reads whatever is there and looks
 //! for the time of sending; it makes nothing of the protocols beyond their greeting.
 
-mod following;
+pub(crate) mod following;
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;

@@ -24,17 +24,28 @@ pub(crate) use flock::flock;
 
 const NODES: u8 = 3;
 
-/// The clients of one node.
-struct Flock {
+/// A process of the harness that runs the clients of one server.
+pub(crate) struct Flock {
     process: Child,
     output: BufReader<ChildStdout>,
 }
 
 impl Flock {
-    fn start(server: &ServerProcess, clients: usize, network: u8) -> anyhow::Result<Self> {
+    pub(crate) fn start(
+        server: &ServerProcess,
+        clients: usize,
+        network: u8,
+        certificate: Option<&Path>,
+    ) -> anyhow::Result<Self> {
+        let mut arguments = vec!["flock".to_owned(), server.http().to_string()];
+        arguments.extend([clients.to_string(), network.to_string()]);
+        arguments.extend(certificate.map(|path| path.display().to_string()));
+        Self::spawn(&arguments)
+    }
+
+    pub(crate) fn spawn(arguments: &[String]) -> anyhow::Result<Self> {
         let mut process = Command::new(std::env::current_exe()?)
-            .args(["flock", &server.http().to_string()])
-            .args([clients.to_string(), network.to_string()])
+            .args(arguments)
             // Every refused dial is an error, and tens of thousands of traces are work.
             .env("RUST_LIB_BACKTRACE", "0")
             .stdin(Stdio::piped())
@@ -47,10 +58,15 @@ impl Flock {
         })
     }
 
-    fn line(&mut self) -> anyhow::Result<String> {
+    pub(crate) fn send(&mut self, line: &str) -> anyhow::Result<()> {
+        let input = self.process.stdin.as_mut().context("the input is a pipe")?;
+        Ok(writeln!(input, "{line}")?)
+    }
+
+    pub(crate) fn line(&mut self) -> anyhow::Result<String> {
         let mut line = String::new();
         self.output.read_line(&mut line)?;
-        ensure!(!line.is_empty(), "the clients of a node gave up");
+        ensure!(!line.is_empty(), "the client process failed");
         Ok(line.trim_end().to_owned())
     }
 }
@@ -78,20 +94,26 @@ pub(crate) fn herd(
     let each = sockets.div_ceil(usize::from(NODES));
     let flocks = nodes.iter().zip(1..);
     let mut flocks = flocks
-        .map(|(node, network)| Flock::start(node, each, network))
+        .map(|(node, network)| Flock::start(node, each, network, None))
         .collect::<anyhow::Result<Vec<_>>>()?;
-    for flock in &mut flocks {
+    let (ready, back, sums) = kill_and_restart(&mut nodes, &mut flocks, progress)?;
+    Ok(section(each * usize::from(NODES), ready, &back, sums))
+}
+
+/// Kills and restarts `nodes` once their clients have subscribed. Returns the time until the nodes
+/// are ready, the times until each client has resubscribed, and the sums of the clients' counters.
+pub(crate) fn kill_and_restart(
+    nodes: &mut [ServerProcess],
+    flocks: &mut [Flock],
+    progress: &dyn Fn(&str),
+) -> anyhow::Result<(Duration, Spread, [u64; 6])> {
+    for flock in &mut *flocks {
         flock.line()?;
     }
     progress("gathered; all nodes are killed");
     let killed = clock::now();
-    for flock in &mut flocks {
-        let input = flock
-            .process
-            .stdin
-            .as_mut()
-            .context("the input is a pipe")?;
-        writeln!(input, "{}", killed.as_nanos())?;
+    for flock in &mut *flocks {
+        flock.send(&killed.as_nanos().to_string())?;
     }
     nodes.iter().for_each(|node| node.signal("KILL"));
     nodes.iter_mut().for_each(ServerProcess::kill);
@@ -99,24 +121,24 @@ pub(crate) fn herd(
     nodes.iter_mut().for_each(ServerProcess::wait_until_ready);
     let ready = clock::now() - killed;
     let mut back = Spread::new();
-    for flock in &mut flocks {
+    for flock in &mut *flocks {
         for millis in flock.line()?.split(' ') {
             back.record(Duration::from_millis(millis.parse()?));
         }
     }
     progress("all are back; the last change is told");
     let mut sums = [0_u64; 6];
-    for flock in &mut flocks {
+    for flock in &mut *flocks {
         let line = flock.line()?;
         for (sum, number) in sums.iter_mut().zip(line.split(' ')) {
             *sum += number.parse::<u64>()?;
         }
     }
-    for node in &nodes {
+    for node in nodes {
         // A write that was cut short is set aside at the next start.
         node.assert_quiet(&["quarantined"]);
     }
-    Ok(section(each * usize::from(NODES), ready, &back, sums))
+    Ok((ready, back, sums))
 }
 
 fn section(sockets: usize, ready: Duration, back: &Spread, sums: [u64; 6]) -> Section {

@@ -25,7 +25,9 @@ mod queries;
 mod report;
 mod scenario;
 mod spread;
+mod tls_restart;
 mod tongue;
+mod topics;
 mod veil;
 mod web;
 
@@ -116,6 +118,10 @@ enum Part {
     Relay,
     Suspended,
     Throughput,
+    /// 15,000 TLS clients whose server is killed, and a burst of 8,000 connections.
+    TlsRestart,
+    /// Publishes to 10,000 topics with one subscriber each, beside Centrifugo.
+    Topics,
     Web,
 }
 
@@ -171,6 +177,9 @@ fn main() -> anyhow::Result<()> {
         Some("matcher-trial") => {
             let trial = Parser::parse_from(std::env::args().skip(1));
             return runtime()?.block_on(queries::matcher::run_trial(trial));
+        }
+        Some("topics-load") => {
+            return topics::load::run(Parser::parse_from(std::env::args().skip(1)));
         }
         _ => {}
     }
@@ -268,6 +277,8 @@ async fn measure(
         Part::Relay => scenario::relay::measure(binary, extent).await?,
         Part::Suspended => scenario::suspended(binary, extent).await?,
         Part::Throughput => scenario::throughput(binary, extent).await?,
+        Part::TlsRestart => tls_restart::measure(binary, is_quick).await?,
+        Part::Topics => topics::measure(binary, is_quick)?,
         Part::Web => web::web(binary, extent.shapes, progress)?,
     };
     save(&section.chapter(&note))

@@ -61,7 +61,11 @@ pub(crate) fn follow(following: &Following) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn greet(address: SocketAddr, veil: Option<&Veil>, greeting: &[Step]) -> anyhow::Result<Wire> {
+pub(crate) fn greet(
+    address: SocketAddr,
+    veil: Option<&Veil>,
+    greeting: &[Step],
+) -> anyhow::Result<Wire> {
     let mut wire = Wire::connect(address, veil)?;
     wire.socket().set_read_timeout(Some(PATIENCE))?;
     let mut bytes = [0; 4096];
@@ -107,19 +111,19 @@ fn listen(sockets: &mut [Wire], expected: &AtomicU64, ears: &mut Ears) -> anyhow
 }
 
 /// What was heard up to now.
-struct Ears {
+pub(crate) struct Ears {
     marker: Finder<'static>,
     buffer: Vec<u8>,
     /// The beginnings of times whose end is yet to come.
     begun: HashMap<usize, Vec<u8>>,
-    events: u64,
+    pub(crate) events: u64,
     bytes: u64,
-    ages: Spread,
-    last: Duration,
+    pub(crate) ages: Spread,
+    pub(crate) last: Duration,
 }
 
 impl Ears {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             marker: Finder::new(MARKER),
             buffer: vec![0; BUFFER_BYTES],
@@ -131,7 +135,7 @@ impl Ears {
         }
     }
 
-    fn hear(&mut self, socket: usize, from: &mut impl Read) -> anyhow::Result<()> {
+    pub(crate) fn hear(&mut self, socket: usize, from: &mut impl Read) -> anyhow::Result<()> {
         let begun = match self.begun.is_empty() {
             true => None,
             false => self.begun.remove(&socket),

@@ -3,6 +3,7 @@
 
 use std::io::BufRead;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,12 +13,12 @@ use clap::Parser;
 use serde_json::{Value, json};
 use testkit::silence::{Checker, Fact, Watcher};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_rustls::TlsConnector;
 use wire::{Cursor, GapReason};
 
-use super::link::{Dialled, Link};
+use super::link::{self, Dialled, Link};
 use crate::clock;
 
 /// The waits of a client whose server did not say when to come back: doubled from the first to the
@@ -45,12 +46,14 @@ pub(crate) struct Flocking {
     clients: usize,
     /// The third part of the addresses that it dials from.
     network: u8,
+    /// The certificate of a server that uses TLS.
+    certificate: Option<PathBuf>,
 }
 
 /// What all clients share.
-#[derive(Debug)]
 struct Flock {
     flocking: Flocking,
+    tls: Option<TlsConnector>,
     /// When the server was killed, by the clock of the machine; zero until then.
     killed: AtomicU64,
     /// Tickets for chance.
@@ -73,6 +76,11 @@ enum Stand {
 /// Runs the clients through gathering, the kill and the return, as the parent says.
 pub(crate) async fn flock(flocking: Flocking) -> anyhow::Result<()> {
     let flock = Arc::new(Flock {
+        tls: flocking
+            .certificate
+            .as_deref()
+            .map(link::connector)
+            .transpose()?,
         flocking,
         killed: AtomicU64::new(0),
         ticket: AtomicU64::new(0),
@@ -163,7 +171,8 @@ async fn keep_writing(flock: Arc<Flock>) {
 async fn write(flock: &Flock, name: &str) -> anyhow::Result<()> {
     let begun = flock.checker.begin(format!("/herd/{name}.md"));
     let asking = async {
-        let mut socket = TcpStream::connect(flock.flocking.server).await?;
+        let (server, tls) = (flock.flocking.server, flock.tls.as_ref());
+        let mut socket = link::connect(server, Ipv4Addr::LOCALHOST, tls).await?;
         let request = format!(
             "PUT /v1/documents/herd/{name}.md HTTP/1.1\r\nHost: localhost\r\n\
              Connection: close\r\nContent-Length: 2\r\n\r\nhi"
@@ -233,9 +242,10 @@ impl Client {
         let last = u8::try_from(1 + self.index % SOURCES)?;
         let from = Ipv4Addr::new(127, 0, self.flock.flocking.network, last);
         let greeting = async {
-            let mut link = match Link::dial(self.flock.flocking.server, from).await? {
+            let (server, tls) = (self.flock.flocking.server, self.flock.tls.as_ref());
+            let mut link = match Link::dial_with(server, from, tls).await? {
                 Dialled::Open(link) => link,
-                Dialled::Shed(after) => return Ok(Err(after)),
+                Dialled::Shed(_) => return Ok(None),
             };
             link.say(&json!({"t": "hello", "v": 1})).await?;
             let since = self.cursor.as_ref().map(ToString::to_string);
@@ -244,18 +254,16 @@ impl Client {
             loop {
                 let frame = link.hear().await?;
                 if frame["t"] == "ack" {
-                    return anyhow::Ok(Ok((link, frame)));
+                    return anyhow::Ok(Some((link, frame)));
                 }
                 ensure!(frame["t"] != "error", "{frame}");
                 self.hear(&frame)?;
             }
         };
-        let (mut link, ack) = match timeout(DIAL_LIMIT, greeting).await?? {
-            Ok(greeted) => greeted,
-            Err(after) => {
-                self.flock.shed.fetch_add(1, Ordering::Relaxed);
-                return Ok(Some(after));
-            }
+        let Some((mut link, ack)) = timeout(DIAL_LIMIT, greeting).await?? else {
+            // A browser cannot read the retry delay of a rejected WebSocket handshake.
+            self.flock.shed.fetch_add(1, Ordering::Relaxed);
+            return Ok(None);
         };
         let is_resumed = ack["resumed"] == true;
         if self.cursor.is_none() || is_resumed {

@@ -1,21 +1,37 @@
 //! One socket of a herd: a WebSocket that follows documents and remembers where it stands.
 
+use std::fmt::Debug;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
+use rustls::client::Resumption;
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
-use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::net::TcpSocket;
+use tokio_rustls::TlsConnector;
 
 /// Room for what comes at once; a change has some hundred bytes.
 const READ_BYTES: usize = 2048;
 
+/// A TCP connection, with or without TLS.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin> Stream for T {}
+
 /// A socket whose handshake is over.
 #[derive(Debug)]
 pub(crate) struct Link {
-    socket: TcpStream,
+    socket: Box<dyn Stream>,
     read: Vec<u8>,
 }
 
@@ -30,10 +46,17 @@ pub(crate) enum Dialled {
 impl Link {
     /// Dials from an address of its own choice, since one has too few ports for a herd.
     pub(crate) async fn dial(server: SocketAddr, from: Ipv4Addr) -> anyhow::Result<Dialled> {
-        let socket = TcpSocket::new_v4()?;
-        socket.bind((from, 0).into())?;
+        Self::dial_with(server, from, None).await
+    }
+
+    /// Like [`dial`](Self::dial), optionally over TLS.
+    pub(crate) async fn dial_with(
+        server: SocketAddr,
+        from: Ipv4Addr,
+        tls: Option<&TlsConnector>,
+    ) -> anyhow::Result<Dialled> {
         let mut link = Self {
-            socket: socket.connect(server).await?,
+            socket: connect(server, from, tls).await?,
             read: Vec::new(),
         };
         link.socket
@@ -64,20 +87,7 @@ impl Link {
 
     /// Sends a frame.
     pub(crate) async fn say(&mut self, frame: &Value) -> io::Result<()> {
-        let text = frame.to_string();
-        let len = u16::try_from(text.len()).expect("a frame of ours is short");
-        // Masked with zeros, with a length of two bytes if it must be.
-        let mut bytes = vec![0x81];
-        match u8::try_from(len) {
-            Ok(len) if len < 126 => bytes.push(0x80 | len),
-            _ => {
-                bytes.push(0x80 | 126);
-                bytes.extend(len.to_be_bytes());
-            }
-        }
-        bytes.extend([0; 4]);
-        bytes.extend_from_slice(text.as_bytes());
-        self.socket.write_all(&bytes).await
+        self.socket.write_all(&text_frame(frame)).await
     }
 
     /// Waits for the next frame. Cancel-safe: what was read stays.
@@ -121,14 +131,68 @@ impl Link {
     }
 
     async fn more(&mut self) -> anyhow::Result<()> {
-        self.socket.readable().await?;
-        let mut bytes = [0; READ_BYTES];
-        match self.socket.try_read(&mut bytes) {
-            Ok(0) => bail!("the server is gone"),
-            Ok(len) => self.read.extend_from_slice(&bytes[..len]),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-            Err(error) => return Err(error.into()),
-        }
-        Ok(())
+        // The buffer is not part of the future, of which there are tens of thousands.
+        std::future::poll_fn(|cx| {
+            let mut bytes = [0; READ_BYTES];
+            let mut buffer = ReadBuf::new(&mut bytes);
+            ready!(Pin::new(&mut self.socket).poll_read(cx, &mut buffer))?;
+            self.read.extend_from_slice(buffer.filled());
+            Poll::Ready(match buffer.filled() {
+                [] => Err(anyhow!("the server is gone")),
+                _ => Ok(()),
+            })
+        })
+        .await
     }
+}
+
+/// Encodes a client's text message.
+pub(crate) fn text_frame(frame: &Value) -> Vec<u8> {
+    let text = frame.to_string();
+    let len = u16::try_from(text.len()).expect("a frame of ours is short");
+    // Masked with zeros, with a length of two bytes if it must be.
+    let mut bytes = vec![0x81];
+    match u8::try_from(len) {
+        Ok(len) if len < 126 => bytes.push(0x80 | len),
+        _ => {
+            bytes.push(0x80 | 126);
+            bytes.extend(len.to_be_bytes());
+        }
+    }
+    bytes.extend([0; 4]);
+    bytes.extend_from_slice(text.as_bytes());
+    bytes
+}
+
+/// A TLS client that trusts the certificate at `path`. Every handshake is a full one.
+pub(crate) fn connector(path: &Path) -> anyhow::Result<TlsConnector> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(path)?)?;
+    let mut provider = aws_lc_rs::default_provider();
+    // The first choice of Chrome and Firefox.
+    provider.cipher_suites = vec![aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256];
+    let mut config = ClientConfig::builder_with_provider(provider.into())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config).into())
+}
+
+/// Opens a connection from the address `from`.
+pub(super) async fn connect(
+    server: SocketAddr,
+    from: Ipv4Addr,
+    tls: Option<&TlsConnector>,
+) -> anyhow::Result<Box<dyn Stream>> {
+    let socket = TcpSocket::new_v4()?;
+    socket.bind((from, 0).into())?;
+    let socket = socket.connect(server).await?;
+    let Some(tls) = tls else {
+        return Ok(Box::new(socket));
+    };
+    socket.set_nodelay(true)?;
+    Ok(Box::new(
+        Box::pin(tls.connect("localhost".try_into()?, socket)).await?,
+    ))
 }
