@@ -37,7 +37,7 @@ impl Payload {
         .deserialize(&mut reader)
         .and_then(|()| reader.end());
         match (read, budget.exceeded.get()) {
-            (Ok(()), _) => Ok(Self(without_space(text).into())),
+            (Ok(()), _) => Ok(Self(without_space(text))),
             (Err(_), Some(bound)) => Err(bound),
             (Err(_), None) => Err(PayloadError::Malformed),
         }
@@ -65,19 +65,28 @@ impl fmt::Debug for Payload {
 }
 
 /// A valid JSON text without the space between its parts.
-fn without_space(text: &str) -> String {
-    let mut kept = String::with_capacity(text.len());
-    let (mut in_string, mut is_escaped) = (false, false);
-    for c in text.chars() {
-        match c {
-            ' ' | '\t' | '\n' | '\r' if !in_string => continue,
-            '"' if !is_escaped => in_string = !in_string,
+fn without_space(text: &str) -> Arc<str> {
+    let (mut kept, mut start) = (String::new(), 0);
+    let mut bytes = text.bytes().enumerate();
+    while let Some((index, byte)) = bytes.next() {
+        match byte {
+            b'"' => {
+                let is_special = |(_, byte): &(usize, u8)| matches!(byte, b'"' | b'\\');
+                while let Some((_, b'\\')) = bytes.find(is_special) {
+                    bytes.next();
+                }
+            }
+            b' ' | b'\t' | b'\n' | b'\r' => {
+                kept.push_str(&text[start..index]);
+                start = index + 1;
+            }
             _ => {}
         }
-        is_escaped = in_string && c == '\\' && !is_escaped;
-        kept.push(c);
     }
-    kept
+    match kept.is_empty() {
+        true => text[start..].into(),
+        false => (kept + &text[start..]).into(),
+    }
 }
 
 /// What is left of the bounds, and the first that was passed.

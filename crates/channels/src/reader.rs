@@ -16,6 +16,9 @@ use crate::watch::{Next, Watch};
 
 pub(crate) const PRESENCE: &str = "presence";
 
+/// Room for the other members of a backend's event, including a cursor.
+const ENVELOPE_LEN: usize = 80;
+
 /// What distinguishes the events of one reader from those of its topics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Audience {
@@ -178,6 +181,7 @@ fn encode(event: &Event) -> Bytes {
             let keeps = event.topic().declaration().history().is_some();
             let cursor = keeps.then(|| event.cursor());
             let data = message.data.as_str();
+            json.reserve(message.name.len() + data.len() + ENVELOPE_LEN);
             sync::event(&message.name, data, cursor, Some(message.at_ms), &mut json);
             let sender = event.sender();
             for (name, value) in [("actor", &sender.actor), ("member", &sender.member)] {

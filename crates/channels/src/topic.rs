@@ -1,14 +1,19 @@
 //! A channel with values for its params.
 
 use std::cmp::Ordering;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use serde_json::{Map, Value};
-use wire::{ChannelScope, Scope};
+use wire::ChannelScope;
 
 use crate::declaration::{Declaration, ParamKind};
+
+const PREFIX: &str = "channel:";
+
+/// Most canonical texts fit without a reallocation.
+const TEXT_LEN_TYPICAL: usize = 64;
 
 /// A channel with values for its params: what sockets follow and events are published to.
 ///
@@ -20,25 +25,30 @@ struct Inner {
     /// The canonical scope, such as `channel:room?id=42`.
     text: Arc<str>,
     declaration: Arc<Declaration>,
-    params: Map<String, Value>,
+    /// Built on first use. A backend's publish needs none, and its event would retain them.
+    params: OnceLock<Map<String, Value>>,
 }
 
 impl Topic {
     /// The topic of `declaration` that `scope` names: params that are not declared are passed
     /// over, each declared one must be there and fit its kind.
     pub(crate) fn of(declaration: &Arc<Declaration>, scope: &ChannelScope) -> Option<Self> {
-        let mut params = Map::new();
-        let mut texts = Vec::new();
         for (name, kind) in declaration.params() {
-            let text = scope.param(name)?;
-            params.insert(name.to_owned(), value(kind, text)?);
-            texts.push((name, text));
+            value(kind, scope.param(name)?)?;
         }
-        let canonical = ChannelScope::new(declaration.name(), texts).ok()?;
+        let mut text = String::with_capacity(TEXT_LEN_TYPICAL);
+        if scope.params().count() == declaration.params().count() {
+            write!(text, "{PREFIX}{scope}").ok()?;
+        } else {
+            let declared = declaration.params();
+            let params = declared.filter_map(|(name, _)| Some((name, scope.param(name)?)));
+            let canonical = ChannelScope::new(declaration.name(), params).ok()?;
+            write!(text, "{PREFIX}{canonical}").ok()?;
+        }
         Some(Self(Arc::new(Inner {
-            text: Scope::Channel(canonical).to_string().into(),
+            text: text.into(),
             declaration: declaration.clone(),
-            params,
+            params: OnceLock::new(),
         })))
     }
 
@@ -48,7 +58,7 @@ impl Topic {
         Self(Arc::new(Inner {
             text: "$internal".into(),
             declaration: Arc::new(declaration.expect("the declaration is valid")),
-            params: Map::new(),
+            params: Map::new().into(),
         }))
     }
 
@@ -64,7 +74,19 @@ impl Topic {
 
     /// The params, numbers as numbers.
     pub fn params(&self) -> &Map<String, Value> {
-        &self.0.params
+        self.0.params.get_or_init(|| {
+            let parse = || {
+                let scope: ChannelScope = self.as_str().strip_prefix(PREFIX)?.parse().ok()?;
+                let param = |(name, kind): (&str, _)| {
+                    Some((name.to_owned(), value(kind, scope.param(name)?)?))
+                };
+                self.declaration()
+                    .params()
+                    .map(param)
+                    .collect::<Option<_>>()
+            };
+            parse().expect("the text was made from valid params")
+        })
     }
 
     /// Where a client reads the state after a gap, if the channel has such a place.

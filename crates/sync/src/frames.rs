@@ -5,6 +5,9 @@ use std::time::Duration;
 use source::{Batch, Item, Kind};
 use wire::{Cursor, sync, with_scope};
 
+/// Room for the type, the keys and the cursor of a frame.
+const ENVELOPE_LEN: usize = 96;
+
 /// Calls `send` with one frame for each run of items of one kind. `after` is the position that the
 /// batch leads to.
 pub fn batch(scope: &str, batch: &Batch, after: &Cursor, mut send: impl FnMut(&[u8])) {
@@ -21,11 +24,14 @@ pub fn batch(scope: &str, batch: &Batch, after: &Cursor, mut send: impl FnMut(&[
         let last = run[run.len() - 1];
         let cursor = if remaining == 0 { after } else { &last.cursor };
         let objects = run.iter().map(|item| &item.data[..]);
-        send(&encode(|out| match last.kind {
-            Kind::Change(_) => sync::changes(scope, cursor, objects, out),
-            Kind::Event => sync::events(scope, Some(cursor), objects, out),
-            Kind::Frame(kind) => typed(kind, scope, &last.data, out),
-        }));
+        let len: usize = objects.clone().map(|it| it.len() + 1).sum();
+        let mut frame = Vec::with_capacity(scope.len() + len + ENVELOPE_LEN);
+        match last.kind {
+            Kind::Change(_) => sync::changes(scope, cursor, objects, &mut frame),
+            Kind::Event => sync::events(scope, Some(cursor), objects, &mut frame),
+            Kind::Frame(kind) => typed(kind, scope, &last.data, &mut frame),
+        }
+        send(&frame);
     }
 }
 
