@@ -288,6 +288,7 @@ pub(crate) fn unavailable() -> Fault {
     Fault::new(Code::BusUnavailable).retry_after(RETRY_SOON)
 }
 
+#[expect(clippy::mutable_key_type, reason = "a topic is compared by its text")]
 fn remove_members(hub: &Hub, members: &HashSet<MemberKey>) {
     for key in members {
         hub.rooms().set_remote(key, None);

@@ -95,6 +95,7 @@ impl Hub {
         }
         let mut ended = self.users().disconnect(user);
         ended.retain(|(topic, it)| target.contains(topic) && it.socket.disconnect(topic));
+        #[expect(clippy::mutable_key_type, reason = "a topic is compared by its text")]
         let topics: BTreeSet<_> = ended.iter().map(|(topic, _)| topic).collect();
         for topic in topics {
             let message = Message::internal(DISCONNECT);
