@@ -1,13 +1,13 @@
 /**
  * Measures how long an offline store takes to restore 10,000 rows in Chromium, beside a bare
- * IndexedDB `getAll` of the same rows. bench/README.md describes it.
+ * IndexedDB `getAll` of the same rows. Prints the figure as a line of JSON.
  */
 
 import { skip } from "../../clients/js/test/support/browser.js";
 import { expect, Site } from "../../clients/js/test/support/offline.js";
 
 const ROWS = 10_000;
-const ROUNDS = 15;
+const ROUNDS = process.argv.includes("--quick") ? 1 : 15;
 const TARGET = 1.5;
 
 /** Runs in the page: from creating the store until its listener has every row. */
@@ -63,9 +63,9 @@ async function main() {
       }
     }
     const [bare, store] = [...times.values()].map((it) => it.sort((a, b) => a - b)[ROUNDS >> 1]);
-    console.log(`bare getAll: ${bare.toFixed(1)} ms (median of ${ROUNDS}, ${ROWS} rows)`);
-    console.log(`restore:     ${store.toFixed(1)} ms`);
-    console.log(`ratio:       ${(store / bare).toFixed(2)} (the target is at most ${TARGET})`);
+    const name = `restoring ${ROWS} rows, p50`;
+    const figure = { name, unit: "ms", value: store, floor: bare, aim: TARGET * bare };
+    console.log(JSON.stringify(figure));
   } finally {
     for (const cleanUp of cleanUps) await cleanUp();
     await site.stop();

@@ -113,7 +113,7 @@ fn install_if_changed(
 }
 
 /// Installs Chromium where that needs no password. Elsewhere its tests report that it is missing.
-fn install_chromium() -> anyhow::Result<()> {
+pub(crate) fn install_chromium() -> anyhow::Result<()> {
     let has_browser = BROWSERS
         .iter()
         .any(|name| matches!(is_there(name), Ok(true)));

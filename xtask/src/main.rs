@@ -22,9 +22,9 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure the built server beside the machine's floors; ends within ten minutes.
+    /// Measure the built server beside its peers, and render `docs/benchmarks.md`.
     Bench {
-        /// Passed on to the harness, such as `--quick` or the name of a part.
+        /// Passed on to the harness, such as `all`, `--quick`, `--render` or the name of a part.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
     },

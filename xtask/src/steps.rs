@@ -97,6 +97,13 @@ fn cargo_test(packages: &[String]) -> Command {
 
 /// Builds server and harness for speed and runs the harness.
 pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
+    let needs_browser = |it: &String| matches!(it.as_str(), "all" | "library" | "restore");
+    if rest.iter().any(needs_browser) {
+        clients::install_chromium()?;
+        if clients::install_js()? {
+            run(clients::npm(&["run", "build"]))?;
+        }
+    }
     cargo(&[
         "build",
         "--release",

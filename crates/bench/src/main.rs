@@ -1,11 +1,12 @@
 //! The latency and load harness, run as `cargo xtask bench`.
 //!
-//! It starts the built server on loopback, loads it, and writes a table, its figures as JSON lines,
-//! and charts. Floors are measured in the same run, since a figure without the machine's own limit
-//! says nothing on another machine. A run is bounded in count and time.
+//! Each part starts the built server on loopback, loads it, and returns figures, which [`runner`]
+//! stores in `results.jsonl`. [`page`] renders the benchmark page from that file alone. Peers and
+//! floors are measured in the same run, because absolute figures depend on the machine.
 
 mod bare;
 mod blaster;
+mod browser;
 mod clock;
 mod cluster;
 mod comeback;
@@ -15,14 +16,17 @@ mod events;
 mod floor;
 mod forward;
 mod herd;
-mod library;
 mod load;
 mod origin;
+mod page;
 mod peers;
 mod plot;
+mod provenance;
 mod push;
 mod queries;
 mod report;
+mod results;
+mod runner;
 mod scenario;
 mod spread;
 mod tls_restart;
@@ -32,13 +36,12 @@ mod veil;
 mod web;
 
 use std::path::PathBuf;
-use std::time::Instant;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use clap::{Parser, ValueEnum};
 use mimalloc::MiMalloc;
 
-use crate::report::Chapter;
+use crate::report::Section;
 use crate::scenario::Extent;
 
 /// Measures the built server beside the machine's floors.
@@ -47,15 +50,26 @@ struct Arguments {
     /// The server to measure.
     #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
-    /// Another build of the server, for `compare`.
+    /// Another build of the server, for `compare` and `documents`.
     #[arg(long)]
     baseline: Option<PathBuf>,
-    /// Where table and charts go.
-    #[arg(long, default_value = "bench/results")]
-    out: PathBuf,
-    /// A short run that shows that the harness works; its figures mean little.
+    /// Write the results and a preview of the page here, and leave the repository unchanged.
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// A short run that only checks the harness. `--out` defaults to `target/bench-quick`.
     #[arg(long)]
     quick: bool,
+    /// Measure nothing, and render the page from the stored results.
+    #[arg(long, conflicts_with = "parts")]
+    render: bool,
+    /// End a part that takes longer than this, and continue with the next.
+    #[arg(long, value_name = "SECONDS")]
+    part_timeout: Option<u64>,
+    /// Measure this part in this process, and write its figures to `--child-output`.
+    #[arg(long, hide = true)]
+    child: Option<Part>,
+    #[arg(long, hide = true)]
+    child_output: Option<PathBuf>,
     /// Be the bare server of the fan-out's floor, with its files in this directory.
     #[arg(long, hide = true)]
     bare: Option<PathBuf>,
@@ -71,6 +85,8 @@ fn target_dir() -> PathBuf {
 /// What can be measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Part {
+    /// Every part that the benchmark page shows, except `soak`.
+    All,
     /// Every `cluster-*` part, and `relay`.
     Cluster,
     /// Appends on three JetStream replicas, beside one message per append.
@@ -114,6 +130,8 @@ enum Part {
     QueryRestart,
     /// Peak memory during a transaction of a million rows.
     QueryTransaction,
+    /// Restoring 10,000 stored rows in a browser.
+    Restore,
     /// Up to 100,000 watches on a relay.
     Relay,
     Suspended,
@@ -137,18 +155,34 @@ impl Part {
         Self::Holds,
     ];
 
+    /// The members of `all`, most important first.
+    const PAGE: &str = "tls documents topics tls-restart query-latency events-append peers \
+        query-restart events-watch latency cluster-latency cluster-failover cluster-append \
+        query-matcher comeback proxy throughput library restore events-embedded fan-out \
+        cluster-channels query-replication relay";
+
     /// The parts that its name selects.
-    const fn members(&self) -> &[Self] {
+    fn members(self) -> Vec<Self> {
         match self {
-            Self::Cluster => &[
+            Self::All => {
+                let names = Self::PAGE.split(' ');
+                names.flat_map(|name| Self::from_str(name, false)).collect()
+            }
+            Self::Cluster => vec![
                 Self::ClusterLatency,
                 Self::ClusterChannels,
                 Self::ClusterAppend,
                 Self::Relay,
                 Self::ClusterFailover,
             ],
-            part => std::slice::from_ref(part),
+            part => vec![part],
         }
+    }
+
+    /// Its name on the command line.
+    fn name(self) -> String {
+        let value = self.to_possible_value().expect("no variant is skipped");
+        value.get_name().to_owned()
     }
 }
 
@@ -187,12 +221,14 @@ fn main() -> anyhow::Result<()> {
     if let Some(directory) = &arguments.bare {
         return runtime()?.block_on(bare::serve(directory));
     }
-    ensure!(
-        arguments.binary.exists(),
-        "{} is not built",
-        arguments.binary.display()
-    );
-    runtime()?.block_on(run(arguments))
+    match (arguments.child, &arguments.child_output) {
+        (Some(part), Some(output)) => {
+            let section = runtime()?.block_on(measure(part, &arguments))?;
+            section.print();
+            results::write_figures(output, &section)
+        }
+        _ => runner::run(&arguments),
+    }
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
@@ -209,43 +245,16 @@ fn on_one_thread<T>(load: impl Future<Output = anyhow::Result<T>>) -> anyhow::Re
     })
 }
 
-async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let extent = if arguments.quick {
+async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
+    let (binary, is_quick) = (&arguments.binary, arguments.quick);
+    let extent = if is_quick {
         Extent::QUICK
     } else {
         Extent::WHOLE
     };
-    let begun = Instant::now();
-    let progress = |text: &str| eprintln!("[{:>4} s] {text}", begun.elapsed().as_secs());
-    let parts = match &arguments.parts[..] {
-        [] => &Part::USUAL,
-        parts => parts,
-    };
-    for part in parts.iter().flat_map(Part::members) {
-        if let Some(part) = part.to_possible_value() {
-            progress(part.get_name());
-        }
-        measure(*part, &arguments, extent, &progress).await?;
-    }
-    progress(&format!(
-        "done, see {}",
-        arguments.out.join("results.md").display()
-    ));
-    Ok(())
-}
-
-/// Measures a part and writes its results.
-async fn measure(
-    part: Part,
-    arguments: &Arguments,
-    extent: Extent,
-    progress: &dyn Fn(&str),
-) -> anyhow::Result<()> {
-    let note = note(extent);
-    let (binary, is_quick) = (&arguments.binary, arguments.quick);
-    let save = |chapter: &Chapter| report::write(&arguments.out, chapter);
+    let progress: &dyn Fn(&str) = &|text| eprintln!("  {text}");
     let section = match part {
-        Part::Cluster => unreachable!("`members` replaces it"),
+        Part::All | Part::Cluster => unreachable!("`members` replaces it"),
         Part::ClusterAppend => {
             on_one_thread(events::append::replicated::measure(binary, is_quick))?
         }
@@ -265,15 +274,16 @@ async fn measure(
         Part::FanOut => scenario::fan_out(binary, extent, progress).await?,
         Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,
         Part::Holds => web::holds(binary, extent.shapes, progress)?,
-        Part::Library => library::measure(binary, is_quick)?,
+        Part::Library => browser::library(binary, is_quick)?,
         Part::Memory => scenario::memory(binary, extent).await?,
-        Part::Peers => return peers::peers(binary, extent.shapes, &note, progress, &save),
+        Part::Peers => peers::measure(binary, is_quick, progress)?,
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,
         Part::QueryLatency => queries::latency::measure(binary, is_quick, progress).await?,
         Part::QueryMatcher => queries::matcher::measure(is_quick)?,
         Part::QueryReplication => queries::replication::measure(binary, is_quick).await?,
         Part::QueryRestart => queries::restart::measure(binary, is_quick).await?,
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
+        Part::Restore => browser::restore(binary, is_quick)?,
         Part::Relay => scenario::relay::measure(binary, extent).await?,
         Part::Suspended => scenario::suspended(binary, extent).await?,
         Part::Throughput => scenario::throughput(binary, extent).await?,
@@ -281,15 +291,5 @@ async fn measure(
         Part::Topics => topics::measure(binary, is_quick)?,
         Part::Web => web::web(binary, extent.shapes, progress)?,
     };
-    save(&section.chapter(&note))
-}
-
-fn note(extent: Extent) -> String {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let kind = if extent.writes == Extent::WHOLE.writes {
-        "whole"
-    } else {
-        "quick"
-    };
-    format!("From a {kind} run on {cores} cores, shared by server and load.")
+    Ok(section)
 }

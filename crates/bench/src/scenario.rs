@@ -42,15 +42,10 @@ impl FanOut {
         events: 500,
         pace: Duration::from_millis(20),
     };
-    const TEN_THOUSAND: Self = Self {
-        watchers: 10_000,
-        events: 40,
-        pace: Duration::from_millis(250),
-    };
     const HUNDRED_THOUSAND: Self = Self {
         watchers: 100_000,
         events: 10,
-        pace: Duration::from_millis(2_500),
+        pace: Duration::from_secs(1),
     };
 }
 
@@ -76,17 +71,13 @@ pub(crate) struct Extent {
 
 impl Extent {
     pub(crate) const WHOLE: Self = Self {
-        fan_outs: &[
-            FanOut::THOUSAND,
-            FanOut::TEN_THOUSAND,
-            FanOut::HUNDRED_THOUSAND,
-        ],
+        fan_outs: &[FanOut::THOUSAND, FanOut::HUNDRED_THOUSAND],
         idle_connections: 2_000,
         suspensions: 40,
         writes: 500,
         herd: 50_000,
         held: 10_000,
-        turns: 10,
+        turns: 6,
         shapes: &web::SHAPES,
     };
     pub(crate) const QUICK: Self = Self {

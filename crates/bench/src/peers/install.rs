@@ -1,7 +1,7 @@
 //! Getting the programs of peers, each by the client of the registry that has it.
 //!
-//! Everything goes below one directory and stays there for the next run. A peer that can't be had
-//! is an error with what was tried, which the results then say in its place.
+//! Everything goes below one directory and stays there for the next run. If a peer cannot be
+//! installed, the error names the command that failed.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -99,7 +99,7 @@ impl Drop for Running {
 }
 
 /// `pids` and all processes that they began.
-fn with_children(mut pids: Vec<u32>) -> anyhow::Result<Vec<u32>> {
+pub(crate) fn with_children(mut pids: Vec<u32>) -> anyhow::Result<Vec<u32>> {
     let mut parents = Vec::new();
     for entry in fs::read_dir("/proc")? {
         let entry = entry?;
@@ -188,7 +188,8 @@ pub(crate) fn durable(programs: &Path, scratch: &Path) -> anyhow::Result<Running
     let address = free_tcp_port();
     let config = scratch.join("Caddyfile");
     let settings = format!(
-        "{{\n admin off\n auto_https off\n}}\nhttp://127.0.0.1:{}, http://localhost:{0} {{\n \
+        "{{\n admin off\n auto_https off\n default_bind 127.0.0.1\n}}\
+         \nhttp://127.0.0.1:{}, http://localhost:{0} {{\n \
          route /v1/stream/* {{\n  durable_streams {{\n   sse_reconnect_interval 600s\n  }}\n \
          }}\n}}\n",
         address.port()

@@ -32,7 +32,7 @@ pub(crate) async fn measure(
     is_quick: bool,
     progress: &dyn Fn(&str),
 ) -> anyhow::Result<Section> {
-    let commits = if is_quick { 20..100 } else { 200..1_000 };
+    let commits = if is_quick { 20..100 } else { 200..700 };
     let node = Node::install()?;
     let peer = {
         progress("Zero");

@@ -12,7 +12,7 @@ use super::subscriber::Subscriber;
 use crate::report::{Figure, Section};
 
 pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
-    let (rounds, divisor) = if is_quick { (1, 20) } else { (3, 1) };
+    let (rounds, divisor) = if is_quick { (1, 20) } else { (2, 1) };
     let mut figures = Vec::new();
     for (commits, rows) in [(100_000 / divisor, 1), (5_000 / divisor, 100)] {
         let mut totals = [Duration::ZERO; 2];
