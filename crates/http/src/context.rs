@@ -19,11 +19,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::admission::{Admission, Admitted};
-use crate::answer::{self, Body};
+use crate::answer::Body;
 use crate::deployment::Deployment;
 use crate::limits::{Limit, Limits};
 use crate::metrics::Metrics;
 use crate::origin::{Origins, RefusalLog};
+use crate::reserved;
 
 /// Retries after an overload are spread over this time, since many clients are rejected at once.
 pub(crate) const OVERLOAD_SPREAD: Duration = Duration::from_secs(4);
@@ -190,7 +191,11 @@ impl Context {
         let bytes = len.min(self.limits.answer_bytes as u64);
         let permit = self.answers.clone().acquire_many_owned(bytes as u32);
         match timeout(self.limits.request_timeout, permit).await {
-            Ok(Ok(permit)) => Ok(response.map(|body| answer::keeping(body, permit))),
+            Ok(Ok(permit)) => {
+                let (head, body) = response.into_parts();
+                let body = reserved::body(body, permit, self.limits.write_stall).await?;
+                Ok(Response::from_parts(head, body))
+            }
             _ => {
                 self.metrics.refused(Limit::AnswerBytes);
                 Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))

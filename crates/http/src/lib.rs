@@ -27,6 +27,7 @@ mod deployment;
 mod grammar;
 mod guard;
 mod pipe;
+mod reserved;
 
 pub use context::{Context, Signal, TokenSettings, WebTokens};
 pub use deployment::{Deployment, InvalidPrefix, PathPrefix, Readiness};

@@ -360,6 +360,44 @@ async fn http2_by_prior_knowledge_serves_and_is_told_to_go_away() {
     within(driving).await.unwrap().unwrap();
 }
 
+#[tokio::test]
+async fn paused_http2_responses_count_against_answer_bytes_and_yield_to_others() {
+    use http_body_util::BodyExt;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+
+    let small = Limits {
+        answer_bytes: 4 << 20,
+        write_stall: Duration::from_millis(500),
+        ..limits()
+    };
+    let world = World::with(small, Origins::default()).await;
+    let text = "0123456789".repeat(100_000);
+    assert_eq!(world.put(TEA, &[], &text).await.status, 201);
+    let stream = TokioIo::new(within(TcpStream::connect(world.addr)).await.unwrap());
+    let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
+    let builder = builder.initial_stream_window_size(16 << 10);
+    let (mut sender, connection) = within(builder.handshake(stream)).await.unwrap();
+    tokio::spawn(connection);
+
+    // Four responses fit, so the fifth can start only after one of them is aborted.
+    let mut paused = Vec::new();
+    for _ in 0..5 {
+        let get = hyper::Request::get(format!("http://{}{TEA}", world.addr));
+        let response = sender.send_request(get.body(String::new()).unwrap());
+        let response = within(response).await.unwrap();
+        assert_eq!(response.status(), 200);
+        assert_eq!(response.headers()["content-length"], "1000000");
+        paused.push(response.into_body());
+    }
+    let mut is_whole = Vec::new();
+    for body in paused {
+        let body = within(body.collect()).await;
+        is_whole.push(body.is_ok());
+        assert!(body.map_or(true, |body| body.to_bytes() == text));
+    }
+    assert!(is_whole.contains(&false) && is_whole[4], "{is_whole:?}");
+}
+
 // T19
 #[tokio::test]
 async fn a_drain_ends_idle_connections_and_finishes_what_is_under_way() {
