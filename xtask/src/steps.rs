@@ -118,9 +118,9 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
     run(command)
 }
 
-/// Runs the soak for `minutes` and leaves its report in `bench/results/soak.md`.
+/// Runs the soak for `minutes` and leaves its report in `target/soak.md`.
 pub(crate) fn soak(minutes: u64) -> anyhow::Result<()> {
-    let report = root().join("bench/results/soak.md");
+    let report = target().join("soak.md");
     let mut command = cargo_command(&["test", "--release", "--package", "tidings-server"]);
     command
         .args(["--test", "server", "silence::soak", "--", "--nocapture"])

@@ -28,6 +28,7 @@ mod report;
 mod results;
 mod runner;
 mod scenario;
+mod soak;
 mod spread;
 mod tls_restart;
 mod tongue;
@@ -134,6 +135,8 @@ enum Part {
     Restore,
     /// Up to 100,000 watches on a relay.
     Relay,
+    /// All five sources for 30 minutes with client churn: memory, descriptors and disk use.
+    Soak,
     Suspended,
     Throughput,
     /// 15,000 TLS clients whose server is killed, and a burst of 8,000 connections.
@@ -285,6 +288,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
         Part::Restore => browser::restore(binary, is_quick)?,
         Part::Relay => scenario::relay::measure(binary, extent).await?,
+        Part::Soak => on_one_thread(soak::measure(binary, is_quick))?,
         Part::Suspended => scenario::suspended(binary, extent).await?,
         Part::Throughput => scenario::throughput(binary, extent).await?,
         Part::TlsRestart => tls_restart::measure(binary, is_quick).await?,

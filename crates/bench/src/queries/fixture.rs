@@ -31,7 +31,7 @@ enum Connection {
 pub(crate) struct Fixture {
     connection: Connection,
     pub(super) url: String,
-    pub(super) directory: TempDir,
+    pub(crate) directory: TempDir,
 }
 
 #[derive(Clone, Copy, Debug)]
