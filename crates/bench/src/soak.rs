@@ -31,15 +31,15 @@ use crate::report::{Figure, Section};
 
 /// The retention settings. Each is reached within ten minutes.
 const RETENTION: [(&str, u32); 6] = [
-    ("channels.room.history", 16),
+    ("channels.room.history", 8),
     ("limits.channels.histories", 200),
     ("limits.channels.history_bytes", 16 << 20),
-    ("holds.replay_frames", 16),
+    ("holds.replay_frames", 8),
     ("holds.replay_channels", 200),
     ("holds.journal_bytes", 16 << 20),
 ];
 
-const SUBSCRIBERS: usize = 600;
+const SUBSCRIBERS: usize = 400;
 
 /// The topics of each source that get writes. Every second, a new one replaces the oldest.
 const ACTIVE_TOPICS: u64 = 50;

@@ -19,15 +19,15 @@ pub(super) const LANES: u64 = 4;
 /// The rows of a query's result. The writes update them in turn.
 pub(super) const RESULT_ROWS: u64 = 50;
 
-/// Enough for a document checkpoint, and to fill SQLite's change log, within ten minutes.
-const WRITES_PER_SECOND: u32 = 60;
-const PAYLOAD_BYTES: usize = 1024;
+const PAYLOAD_BYTES: usize = 2048;
 const DOCUMENT_VERSIONS: u32 = 4;
 
 pub(super) async fn write(run: Rc<Run>, source: Source, lane: u64) -> anyhow::Result<()> {
     let mut connection = run.connector.connect(run.server.http(), false).await?;
-    for step in 0..WRITES_PER_SECOND * run.duration.as_secs() as u32 {
-        let offset = Duration::from_secs(step.into()) / WRITES_PER_SECOND;
+    // Enough for a document checkpoint, and to fill each other log, within ten minutes.
+    let per_second = if source == Source::Documents { 60 } else { 30 };
+    for step in 0..per_second * run.duration.as_secs() as u32 {
+        let offset = Duration::from_secs(step.into()) / per_second;
         let topic = source.topic(offset.as_secs() + u64::from(step) % ACTIVE_TOPICS);
         if topic.id % LANES != lane {
             continue;
@@ -55,10 +55,12 @@ async fn write_one(
     let event = || json!({"event": "word", "data": text}).to_string();
     let request = match source {
         Source::Queries => {
-            // One row of the result, and one beyond its limit.
-            let row = id * u64::from(LIST_ROWS) + number % RESULT_ROWS;
-            let rows = format!("{row}, {}", row + RESULT_ROWS);
-            let update = format!("update todos set title = '{number} ' where id in ({rows})");
+            // One row of the result, and three beyond its limit.
+            let (first, row) = (id * u64::from(LIST_ROWS), number % RESULT_ROWS);
+            let update = format!(
+                "update todos set title = '{number} '
+                 where list = {id} and id - {first} in ({row}, 97, 98, 99)"
+            );
             return run.fixture.execute(&update).await;
         }
         Source::Events => {
