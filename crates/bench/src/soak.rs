@@ -30,13 +30,14 @@ use crate::queries::fixture::{Engine, Fixture};
 use crate::report::{Figure, Section};
 
 /// The retention settings. Each is reached within ten minutes.
-const RETENTION: [(&str, u32); 6] = [
+const RETENTION: [(&str, u32); 7] = [
     ("channels.room.history", 8),
     ("limits.channels.histories", 200),
     ("limits.channels.history_bytes", 16 << 20),
     ("holds.replay_frames", 8),
     ("holds.replay_channels", 200),
     ("holds.journal_bytes", 16 << 20),
+    ("documents.ring_len", 1024),
 ];
 
 const SUBSCRIBERS: usize = 400;
