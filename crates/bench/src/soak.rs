@@ -9,8 +9,8 @@ mod writer;
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::fs;
+use std::future::{Ready, ready};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
@@ -128,17 +128,18 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
 
 /// A backend that holds each request on the channel that its path names.
 async fn hold_requests(listener: TcpListener) {
-    let respond = async |request: Request<Incoming>| {
-        let response = Response::builder()
-            .header("m0-hold", "stream")
-            .header("m0-channel", request.uri().path().trim_start_matches('/'))
-            .body(String::new());
-        Ok::<_, Infallible>(response.expect("a path is a valid header value"))
-    };
     while let Ok((socket, _)) = listener.accept().await {
-        let (socket, service) = (TokioIo::new(socket), service_fn(respond));
+        let (socket, service) = (TokioIo::new(socket), service_fn(hold));
         tokio::spawn(http1::Builder::new().serve_connection(socket, service));
     }
+}
+
+fn hold(request: Request<Incoming>) -> Ready<hyper::http::Result<Response<String>>> {
+    let (head, _) = request.into_parts();
+    let response = Response::builder()
+        .header("m0-hold", "stream")
+        .header("m0-channel", head.uri.path().trim_start_matches('/'));
+    ready(response.body(String::new()))
 }
 
 impl Run {
