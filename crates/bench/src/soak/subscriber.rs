@@ -171,7 +171,7 @@ impl Subscription {
     fn numbers(&self, frame: &Value) -> Vec<u64> {
         let lists = ["events", "changes", "rows", "set"];
         let items = lists.iter().find_map(|name| frame[name].as_array());
-        let items = items.map_or(std::slice::from_ref(frame), Vec::as_slice);
+        let items = items.map_or_else(|| std::slice::from_ref(frame), Vec::as_slice);
         let prefix = |text: &Value| text.as_str()?.split_once(' ')?.0.parse().ok();
         let number = |item: &Value| match self.topic.source {
             Source::Queries => prefix(&item["row"]["title"]),
