@@ -1,6 +1,5 @@
 //! All five sources on one TLS server, with client churn. `bench/README.md` describes the method.
 
-#[expect(dead_code, reason = "the page does not show the chart yet")]
 pub(crate) mod chart;
 mod connection;
 mod resources;

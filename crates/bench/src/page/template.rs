@@ -11,6 +11,7 @@ use anyhow::{Context, bail, ensure};
 use super::{quantity, summary};
 use crate::plot::{self, Bar};
 use crate::results::{Record, Results, Run};
+use crate::soak;
 
 const NOT_MEASURED: &str = "not measured";
 const TABLE_HEADER: &str =
@@ -78,6 +79,12 @@ impl<'a> Renderer<'a> {
             ["bars", path, question, subtitle, ref bars @ ..] => {
                 let svg = self.bars(question, subtitle, bars)?;
                 self.image(path, question, svg)
+            }
+            ["soak chart", path, question] => {
+                match soak::chart::svg(|name| self.record("soak", name)?.value) {
+                    Some(svg) => self.image(path, question, svg),
+                    None => format!("The chart is {NOT_MEASURED}."),
+                }
             }
             ["provenance"] => summary::provenance(&self.runs()),
             ["targets"] => self.targets(),
@@ -171,18 +178,22 @@ impl<'a> Renderer<'a> {
         let floor = reference.strip_prefix("floor of ");
         let (section, pattern) = floor.unwrap_or(reference).split_once(": ")?;
         self.sections.insert(section.to_owned());
-        let matches = |name: &str| match pattern.split_once('*') {
-            Some((start, end)) => name.starts_with(start) && name.ends_with(end),
-            None => name == pattern,
-        };
-        let mut records = self.results.runs.iter().flat_map(|run| &run.figures);
-        let record = records.find(|it| it.section == section && matches(&it.name))?;
+        let record = self.record(section, pattern)?;
         let number = if floor.is_some() {
             record.floor
         } else {
             record.value
         }?;
         Some(Value { number, record })
+    }
+
+    fn record(&self, section: &str, pattern: &str) -> Option<&'a Record> {
+        let matches = |name: &str| match pattern.split_once('*') {
+            Some((start, end)) => name.starts_with(start) && name.ends_with(end),
+            None => name == pattern,
+        };
+        let mut records = self.results.runs.iter().flat_map(|run| &run.figures);
+        records.find(|it| it.section == section && matches(&it.name))
     }
 }
 
