@@ -31,6 +31,7 @@ mod scenario;
 mod soak;
 mod spread;
 mod tls_restart;
+mod tls;
 mod tongue;
 mod topics;
 mod veil;
@@ -139,6 +140,8 @@ enum Part {
     Soak,
     Suspended,
     Throughput,
+    /// Fan-out with and without TLS, beside Bun.
+    Tls,
     /// 15,000 TLS clients whose server is killed, and a burst of 8,000 connections.
     TlsRestart,
     /// Publishes to 10,000 topics with one subscriber each, beside Centrifugo.
@@ -291,6 +294,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::Soak => on_one_thread(soak::measure(binary, is_quick))?,
         Part::Suspended => scenario::suspended(binary, extent).await?,
         Part::Throughput => scenario::throughput(binary, extent).await?,
+        Part::Tls => tls::measure(binary, is_quick, progress)?,
         Part::TlsRestart => tls_restart::measure(binary, is_quick).await?,
         Part::Topics => topics::measure(binary, is_quick)?,
         Part::Web => web::web(binary, extent.shapes, progress)?,

@@ -224,7 +224,9 @@ struct Publisher {
 
 impl Publisher {
     fn new(subject: &Subject) -> anyhow::Result<Self> {
-        let veil = subject.certificate.as_ref();
+        // Backends publish to held streams without TLS.
+        let is_tls = subject.tongue != Tongue::Held;
+        let veil = subject.certificate.as_ref().filter(|_| is_tls);
         Ok(Self {
             door: subject.door,
             tongue: subject.tongue,

@@ -18,6 +18,8 @@ const NATS_HELLO: &str = "CONNECT {\"verbose\":false}\r\n";
 /// The protocol and the place in which a server is asked for events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Tongue {
+    /// A topic of `bun.mjs` over WebSocket.
+    Bun,
     /// Centrifugo's protocol over WebSocket.
     CentrifugoSocket,
     /// Centrifugo's one-way server-sent events.
@@ -57,6 +59,7 @@ impl Tongue {
     /// What begins a connection that follows the events.
     pub(crate) fn greeting(self) -> Vec<Step> {
         match self {
+            Self::Bun => vec![upgrade("/")],
             Self::CentrifugoSocket => vec![
                 upgrade("/connection/websocket"),
                 frame(r#"{"id":1,"connect":{}}"#, r#""id":1"#),
@@ -93,6 +96,7 @@ impl Tongue {
         let marker = str::from_utf8(MARKER).expect("the marker is a text");
         let text = format!("{marker}{nanos:0DIGITS$} {FILLING}");
         match self {
+            Self::Bun => post("/", "", &format!(r#"{{"event":"word","data":"{text}"}}"#)),
             Self::CentrifugoSocket | Self::CentrifugoSse => post(
                 "/api/publish",
                 "X-API-Key: bench\r\n",

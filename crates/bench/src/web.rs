@@ -39,11 +39,13 @@ pub(crate) const QUICK: [Shape; 1] = [Shape {
     seconds: 1,
 }];
 
-/// No limit is in the way of many sockets from one address.
+/// No limit is in the way of many sockets from one address. The header timeout is also the interval
+/// of HTTP/2 pings, which the clients do not answer.
 pub(crate) const LIMITS: &str = "
 [limits.web]
 rate_per_second = 0
 accepts_per_second = 0
+head_timeout_ms = 600000
 [channels.bench]
 policy = \"true\"
 publish = \"true\"
@@ -89,7 +91,7 @@ impl Ours {
         let (front, publish) = (free_tcp_port(), free_tcp_port());
         let settings = format!(
             "[serve]\ntls = {is_tls}\n{LIMITS}\
-             [proxy]\nto = [\"http://{back_end}\"]\nlisten = \"{front}\"\n\
+             [proxy]\nto = [\"http://{back_end}\"]\nlisten = \"{front}\"\ntls = {is_tls}\n\
              [holds]\npublish_listen = \"{publish}\"\n"
         );
         std::fs::write(&config, settings)?;
@@ -167,16 +169,6 @@ pub(crate) fn web(
             .aim(300_000.0)
             .larger_is_better(),
     );
-    for (tongue, name) in [
-        (Tongue::Sse, "SSE over TLS"),
-        (Tongue::SseHttp2, "SSE over HTTP/2 and TLS"),
-        (Tongue::Socket, "WebSocket over TLS"),
-    ] {
-        progress(name);
-        let ours = Ours::start(binary, true)?;
-        let pushed = push::race(&[&ours.subject(tongue)?], shapes[0])?;
-        figures.extend(veiled(name, &pushed[0]));
-    }
     Ok(Section {
         title: "Events to many sockets",
         file: "web",
@@ -207,19 +199,6 @@ pub(crate) fn holds(
         file: "holds",
         figures,
     })
-}
-
-/// What is told without an aim.
-fn veiled(name: &str, pushed: &Pushed) -> [Figure; 3] {
-    [
-        Figure::new(
-            format!("{name}, CPU a copy"),
-            "µs",
-            pushed.cpu_per_copy.as_secs_f64() * 1e6,
-        ),
-        Figure::new(format!("{name}, p99"), "ms", pushed.p99.as_secs_f64() * 1e3),
-        Figure::new(format!("{name}, an idle one"), "KiB", pushed.idle_kib),
-    ]
 }
 
 fn beside(name: &str, pushed: &Pushed, floor: &Pushed) -> [Figure; 3] {

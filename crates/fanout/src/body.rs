@@ -1,4 +1,4 @@
-//! A response body that a worker writes like a socket, for streams over TLS or HTTP/2.
+//! A response body that a worker writes like a socket, for streams over HTTP/2 or HTTP/1.0.
 //!
 //! Frames are shared, not copied. The queue is bounded in bytes rather than frames, so that a burst
 //! of small frames does not make a healthy client look slow.

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use gate::Key;
+use bytes::{Bytes, BytesMut};
+use gate::{Key, Slab};
 use source::{Batch, ReadStatus};
 use sync::frames::encode;
 use volley::Volley;
 use wire::{Cursor, Seq};
 
 use crate::client::Client;
-use crate::connection::Sent;
+use crate::connection::{Connection, Route, Sent};
+use crate::connections::Peer;
 use crate::metrics::FrameKind;
 use crate::subscriber::Tables;
 use crate::watches::Member;
@@ -33,6 +34,9 @@ const REFETCH_SPREAD_MAX_MS: usize = 10_000;
 pub(crate) struct Broadcaster {
     volley: Volley,
     batch: Batch,
+    routes: Vec<Route>,
+    /// The TLS records of one system call.
+    ciphertext: BytesMut,
     results: Vec<io::Result<usize>>,
     /// Members that did not accept the last frame.
     behind: Vec<Member>,
@@ -47,6 +51,8 @@ impl Broadcaster {
         Self {
             volley: Volley::new(VOLLEY_MAX),
             batch: Batch::default(),
+            routes: Vec::new(),
+            ciphertext: BytesMut::new(),
             results: Vec::new(),
             behind: Vec::new(),
             unsettled: Vec::new(),
@@ -174,16 +180,17 @@ impl Broadcaster {
             }
             let due = members.iter().filter(|member| is_due(member));
             // A connection has at most one member in a cohort, so no socket is written twice.
-            let direct = due
-                .clone()
-                .filter_map(|member| connections[member.connection].direct());
-            self.volley.send(frame, direct, &mut self.results);
-            let mut results = self.results.drain(..);
-            for member in due {
+            self.write(frame, due.clone(), connections);
+            let mut results = self.results.iter();
+            for (member, route) in due.zip(self.routes.drain(..)) {
                 let connection = &mut connections[member.connection];
-                let sent = match connection.direct().and_then(|_| results.next()) {
-                    Some(result) => connection.sent(&result, frame, now),
-                    None => connection.send(frame, now),
+                let mut result = || results.next().expect("a batched write has a result");
+                let sent = match route {
+                    Route::Plain => connection.sent(result(), frame, now),
+                    Route::Encrypted(record) => {
+                        connection.sent_encrypted(result(), &self.ciphertext[record], now)
+                    }
+                    Route::Separate => connection.send(frame, now),
                 };
                 match sent {
                     Sent::Accepted if connection.is_blocked() => {
@@ -198,6 +205,27 @@ impl Broadcaster {
         }
         let transport = cohort.encoder.format.name();
         tables.shared.metrics.sent(transport, kind, copies);
+    }
+
+    /// Fills `routes` for `members`, and `results` for those that one system call can write to.
+    fn write<'m>(
+        &mut self,
+        frame: &[u8],
+        members: impl Iterator<Item = &'m Member> + Clone,
+        connections: &mut Slab<Connection<Peer>>,
+    ) {
+        self.ciphertext.clear();
+        let route = |it: &Member| connections[it.connection].route(frame, &mut self.ciphertext);
+        self.routes.extend(members.clone().map(route));
+        let writes = members.zip(&self.routes).filter_map(|(member, route)| {
+            let bytes = match route {
+                Route::Plain => frame,
+                Route::Encrypted(record) => &self.ciphertext[record.clone()],
+                Route::Separate => return None,
+            };
+            Some((connections[member.connection].socket()?, bytes))
+        });
+        self.volley.send_each(writes, &mut self.results);
     }
 
     /// Applies a gap or an end to each member that has not passed it on its own reader.

@@ -5,11 +5,12 @@
 //! not read therefore costs one frame, which it shares with its cohort.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use gate::KeyWaker;
 
 use crate::io::Io;
@@ -21,6 +22,9 @@ const LINGER: Duration = Duration::from_secs(2);
 /// A client that sends more unexpected bytes than this is disconnected.
 const DISCARD_MAX: usize = 64 << 10;
 
+/// Longer frames are encrypted and sent one at a time, which bounds the ciphertext of a batch.
+const BATCHED_TLS_BYTES_MAX: usize = 4 << 10;
+
 /// The result of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sent {
@@ -30,6 +34,17 @@ pub(crate) enum Sent {
     Blocked,
     /// The connection is broken.
     Gone,
+}
+
+/// How a frame gets to one connection of a batch.
+#[derive(Clone, Debug)]
+pub(crate) enum Route {
+    /// The batch writes the frame itself.
+    Plain,
+    /// The batch writes this part of its ciphertext.
+    Encrypted(Range<usize>),
+    /// The connection is not in the batch, and needs [`Connection::send`].
+    Separate,
 }
 
 /// A socket with application state `T`.
@@ -122,12 +137,46 @@ impl<T> Connection<T> {
         }
     }
 
-    /// The socket, if a frame can be written to it directly.
-    pub(crate) fn direct(&self) -> Option<BorrowedFd<'_>> {
-        if self.is_free { self.io.socket() } else { None }
+    /// Prepares to send `frame` in a batch. A TLS connection appends its record to `ciphertext`,
+    /// and must be given the result with [`Self::sent_encrypted`] before anything else.
+    pub(crate) fn route(&mut self, frame: &[u8], ciphertext: &mut BytesMut) -> Route {
+        let start = ciphertext.len();
+        match &mut self.io {
+            Io::Plain(_) if self.is_free => Route::Plain,
+            Io::Tls(stream) if self.is_free && frame.len() <= BATCHED_TLS_BYTES_MAX => {
+                match stream.encrypt(frame, ciphertext) {
+                    true => Route::Encrypted(start..ciphertext.len()),
+                    false => Route::Separate,
+                }
+            }
+            _ => Route::Separate,
+        }
     }
 
-    /// Records the result of a [direct](Self::direct) write.
+    /// The socket that a batch writes to.
+    pub(crate) fn socket(&self) -> Option<BorrowedFd<'_>> {
+        self.io.socket()
+    }
+
+    /// Records the result of a batched write of `record`, and keeps what the kernel did not accept.
+    pub(crate) fn sent_encrypted(
+        &mut self,
+        result: &io::Result<usize>,
+        record: &[u8],
+        now: Instant,
+    ) -> Sent {
+        // After an error the flush repeats the write, and either registers the waker or fails.
+        let len = *result.as_ref().unwrap_or(&0);
+        if len == record.len() {
+            return Sent::Accepted;
+        }
+        if let Io::Tls(stream) = &mut self.io {
+            stream.queue(&record[len..]);
+        }
+        self.flush_io(now)
+    }
+
+    /// Records the result of a batched write of `frame`.
     pub(crate) fn sent(&mut self, result: &io::Result<usize>, frame: &Bytes, now: Instant) -> Sent {
         match result {
             Ok(len) => self.wrote(*len, frame, now),
@@ -213,8 +262,9 @@ impl<T> Connection<T> {
             let cold = &mut *self.cold;
             if cold.pending.is_empty() {
                 if cold.outbox.is_empty() {
-                    cold.blocked = None;
-                    return self.flush_io(now);
+                    // An unfinished flush is no progress, so the stall timeout keeps running.
+                    let since = cold.blocked.take().unwrap_or(now);
+                    return self.flush_io(since);
                 }
                 cold.pending = std::mem::take(&mut cold.outbox).into();
             }

@@ -9,19 +9,16 @@ use std::time::Instant;
 use bytes::Bytes;
 use gate::Rate;
 use http_body_util::BodyExt;
-use hyper::upgrade::OnUpgrade;
 use hyper::{HeaderMap, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use prometheus_client::registry::Registry;
 use source::{Code, Fault, Principal, RETRY_SOON, Sources};
 use sync::Session;
 use tidings_http::Context;
 use tidings_http::admission::Admitted;
-use tidings_http::answer::{self, Answer};
+use tidings_http::answer::Answer;
 use tidings_http::held::{self, Held};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
-use tracing::debug;
 use wire::limits::SYNC_FRAME_LEN_MAX;
 use wire::websocket::Decoder;
 
@@ -113,38 +110,18 @@ impl Fanout {
         }
     }
 
-    /// Completes a WebSocket handshake with `headers` and runs a sync session. Without `upgrade`,
-    /// the worker takes over the TCP socket.
+    /// Completes a WebSocket handshake with `headers` and runs a sync session. The worker takes
+    /// over the socket.
     pub fn websocket(
         self: &Arc<Self>,
         principal: Principal,
         build: Option<&str>,
         headers: HeaderMap,
         admitted: Admitted,
-        upgrade: Option<OnUpgrade>,
     ) -> Answer {
         let protocol = self.session("websocket", principal, build);
         let (status, permits) = (StatusCode::SWITCHING_PROTOCOLS, self.permits(admitted));
-        let Some(upgrade) = upgrade else {
-            return self.take_socket(status, headers, Bytes::new(), protocol, permits);
-        };
-        let fanout = self.clone();
-        self.shared.context.connections.spawn(async move {
-            match upgrade.await {
-                Ok(upgraded) => fanout.assign(Arrival {
-                    io: Io::Duplex {
-                        stream: Box::new(TokioIo::new(upgraded)),
-                        _owner: None,
-                    },
-                    input: Bytes::new(),
-                    output: Vec::new(),
-                    protocol,
-                    permits,
-                }),
-                Err(error) => debug!(%error, "WebSocket upgrade failed"),
-            }
-        });
-        answer::bare(status, headers).into()
+        self.take_socket(status, headers, Bytes::new(), protocol, permits)
     }
 
     /// Runs a sync session on a WebTransport stream, and returns when the stream has been dropped.
@@ -161,7 +138,7 @@ impl Fanout {
         self.assign(Arrival {
             io: Io::Duplex {
                 stream: Box::new(stream),
-                _owner: Some(owner),
+                _owner: owner,
             },
             input: Bytes::new(),
             output: Vec::new(),
@@ -229,7 +206,7 @@ impl Fanout {
             let mut output = held::response_head(status, &headers);
             output.extend_from_slice(&preface);
             fanout.assign(Arrival {
-                io: Io::plain(held.io),
+                io: Io::new(held.io),
                 input: held.read_buf,
                 output,
                 protocol,

@@ -1,4 +1,4 @@
-//! The byte stream under a connection: plain TCP, a TLS or QUIC stream, or a response body.
+//! The byte stream under a connection: TCP, TLS, a QUIC stream or a response body.
 
 use std::fmt::Debug;
 use std::io;
@@ -8,6 +8,8 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use socket2::SockRef;
+use tidings_http::held::Socket;
+use tidings_http::tls::TlsStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -26,22 +28,28 @@ pub(crate) enum Io {
     Duplex {
         stream: Box<dyn Duplex>,
         /// Wakes the owner of the underlying connection when it is dropped.
-        _owner: Option<oneshot::Sender<()>>,
+        _owner: oneshot::Sender<()>,
     },
     Plain(TcpStream),
+    Tls(Box<TlsStream>),
 }
 
 impl Io {
-    pub(crate) fn plain(stream: TcpStream) -> Self {
+    pub(crate) fn new(socket: Socket) -> Self {
+        let io = match socket {
+            Socket::Left(stream) => Self::Plain(stream),
+            Socket::Right(stream) => Self::Tls(stream),
+        };
         #[cfg(target_os = "linux")]
-        limit_kernel_queue(&stream);
-        Self::Plain(stream)
+        io.socket().inspect(limit_kernel_queue);
+        io
     }
 
-    /// The socket, if nothing lies between it and what is written.
+    /// The TCP socket, if the connection has one to itself.
     pub(crate) fn socket(&self) -> Option<BorrowedFd<'_>> {
         match self {
             Self::Plain(stream) => Some(stream.as_fd()),
+            Self::Tls(stream) => Some(stream.socket().as_fd()),
             Self::Body(_) | Self::Duplex { .. } => None,
         }
     }
@@ -65,6 +73,7 @@ impl Io {
                 }
             }
             Self::Duplex { stream, .. } => Pin::new(&mut **stream).poll_write(cx, bytes),
+            Self::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
         }
     }
 
@@ -73,6 +82,7 @@ impl Io {
         match self {
             Self::Body(_) | Self::Plain(_) => Poll::Ready(Ok(())),
             Self::Duplex { stream, .. } => Pin::new(&mut **stream).poll_flush(cx),
+            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
@@ -87,6 +97,7 @@ impl Io {
             Self::Body(body) => body.poll_dropped(cx).map(Ok),
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, &mut buf),
             Self::Duplex { stream, .. } => Pin::new(&mut **stream).poll_read(cx, &mut buf),
+            Self::Tls(stream) => Pin::new(stream).poll_read(cx, &mut buf),
         };
         std::task::ready!(read)?;
         let len = buf.filled().len();
@@ -99,6 +110,7 @@ impl Io {
             Self::Body(body) => body.close(),
             Self::Plain(stream) => _ = SockRef::from(&*stream).shutdown(std::net::Shutdown::Write),
             Self::Duplex { stream, .. } => _ = Pin::new(&mut **stream).poll_shutdown(cx),
+            Self::Tls(stream) => _ = Pin::new(stream).poll_shutdown(cx),
         }
     }
 }
@@ -106,7 +118,7 @@ impl Io {
 /// Bounds how long and how much the kernel queues for a peer. socket2 has neither option on macOS,
 /// where the system's retransmission timeout and send buffer size apply.
 #[cfg(target_os = "linux")]
-fn limit_kernel_queue(stream: &TcpStream) {
+fn limit_kernel_queue(socket: &BorrowedFd<'_>) {
     /// With a heartbeat of 15 s, an unreachable peer is disconnected within a minute.
     const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(40);
 
@@ -114,7 +126,7 @@ fn limit_kernel_queue(stream: &TcpStream) {
     /// little kernel memory.
     const UNSENT_MAX: u32 = 64 << 10;
 
-    let socket = SockRef::from(stream);
+    let socket = SockRef::from(socket);
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
     let _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
 }

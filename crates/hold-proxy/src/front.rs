@@ -217,8 +217,9 @@ fn splice(
                 } = held;
                 let words = response_head(head.status, &head.headers);
                 let mut tunnel = tunnel;
-                let is_begun =
-                    io.write_all(&words).await.is_ok() && tunnel.write_all(&read_buf).await.is_ok();
+                let is_begun = io.write_all(&words).await.is_ok()
+                    && io.flush().await.is_ok()
+                    && tunnel.write_all(&read_buf).await.is_ok();
                 if is_begun {
                     join(tunnel, io, &stopping).await;
                 }

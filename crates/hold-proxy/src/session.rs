@@ -17,9 +17,8 @@ use hyper::http::response;
 use source::{Code, Fault, Since};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer};
-use tidings_http::held::{Held, Place, response_head};
+use tidings_http::held::{Held, Place, Socket, response_head};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until, timeout};
 
@@ -59,7 +58,7 @@ enum Out {
 
 /// A socket that was taken out of HTTP, with its place among the connections.
 struct Taken {
-    io: TcpStream,
+    io: Socket,
     _place: Place,
     _seat: Seat,
 }
@@ -138,7 +137,10 @@ impl Out {
                 let sent = out.send(piece.into()).await;
                 sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
             }
-            Self::Socket(taken) => taken.io.write_all(&piece).await,
+            Self::Socket(taken) => {
+                taken.io.write_all(&piece).await?;
+                taken.io.flush().await
+            }
         }
     }
 
@@ -170,6 +172,10 @@ impl Holding {
         self.state.fanout.metrics().closed(TRANSPORT, end);
         if let (End::Left | End::Stalled, Some(gone)) = (end, &self.gone) {
             self.origin.leave(&self.state.links, gone);
+        }
+        if let (End::Closed, Out::Socket(taken)) = (end, &mut self.out) {
+            // Without `close_notify`, a TLS client reports the body as truncated.
+            let _ = timeout(self.state.context.limits.write_stall, taken.io.shutdown()).await;
         }
     }
 

@@ -20,7 +20,7 @@ use hyper::header::{
 };
 use hyper::{Method, Response, StatusCode};
 use source::{Code, Fault, Principal};
-use tidings_http::answer::{self, Answer};
+use tidings_http::answer::Answer;
 use tidings_http::held::{Held, response_head};
 use tidings_http::query::{Query, SINCE};
 use tidings_http::websocket::{accept, upgrade_required};
@@ -148,17 +148,11 @@ fn open(
         }
     }
     let tracker = state.context.held.clone();
-    if asked.can_be_held {
-        return Ok(Answer::Hold(Box::new(move |held: Held| {
-            let head = response_head(StatusCode::SWITCHING_PROTOCOLS, &handshake);
-            tracker.spawn(serving.run(Client::held(held, head)));
-        })));
+    if !asked.can_be_held {
+        return Err(upgrade_required());
     }
-    let upgrade = asked.upgrade.clone().ok_or_else(upgrade_required)?;
-    tracker.spawn(async move {
-        if let Some(client) = Client::upgraded(upgrade).await {
-            serving.run(client).await;
-        }
-    });
-    Ok(answer::bare(StatusCode::SWITCHING_PROTOCOLS, handshake).into())
+    Ok(Answer::Hold(Box::new(move |held: Held| {
+        let head = response_head(StatusCode::SWITCHING_PROTOCOLS, &handshake);
+        tracker.spawn(serving.run(Client::held(held, head)));
+    })))
 }

@@ -31,7 +31,7 @@ pub(super) struct Asked {
     pub(super) headers: HeaderMap,
     pub(super) client: proxy::Client,
     pub(super) upgrade: Option<OnUpgrade>,
-    /// The socket can be taken out of HTTP: it is plain and nothing of the request is outstanding.
+    /// The socket can be taken out of HTTP: it is HTTP/1.1 and nothing of the request is outstanding.
     pub(super) can_be_held: bool,
     /// By which the client is told hints and trailers; only over HTTP/1.1.
     pub(super) aside: Option<Aside>,
@@ -54,7 +54,7 @@ impl Asked {
                 addr: peer.addr,
                 is_tls: !peer.is_plain,
             },
-            can_be_held: peer.is_plain && is_http11 && is_whole,
+            can_be_held: is_http11 && is_whole,
             aside: is_http11.then(|| link.aside.clone()),
             is_repeatable: is_whole,
             version: request.version(),

@@ -28,7 +28,7 @@ pub struct Peer {
     /// The client's address, for limits. Behind a trusted proxy, it is the one that the proxy
     /// reports for this request.
     pub client: IpAddr,
-    /// The connection is a plain socket, so that it can be taken out of HTTP.
+    /// The connection does not use TLS.
     pub is_plain: bool,
 }
 
@@ -91,10 +91,9 @@ impl<S> Call<S> {
     }
 
     /// True if the handler may answer [`Hold`](crate::answer::Answer::Hold): the connection is
-    /// plain HTTP/1 and nothing of the request is outstanding.
+    /// HTTP/1.1 and nothing of the request is outstanding.
     pub fn can_be_held(&self) -> bool {
-        self.peer.is_plain
-            && self.head.version == Version::HTTP_11
+        self.head.version == Version::HTTP_11
             && self.head.method == Method::GET
             && self.body.is_empty()
     }

@@ -14,23 +14,24 @@ use std::task::{self, Poll};
 use gate::Seat;
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
-use hyper::rt::{Read, Write};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use rustls::ServerConfig;
+use source::BoxFuture;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tracing::debug;
 
 use crate::answer::Body;
 use crate::call::Peer;
 use crate::context::Context;
-use crate::held::{Held, Link, Place};
+use crate::held::{Held, Link, Place, Socket};
 use crate::limits::Limit;
 use crate::pipe::{Ahead, Pipe};
+use crate::tls::TlsStream;
 
 /// The protocol of HTTP/2 in a TLS handshake.
 const ALPN_H2: &[u8] = b"h2";
@@ -86,20 +87,14 @@ pub async fn serve_plain(mut stream: TcpStream, client: Client) {
     let Ok(Ok(ahead)) = ahead else {
         return;
     };
-    let link = Arc::new(Link::default());
-    let is_h2 = ahead.is_preface();
-    let pipe = Pipe::new(stream, ahead, is_h2, link.clone(), &context.limits);
-    if is_h2 {
-        serve_h2(pipe, client, link).await;
-    } else {
-        serve_h1_plain(pipe, client, link).await;
-    }
+    serve(Socket::Left(stream), ahead, ahead.is_preface(), client).await;
 }
 
-/// Shakes hands and serves the connection to its end.
-pub async fn serve_tls(stream: TcpStream, mut client: Client, acceptor: TlsAcceptor) {
+/// Performs the TLS handshake, and then serves the connection like [`serve_plain`].
+pub async fn serve_tls(stream: TcpStream, mut client: Client, config: Arc<ServerConfig>) {
     let context = client.context.clone();
-    let shaken = timeout(context.limits.handshake_timeout, acceptor.accept(stream)).await;
+    let handshake = TlsStream::accept(stream, config);
+    let shaken = timeout(context.limits.handshake_timeout, handshake).await;
     let stream = match shaken {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
@@ -112,19 +107,17 @@ pub async fn serve_tls(stream: TcpStream, mut client: Client, acceptor: TlsAccep
         }
     };
     client.seat.established();
-    let is_h2 = stream.get_ref().1.alpn_protocol() == Some(ALPN_H2);
+    let is_h2 = stream.alpn_protocol() == Some(ALPN_H2);
+    serve(Socket::Right(stream), Ahead::default(), is_h2, client).await;
+}
+
+/// The future is boxed, so that a connection pays only for the protocol that it uses.
+fn serve(socket: Socket, ahead: Ahead, is_h2: bool, client: Client) -> BoxFuture<()> {
     let link = Arc::new(Link::default());
-    let pipe = Pipe::new(
-        stream,
-        Ahead::default(),
-        is_h2,
-        link.clone(),
-        &context.limits,
-    );
-    if is_h2 {
-        serve_h2(pipe, client, link).await;
-    } else {
-        serve_h1_tls(pipe, client, link).await;
+    let pipe = Pipe::new(socket, ahead, is_h2, link.clone(), &client.context.limits);
+    match is_h2 {
+        true => Box::pin(serve_h2(pipe, client, link)),
+        false => Box::pin(serve_h1(pipe, client, link)),
     }
 }
 
@@ -173,10 +166,12 @@ fn service(
     }
 }
 
-async fn serve_h1_plain(pipe: Pipe<TcpStream>, client: Client, link: Arc<Link>) {
+async fn serve_h1(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
     let context = client.context.clone();
     let service = service_fn(service(&client, &link));
-    let mut connection = http1(&context).serve_connection(TokioIo::new(pipe), service);
+    let mut connection = http1(&context)
+        .serve_connection(TokioIo::new(pipe), service)
+        .with_upgrades();
     let mut stopping = pin!(context.stopping.cancelled());
     let mut is_told = false;
     let ended = std::future::poll_fn(|cx| {
@@ -190,7 +185,9 @@ async fn serve_h1_plain(pipe: Pipe<TcpStream>, client: Client, link: Arc<Link>) 
     match ended {
         Ended::Over(result) => tell_end(&context, &client.peer, result),
         Ended::Taken(holder, headers) => {
-            let parts = connection.into_parts();
+            let Some(parts) = connection.into_parts() else {
+                return;
+            };
             holder(Held {
                 io: parts.io.into_inner().into_inner(),
                 read_buf: parts.read_buf,
@@ -202,7 +199,7 @@ async fn serve_h1_plain(pipe: Pipe<TcpStream>, client: Client, link: Arc<Link>) 
     }
 }
 
-/// How serving a plain HTTP/1 connection ended.
+/// How serving an HTTP/1 connection ended.
 enum Ended {
     Over(hyper::Result<()>),
     Taken(crate::held::Holder, hyper::HeaderMap),
@@ -225,31 +222,7 @@ where
     }
 }
 
-async fn serve_h1_tls<T>(pipe: Pipe<T>, client: Client, link: Arc<Link>)
-where
-    T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
-    let context = client.context.clone();
-    let service = service_fn(service(&client, &link));
-    let connection = http1(&context)
-        .serve_connection(TokioIo::new(pipe), service)
-        .with_upgrades();
-    let mut connection = pin!(connection);
-    let result = tokio::select! {
-        result = connection.as_mut() => result,
-        () = context.stopping.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    tell_end(&context, &client.peer, result);
-}
-
-async fn serve_h2<T>(pipe: Pipe<T>, client: Client, link: Arc<Link>)
-where
-    T: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    TokioIo<Pipe<T>>: Read + Write,
-{
+async fn serve_h2(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
     let context = client.context.clone();
     let service = service_fn(service(&client, &link));
     let mut builder = http2::Builder::new(TokioExecutor::new());

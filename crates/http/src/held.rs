@@ -1,8 +1,8 @@
-//! Taking a plain HTTP/1 socket out of HTTP for a stream that is held.
+//! Taking an HTTP/1 socket out of HTTP for a stream that is held.
 //!
 //! A handler that answers [`Answer::Hold`](crate::answer::Answer::Hold) is given the socket, and
 //! from there on it alone writes, the head of the answer first, and reads. That is possible on
-//! plain HTTP/1 for a request without a body; elsewhere (TLS, HTTP/2) the handler streams a body.
+//! HTTP/1.1, with or without TLS, for a request without a body; elsewhere it streams a body.
 //! Nothing of an earlier answer on the same connection is lost: the socket changes hands only when
 //! the kernel has taken all of it.
 //!
@@ -17,6 +17,12 @@ use hyper::StatusCode;
 use hyper::header::{DATE, HeaderMap};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::either::Either;
+
+use crate::tls::TlsStream;
+
+/// A client's connection, without or with TLS. A write must be followed by a flush.
+pub type Socket = Either<TcpStream, Box<TlsStream>>;
 
 /// A connection's place among those that may be open.
 pub type Place = OwnedSemaphorePermit;
@@ -28,7 +34,7 @@ pub type Holder = Box<dyn FnOnce(Held) + Send>;
 #[derive(Debug)]
 pub struct Held {
     /// The socket.
-    pub io: TcpStream,
+    pub io: Socket,
     /// What the client sent after the request.
     pub read_buf: Bytes,
     /// Fields that the head of the answer must carry, CORS among them.

@@ -19,6 +19,7 @@ pub mod query;
 mod request_body;
 pub mod route;
 pub mod router;
+pub mod tls;
 pub mod upload;
 pub mod websocket;
 

@@ -64,18 +64,27 @@ impl Volley {
         sockets: impl IntoIterator<Item = BorrowedFd<'s>>,
         taken: &mut Vec<io::Result<usize>>,
     ) {
+        self.send_each(sockets.into_iter().map(|socket| (socket, frame)), taken);
+    }
+
+    /// Like [`send`](Self::send), with different bytes for each socket.
+    pub fn send_each<'s, 'b>(
+        &mut self,
+        writes: impl IntoIterator<Item = (BorrowedFd<'s>, &'b [u8])>,
+        taken: &mut Vec<io::Result<usize>>,
+    ) {
         taken.clear();
         #[cfg_attr(not(target_os = "linux"), expect(unused_mut))]
-        let mut sockets = sockets.into_iter();
+        let mut writes = writes.into_iter();
         #[cfg(target_os = "linux")]
         if let Some(ring) = &mut self.ring {
-            match ring.send(frame, &mut sockets, taken) {
+            match ring.send(&mut writes, taken) {
                 Ok(()) => return,
                 // What it did not get to is sent in the other way, as is everything from here on.
                 Err(_broken) => self.ring = None,
             }
         }
-        taken.extend(sockets.map(|socket| send_one(socket, frame)));
+        taken.extend(writes.map(|(socket, frame)| send_one(socket, frame)));
     }
 }
 

@@ -37,20 +37,19 @@ impl Ring {
         Ok(Self { ring, round })
     }
 
-    /// Sends `frame` to `sockets` and adds what became of each. Those that a broken ring did not
+    /// Sends each frame to its socket and adds what became of each. Those that a broken ring did not
     /// get to have no room, as far as the caller knows.
-    pub(crate) fn send<'s>(
+    pub(crate) fn send<'s, 'b>(
         &mut self,
-        frame: &[u8],
-        sockets: &mut impl Iterator<Item = BorrowedFd<'s>>,
+        writes: &mut impl Iterator<Item = (BorrowedFd<'s>, &'b [u8])>,
         taken: &mut Vec<io::Result<usize>>,
     ) -> Result<(), Broken> {
-        // The kernel counts in 32 bits; whatever is longer is taken in parts.
-        let len = u32::try_from(frame.len()).unwrap_or(u32::MAX);
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         loop {
             let first = taken.len();
-            for socket in sockets.by_ref().take(self.round) {
+            for (socket, frame) in writes.by_ref().take(self.round) {
+                // The kernel counts in 32 bits; whatever is longer is taken in parts.
+                let len = u32::try_from(frame.len()).unwrap_or(u32::MAX);
                 let fd = types::Fd(socket.as_raw_fd());
                 let request = opcode::Send::new(fd, frame.as_ptr(), len)
                     .flags(flags.bits().cast_signed())

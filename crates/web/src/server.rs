@@ -38,7 +38,6 @@ use tidings_http::{Context, Deployment, TokenSettings, WebTokens, router};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
@@ -120,7 +119,7 @@ impl OptionalSources {
 
 /// A bound socket, and what is served on it.
 struct Listener {
-    acceptor: Option<TlsAcceptor>,
+    acceptor: Option<Arc<ServerConfig>>,
     addr: SocketAddr,
     certificate: Option<Certificate>,
     handler: Handler,
@@ -531,7 +530,7 @@ fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-fn acceptor(certificate: Certificate) -> Result<TlsAcceptor, BindError> {
+fn acceptor(certificate: Certificate) -> Result<Arc<ServerConfig>, BindError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -539,7 +538,7 @@ fn acceptor(certificate: Certificate) -> Result<TlsAcceptor, BindError> {
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(certificate));
     config.alpn_protocols = ALPN.map(<[u8]>::to_vec).into();
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    Ok(Arc::new(config))
 }
 
 /// Why a listener can't be made.

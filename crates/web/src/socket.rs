@@ -1,9 +1,8 @@
 //! The routes that open a connection for the sync protocol (`docs/protocol/sync.md`).
 
+use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, HeaderValue};
 use hyper::http::request::Parts;
-use hyper::upgrade::OnUpgrade;
-use hyper::{Method, StatusCode, Version};
 use source::{Code, Fault};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer};
@@ -69,17 +68,13 @@ fn admit(context: &Context, head: &Parts) -> Result<Option<Admitted>, Fault> {
 }
 
 fn open(mut call: Call) -> Result<Answer, Fault> {
-    if call.head.method != Method::GET || call.head.version != Version::HTTP_11 {
+    if !call.can_be_held() {
         return Err(upgrade_required());
     }
     let headers = accept(call.headers())?;
     let admitted = call.admitted.take().ok_or(Code::Internal)?;
-    let upgrade = match call.head.extensions.remove::<OnUpgrade>() {
-        _ if call.can_be_held() => None,
-        upgrade => Some(upgrade.ok_or_else(upgrade_required)?),
-    };
     let (fanout, build) = (&call.app.fanout, call.query.one("build")?);
-    Ok(fanout.websocket(call.principal, build, headers, admitted, upgrade))
+    Ok(fanout.websocket(call.principal, build, headers, admitted))
 }
 
 fn discover(call: &Call) -> Result<Answer, Fault> {

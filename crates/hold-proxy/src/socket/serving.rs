@@ -20,14 +20,12 @@ use holds::limits::{EVENT_PAUSE, SOCKET_MESSAGE_BYTES_MAX};
 use holds::socket::{Question, Socket, Step};
 use hyper::header::HeaderMap;
 use hyper::http::StatusCode;
-use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use proxy::Failure;
 use tidings_http::admission::Admitted;
-use tidings_http::held::{Held, Place};
+use tidings_http::held::{self, Held, Place};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{debug, warn};
+use tracing::warn;
 use wire::websocket::{CloseCode, Decoder};
 
 use super::back_end::BackEnd;
@@ -41,14 +39,9 @@ const READ_BYTES: usize = 8 << 10;
 /// How long a client may take to answer our end with its own.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// A connection, plain or not.
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
-
 /// The client of a socket.
 pub(super) struct Client {
-    io: Box<dyn Io>,
+    io: held::Socket,
     /// What it sent with its handshake.
     ahead: Bytes,
     /// What it is being told.
@@ -57,8 +50,8 @@ pub(super) struct Client {
     stalls: Option<Instant>,
     /// What was left of it when that was set.
     left: usize,
-    /// The connection's places, where its own task no longer has them.
-    _ties: Option<(Place, Seat)>,
+    /// The connection's places.
+    _ties: (Place, Seat),
 }
 
 /// A socket that is being served.
@@ -103,30 +96,10 @@ impl Client {
         Self {
             ahead: held.read_buf,
             unsent: head.into(),
-            _ties: Some((held.place, held.seat)),
-            ..Self::new(Box::new(held.io))
-        }
-    }
-
-    /// One to which HTTP says that protocols are switched. None if it left before.
-    pub(super) async fn upgraded(upgrade: OnUpgrade) -> Option<Self> {
-        match upgrade.await {
-            Ok(upgraded) => Some(Self::new(Box::new(TokioIo::new(upgraded)))),
-            Err(error) => {
-                debug!(%error, "WebSocket upgrade failed");
-                None
-            }
-        }
-    }
-
-    fn new(io: Box<dyn Io>) -> Self {
-        Self {
-            io,
-            ahead: Bytes::new(),
-            unsent: Bytes::new(),
+            io: held.io,
             stalls: None,
             left: 0,
-            _ties: None,
+            _ties: (held.place, held.seat),
         }
     }
 

@@ -1,5 +1,7 @@
 //! The same over TLS: both protocols, a bad handshake, a new certificate.
 
+mod records;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -8,8 +10,8 @@ use auth::Authority;
 use gate::Certificate;
 use jiff::Timestamp;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
@@ -33,20 +35,29 @@ async fn connect(world: &World, certificate: &Certificate, alpn: &[u8]) -> TlsSt
     dial(world.addr, certificate, alpn).await
 }
 
+fn client_config(
+    certificate: &Certificate,
+    alpn: &[u8],
+    versions: &[&'static SupportedProtocolVersion],
+) -> ClientConfig {
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.leaf()).unwrap();
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let mut config = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(versions)
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    config.alpn_protocols = vec![alpn.to_vec()];
+    config
+}
+
 pub(crate) async fn dial(
     addr: SocketAddr,
     certificate: &Certificate,
     alpn: &[u8],
 ) -> TlsStream<TcpStream> {
-    let mut roots = RootCertStore::empty();
-    roots.add(certificate.leaf()).unwrap();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    config.alpn_protocols = vec![alpn.to_vec()];
+    let config = client_config(certificate, alpn, rustls::DEFAULT_VERSIONS);
     let stream = within(TcpStream::connect(addr)).await.unwrap();
     let name = ServerName::try_from("localhost").unwrap();
     let connector = TlsConnector::from(Arc::new(config));
@@ -148,7 +159,7 @@ async fn connections_beyond_the_handshake_limit_wait_unless_their_client_has_lef
 }
 
 /// Reads until `what` was said.
-async fn read_until(stream: &mut TlsStream<TcpStream>, said: &mut String, what: &str) {
+async fn read_until(stream: &mut (impl AsyncRead + Unpin), said: &mut String, what: &str) {
     while !said.contains(what) {
         let mut bytes = [0; 4_096];
         let len = within(stream.read(&mut bytes)).await.unwrap();

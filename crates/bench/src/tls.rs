@@ -1,0 +1,179 @@
+//! Fan-out with and without TLS, beside Bun's native publish/subscribe.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::ensure;
+use tempfile::TempDir;
+use testkit::process::free_tcp_port;
+
+use crate::peers::servers::Running;
+use crate::peers::{install, programs};
+use crate::push::{self, Pushed, Shape, Subject};
+use crate::report::{Figure, Section};
+use crate::tongue::Tongue;
+use crate::web::Ours;
+
+const BUN: &str = "bun@1.5.0";
+
+/// A transport of Tidings, and its targets given Bun's figures.
+struct Transport {
+    name: &'static str,
+    protocol: Tongue,
+    /// The target for CPU per delivery, as a multiple of Bun's.
+    cpu_ratio: Option<f64>,
+    /// The target for memory per connection in KiB, if it is not Bun's.
+    kib: Option<f64>,
+}
+
+const fn transport(name: &'static str, protocol: Tongue, cpu_ratio: Option<f64>) -> Transport {
+    Transport {
+        name,
+        protocol,
+        cpu_ratio,
+        kib: None,
+    }
+}
+
+const TLS: [Transport; 4] = [
+    transport("WebSocket", Tongue::Socket, Some(0.8)),
+    transport("SSE", Tongue::Sse, Some(0.8)),
+    transport("held stream", Tongue::Held, Some(0.8)),
+    Transport {
+        kib: Some(24.0),
+        ..transport("SSE over HTTP/2", Tongue::SseHttp2, Some(1.3))
+    },
+];
+
+const PLAIN: [Transport; 2] = [
+    transport("plain WebSocket", Tongue::Socket, None),
+    transport("plain SSE", Tongue::Sse, None),
+];
+
+pub(crate) fn measure(
+    binary: &Path,
+    is_quick: bool,
+    progress: &dyn Fn(&str),
+) -> anyhow::Result<Section> {
+    let shape = |sockets, per_second, seconds| Shape {
+        sockets,
+        per_second,
+        seconds,
+    };
+    let (busy, idle) = match is_quick {
+        true => (shape(200, 50, 1), shape(200, 1, 1)),
+        false => (shape(1_000, 50, 8), shape(8_000, 1, 1)),
+    };
+    let mut figures = Vec::new();
+    for (transports, is_tls) in [(&TLS[..], true), (&PLAIN[..], false)] {
+        progress(if is_tls { "with TLS" } else { "without TLS" });
+        let servers = Servers::start(binary, transports, is_tls)?;
+        let (bun, ours) = complete(push::race(
+            &servers.subjects.iter().collect::<Vec<_>>(),
+            busy,
+        )?)?;
+        // New servers, because freed memory would hide the growth.
+        let servers = Servers::start(binary, transports, is_tls)?;
+        let alone = servers
+            .subjects
+            .iter()
+            .map(|it| Ok(push::race(&[it], idle)?[0]));
+        let (bun_idle, ours_idle) = complete(alone.collect::<anyhow::Result<_>>()?)?;
+        for ((transport, ours), ours_idle) in transports.iter().zip(ours).zip(ours_idle) {
+            figures.extend(transport.figures([ours, bun], [ours_idle.idle_kib, bun_idle.idle_kib]));
+        }
+    }
+    Ok(Section {
+        title: "Fan-out over TLS, with Bun 1.5 as the floor",
+        file: "tls",
+        figures,
+    })
+}
+
+/// Checks that nothing was lost, and returns Bun's result and those of Tidings.
+fn complete(mut results: Vec<Pushed>) -> anyhow::Result<(Pushed, Vec<Pushed>)> {
+    ensure!(
+        results.iter().all(|it| it.delivered >= 1.0),
+        "events were lost: {results:?}"
+    );
+    Ok((results.remove(0), results))
+}
+
+impl Transport {
+    /// Each pair is Tidings and then Bun.
+    fn figures(&self, pushed: [Pushed; 2], kib: [f64; 2]) -> [Figure; 3] {
+        let figure = |what: &str, unit, [ours, bun]: [f64; 2]| {
+            Figure::new(format!("{}, {what}", self.name), unit, ours).floor(bun)
+        };
+        let micros = pushed.map(|it| it.cpu_per_copy.as_secs_f64() * 1e6);
+        let mut cpu = figure("CPU per delivery", "µs", micros);
+        let mut memory = figure("memory per connection", "KiB", kib);
+        if let Some(ratio) = self.cpu_ratio {
+            cpu = cpu.aim(micros[1] * ratio);
+            memory = memory.aim(self.kib.unwrap_or(kib[1]));
+        }
+        [
+            cpu,
+            figure("p99", "ms", pushed.map(|it| it.p99.as_secs_f64() * 1e3)),
+            memory,
+        ]
+    }
+}
+
+/// Bun, and one Tidings server per transport.
+struct Servers {
+    /// Bun is the first.
+    subjects: Vec<Subject>,
+    _processes: (Running, Vec<Ours>, TempDir),
+}
+
+impl Servers {
+    fn start(binary: &Path, transports: &[Transport], is_tls: bool) -> anyhow::Result<Self> {
+        let (mut subjects, mut ours) = (Vec::new(), Vec::new());
+        for transport in transports {
+            let server = Ours::start(binary, is_tls)?;
+            subjects.push(server.subject(transport.protocol)?);
+            ours.push(server);
+        }
+        let (certificate, directory) = (subjects[0].certificate.clone(), TempDir::new()?);
+        let bun = start_bun(directory.path(), certificate.as_deref())?;
+        subjects.insert(
+            0,
+            Subject {
+                certificate,
+                ..bun.subject(Tongue::Bun)?
+            },
+        );
+        Ok(Self {
+            subjects,
+            _processes: (bun, ours, directory),
+        })
+    }
+}
+
+/// Installs Bun if necessary, and starts it with a certificate that Tidings generated.
+fn start_bun(directory: &Path, certificate: Option<&Path>) -> anyhow::Result<Running> {
+    let root = std::path::absolute(programs().join("bun"))?;
+    let program = root.join("node_modules/.bin/bun");
+    if !program.exists() {
+        install::run(
+            Command::new("npm")
+                .args(["install", "--no-audit", BUN, "--prefix"])
+                .arg(&root),
+        )?;
+    }
+    let (script, address) = (directory.join("bun.mjs"), free_tcp_port());
+    fs::write(&script, include_str!("peers/bun.mjs"))?;
+    let mut command = Command::new(program);
+    command.arg(script).arg(address.port().to_string());
+    command.args(
+        certificate
+            .iter()
+            .flat_map(|it| [it.to_path_buf(), it.with_file_name("key.pem")]),
+    );
+    command
+        .env_clear()
+        .envs([("DO_NOT_TRACK", "1"), ("NODE_ENV", "production")]);
+    Running::start(vec![command], &directory.join("bun.log"), address, address)
+}
