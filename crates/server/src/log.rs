@@ -58,6 +58,11 @@ pub(crate) fn start(text: &str, format: LogFormat) -> anyhow::Result<()> {
         true => filter,
         false => filter.add_directive("rmcp=off".parse()?),
     };
+    // The event log's index logs "Recovering" at every start, also after a clean stop.
+    let filter = match text.contains("lsm_tree") {
+        true => filter,
+        false => filter.add_directive("lsm_tree=warn".parse()?),
+    };
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_span_events(FmtSpan::NONE)
