@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::{Buf, BytesMut};
 use rustls::ServerConfig;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
-use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, WriteTraffic};
+use rustls::unbuffered::{
+    ConnectionState, EncodeError, EncodeTlsData, UnbufferedStatus, WriteTraffic,
+};
 
 /// The most plaintext that one call encrypts: four records.
 pub(super) const PLAINTEXT_MAX: usize = 64 << 10;
@@ -94,9 +96,10 @@ impl Session {
 
     /// Handles the next state of rustls. Returns false if it needs more input.
     fn step(&mut self) -> io::Result<bool> {
-        let status = self.connection.process_tls_records(&mut self.incomplete);
+        let UnbufferedStatus { discard, state } =
+            self.connection.process_tls_records(&mut self.incomplete);
         let mut has_more = true;
-        match status.state.map_err(invalid)? {
+        match state.map_err(invalid)? {
             ConnectionState::ReadTraffic(mut records) => {
                 while let Some(record) = records.next_record() {
                     let payload = record.map_err(invalid)?.payload;
@@ -112,7 +115,7 @@ impl Session {
             // Early data is not enabled.
             state => return Err(invalid(format!("unexpected TLS state {state:?}"))),
         }
-        consume(&mut self.incomplete, status.discard);
+        consume(&mut self.incomplete, discard);
         Ok(has_more)
     }
 
