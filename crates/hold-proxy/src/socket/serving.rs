@@ -23,7 +23,7 @@ use hyper::http::StatusCode;
 use proxy::Failure;
 use tidings_http::admission::Admitted;
 use tidings_http::held::{self, Held, Place};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
 use wire::websocket::{CloseCode, Decoder};
