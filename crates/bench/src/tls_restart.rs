@@ -68,10 +68,16 @@ fn start(binary: &Path, scratch: &Path) -> anyhow::Result<(ServerProcess, PathBu
     Ok((server, data.join(".tidings/cert.pem")))
 }
 
+/// The third byte of the clients' source addresses. It varies between runs, because `bind` is very
+/// slow on an address that has thousands of ports in `TIME_WAIT`.
+fn source_network() -> u8 {
+    4 + (std::process::id() % 250) as u8
+}
+
 fn restart(binary: &Path, clients: usize) -> anyhow::Result<Vec<Figure>> {
     let scratch = TempDir::new()?;
     let (server, certificate) = start(binary, scratch.path())?;
-    let flock = Flock::start(&server, clients, 1, Some(&certificate))?;
+    let flock = Flock::start(&server, clients, source_network(), Some(&certificate))?;
     let (_, times, [attempts, ..]) = herd::kill_and_restart(&mut [server], &mut [flock], &|_| {})?;
     let figure =
         |name, unit, value| Figure::new(format!("{clients} TLS clients, {name}"), unit, value);
@@ -155,8 +161,8 @@ async fn burst(binary: &Path, connections: usize) -> anyhow::Result<[Figure; 3]>
 
 /// Connects and subscribes without a retry. Returns the open connection and the time.
 async fn subscribe(server: SocketAddr, tls: TlsConnector) -> anyhow::Result<(Link, Duration)> {
-    let Dialled::Open(mut link) = Link::dial_with(server, Ipv4Addr::LOCALHOST, Some(&tls)).await?
-    else {
+    let from = Ipv4Addr::new(127, 1, source_network(), 1);
+    let Dialled::Open(mut link) = Link::dial_with(server, from, Some(&tls)).await? else {
         bail!("the server is busy");
     };
     link.say(&json!({"t": "hello", "v": 1})).await?;
