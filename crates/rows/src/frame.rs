@@ -10,7 +10,7 @@ use crate::schema::Query;
 /// All rows at `seq`.
 pub(crate) fn snapshot(query: &Query, history: &History, seq: u64) -> Bytes {
     let (epoch, kind, plan) = (
-        &history.epoch,
+        history.epoch.as_str(),
         serde_json::json!(query.kind),
         query.plan_name(),
     );

@@ -7,7 +7,8 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use wire::Epoch;
 
 use crate::diff;
 use crate::record::{Record, write_json};
@@ -19,11 +20,12 @@ const TOMBSTONES_MIN: usize = 64;
 
 const HOLES_MAX: usize = 16;
 
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct History {
     format: u32,
     /// The epoch of its cursors. Only the same result on another server of a cluster shares it.
-    pub(crate) epoch: Box<str>,
+    #[serde(serialize_with = "write_epoch", deserialize_with = "read_epoch")]
+    pub(crate) epoch: Epoch,
     /// A digest of the query's definition and the database's identity.
     pub(crate) definition: u64,
     /// The position of the last change.
@@ -31,10 +33,15 @@ pub(crate) struct History {
     /// Earlier cursors cannot be resumed.
     floor: u64,
     /// Open intervals in which patches may have been sent that this history does not know.
-    holes: Vec<(u64, u64)>,
+    holes: Box<[(u64, u64)]>,
     pub(crate) rows: Vec<Entry>,
-    removed: VecDeque<Tombstone>,
+    removed: Tombstones,
 }
+
+/// Oldest first. Boxed, because most results never lose a row.
+#[derive(Debug, Default, Deserialize)]
+#[expect(clippy::box_collection, reason = "it keeps an idle result small")]
+struct Tombstones(Option<Box<VecDeque<Tombstone>>>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Entry {
@@ -71,7 +78,7 @@ impl Patch {
 }
 
 impl History {
-    pub(crate) fn new(epoch: &str, definition: u64, records: &[Arc<Record>], seq: u64) -> Self {
+    pub(crate) fn new(epoch: Epoch, definition: u64, records: &[Arc<Record>], seq: u64) -> Self {
         let entry = |record| Entry {
             record,
             version: seq,
@@ -79,12 +86,13 @@ impl History {
         };
         Self {
             format: FORMAT,
-            epoch: epoch.into(),
+            epoch,
             definition,
             changed_at: seq,
             floor: seq,
             rows: records.iter().cloned().map(entry).collect(),
-            ..Self::default()
+            holes: Box::default(),
+            removed: Tombstones::default(),
         }
     }
 
@@ -102,11 +110,12 @@ impl History {
 
     /// Records that nothing is known about the cursors between `after` and `before`.
     pub(crate) fn add_hole(&mut self, after: u64, before: u64) {
-        self.holes
-            .extend((after < before).then_some((after, before)));
-        if self.holes.len() > HOLES_MAX {
-            self.floor = self.floor.max(self.holes.remove(0).1);
+        let mut holes = std::mem::take(&mut self.holes).into_vec();
+        holes.extend((after < before).then_some((after, before)));
+        if holes.len() > HOLES_MAX {
+            self.floor = self.floor.max(holes.remove(0).1);
         }
+        self.holes = holes.into();
     }
 
     /// Replaces the rows with `records` at `seq`, and returns the difference.
@@ -154,22 +163,17 @@ impl History {
             }
             rows.push(entry);
         }
-        self.removed
-            .extend(displaced.into_iter().map(|it| Tombstone {
-                key: old[it].record.key.clone(),
-                placed: old[it].placed,
+        for entry in displaced.into_iter().map(|it| &old[it]) {
+            self.removed.push(Tombstone {
+                key: entry.record.key.clone(),
+                placed: entry.placed,
                 removed: seq,
-            }));
+            });
+        }
         self.rows.splice(range, rows);
 
-        let excess = self
-            .removed
-            .len()
-            .saturating_sub(TOMBSTONES_MIN.max(self.rows.len()));
-        self.floor = self
-            .removed
-            .drain(..excess)
-            .fold(self.floor, |floor, it| floor.max(it.removed));
+        let forgotten = self.removed.keep_last(TOMBSTONES_MIN.max(self.rows.len()));
+        self.floor = self.floor.max(forgotten);
         let patch = Patch { drop, set };
         if !patch.is_empty() {
             self.changed_at = seq;
@@ -203,6 +207,47 @@ impl History {
             set: changed.map(set).collect(),
         }
     }
+}
+
+/// The history of a result that was not read yet.
+impl Default for History {
+    fn default() -> Self {
+        Self {
+            format: 0,
+            ..Self::new(Epoch::from_random([0; 6]), 0, &[], 0)
+        }
+    }
+}
+
+impl Tombstones {
+    fn push(&mut self, tombstone: Tombstone) {
+        self.0.get_or_insert_default().push_back(tombstone);
+    }
+
+    /// Drops all but the last `count`. Returns the latest removal among the dropped, or 0.
+    fn keep_last(&mut self, count: usize) -> u64 {
+        let Some(all) = &mut self.0 else { return 0 };
+        let dropped = all.drain(..all.len().saturating_sub(count));
+        dropped.map(|it| it.removed).max().unwrap_or(0)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &Tombstone> {
+        self.0.as_deref().into_iter().flatten()
+    }
+}
+
+impl Serialize for Tombstones {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter())
+    }
+}
+
+fn write_epoch<S: Serializer>(epoch: &Epoch, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(epoch.as_str())
+}
+
+fn read_epoch<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Epoch, D::Error> {
+    Epoch::new(&String::deserialize(deserializer)?).map_err(de::Error::custom)
 }
 
 #[cfg(test)]
@@ -258,7 +303,7 @@ mod tests {
 
         #[test]
         fn every_patch_leads_to_the_current_rows(lists in lists()) {
-            let (mut history, mut past) = (History::new("e", 0, &[], 0), vec![List::new()]);
+            let (mut history, mut past) = (History::new(Epoch::new("e").unwrap(), 0, &[], 0), vec![List::new()]);
             for (list, seq) in lists.into_iter().zip(1..) {
                 let patch = history.update(&records(&list, &history), seq);
                 assert_eq!(apply(past.last().unwrap().clone(), patch), list);
@@ -275,7 +320,12 @@ mod tests {
     #[test]
     fn moving_one_row_sends_one_row() {
         let mut list: List = (0..50).map(|it| (it.to_string().into(), 0)).collect();
-        let mut history = History::new("e", 0, &records(&list, &History::default()), 1);
+        let mut history = History::new(
+            Epoch::new("e").unwrap(),
+            0,
+            &records(&list, &History::default()),
+            1,
+        );
         for by in [1, 49] {
             list.rotate_left(by);
             assert_eq!(history.update(&records(&list, &history), 2).set.len(), 1);

@@ -33,7 +33,7 @@ struct Tracked {
     keys: Vec<u64>,
     /// The dependencies whose keys these are. Every update and delete concerns the others.
     known: Vec<usize>,
-    /// The number of keys at which they are read again: 0 while they are unknown.
+    /// The number of keys at which they are read again.
     refetch_at: usize,
 }
 
@@ -49,8 +49,9 @@ pub(crate) struct Instance {
     /// The size of the last read.
     pub(crate) bytes: usize,
     inputs: Box<[Row]>,
-    terms: Vec<u64>,
-    tracked: Tracked,
+    terms: Box<[u64]>,
+    /// `None` while the keys are unknown, and for a query without filtered dependencies.
+    tracked: Option<Box<Tracked>>,
 }
 
 impl Instance {
@@ -71,8 +72,8 @@ impl Instance {
             unused_since: None,
             bytes: 0,
             inputs: inputs.into(),
-            terms: Vec::new(),
-            tracked: Tracked::default(),
+            terms: Box::default(),
+            tracked: None,
         }
     }
 
@@ -86,7 +87,7 @@ impl Instance {
             statements[0].sql = format!("{} LIMIT {capacity}", plan.select.sql).into();
             statements.extend(window.subqueries.iter().map(fill));
         }
-        if self.tracked.keys.len() >= self.tracked.refetch_at {
+        if (self.tracked.as_ref()).is_none_or(|it| it.keys.len() >= it.refetch_at) {
             statements.extend(
                 plan.dependencies
                     .iter()
@@ -206,9 +207,7 @@ impl Instance {
     }
 
     pub(crate) fn unregister(&mut self, index: &mut Index) {
-        self.terms
-            .drain(..)
-            .for_each(|term| index.terms.remove(term, self.id));
+        self.forget_terms(index);
         self.forget_keys(index);
         if let Some(window) = self.window.take() {
             window.unregister(index);
@@ -216,9 +215,7 @@ impl Instance {
     }
 
     fn register(&mut self, index: &mut Index) {
-        self.terms
-            .drain(..)
-            .for_each(|term| index.terms.remove(term, self.id));
+        self.forget_terms(index);
         let (plan, inputs) = (&self.query.plan, &*self.inputs);
         let mut terms: Vec<_> = plan.tables().map(Term::Table).collect();
         if let (Some(Window { subqueries, .. }), Ok(plan)) = (&self.window, &plan.window) {
@@ -238,14 +235,22 @@ impl Instance {
                     subqueries: &[],
                 },
             ));
-            terms.extend((!self.tracked.knows(number)).then_some(Term::Removed(table)));
+            terms.extend((!self.knows_keys(number)).then_some(Term::Removed(table)));
         }
-        self.terms = terms.iter().map(|it| index.hash(*it)).collect();
-        self.terms.retain(|term| index.terms.insert(*term, self.id));
+        let mut hashes: Vec<_> = terms.iter().map(|it| index.hash(*it)).collect();
+        hashes.retain(|term| index.terms.insert(*term, self.id));
+        self.terms = hashes.into();
+    }
+
+    fn forget_terms(&mut self, index: &mut Index) {
+        for term in std::mem::take(&mut self.terms) {
+            index.terms.remove(term, self.id);
+        }
     }
 
     fn track(&mut self, results: impl Iterator<Item = Vec<Row>>, index: &mut Index) {
         self.forget_keys(index);
+        let tracked = self.tracked.get_or_insert_default();
         let filtered = self
             .query
             .plan
@@ -257,17 +262,20 @@ impl Instance {
             if keys.len() > TRACKED_KEYS_MAX {
                 continue;
             }
-            self.tracked.known.push(number);
+            tracked.known.push(number);
             for key in keys {
-                self.tracked
-                    .add(index.key(dependency.table, &key), self.id, index);
+                tracked.add(index.key(dependency.table, &key), self.id, index);
             }
         }
-        self.tracked.refetch_at = 2 * self.tracked.keys.len() + 16;
+        tracked.refetch_at = 2 * tracked.keys.len() + 16;
+    }
+
+    fn knows_keys(&self, dependency: usize) -> bool {
+        (self.tracked.as_ref()).is_some_and(|it| it.known.contains(&dependency))
     }
 
     fn forget_keys(&mut self, index: &mut Index) {
-        for key in std::mem::take(&mut self.tracked).keys {
+        for key in self.tracked.take().into_iter().flat_map(|it| it.keys) {
             index.tracked.remove(key, self.id);
         }
     }
@@ -280,7 +288,7 @@ impl Instance {
             let Some(filter) = &dependency.filter else {
                 return true;
             };
-            let is_known = self.tracked.knows(number);
+            let is_known = self.knows_keys(number);
             if let Some(key) = &change.old_key {
                 depends |= !is_known || index.tracked.contains(index.key(table, key), self.id);
             }
@@ -292,16 +300,16 @@ impl Instance {
                 && filter.predicate.matches(row, bindings) != Ok(false)
             {
                 depends = true;
-                if is_known {
+                if is_known && let Some(tracked) = &mut self.tracked {
                     let key = self.query.catalog.tables[table]
                         .key
                         .iter()
                         .map(|it| &row[*it]);
-                    self.tracked.add(index.key(table, key), self.id, index);
+                    tracked.add(index.key(table, key), self.id, index);
                 }
             }
         }
-        if self.tracked.keys.len() > self.tracked.refetch_at {
+        if (self.tracked.as_ref()).is_some_and(|it| it.keys.len() > it.refetch_at) {
             self.forget_keys(index);
         }
         depends
@@ -309,10 +317,6 @@ impl Instance {
 }
 
 impl Tracked {
-    fn knows(&self, dependency: usize) -> bool {
-        self.known.contains(&dependency)
-    }
-
     fn add(&mut self, key: u64, id: Id, index: &mut Index) {
         self.keys
             .extend(index.tracked.insert(key, id).then_some(key));

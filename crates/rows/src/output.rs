@@ -36,7 +36,6 @@ pub(crate) struct Output {
 struct State {
     head: Arc<AtomicU64>,
     query: Arc<Query>,
-    epoch: Epoch,
     history: History,
     /// A shape has its rows here, and an empty history.
     log: Option<Box<ChangeLog>>,
@@ -86,7 +85,6 @@ impl Output {
                 .is_shape()
                 .then(|| ChangeLog::new(&query.plan.key).into()),
             query,
-            epoch: Epoch::from_random([0; 6]),
             history: History::default(),
             stale_at: Some(0),
             failure: None,
@@ -155,16 +153,13 @@ impl Output {
         // One cursor must never stand for two different lists.
         let patch = patch.filter(|patch| seq > before || patch.is_empty());
         state.query = loaded.query.clone();
-        match patch.zip(Epoch::new(&state.history.epoch).ok()) {
-            Some((patch, epoch)) => {
-                state.epoch = epoch;
-                state.enqueue(&patch, before, seq, false);
-            }
+        match patch {
+            Some(patch) => state.enqueue(&patch, before, seq, false),
             None => {
                 // Rows that contradict the history of a shared epoch must leave that epoch.
                 let is_shared = loaded.identity.is_some() && state.history.definition != definition;
-                state.epoch = new_epoch(loaded.database, is_shared.then_some(definition));
-                state.history = History::new(state.epoch.as_str(), definition, loaded.records, seq);
+                let epoch = new_epoch(loaded.database, is_shared.then_some(definition));
+                state.history = History::new(epoch, definition, loaded.records, seq);
                 state
                     .readers
                     .values_mut()
@@ -238,7 +233,7 @@ impl Output {
         let gap = match since {
             Since::Malformed => Some(GapReason::Malformed),
             _ if seq == 0 => None,
-            Since::After(cursor) if cursor.epoch != state.epoch => Some(GapReason::Epoch),
+            Since::After(cursor) if cursor.epoch != state.history.epoch => Some(GapReason::Epoch),
             _ if seq > state.position() => Some(GapReason::Ahead),
             _ => (!state.history.covers(seq)).then_some(GapReason::TooOld),
         };
@@ -303,7 +298,7 @@ impl State {
     }
 
     fn cursor(&self, seq: u64) -> Cursor {
-        Cursor::new(self.epoch.clone(), Seq::new(seq))
+        Cursor::new(self.history.epoch.clone(), Seq::new(seq))
     }
 
     fn item(&self, kind: &'static str, seq: u64, data: Bytes) -> Item {
@@ -317,7 +312,15 @@ impl State {
 
     fn enqueue(&mut self, patch: &Patch, before: u64, seq: u64, is_grouped: bool) {
         let mut data = None;
-        let encode = || frame::patch(&self.query, self.epoch.as_str(), patch, seq, is_grouped);
+        let encode = || {
+            frame::patch(
+                &self.query,
+                self.history.epoch.as_str(),
+                patch,
+                seq,
+                is_grouped,
+            )
+        };
         for slot in self
             .readers
             .values_mut()
@@ -357,7 +360,7 @@ impl State {
         if let Some(fault) = &self.failure {
             return ReadStatus::Denied(fault.code);
         }
-        if slot.position.epoch != self.epoch {
+        if slot.position.epoch != self.history.epoch {
             slot.position = self.cursor(0);
             return ReadStatus::Gap(GapReason::Epoch, self.cursor(0));
         }
@@ -373,7 +376,7 @@ impl State {
             } else if from < self.history.changed_at {
                 let patch = frame::patch(
                     &self.query,
-                    self.epoch.as_str(),
+                    self.history.epoch.as_str(),
                     &self.history.since(from),
                     to,
                     false,

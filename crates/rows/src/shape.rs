@@ -146,7 +146,7 @@ pub struct Select {
 #[derive(Debug)]
 pub struct LiveRows {
     output: Arc<Output>,
-    _permits: Vec<Arc<Permit>>,
+    _permits: Box<[Arc<Permit>]>,
 }
 
 impl LiveRows {

@@ -78,7 +78,7 @@ struct QuerySubscription {
     rows: Rows,
     scope: Arc<str>,
     output: Arc<Output>,
-    permits: Vec<Arc<Permit>>,
+    permits: Box<[Arc<Permit>]>,
 }
 
 impl Subscription for QuerySubscription {
@@ -120,7 +120,7 @@ pub(crate) fn permits(
     shared: &Shared,
     claims: &Claims,
     held: &[Arc<Permit>],
-) -> Result<Vec<Arc<Permit>>, Fault> {
+) -> Result<Box<[Arc<Permit>]>, Fault> {
     let limits = &shared.limits;
     let quotas = [
         ("user", "sub", limits.per_user),
