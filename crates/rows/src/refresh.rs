@@ -27,6 +27,8 @@ const SAVE_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// Removed results stay in memory until they are stored.
 const SAVE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const SAVE_BYTES_PER_SECOND: f64 = 4e6;
+/// Histories per transaction, which are all in memory in their encoded form.
+const SAVE_ENTRIES_MAX: usize = 1_024;
 
 /// Runs the matcher's jobs and its periodic work.
 pub(crate) async fn run_jobs(shared: &Arc<Shared>) {
@@ -139,28 +141,34 @@ pub(crate) fn save(shared: &Shared) -> Duration {
     if unsaved.is_empty() && watermark == *stored {
         return Duration::ZERO;
     }
-    let encoded = unsaved
-        .into_iter()
-        .map(|(id, (output, is_live))| (id, Some(output.saved(is_live))));
-    let entries: Vec<_> = outdated
-        .iter()
-        .map(|id| (*id, None))
-        .chain(encoded)
-        .collect();
-    if let Err(error) = shared.store.save(&entries, watermark) {
-        if outdated.is_empty() {
-            warn!(%error, "cannot store resume data; subscribers will get snapshots instead");
+    let (mut unsaved, mut bytes) = (unsaved.into_iter(), 0);
+    loop {
+        let encoded = (unsaved.by_ref().take(SAVE_ENTRIES_MAX))
+            .map(|(id, (output, is_live))| (id, Some(output.saved(is_live))));
+        let entries: Vec<_> = outdated
+            .iter()
+            .map(|id| (*id, None))
+            .chain(encoded)
+            .collect();
+        // The watermark vouches for every stored history, so only the last transaction raises it.
+        let is_last = unsaved.len() == 0;
+        let reached = watermark.min(if is_last { u64::MAX } else { *stored });
+        if let Err(error) = shared.store.save(&entries, reached) {
+            if outdated.is_empty() {
+                warn!(%error, "cannot store resume data; subscribers will get snapshots instead");
+            }
+            outdated.extend(entries.iter().map(|(id, _)| *id));
+            outdated.extend(unsaved.map(|(id, _)| id));
+            return SAVE_PAUSE_MAX;
         }
-        outdated.extend(entries.iter().map(|(id, _)| *id));
-        return SAVE_PAUSE_MAX;
+        *stored = reached;
+        outdated.clear();
+        let saved = entries.iter().flat_map(|(_, it)| it);
+        bytes += saved.map(|it| it.data.len()).sum::<usize>();
+        if is_last {
+            break;
+        }
     }
-    *stored = watermark;
-    outdated.clear();
-    let bytes: usize = entries
-        .iter()
-        .flat_map(|(_, it)| it)
-        .map(|it| it.data.len())
-        .sum();
     Duration::from_secs_f64(bytes as f64 / SAVE_BYTES_PER_SECOND)
         .clamp(SAVE_PAUSE_MIN, SAVE_PAUSE_MAX)
 }
