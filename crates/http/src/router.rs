@@ -79,8 +79,7 @@ pub async fn subrequest<S: Routed>(
     request: Request<Bytes>,
 ) -> Result<Answer, Fault> {
     let (head, body) = request.into_parts();
-    let mut fits = find(&*app, head.uri.path())?.into_iter();
-    let fit = fits.find(|(route, _)| route.method == head.method);
+    let fit = find(&*app, head.uri.path(), |it| it.method == head.method)?.next();
     let (route, params) = fit.ok_or(Code::NotFound)?;
     let call = Call {
         admitted: None,
@@ -140,27 +139,24 @@ async fn answer<S: Routed>(
 ) -> Result<Answer, Fault> {
     let context = app.context().clone();
     admit(&context, &head)?;
-    let mut fits = find(&**app, head.uri.path())?;
-    // Some proxies remove the prefix and some do not.
-    if fits.is_empty()
-        && let Some(rest) = context.deployment.path_prefix.strip(head.uri.path())
-    {
-        fits = find(&**app, rest)?;
-    }
-    if fits.is_empty() {
-        return Err(Code::NotFound.into());
-    }
-    if head.method == Method::OPTIONS {
-        return Ok(options(&context, &fits, &head.headers, common).into());
-    }
     let wanted = |route: &Route<S>| {
         route.method == head.method || head.method == Method::HEAD && route.method == Method::GET
     };
-    let Some((route, params)) = fits.iter().find(|(route, _)| wanted(route)) else {
-        let fault = Fault::new(Code::MethodNotAllowed);
-        return Err(fault.header(ALLOW, methods(&fits)));
+    let first = find(&**app, head.uri.path(), wanted)?.next();
+    let (route, params) = match first.filter(|_| head.method != Method::OPTIONS) {
+        Some(fit) => fit,
+        None => {
+            let mut fits = find_all(&**app, head.uri.path())?;
+            if head.method == Method::OPTIONS {
+                return Ok(options(&context, &fits, &head.headers, common).into());
+            }
+            let Some(at) = fits.iter().position(|(route, _)| wanted(route)) else {
+                return Err(Fault::new(Code::MethodNotAllowed).header(ALLOW, methods(&fits)));
+            };
+            fits.swap_remove(at)
+        }
     };
-    *matched = Some(*route);
+    *matched = Some(route);
     let query = parse_query(route, &head)?;
     // Streams have a budget of their own, in which a herd behind one proxy finds room.
     let is_rated = route.admit.is_none() && !route.is_probe;
@@ -181,7 +177,7 @@ async fn answer<S: Routed>(
     principal.address = Some(peer.client);
     let call = Call {
         admitted,
-        params: params.clone(),
+        params,
         context,
         peer,
         principal,
@@ -201,17 +197,36 @@ fn parse_query<S>(route: &Route<S>, head: &Parts) -> Result<Query, Fault> {
     Ok(query)
 }
 
-/// The routes that match a percent-encoded path.
-fn find<S: Routed>(app: &S, encoded: &str) -> Result<Vec<Fit<S>>, Fault> {
+/// The `wanted` routes that match a percent-encoded path.
+fn find<S: Routed>(
+    app: &S,
+    encoded: &str,
+    wanted: impl Fn(&Route<S>) -> bool,
+) -> Result<impl Iterator<Item = Fit<S>>, Fault> {
     let path = query::decode(encoded)?;
-    let fit = |route: &&'static Route<S>| {
-        let params = route.fit_encoded(encoded);
-        Some((*route, params.or_else(|| route.fit(&path))?))
-    };
     let is_plain = path.starts_with('/') && !path.contains("//");
-    let candidates = app.routes().iter();
-    let candidates = candidates.filter(|it| !is_plain || it.shares_prefix(&path));
-    Ok(candidates.filter_map(fit).collect())
+    Ok(app.routes().iter().filter_map(move |&route| {
+        if !wanted(route) || is_plain && !route.shares_prefix(&path) {
+            return None;
+        }
+        let params = route.fit_encoded(encoded);
+        Some((route, params.or_else(|| route.fit(&path))?))
+    }))
+}
+
+/// The routes of any method that match a path, with or without the prefix. Fails if none does.
+fn find_all<S: Routed>(app: &S, encoded: &str) -> Result<Vec<Fit<S>>, Fault> {
+    let mut fits: Vec<_> = find(app, encoded, |_| true)?.collect();
+    // Some proxies remove the prefix and some do not.
+    if fits.is_empty()
+        && let Some(rest) = app.context().deployment.path_prefix.strip(encoded)
+    {
+        fits.extend(find(app, rest, |_| true)?);
+    }
+    match fits.is_empty() {
+        true => Err(Code::NotFound.into()),
+        false => Ok(fits),
+    }
 }
 
 /// What is refused whatever it asks for.

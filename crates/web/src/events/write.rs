@@ -1,5 +1,7 @@
 //! Appends, trims, deletes and compaction.
 
+use std::sync::Arc;
+
 use events::limits::APPEND_BYTES_MAX;
 use events::output::{AggregateVersion, Committed};
 use events::{Action, Append, Command, IdempotencyKey, input};
@@ -13,7 +15,7 @@ use tidings_http::blocking;
 use tidings_http::upload::{self, Upload};
 
 use super::{event_log, key, version};
-use crate::app::Call;
+use crate::app::{App, Call};
 use crate::idempotency_key::{self, REPLAYED};
 
 /// A larger body takes about a millisecond to parse, and is parsed off the runtime.
@@ -75,7 +77,9 @@ pub(super) async fn append_or_trim(mut call: Call) -> Result<Answer, Fault> {
             idempotency: idempotency(&call)?,
         },
     };
-    respond_with_version(&call, execute(&call, command).await?)
+    drop(upload.bytes);
+    let app = authorize(call, &command)?;
+    respond_with_version(execute(&app, command).await?)
 }
 
 pub(super) async fn append_atomically(mut call: Call) -> Result<Answer, Fault> {
@@ -83,18 +87,17 @@ pub(super) async fn append_atomically(mut call: Call) -> Result<Answer, Fault> {
     let (appends, idempotency) = (parse(&upload, input::appends).await?, idempotency(&call)?);
     let batches = appends.iter().filter(|it| !it.events.is_empty());
     let names: Vec<String> = batches.map(|it| it.key.to_string()).collect();
+    let command = Command::Append {
+        appends,
+        idempotency,
+    };
+    drop(upload.bytes);
+    let app = authorize(call, &command)?;
     let Committed {
         versions,
         cursor,
         is_replayed,
-    } = execute(
-        &call,
-        Command::Append {
-            appends,
-            idempotency,
-        },
-    )
-    .await?;
+    } = execute(&app, command).await?;
     let appends = names
         .into_iter()
         .zip(versions)
@@ -104,7 +107,7 @@ pub(super) async fn append_atomically(mut call: Call) -> Result<Answer, Fault> {
         cursor,
         replayed: is_replayed,
     };
-    Ok(respond(&call, &body, is_replayed))
+    Ok(respond(&body, is_replayed))
 }
 
 pub(super) async fn delete(call: Call) -> Result<Answer, Fault> {
@@ -121,7 +124,8 @@ pub(super) async fn delete(call: Call) -> Result<Answer, Fault> {
         recreate: recreate || continues,
         continues,
     };
-    respond_with_version(&call, execute(&call, command).await?)
+    let app = authorize(call, &command)?;
+    respond_with_version(execute(&app, command).await?)
 }
 
 pub(super) async fn compact(call: Call) -> Result<Answer, Fault> {
@@ -134,7 +138,7 @@ pub(super) async fn compact(call: Call) -> Result<Answer, Fault> {
     )?;
     let _turn = call.turn().await?;
     let freed_bytes = blocking::run("compact", move || log.compact()).await??;
-    Ok(respond(&call, &Compacted { freed_bytes }, false))
+    Ok(respond(&Compacted { freed_bytes }, false))
 }
 
 async fn parse<T: Send + 'static>(
@@ -152,20 +156,28 @@ fn idempotency(call: &Call) -> Result<Option<IdempotencyKey>, Fault> {
     Ok(idempotency_key::read(call)?.map(|(owner, key)| IdempotencyKey::new(&owner, key)))
 }
 
-async fn execute(call: &Call, command: Command) -> Result<Committed, Fault> {
-    let log = event_log(call)?;
-    log.policies()
-        .check_command(&command, &call.principal, &call.context.access())?;
-    log.execute(command).await
+/// Also frees the request. After the commit, its memory would be cold, and often another thread's.
+fn authorize(call: Call, command: &Command) -> Result<Arc<App>, Fault> {
+    let policies = event_log(&call)?.policies();
+    policies.check_command(command, &call.principal, &call.context.access())?;
+    Ok(call.app)
 }
 
-fn respond_with_version(call: &Call, mut committed: Committed) -> Result<Answer, Fault> {
+async fn execute(app: &App, command: Command) -> Result<Committed, Fault> {
+    let log = app.events.as_ref().ok_or(Code::Internal)?;
+    let committed = log.execute(command).await?;
+    if committed.is_replayed {
+        app.context.metrics.replayed.inc();
+    }
+    Ok(committed)
+}
+
+fn respond_with_version(mut committed: Committed) -> Result<Answer, Fault> {
     let (aggregate, replayed) = (
         committed.versions.pop().ok_or(Code::Internal)?,
         committed.is_replayed,
     );
     Ok(respond(
-        call,
         &Appended {
             aggregate,
             replayed,
@@ -174,10 +186,9 @@ fn respond_with_version(call: &Call, mut committed: Committed) -> Result<Answer,
     ))
 }
 
-fn respond(call: &Call, body: &impl Serialize, is_replayed: bool) -> Answer {
+fn respond(body: &impl Serialize, is_replayed: bool) -> Answer {
     let mut response = answer::json(StatusCode::OK, body);
     if is_replayed {
-        call.context.metrics.replayed.inc();
         response
             .headers_mut()
             .insert(REPLAYED, HeaderValue::from_static("true"));
