@@ -1,6 +1,7 @@
 //! Benchmarks of the event log. `bench/README.md` describes the method of each.
 
 pub(crate) mod append;
+mod bare;
 pub(crate) mod embedded;
 mod http;
 mod jetstream;

@@ -1,4 +1,4 @@
-//! Conditional appends over the network, beside a Postgres table and JetStream.
+//! Conditional appends over the network, beside a Postgres table, JetStream and bare hyper.
 
 pub(crate) mod replicated;
 
@@ -10,7 +10,7 @@ use testkit::process::ServerProcess;
 use tokio::task::JoinSet;
 use tokio_postgres::{NoTls, Statement};
 
-use super::{PAYLOAD, http, jetstream, millis};
+use super::{PAYLOAD, bare, http, jetstream, millis};
 use crate::report::{Figure, Section};
 use crate::spread::Spread;
 
@@ -23,7 +23,7 @@ const AGGREGATES_PER_CONNECTION: u64 = 160;
 const ROUNDS: u32 = 3;
 
 enum Connection {
-    Tidings(http::Appender),
+    Http(http::Appender),
     Postgres(tokio_postgres::Client, Statement),
     JetStream(jetstream::Publisher),
 }
@@ -58,12 +58,16 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
         &scratch.path().join("data"),
         &flags,
     );
-    let mut products: [Product; 3] = Default::default();
+    let no_op = bare::Server::start(None)?;
+    let syncing = bare::Server::start(Some(tempfile::tempfile()?))?;
+    let mut products: [Product; 5] = Default::default();
     for number in 0..CONNECTIONS {
         let connections = [
-            Connection::Tidings(http::Appender::connect(server.http()).await?),
+            Connection::Http(http::Appender::connect(server.http()).await?),
             connect_postgres(&cluster).await?,
             Connection::JetStream(jetstream::Publisher::connect(nats, &number.to_string()).await?),
+            Connection::Http(http::Appender::connect(no_op.address).await?),
+            Connection::Http(http::Appender::connect(syncing.address).await?),
         ];
         for (product, connection) in products.iter_mut().zip(connections) {
             let expected = vec![0; AGGREGATES_PER_CONNECTION as usize];
@@ -78,7 +82,7 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
     for _ in 0..ROUNDS {
         for product in &mut products {
             product
-                .run(Duration::from_millis(if is_quick { 500 } else { 5_000 }))
+                .run(Duration::from_millis(if is_quick { 500 } else { 3_000 }))
                 .await?;
         }
     }
@@ -90,8 +94,17 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
             .next()
             .unwrap_or_default()
     );
-    let (baseline, mut figures) = (products[1].rate(), Vec::new());
-    for (product, name) in products.iter().zip(["Tidings", &postgres, jetstream::NAME]) {
+    Ok(Section {
+        title: "Event log: appends over 64 connections",
+        file: "events-append",
+        figures: figures(&products, &postgres),
+    })
+}
+
+fn figures(products: &[Product; 5], postgres: &str) -> Vec<Figure> {
+    let [tidings, baseline, _, no_op, syncing] = products.each_ref().map(Product::rate);
+    let mut figures = Vec::new();
+    for (product, name) in products.iter().zip(["Tidings", postgres, jetstream::NAME]) {
         let rate = Figure::new(format!("{name}, appends"), "/s", product.rate()).larger_is_better();
         figures.push(if figures.is_empty() {
             rate.floor(baseline).aim(5.0 * baseline)
@@ -105,11 +118,15 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
             .unwrap_or_default();
         figures.push(Figure::new(format!("{name}, p99"), "ms", millis(p99)));
     }
-    Ok(Section {
-        title: "Event log: appends over 64 connections",
-        file: "events-append",
-        figures,
-    })
+    let rate = |name, value| Figure::new(name, "/s", value).larger_is_better();
+    figures.extend([
+        rate("hyper with an empty handler", no_op),
+        rate("hyper with only a group commit", syncing),
+        rate("Tidings beside hyper with only a group commit", tidings)
+            .floor(syncing)
+            .aim(syncing / 1.2),
+    ]);
+    figures
 }
 
 impl Product {
@@ -156,7 +173,7 @@ impl Connection {
     /// Returns what the next append to `id` must expect.
     async fn append(&mut self, id: u64, expected: u64) -> anyhow::Result<u64> {
         match self {
-            Self::Tidings(appender) => appender.append(id, expected).await?,
+            Self::Http(appender) => appender.append(id, expected).await?,
             Self::Postgres(client, insert) => {
                 let (name, version) = (format!("acme/orders/{id}"), expected as i64 + 1);
                 client

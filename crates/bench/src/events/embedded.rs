@@ -30,16 +30,18 @@ const SMALL: u64 = 10_000;
 #[derive(Debug, Parser)]
 pub(crate) struct Trial {
     aggregates: u64,
+    /// The duration of each load. With 0, the index is rebuilt instead.
     seconds: u64,
 }
 
 pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
+    // The large log runs longer, so that each load includes several merges of the index.
     let (large, seconds) = if is_quick {
-        (100_000, 1)
+        (100_000, [1, 1])
     } else {
-        (10_000_000, 15)
+        (10_000_000, [8, 15])
     };
-    let trial = |aggregates: u64| -> anyhow::Result<Value> {
+    let trial = |aggregates: u64, seconds: u64| -> anyhow::Result<Value> {
         let mut process = Process::new(std::env::current_exe()?);
         process.args([
             "events-trial",
@@ -48,7 +50,8 @@ pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
         ]);
         Ok(serde_json::from_str(&install::run(&mut process)?)?)
     };
-    let (small_run, large_run) = (trial(SMALL)?, trial(large)?);
+    let (small_run, large_run) = (trial(SMALL, seconds[0])?, trial(large, seconds[1])?);
+    let rebuilt = trial(large / 10, 0)?;
     let figure = |run: &Value, count, name: &str, unit| {
         Figure::new(
             format!("{count} aggregates, {name}"),
@@ -74,7 +77,7 @@ pub(crate) fn measure(is_quick: bool) -> anyhow::Result<Section> {
         few(&large_run, large).aim(few(&small_run, SMALL).value / 2.0),
         figure(&large_run, large, "peak memory", "MiB").aim(512.0),
         figure(&large_run, large, "reopening after a crash", "s").aim(5.0),
-        figure(&large_run, large, "rebuilding the index", "s"),
+        figure(&rebuilt, large / 10, "rebuilding the index", "s"),
     ];
     Ok(Section {
         title: "Event log: appends in process",
@@ -101,23 +104,22 @@ pub(crate) async fn run_trial(
     let memory = memory_mib(std::process::id(), "status", "VmHWM:")?;
     // Without `close`, there is no final checkpoint.
     drop(log);
-    let mut seconds = Vec::new();
-    for recovery in [Recovery::Normal, Recovery::Reindex] {
-        let (log, elapsed) = open(dir.path(), recovery)?;
-        ensure!(
-            log.stats().shards[0].cursor == stored.cursor,
-            "changes were lost"
-        );
-        seconds.push(elapsed.as_secs_f64());
-    }
+    let (recovery, opening) = match seconds {
+        0 => (Recovery::Reindex, "rebuilding the index"),
+        _ => (Recovery::Normal, "reopening after a crash"),
+    };
+    let (log, elapsed) = open(dir.path(), recovery)?;
+    ensure!(
+        log.stats().shards[0].cursor == stored.cursor,
+        "changes were lost"
+    );
     let figures = json!({
         "creation": creation,
         "appends": appends,
         "appends by 64 callers": few,
         "p99": millis(latencies.p99()),
         "peak memory": memory,
-        "reopening after a crash": seconds[0],
-        "rebuilding the index": seconds[1],
+        opening: elapsed.as_secs_f64(),
     });
     println!("{figures}");
     Ok(())

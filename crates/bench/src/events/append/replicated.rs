@@ -24,7 +24,7 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
         for number in numbers.by_ref().take(count as usize) {
             let (node, name) = (number as usize % NODES, number.to_string());
             let connections = [
-                Connection::Tidings(http::Appender::connect(nodes[node]).await?),
+                Connection::Http(http::Appender::connect(nodes[node]).await?),
                 Connection::JetStream(jetstream::Publisher::connect(servers[node], &name).await?),
             ];
             for (product, connection) in products.iter_mut().zip(connections) {
