@@ -352,6 +352,7 @@ impl Running {
             merge: spawn("events-merge")?,
             compact: spawn("events-compact")?,
             replay: spawn("events-replay")?,
+            prefetch: spawn("events-prefetch")?,
         })
     }
 

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize, Serializer};
 
+/// The tags and lengths of a typical encoded event.
+const FRAMING_BYTES: usize = 8;
+
 /// One event. Every field is stored and returned as given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event<'a> {
@@ -31,6 +34,12 @@ pub struct Events(pub(crate) Vec<u8>);
 impl Events {
     /// Appends `event`.
     pub fn push(&mut self, event: &Event<'_>) {
+        let data = match event.data {
+            Data::Json(text) => text.len(),
+            Data::Binary(bytes) => bytes.len(),
+        };
+        // The encoder writes field by field, which would grow the buffer several times.
+        self.0.reserve(FRAMING_BYTES + event.kind.len() + data);
         encode(event, &mut self.0);
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 
+use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use source::Fault;
 use wire::Seq;
@@ -58,7 +59,7 @@ type Receipts = Vec<(Option<u64>, Receipt)>;
 #[derive(Debug, Default)]
 pub(crate) struct Updates {
     /// Those that were only read have a `seq` at or below `since`.
-    pub(crate) aggregates: HashMap<Box<str>, Aggregate>,
+    pub(crate) aggregates: IndexMap<Box<str>, Aggregate>,
     /// With their key and incarnation.
     pub(crate) chunks: Vec<(Box<str>, u64, Chunk)>,
     /// By key and client.
@@ -94,6 +95,14 @@ impl<'a> Transaction<'a> {
         let aggregate = self.committed.aggregate(key)?;
         self.updates.aggregates.insert(key.into(), aggregate);
         Ok(aggregate)
+    }
+
+    /// Saves a lookup by supplying the `committed` state of an aggregate.
+    pub(crate) fn preload(&mut self, key: &str, committed: Aggregate) {
+        self.updates
+            .aggregates
+            .entry(key.into())
+            .or_insert(committed);
     }
 
     pub(super) fn receipt(&self, key: &str, id: IdempotencyKey) -> Result<Option<Receipt>, Fault> {

@@ -5,6 +5,7 @@ mod index;
 mod list;
 mod manifest;
 mod open;
+mod prefetch;
 mod read;
 mod replicate;
 mod shard;

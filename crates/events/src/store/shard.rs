@@ -25,6 +25,7 @@ pub(crate) struct Workers {
     pub(crate) merge: Worker,
     pub(crate) compact: Worker,
     pub(crate) replay: Worker,
+    pub(crate) prefetch: Worker,
 }
 
 #[derive(Debug)]

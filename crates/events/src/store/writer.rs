@@ -16,6 +16,7 @@ use source::{Code, Fault, RETRY_SOON};
 use tracing::{error, info, warn};
 use wire::Seq;
 
+use super::prefetch::Prefetch;
 use super::shard::Shard;
 use crate::limits::WRITE_QUEUE_BYTES_MAX;
 use crate::lock;
@@ -24,6 +25,9 @@ use crate::output::{AggregateVersion, Committed};
 
 /// The index is checkpointed after this much journal at the latest, which bounds recovery.
 const CHECKPOINT_JOURNAL_BYTES: u64 = 256 << 20;
+
+/// Waking the prefetch thread takes about as long as this many lookups in the tree.
+const PREFETCH_LOOKUPS_MIN: u64 = 8;
 
 /// Receives a command's result, on the writer's thread. It must not block.
 pub(crate) type Reply = Box<dyn FnOnce(Result<Committed, Fault>) + Send>;
@@ -127,6 +131,8 @@ pub(crate) struct Writer {
     unflushed_bytes: u64,
     /// A background flush is running or has failed.
     is_flushing: Arc<AtomicBool>,
+    /// A prefetch is queued or running.
+    is_prefetching: Arc<AtomicBool>,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
 }
@@ -138,6 +144,7 @@ impl Writer {
             appender,
             unflushed_bytes,
             is_flushing: Arc::default(),
+            is_prefetching: Arc::default(),
             is_failing: false,
         }
     }
@@ -152,6 +159,7 @@ impl Writer {
             ..
         }) = self.shard.queue.take()
         {
+            let commands = self.prefetch(commands);
             match self.commit(&commands) {
                 Ok(results) => replies
                     .into_iter()
@@ -186,12 +194,28 @@ impl Writer {
         Ok(())
     }
 
-    fn commit(&mut self, commands: &[Command]) -> Result<Vec<Result<Committed, Fault>>, Fault> {
+    /// Starts a prefetch for a group, unless the previous one found its aggregates in memory.
+    fn prefetch(&self, commands: Vec<Command>) -> Arc<Prefetch> {
+        let group = Arc::new(Prefetch::new(commands));
+        let lookups = self.shard.index.take_misses().min(group.len() as u64);
+        if lookups >= PREFETCH_LOOKUPS_MIN && !self.is_prefetching.swap(true, Ordering::SeqCst) {
+            let (shard, group) = (self.shard.clone(), group.clone());
+            let is_prefetching = self.is_prefetching.clone();
+            self.shard.workers.prefetch.run(move || {
+                group.run(&shard.index);
+                is_prefetching.store(false, Ordering::SeqCst);
+            });
+        }
+        group
+    }
+
+    fn commit(&mut self, commands: &Prefetch) -> Result<Vec<Result<Committed, Fault>>, Fault> {
         self.make_room()?;
         let (shard, at_ms) = (self.shard.clone(), Timestamp::now().as_millisecond());
         let mut transaction = Transaction::new(&shard.index, shard.index.totals());
         let (mut records, mut payload) = (Vec::with_capacity(commands.len()), Vec::new());
-        let results = commands.iter().map(|command| {
+        let results = (0..commands.len()).map(|at| {
+            let command = commands.take(at, &mut transaction);
             let (written, is_replayed) = match decide(command, &mut transaction, at_ms)? {
                 Decision::Commit(record) => {
                     let written = transaction.apply(&record)?;

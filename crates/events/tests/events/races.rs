@@ -2,12 +2,13 @@
 
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::thread;
 
 use events::{Append, Command, Config, EventLog, IdempotencyKey, ListOptions, ReadOptions};
 use source::{Code, Since};
 
-use crate::support::{Subscriber, append, batch, config, head, open};
+use crate::support::{Subscriber, append, batch, block_on, config, head, open};
 
 /// Runs `run` on `count` threads at once.
 fn race<T: Send>(count: usize, run: impl Fn(usize) -> T + Sync) -> Vec<T> {
@@ -32,6 +33,40 @@ fn racing_appends_have_one_winner() {
         }
     }
     assert_eq!(head(&log).seq.get(), 41);
+}
+
+/// The tiny index buffer keeps aggregates in the tree, so these groups are prefetched.
+#[test]
+fn a_large_group_sees_both_stored_versions_and_its_own_earlier_commands() {
+    const AGGREGATES: usize = 200;
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), &config());
+    for round in 0..10 {
+        // Each aggregate gets two appends in order, and then one that repeats the first.
+        let commands = [0, 1, 0].into_iter().flat_map(|step| {
+            (0..AGGREGATES).map(move |id| {
+                let key = format!("a/b/{id}").parse().unwrap();
+                Command::append(key, Some(2 * round + step), batch("1"))
+            })
+        });
+        let mut pending: Vec<_> = commands.map(|it| Box::pin(log.execute(it))).collect();
+        let mut context = Context::from_waker(Waker::noop());
+        // The first poll submits a command.
+        let polled: Vec<_> =
+            (pending.iter_mut().map(|it| it.as_mut().poll(&mut context))).collect();
+        for (at, (future, polled)) in pending.into_iter().zip(polled).enumerate() {
+            let result = match polled {
+                Poll::Ready(result) => result,
+                Poll::Pending => block_on(future),
+            };
+            let expected = match at / AGGREGATES {
+                2 => Err(Code::VersionConflict),
+                step => Ok(2 * round + 1 + step as u64),
+            };
+            let version = result.map(|it| it.versions[0].version);
+            assert_eq!(version.map_err(|it| it.code), expected, "command {at}");
+        }
+    }
 }
 
 #[test]

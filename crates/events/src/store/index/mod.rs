@@ -9,7 +9,6 @@
 mod keys;
 mod verify;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::fs;
 use std::io;
@@ -18,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
+use indexmap::IndexMap;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::config::BlockSizePolicy;
 use lsm_tree::{
@@ -61,12 +61,13 @@ pub(super) struct Checkpoint {
     pub(super) reclaimed_bytes: u64,
 }
 
-/// The state that is newer than the tree.
+/// The state that is newer than the tree. An `IndexMap` grows without hashing its keys again, and
+/// its table is small enough for the CPU cache.
 #[derive(Default)]
 struct Recent {
-    aggregates: HashMap<Box<str>, Aggregate>,
+    aggregates: IndexMap<Box<str>, Aggregate>,
     /// Older than `aggregates`, and being moved to the tree.
-    moving: Arc<HashMap<Box<str>, Aggregate>>,
+    moving: Arc<IndexMap<Box<str>, Aggregate>>,
 }
 
 pub(super) struct Index {
@@ -82,6 +83,8 @@ pub(super) struct Index {
     visible: AtomicU64,
     /// The open snapshots, whose versions must not be collected.
     snapshots: Mutex<Vec<SeqNo>>,
+    /// Lookups of aggregates that were not in `recent`.
+    misses: AtomicU64,
     damage: OnceLock<String>,
 }
 
@@ -137,6 +140,7 @@ impl Index {
             visible: seqno.get().into(),
             seqno,
             snapshots: Mutex::default(),
+            misses: AtomicU64::new(0),
             damage: OnceLock::new(),
         })
     }
@@ -253,6 +257,11 @@ impl Index {
         self.tree.active_memtable().size() + recent as u64
     }
 
+    /// How many aggregates were looked up in the tree since the last call.
+    pub(super) fn take_misses(&self) -> u64 {
+        self.misses.swap(0, Ordering::Relaxed)
+    }
+
     pub(super) fn disk_bytes(&self) -> u64 {
         self.tree.disk_space()
     }
@@ -274,8 +283,9 @@ impl Index {
     /// Returns the sequence number of a snapshot that has every aggregate, and its totals.
     fn move_to_tree(&self, _mover: &MutexGuard<'_, ()>) -> (SeqNo, Totals) {
         let mut recent = lock(&self.recent);
+        let next = IndexMap::with_capacity(recent.aggregates.len());
         let (moving, totals) = (
-            Arc::new(std::mem::take(&mut recent.aggregates)),
+            Arc::new(std::mem::replace(&mut recent.aggregates, next)),
             self.totals(),
         );
         recent.moving = moving.clone();
@@ -345,6 +355,7 @@ impl Lookup for Index {
             return Ok(*aggregate);
         }
         drop(recent);
+        self.misses.fetch_add(1, Ordering::Relaxed);
         Ok(self
             .get(&aggregate_key(key), SeqNo::MAX)?
             .unwrap_or_default())
