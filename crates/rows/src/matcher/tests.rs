@@ -1,9 +1,14 @@
 //! Interleavings of reads and commits that a real database produces only rarely.
 
-use database::{Database, Value};
+use std::sync::Mutex;
+
+use database::{Database, ResumeStore, Saved, Value};
 use serde_json::json;
 
 use super::*;
+use crate::config::Config;
+use crate::refresh;
+use crate::shared::Shared;
 
 const WINDOW: &str = "select id from t where team = :team";
 const RE_EXECUTED: &str = "select distinct id from t where team = :team";
@@ -219,4 +224,49 @@ async fn a_queued_shape_is_not_read_once_memory_is_full() {
     matcher.memory = Some(Box::new(Full));
     assert!(matcher.begin_read(2).unwrap().is_none());
     assert_eq!(output.read_log(|_, _| ()).unwrap_err().code, Code::Busy);
+}
+
+/// Records how many entries each call stores and deletes, and its watermark. The second call fails.
+#[derive(Debug, Default)]
+struct RecordingStore(Mutex<Vec<(usize, usize, u64)>>);
+
+impl ResumeStore for RecordingStore {
+    fn save(&self, entries: &[(ResumeId, Option<Saved>)], watermark: u64) -> Result<(), Error> {
+        let stored = entries.iter().filter(|(_, it)| it.is_some()).count();
+        let mut calls = self.0.lock().unwrap();
+        calls.push((stored, entries.len() - stored, watermark));
+        match calls.len() {
+            2 => Err(interrupted()),
+            _ => Ok(()),
+        }
+    }
+
+    fn load(&self, _: &ResumeId) -> Result<Option<Saved>, Error> {
+        Ok(None)
+    }
+}
+
+#[tokio::test]
+async fn the_watermark_rises_only_once_every_changed_history_is_stored_or_deleted() {
+    let (_, output) = reading(WINDOW).await;
+    let (folder, limits) = (tempfile::tempdir().unwrap(), Limits::default());
+    let db = sqlite::Sqlite::create(&folder.path().join("db"), limits.database).unwrap();
+    let store = Arc::new(RecordingStore::default());
+    let shared = Shared::new(
+        Arc::new(db),
+        store.clone(),
+        Config::default(),
+        limits,
+        Metrics::default(),
+    );
+    shared.head.store(7, Ordering::Release);
+    for count in [2_500_u128, 1_100] {
+        let changed = (0..count).map(|id| (id.to_le_bytes(), (output.clone(), true)));
+        shared.matcher(|it| it.unsaved.extend(changed));
+        refresh::save(&shared);
+    }
+    assert_eq!(
+        *store.0.lock().unwrap(),
+        [(1_024, 0, 0), (1_024, 0, 0), (1_024, 1_476, 0), (76, 0, 7)]
+    );
 }
