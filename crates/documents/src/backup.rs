@@ -19,7 +19,7 @@ use wire::{Epoch, Seq};
 use crate::layout::{self, CHECKPOINT, JOURNAL_DIR, LinkTarget, OWN_DIR, Place, VERSIONS_DIR};
 use crate::open::scan::{self, Names};
 use crate::record::{Record, WriteRecord};
-use crate::{OpenError, Progress, checkpoint, version_file};
+use crate::{OpenError, Progress, checkpoint, redo, version_file};
 
 /// How often a read is repeated because the server deleted a file that it needed.
 const ATTEMPTS_MAX: usize = 16;
@@ -41,6 +41,8 @@ pub struct Backup {
     disk: Disk,
     checkpoint: Option<File>,
     documents: BTreeMap<PathBuf, Document>,
+    /// Version files that a power failure left only in the journal, by directory and number.
+    logged: HashMap<PathBuf, BTreeMap<u64, File>>,
     ignored: Vec<PathBuf>,
 }
 
@@ -54,7 +56,7 @@ struct Document {
     archived: Option<bool>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct File {
     bytes: Vec<u8>,
     modified: Timestamp,
@@ -77,6 +79,7 @@ impl Backup {
                 checkpoint: read(&disk, Path::new(CHECKPOINT))?,
                 disk,
                 documents: BTreeMap::new(),
+                logged: HashMap::new(),
                 ignored: Vec::new(),
             };
             if backup.capture()? {
@@ -120,6 +123,12 @@ impl Backup {
         let Some(before) = Writes::read(&self.disk)? else {
             return Ok(false);
         };
+        let unsynced = match redo::unsynced(&self.disk) {
+            Err(error) if is_missing(&error.source) => return Ok(false),
+            unsynced => unsynced?,
+        };
+        let first_unsynced = unsynced.last().map(|version| version.seq);
+        self.keep_lost(unsynced)?;
         self.walk()?;
         let Some(after) = Writes::read(&self.disk)? else {
             return Ok(false);
@@ -137,6 +146,10 @@ impl Backup {
             if *oldest > settled.next() {
                 return Ok(false);
             }
+        }
+        if let Some(first) = first_unsynced {
+            // A power failure may have moved these links back.
+            settled = settled.min(Seq::new(first.get() - 1));
         }
         let mut committed = HashMap::new();
         for document in checkpoint.iter().flat_map(|it| &it.documents) {
@@ -163,6 +176,30 @@ impl Backup {
             !is_uncommitted || checkpoint.is_none()
         });
         Ok(true)
+    }
+
+    /// Keeps the logged versions whose files are missing or damaged, as recovery would.
+    fn keep_lost(&mut self, unsynced: Vec<redo::Version>) -> Result<(), OpenError> {
+        for version in unsynced {
+            let found = read(&self.disk, &version.place.version(version.number))?;
+            if found.is_none_or(|found| found.bytes != version.bytes) {
+                let file = File {
+                    bytes: version.bytes,
+                    modified: version_file::timestamp(version.modified),
+                };
+                let files = self.logged.entry(version.place.versions()).or_default();
+                files.insert(version.number, file);
+            }
+        }
+        Ok(())
+    }
+
+    fn read_version(&self, place: &Place, number: u64) -> Result<Option<File>, OpenError> {
+        let logged = self.logged.get(&place.versions());
+        match logged.and_then(|files| files.get(&number)) {
+            Some(file) => Ok(Some(file.clone())),
+            None => read(&self.disk, &place.version(number)),
+        }
     }
 
     fn walk(&mut self) -> Result<(), OpenError> {
@@ -210,9 +247,8 @@ impl Backup {
         visit(file.entry(&place.version(current)))?;
         // Retention deletes the oldest first, so this order leaves no hole in the history.
         for number in version_numbers(&names).into_iter().filter(|n| *n < current) {
-            let path = place.version(number);
-            match read(&self.disk, &path)? {
-                Some(file) => visit(file.entry(&path))?,
+            match self.read_version(place, number)? {
+                Some(file) => visit(file.entry(&place.version(number)))?,
                 None => break,
             }
         }
@@ -245,12 +281,19 @@ impl Backup {
         let Document { place, version, .. } = document;
         for _ in 0..ATTEMPTS_MAX {
             let linked = self.linked_version(place);
-            let names = self.list(&place.versions())?;
+            let mut names = self.list(&place.versions())?;
+            // If the captured version is gone, retention has deleted the logged ones too.
+            if let Some(logged) = self.logged.get(&place.versions())
+                && (logged.contains_key(version) || version_numbers(&names).contains(version))
+            {
+                let files = logged.keys().map(|number| layout::version_name(*number));
+                names.files.extend(files);
+            }
             let numbers = version_numbers(&names);
             let mut candidates = [Some(*version), linked, numbers.first().copied()].into_iter();
             match candidates.find_map(|number| number.filter(|it| numbers.contains(it))) {
                 Some(number) => {
-                    if let Some(file) = read(&self.disk, &place.version(number))? {
+                    if let Some(file) = self.read_version(place, number)? {
                         return Ok(Some((names, number, file)));
                     }
                 }
@@ -344,5 +387,6 @@ fn version_numbers(names: &Names) -> Vec<u64> {
         .filter_map(|name| layout::parse_version_name(name))
         .collect();
     numbers.sort_unstable_by(|a, b| b.cmp(a));
+    numbers.dedup();
     numbers
 }

@@ -31,17 +31,21 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, PoisonError};
 
-use storage::{Mode, Stamp, Storage, UnixNanos};
+use storage::{File, Mode, Stamp, Storage, UnixNanos};
 use wire::{ContentHash, DocPath, Epoch, Seq};
 
 use crate::file_store::{Config, Parts};
-use crate::index::{Description, Document, Index, Standing, VersionEntry};
+use crate::index::{Description, Document, MetadataPool, Standing, VersionEntry};
 use crate::layout::{CHECKPOINT, OWN_DIR};
 use crate::{PublisherMetadata, version_file};
 
 const MAGIC: &[u8; 8] = b"TIDEINDX";
 const FORMAT: u32 = 1;
 const CHECKSUM_LEN: usize = 4;
+/// Journal growth that makes a checkpoint due, however few changes it holds.
+const CHECKPOINT_BYTES: u64 = 64 << 20;
+/// The file is written and synced in chunks, so that a journal sync waits for one at most.
+const CHUNK_BYTES: usize = 512 << 10;
 /// The coarsest clock of a file system's times: one hundredth of a second, doubled for safety.
 const TICK_NANOS: i64 = 20_000_000;
 /// The stamp of no file: none has the number 0.
@@ -62,7 +66,7 @@ pub(crate) struct Checkpoint {
     /// Every change up to here is in it.
     pub(crate) seq: Seq,
     /// The documents.
-    pub(crate) documents: Vec<Document>,
+    pub(crate) documents: Vec<Arc<Document>>,
     /// False if it was written by a release that did not read front matter.
     pub(crate) has_front_matter: bool,
 }
@@ -72,6 +76,8 @@ pub(crate) struct Checkpoint {
 pub(crate) struct Schedule {
     every: u64,
     last: Seq,
+    /// The bytes that the journal had written at the last checkpoint.
+    last_bytes: u64,
 }
 
 impl Schedule {
@@ -80,32 +86,27 @@ impl Schedule {
         Self {
             every: config.checkpoint_every.max(1),
             last,
+            last_bytes: 0,
         }
-    }
-
-    fn is_due(&self, told: Seq) -> bool {
-        told.get().saturating_sub(self.last.get()) >= self.every
     }
 }
 
 impl Parts {
-    /// Writes a checkpoint if enough was told since the last one. A failure costs the journal some
-    /// space and the next opening some time, so it is logged and tried again later.
-    pub(crate) fn checkpoint_if_due(&self) {
-        let told = self.committer.told();
-        {
-            // Whoever holds it writes one.
-            let Ok(mut schedule) = self.checkpoints.try_lock() else {
-                return;
-            };
-            if !schedule.is_due(told) {
-                return;
-            }
-            schedule.last = told;
+    /// Returns true, to one caller, if enough was written since the last checkpoint.
+    pub(crate) fn claim_checkpoint(&self) -> bool {
+        let (told, bytes) = (
+            self.committer.told(),
+            self.committer.journal().stats().bytes,
+        );
+        let Ok(mut schedule) = self.checkpoints.try_lock() else {
+            return false;
+        };
+        let is_due = told.get().saturating_sub(schedule.last.get()) >= schedule.every
+            || bytes.saturating_sub(schedule.last_bytes) >= CHECKPOINT_BYTES;
+        if is_due {
+            (schedule.last, schedule.last_bytes) = (told, bytes);
         }
-        if let Err(error) = self.write_checkpoint() {
-            tracing::warn!(%error, "cannot write checkpoint");
-        }
+        is_due
     }
 
     /// The instant, by the file system's own clock, before which a stamp can be trusted.
@@ -122,11 +123,11 @@ impl Parts {
             .unwrap_or_else(PoisonError::into_inner);
         let epoch = self.committer.journal().epoch();
         let settled = self.settled_before()?;
-        let (seq, bytes) = self
-            .committer
-            .at_rest(|seq, index| (seq, encode(epoch, seq, index, settled)));
+        let (seq, documents) = self.committer.at_rest(|seq, index| (seq, index.snapshot()));
+        self.sync_logged()?;
         self.committer.pay_up_to(&*self.storage, seq)?;
-        let (temp, _) = self.temps.write(&bytes, Mode::Private)?;
+        let (temp, file) = self.temps.write_unsynced(b"", Mode::Private)?;
+        write(&*file, epoch, seq, &documents, settled)?;
         temp.replace(Path::new(CHECKPOINT))?;
         self.storage.sync_dir(Path::new(OWN_DIR))?;
         let ring = self.config.ring_len as u64;
@@ -154,24 +155,44 @@ pub(crate) fn read(storage: &dyn Storage) -> io::Result<Option<Checkpoint>> {
 
 /// Stamps from `settled` on are left out: a file that changes again within the same tick of the
 /// clock would bear the same stamp, so such files are read anew by the next opening.
-fn encode(epoch: &Epoch, seq: Seq, index: &Index, settled: UnixNanos) -> Vec<u8> {
+fn write(
+    file: &dyn File,
+    epoch: &Epoch,
+    seq: Seq,
+    documents: &[Arc<Document>],
+    settled: UnixNanos,
+) -> io::Result<()> {
+    let (mut offset, mut checksum) = (0, 0);
+    let mut write_chunk = |out: &mut Writer, is_last: bool| {
+        if out.0.len() < CHUNK_BYTES && !is_last {
+            return Ok(());
+        }
+        checksum = crc32c::crc32c_append(checksum, &out.0);
+        if is_last {
+            out.u32(checksum);
+        }
+        file.write_at(offset, &out.0)?;
+        offset += out.0.len() as u64;
+        out.0.clear();
+        file.sync_data()
+    };
     let mut out = Writer(Vec::new());
     out.0.extend_from_slice(MAGIC);
     out.u32(FORMAT);
     out.0.push(epoch.as_str().len() as u8);
     out.0.extend_from_slice(epoch.as_str().as_bytes());
     out.u64(seq.get());
-    out.u64(index.len() as u64);
-    for document in index.documents() {
+    out.u64(documents.len() as u64);
+    for document in documents {
         out.document(document, settled);
+        write_chunk(&mut out, false)?;
     }
-    // Release 0.1.0 ignores what follows the documents, so a downgrade keeps the epoch.
-    for document in index.documents() {
+    // Release 0.1.0 ignores what follows the documents.
+    for document in documents {
         out.text(document.description().body_tags());
+        write_chunk(&mut out, false)?;
     }
-    let checksum = crc32c::crc32c(&out.0);
-    out.u32(checksum);
-    out.0
+    write_chunk(&mut out, true)
 }
 
 fn decode(bytes: &[u8]) -> Option<Checkpoint> {
@@ -187,9 +208,9 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
     let epoch = Epoch::new(std::str::from_utf8(input.take(epoch_len)?).ok()?).ok()?;
     let seq = Seq::new(input.u64()?);
     let count = input.u64()?;
-    let mut documents: Vec<Document> = Vec::new();
+    let (mut documents, mut pool) = (Vec::new(), MetadataPool::default());
     for _ in 0..count {
-        documents.push(input.document()?);
+        documents.push(Arc::new(input.document(&mut pool)?));
     }
     let has_front_matter = !input.0.is_empty();
     if has_front_matter {
@@ -197,7 +218,8 @@ fn decode(bytes: &[u8]) -> Option<Checkpoint> {
             let (tags, old) = (input.text()?, document.description());
             if !tags.is_empty() {
                 let metadata = Arc::clone(old.metadata());
-                document.describe(Description::from_parts(metadata, old.title(), tags));
+                let description = Description::from_parts(metadata, old.title(), tags);
+                Arc::make_mut(document).describe(description);
             }
         }
     }
@@ -314,7 +336,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.take(len)?).ok()
     }
 
-    fn document(&mut self) -> Option<Document> {
+    fn document(&mut self, pool: &mut MetadataPool) -> Option<Document> {
         let path = DocPath::parse(self.text()?).ok()?;
         let standing = match self.u8()? {
             0 => Standing::Live,
@@ -327,8 +349,9 @@ impl<'a> Reader<'a> {
         for _ in 0..self.u16()? {
             metadata.insert(self.text()?.to_owned(), self.text()?.to_owned());
         }
-        let description = Description::from_parts(Arc::new(metadata), title, "");
-        let mut versions = Vec::new();
+        let mut description = Description::from_parts(Arc::new(metadata), title, "");
+        description.share_metadata(pool);
+        let mut versions = Vec::with_capacity(1);
         for _ in 0..self.u32()? {
             versions.push(self.version()?);
         }

@@ -13,7 +13,8 @@
 //!
 //! A change may be told before the name of its link is durable: the record is, and mends the link.
 //! The directory then owes a sync ([`Committed::owe`]). Until it is paid, the records say that the
-//! write may not have been finished, and no checkpoint stands in for them.
+//! write may not have been finished, and no checkpoint stands in for them. Logged versions are
+//! left to [`crate::write_back`] instead.
 //!
 //! **When it is slow.** The writer whose disk work takes longest delays the telling of those behind
 //! it, not their disk work. Readers and watchers are never waited for (P2).
@@ -29,13 +30,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 
+use bytes::Bytes;
 use feed::Feed;
 use journal::{Journal, JournalError};
 use storage::Storage;
 use wire::{Cursor, DocPath, Seq};
 
 use crate::index::{Description, Index, Standing, VersionEntry};
-use crate::record::{Record, WriteRecord};
+use crate::record::{LoggedFile, Record, WriteRecord};
 use crate::{Change, StillAllowed, WriteError};
 
 /// The order of commits.
@@ -136,17 +138,18 @@ impl Committer {
         }
     }
 
-    /// Commits a write: when this returns, its record is durable.
+    /// Commits a write: when this returns, its record is durable, including `file`.
     pub(crate) fn begin(
         &self,
         mut write: WriteRecord,
+        file: Option<LoggedFile<'_>>,
         still_allowed: StillAllowed<'_>,
     ) -> Result<Committed<'_>, WriteError> {
         let change = write.change.clone();
         let seq = self.append(
             |told| {
                 write.told = told;
-                Record::Write(write)
+                Record::Write(write).encode(file)
             },
             Some(still_allowed),
         )?;
@@ -165,6 +168,15 @@ impl Committer {
             order.last
         };
         let _ = self.wait_told(last);
+    }
+
+    /// Rejects new writes until a restart. Those that are committed still complete.
+    pub(crate) fn disable(&self, reason: &str) {
+        tracing::error!(reason, "writes disabled");
+        let never = Seq::new(u64::MAX);
+        self.tail()
+            .broken
+            .get_or_insert_with(|| (never, reason.into()));
     }
 
     /// Why writes are refused until a restart, if they are.
@@ -224,7 +236,7 @@ impl Committer {
     /// a gate takes a write back, which no loss of rights and no closing may prevent.
     fn append(
         &self,
-        record: impl FnOnce(Seq) -> Record,
+        record: impl FnOnce(Seq) -> Bytes,
         gate: Option<StillAllowed<'_>>,
     ) -> Result<Seq, WriteError> {
         let (seq, ticket) = {
@@ -243,7 +255,7 @@ impl Committer {
                 return Err(WriteError::NotPermitted);
             }
             let seq = order.last.next();
-            let ticket = self.journal.append(seq, &record(told).encode())?;
+            let ticket = self.journal.append(seq, &record(told))?;
             order.last = seq;
             (seq, ticket)
         };
@@ -259,7 +271,7 @@ impl Committer {
 
     /// Makes sure that a committed write counts as never made.
     fn take_back(&self, seq: Seq) {
-        match self.append(|_| Record::Void(seq), None) {
+        match self.append(|_| Record::Void(seq).encode(None), None) {
             Ok(void) => {
                 self.finish(seq, None);
                 self.finish(void, None);
@@ -283,6 +295,10 @@ impl Committer {
     fn finish(&self, seq: Seq, told: Option<Told>) {
         let mut tail = self.tail();
         tail.done.insert(seq, told);
+        if seq != tail.told.next() {
+            // Nothing can be published yet, so no waiting writer needs to wake.
+            return;
+        }
         loop {
             let next = tail.told.next();
             let Some(told) = tail.done.remove(&next) else {
@@ -336,6 +352,10 @@ pub(crate) struct Committed<'a> {
 }
 
 impl Committed<'_> {
+    pub(crate) fn seq(&self) -> Seq {
+        self.seq
+    }
+
     /// Notes that a name in `dir` was moved for this change and isn't durable yet.
     pub(crate) fn owe(&self, dir: &Path) {
         let mut tail = self.committer.tail();

@@ -59,17 +59,37 @@ impl Dirs {
         }
         let parent = dir.parent().unwrap_or_else(|| Path::new(""));
         self.ensure(parent, is_known, made)?;
+        self.create(dir, is_known, made)?;
+        self.storage.sync_dir(parent)?;
+        self.durable().insert(dir.to_owned());
+        Ok(())
+    }
+
+    /// Like [`Self::ensure`], for a directory in which a write has been committed.
+    pub(crate) fn sync_existing(&self, dir: &Path) -> io::Result<()> {
+        let result = self.ensure(dir, &|_| true, &mut Vec::new());
+        result.map_err(|error| match error {
+            DirError::Io(error) => error,
+            DirError::Taken(dir) => io::Error::other(format!("{} changed", dir.display())),
+        })
+    }
+
+    /// Like [`Self::ensure`], but the parent must exist, and nothing is synced.
+    pub(crate) fn create(
+        &self,
+        dir: &Path,
+        is_known: &dyn Fn(&Path) -> bool,
+        made: &mut Vec<PathBuf>,
+    ) -> Result<(), DirError> {
         match self.storage.create_dir(dir) {
             Ok(()) => made.push(dir.to_owned()),
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 if !is_known(dir) {
-                    self.check_name(dir, parent)?;
+                    self.check_name(dir, dir.parent().unwrap_or_else(|| Path::new("")))?;
                 }
             }
             Err(error) => return Err(error.into()),
         }
-        self.storage.sync_dir(parent)?;
-        self.durable().insert(dir.to_owned());
         Ok(())
     }
 

@@ -77,7 +77,9 @@ impl FileStore {
             told: Seq::ZERO,
         };
         let description = Description::of(path, stored.metadata.clone(), &stored.body);
-        let committed = self.parts.committer.begin(record, &|| true)?;
+        // The journal's copy of this version, if any, is about to become obsolete.
+        self.parts.sync_logged()?;
+        let committed = self.parts.committer.begin(record, None, &|| true)?;
         committed.tell(Effect::Edit(entry, description))?;
         Ok(())
     }

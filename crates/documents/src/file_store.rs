@@ -25,6 +25,7 @@ use crate::index::Index;
 use crate::open::{self, Report};
 use crate::path_locks::PathLocks;
 use crate::temp::Temps;
+use crate::write_back::{Worker, WriteBack};
 use crate::{
     CanRead, Change, Current, Fetched, ListPage, ListRequest, Lookup, Matches, OpenError,
     ReadError, Resolved, StillAllowed, Store, VersionsPage, VersionsRequest, Which, WriteError,
@@ -108,6 +109,7 @@ pub(crate) struct Counters {
 #[derive(Clone, Debug)]
 pub struct FileStore {
     pub(crate) parts: Arc<Parts>,
+    worker: Option<Arc<Worker>>,
 }
 
 /// What the handles share.
@@ -124,6 +126,7 @@ pub(crate) struct Parts {
     pub(crate) report: Report,
     pub(crate) counters: Counters,
     pub(crate) checkpoints: Mutex<checkpoint::Schedule>,
+    pub(crate) write_back: WriteBack,
     /// Held by whoever writes a checkpoint.
     pub(crate) checkpoint_writer: Mutex<()>,
     /// Held until the store is closed or dropped.
@@ -140,12 +143,14 @@ impl FileStore {
         let disk = Disk::open(root)?;
         // Checked before anything is written, and again under the lock for a simultaneous start.
         crate::check_ancestors(root)?;
-        let store = Self::open_in(Arc::new(disk), config, progress)?;
+        let mut store = Self::open_in(Arc::new(disk), config, progress)?;
         crate::check_ancestors(root)?;
+        store.worker = Some(Arc::new(Worker::start(&store.parts)?));
         Ok(store)
     }
 
-    /// Opens the data directory that `storage` holds.
+    /// Opens the data directory that `storage` holds. The store has no background thread, so
+    /// writers take turns to sync the tree and to write checkpoints.
     pub fn open_in(
         storage: Arc<dyn Storage>,
         config: Config,
@@ -154,6 +159,7 @@ impl FileStore {
         let parts = open::open(storage, config, progress)?;
         Ok(Self {
             parts: Arc::new(parts),
+            worker: None,
         })
     }
 
@@ -191,6 +197,9 @@ impl FileStore {
     pub fn close(&self) -> Result<(), OpenError> {
         self.parts.committer.close();
         self.parts.feed.close();
+        if let Some(worker) = &self.worker {
+            worker.stop();
+        }
         let noted = self.parts.write_checkpoint();
         let mut lock = self
             .parts

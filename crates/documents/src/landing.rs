@@ -12,6 +12,9 @@
 //! 6. The link's directory is synced, for those who read the tree without us; then the writer is
 //!    answered. Until then the record answers for the link.
 //!
+//! A small version is *logged*: its record holds the whole file, and the syncs of 2 and 6 are left
+//! to [`crate::write_back`]. Its publish waits for the journal's sync alone.
+//!
 //! A failure before 3 leaves nothing; one after 3 takes the commit back and leaves nothing. A kill
 //! before 3 leaves a file that nothing proves, which the next opening sets aside; after 3 the
 //! record proves it, and the next opening moves the link and tells the change.
@@ -27,10 +30,11 @@ use crate::dirs::DirError;
 use crate::file_store::Parts;
 use crate::index::{Collision, Description, Standing, VersionEntry};
 use crate::layout::{self, Hidden, LinkTarget, Place, VERSIONS_DIR};
-use crate::record::{WriteKind, WriteRecord};
+use crate::record::{LoggedFile, WriteKind, WriteRecord};
 use crate::temp::Temp;
 use crate::undo::Undo;
 use crate::version_file::{self, Composed};
+use crate::write_back::LOGGED_BYTES_MAX;
 use crate::{Change, Op, PublisherMetadata, StillAllowed, WriteError};
 
 /// How often a writer makes a directory again that a failing neighbour removed under its hands.
@@ -81,6 +85,12 @@ impl Landing<'_> {
             .map_or(0, |keep| (self.number() + 1).saturating_sub(keep))
     }
 
+    /// A write that deletes other files syncs its own first. That also keeps content with a
+    /// retention limit out of the journal.
+    fn can_log(&self, composed: &Composed) -> bool {
+        composed.bytes.len() <= LOGGED_BYTES_MAX && self.retention.is_none() && !self.adopts_flat
+    }
+
     fn record(&self, composed: &Composed) -> WriteRecord {
         WriteRecord {
             change: Change {
@@ -127,12 +137,19 @@ impl Parts {
         let mut undo = Undo::new(self);
         let (mut temp, file) = self.temps.write_unsynced(&composed.bytes, Mode::Public)?;
         let link = self.temps.link(&place.link_text(number))?;
-        self.place_version(&mut temp, &place, landing, &mut undo)?;
-        file.sync_data()?;
-        self.storage.sync_dir(&place.versions())?;
-        let committed = self
-            .committer
-            .begin(landing.record(&composed), still_allowed)?;
+        let is_logged = landing.can_log(&composed) && self.write_back.has_room();
+        self.place_version(&mut temp, &place, landing, is_logged, &mut undo)?;
+        let entry = composed.entry(&*file)?;
+        if !is_logged {
+            file.sync_data()?;
+            self.storage.sync_dir(&place.versions())?;
+        }
+        let logged = is_logged.then_some(LoggedFile {
+            modified: entry.stamp.modified,
+            bytes: &composed.bytes,
+        });
+        let record = landing.record(&composed);
+        let committed = self.committer.begin(record, logged, still_allowed)?;
         // From here on `committed` is dropped before `undo`: first the record is taken back.
         let flat = match landing.adopts_flat {
             true => Some(self.move_flat(&place, number, &mut undo)?),
@@ -140,18 +157,20 @@ impl Parts {
         };
         undo.moved_link(&place, landing.linked());
         link.replace(&place.link())?;
-        committed.owe(&place.dir);
-        let entry = composed.entry(&*file)?;
+        match is_logged {
+            true => self.write_back.push(committed.seq(), landing.path, number),
+            false => committed.owe(&place.dir),
+        }
         let cursor = committed.tell(Effect::Version(entry.clone(), description))?;
         undo.keep();
-        if let Err(error) = self.committer.pay(&*self.storage, &place.dir) {
+        if !is_logged && let Err(error) = self.committer.pay(&*self.storage, &place.dir) {
             tracing::warn!(path = %landing.path, %error, "directory sync failed after commit");
         }
         drop(reservation);
         if landing.kept_from() > 0 {
             self.retain(landing.path, &place, landing.kept_from());
         }
-        self.checkpoint_if_due();
+        self.after_write();
         let kept = flat.filter(|flat| !self.drop_copy(flat, landing.body));
         Ok(Landed {
             entry,
@@ -183,13 +202,14 @@ impl Parts {
         temp: &mut Temp,
         place: &Place,
         landing: &Landing<'_>,
+        is_logged: bool,
         undo: &mut Undo<'_>,
     ) -> Result<(), WriteError> {
         let number = landing.number();
         let mut attempts = 0;
         loop {
             attempts += 1;
-            self.ensure_dirs(place, landing, undo)?;
+            self.ensure_dirs(place, landing, is_logged, undo)?;
             match temp.place(&place.version(number)) {
                 Ok(()) => break,
                 Err(error) if attempts == ATTEMPTS_MAX => return Err(error.into()),
@@ -208,6 +228,7 @@ impl Parts {
         &self,
         place: &Place,
         landing: &Landing<'_>,
+        is_logged: bool,
         undo: &mut Undo<'_>,
     ) -> Result<(), WriteError> {
         let mut made = Vec::new();
@@ -217,7 +238,12 @@ impl Parts {
                 || dir.ends_with(VERSIONS_DIR)
                 || layout::path_of(dir).is_some_and(|path| self.index().is_directory(&path))
         };
-        let result = self.dirs.ensure(&place.versions(), &is_known, &mut made);
+        let result = if is_logged {
+            let shared = self.dirs.ensure(&place.shelf(), &is_known, &mut made);
+            shared.and_then(|()| self.dirs.create(&place.versions(), &is_known, &mut made))
+        } else {
+            self.dirs.ensure(&place.versions(), &is_known, &mut made)
+        };
         undo.made_dirs(made);
         result.map_err(|error| match error {
             DirError::Taken(dir) => self.collision(&dir),

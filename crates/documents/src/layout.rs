@@ -27,6 +27,9 @@ pub(crate) const OWN_DIR: &str = ".tidings";
 pub(crate) const LOCK: &str = ".tidings/lock";
 /// The directory of the journal's segments.
 pub(crate) const JOURNAL_DIR: &str = ".tidings/journal";
+/// The sequence number up to which logged versions are durable in the tree. It is in the journal's
+/// directory so that a new epoch discards it.
+pub(crate) const SYNCED: &str = ".tidings/journal/synced";
 /// The checkpoint of what is known of the tree.
 pub(crate) const CHECKPOINT: &str = ".tidings/index";
 /// Why the epoch began.

@@ -26,6 +26,7 @@ mod path_locks;
 mod plain_file;
 mod read;
 mod record;
+mod redo;
 pub mod replica;
 mod rules;
 mod service;
@@ -36,6 +37,7 @@ mod undo;
 mod version_file;
 mod watch;
 mod write;
+mod write_back;
 
 mod importance;
 mod index;

@@ -12,8 +12,9 @@
 //!   or a copy, or when there is no checkpoint to compare with (D61, D62, D63, D65).
 //!
 //! Nothing on disk is changed before everything was read, so a directory that can't be read refuses
-//! the start and nothing is lost (D54); the older layout alone is converted on the way. Every step
-//! can be killed: the next opening finds the same differences again.
+//! the start and nothing is lost (D54); the exceptions are [`redo`], which comes first, and the
+//! conversion of the older layout. Every step can be killed: the next opening finds the same
+//! differences again.
 
 mod known;
 pub(crate) mod nesting;
@@ -23,7 +24,7 @@ mod report;
 pub(crate) mod scan;
 mod settle;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, RwLock};
@@ -33,17 +34,19 @@ use journal::{Journal, Opened};
 use storage::{Lock, LockError, Storage};
 use wire::{DocPath, Epoch, Seq};
 
-use self::known::{Known, Replay};
-use self::reconcile::Outcome;
+use self::known::Replay;
+use self::reconcile::{Fix, Outcome};
 use self::scan::{Found, FoundLink};
 use crate::checkpoint::{self, Checkpoint, Schedule};
 use crate::commit::Committer;
 use crate::dirs::Dirs;
 use crate::file_store::{Config, Counters, Parts, Progress};
-use crate::layout::{self, JOURNAL_DIR, LOCK, OWN_DIR};
+use crate::index::Index;
+use crate::layout::{self, JOURNAL_DIR, LOCK, OWN_DIR, Place};
 use crate::path_locks::PathLocks;
 use crate::temp::Temps;
-use crate::{Change, OpenError};
+use crate::write_back::WriteBack;
+use crate::{Change, OpenError, redo};
 
 pub use self::report::{Difference, Report};
 
@@ -59,15 +62,21 @@ pub(crate) fn open(
     let lock = lock(&*storage)?;
     let temps = Temps::new(Arc::clone(&storage), random()?)?;
     let dirs = Dirs::new(Arc::clone(&storage));
-    let past = Past::read(&storage, &config)?;
-    let tree = Tree::read(&*storage, &temps, &past, progress)?;
+    let mut past = Past::read(&storage, &config)?;
+    let mut settled = settle::Settled::default();
+    // Opening the journal has made its records durable, so no link can get ahead of its record.
+    for version in redo::unsynced(&*storage)? {
+        let restored = version.restore(&*storage, &temps, &dirs, &mut settled.set_aside);
+        restored.map_err(|source| scan::unreadable(&version.place.versions(), source))?;
+    }
+    let tree = Tree::read(&*storage, &temps, &mut past, progress)?;
     let mut report = Report::new(past.break_reason(&config), &tree.differences);
 
-    let mut settled = settle::Settled::default();
     for case in &tree.cases {
         settle::mend(&*storage, &temps, case, &mut settled)?;
     }
     report.set_aside = settled.set_aside;
+    report.displaced = tree.displaced;
     report.converted = tree.converted;
     report.taken_back = tree.taken_back.len();
     let Past {
@@ -78,7 +87,7 @@ pub(crate) fn open(
     } = past;
     let journal = match (journal, &report.new_epoch) {
         (Some(journal), None) => {
-            settle::pay_syncs(&*storage, &dirs, &replay, checkpoint.as_ref(), &tree.cases)?;
+            settle::pay_syncs(&*storage, &dirs, &tree.touched)?;
             settle::take_back(&journal, &tree.taken_back)?;
             journal
         }
@@ -93,12 +102,14 @@ pub(crate) fn open(
         None => restored_feed(&journal, replay, &tree.taken_back, config.ring_len)?,
         Some(_) => Feed::new(journal.epoch().clone(), journal.last(), config.ring_len),
     };
-    let index = Arc::new(RwLock::new(settle::index(tree.cases, &mut report)));
+    settle::warn_of_unlinked(&tree.index);
+    let index = Arc::new(RwLock::new(tree.index));
     let last = journal.last();
     let parts = Parts {
         committer: Committer::new(journal, last, Arc::clone(&index), feed.clone()),
         checkpoints: Mutex::new(Schedule::new(&config, last)),
         checkpoint_writer: Mutex::new(()),
+        write_back: WriteBack::default(),
         locks: PathLocks::new(),
         lock: Mutex::new(Some(lock)),
         storage,
@@ -143,7 +154,6 @@ struct Past {
     checkpoint: Option<Checkpoint>,
     /// Why the sequence can't go on, if so.
     reason: Option<String>,
-    known: HashMap<DocPath, Known>,
 }
 
 impl Past {
@@ -165,16 +175,11 @@ impl Past {
             // What the journal says can't be trusted to be all; the checkpoint still knows hashes.
             replay = Replay::default();
         }
-        let known = checkpoint
-            .as_ref()
-            .map(|it| replay.known(it))
-            .unwrap_or_default();
         Ok(Self {
             journal,
             replay,
             checkpoint,
             reason,
-            known,
         })
     }
 
@@ -208,16 +213,22 @@ fn misfit(
     None
 }
 
-/// A document's case, decided.
+/// A document whose files need repair.
 struct Case {
     path: DocPath,
-    found: Option<Found>,
-    outcome: Outcome,
+    place: Place,
+    fixes: Vec<Fix>,
 }
 
 /// The tree, compared with the past.
+#[derive(Default)]
 struct Tree {
+    /// The documents as they are served. Where two claim one place, the first found has it.
+    index: Index,
+    displaced: Vec<DocPath>,
     cases: Vec<Case>,
+    /// The documents whose directories may owe a sync.
+    touched: Vec<Place>,
     /// Documents that were moved out of the older layout.
     converted: usize,
     differences: Vec<Difference>,
@@ -228,7 +239,7 @@ impl Tree {
     fn read(
         storage: &dyn Storage,
         temps: &Temps,
-        past: &Past,
+        past: &mut Past,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, OpenError> {
         let mut documents = Vec::new();
@@ -247,11 +258,10 @@ impl Tree {
         let total = documents.len();
         let mut tree = Self {
             converted,
-            cases: Vec::with_capacity(total),
-            differences: Vec::new(),
-            taken_back: HashSet::new(),
+            ..Self::default()
         };
-        let mut met = HashSet::with_capacity(total);
+        let touched = past.checkpoint.as_ref().map(|it| past.replay.touched(it));
+        let mut expected = past.checkpoint.as_mut().map(|it| past.replay.expected(it));
         for (done, found) in documents.into_iter().enumerate() {
             if done % PROGRESS_EVERY == 0 {
                 progress(Progress { done, total });
@@ -260,35 +270,42 @@ impl Tree {
                 tracing::warn!(link = %found.place.link().display(), "invalid document name");
                 continue;
             };
-            let known = past.known.get(&path);
-            let is_first = past.checkpoint.is_none();
-            let outcome = reconcile::found(storage, &path, &found, known, is_first)
+            let known = expected.as_mut().and_then(|it| it.take(&path));
+            let is_first = expected.is_none();
+            let outcome = reconcile::found(storage, &path, &found, known.as_ref(), is_first)
                 .map_err(|source| scan::unreadable(&found.place.versions(), source))?;
-            met.insert(path.clone());
-            tree.add(path, Some(found), outcome);
+            if touched.as_ref().is_some_and(|it| it.contains(&path)) {
+                tree.touched.push(found.place);
+            }
+            tree.add(path, outcome);
         }
-        for (path, known) in &past.known {
-            if !met.contains(path) {
-                tree.add(path.clone(), None, reconcile::missing(known));
+        if let Some(mut expected) = expected {
+            for path in expected.remaining() {
+                if let Some(known) = expected.take(&path) {
+                    tree.add(path, reconcile::missing(&known));
+                }
             }
         }
         progress(Progress { done: total, total });
         Ok(tree)
     }
 
-    fn add(&mut self, path: DocPath, found: Option<Found>, outcome: Outcome) {
+    fn add(&mut self, path: DocPath, outcome: Outcome) {
         self.taken_back.extend(&outcome.taken_back);
-        if let Some(what) = &outcome.difference {
-            self.differences.push(Difference {
-                path: path.clone(),
-                what: what.clone(),
-            });
+        if let Some(what) = outcome.difference {
+            let path = path.clone();
+            self.differences.push(Difference { path, what });
         }
-        self.cases.push(Case {
-            path,
-            found,
-            outcome,
-        });
+        if let Some(document) = outcome.document
+            && self.index.insert_document(document).is_err()
+        {
+            tracing::error!(%path, "path collides with another document or directory");
+            self.displaced.push(path.clone());
+        }
+        if !outcome.fixes.is_empty() {
+            let (place, fixes) = (Place::of(&path), outcome.fixes);
+            self.cases.push(Case { path, place, fixes });
+        }
     }
 }
 

@@ -15,10 +15,13 @@
 //!
 //! A record whose write failed after it was durable is taken back by a later record that holds
 //! nothing but `void: "42"`. Every record has a seq of its own, that one too.
+//!
+//! The record of a logged version begins with a [`LoggedFile`].
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
+use storage::UnixNanos;
 use thiserror::Error;
 use wire::{ContentHash, DocPath, Metadata, Seq};
 
@@ -79,9 +82,43 @@ impl WriteKind {
     }
 }
 
+/// A copy of a version file, which precedes the keys of its record: the byte 1, the modification
+/// time (8 bytes), the length (4 bytes) and the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LoggedFile<'a> {
+    pub(crate) modified: UnixNanos,
+    pub(crate) bytes: &'a [u8],
+}
+
+impl<'a> LoggedFile<'a> {
+    /// No key begins with this byte.
+    const TAG: u8 = 1;
+
+    /// Returns the file in a record's payload, if there is one.
+    pub(crate) fn of(payload: &'a [u8]) -> Option<Self> {
+        Self::split(payload).map(|(file, _)| file)
+    }
+
+    /// Returns the file and the rest of the payload.
+    fn split(payload: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (modified, rest) = payload.strip_prefix(&[Self::TAG])?.split_first_chunk()?;
+        let (len, rest) = rest.split_first_chunk()?;
+        let (bytes, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+        let modified = UnixNanos::new(i64::from_le_bytes(*modified));
+        Some((Self { modified, bytes }, rest))
+    }
+
+    fn encode_into(self, payload: &mut BytesMut) {
+        payload.put_u8(Self::TAG);
+        payload.put_i64_le(self.modified.get());
+        payload.put_u32_le(self.bytes.len() as u32);
+        payload.put_slice(self.bytes);
+    }
+}
+
 impl Record {
     /// Writes the payload.
-    pub(crate) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self, file: Option<LoggedFile<'_>>) -> Bytes {
         let mut block = Metadata::new();
         match self {
             Self::Void(seq) => {
@@ -90,13 +127,17 @@ impl Record {
             Self::Write(write) => write.fill(&mut block),
         }
         let mut payload = BytesMut::new();
+        if let Some(file) = file {
+            file.encode_into(&mut payload);
+        }
         block.encode_into(&mut payload);
         payload.freeze()
     }
 
     /// Reads a payload.
     pub(crate) fn decode(payload: &[u8]) -> Result<Self, RecordError> {
-        let block = Metadata::decode(payload).map_err(|_| RecordError("block"))?;
+        let keys = LoggedFile::split(payload).map_or(payload, |(_, keys)| keys);
+        let block = Metadata::decode(keys).map_err(|_| RecordError("block"))?;
         if let Some(seq) = block.get("void") {
             return Ok(Self::Void(parse_seq(seq).ok_or(RecordError("void"))?));
         }
@@ -204,13 +245,27 @@ mod tests {
             write(Some(""), 0),
             Record::Void(Seq::new(42)),
         ] {
-            assert_eq!(Record::decode(&record.encode()), Ok(record));
+            assert_eq!(Record::decode(&record.encode(None)), Ok(record));
         }
     }
 
     #[test]
+    fn a_logged_file_precedes_the_keys() {
+        let record = write(None, 0);
+        let file = LoggedFile {
+            modified: UnixNanos::new(258),
+            bytes: b"a: b\n",
+        };
+        let payload = record.encode(Some(file));
+        let prefix = b"\x01\x02\x01\0\0\0\0\0\0\x05\0\0\0a: b\n";
+        assert_eq!(payload, [&prefix[..], &record.encode(None)].concat());
+        assert_eq!(LoggedFile::of(&payload), Some(file));
+        assert_eq!(Record::decode(&payload), Ok(record));
+    }
+
+    #[test]
     fn the_payload_has_the_keys_of_the_format_page() {
-        let payload = write(Some("tea-bot"), 3).encode();
+        let payload = write(Some("tea-bot"), 3).encode(None);
         let text = std::str::from_utf8(&payload).expect("text");
         let keys: Vec<&str> = text
             .lines()

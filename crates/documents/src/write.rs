@@ -107,11 +107,13 @@ impl FileStore {
     ) -> Result<Written, WriteError> {
         let parts = &*self.parts;
         let place = Place::of(path);
+        // The directory of a logged version may not be durable yet.
+        parts.dirs.sync_existing(&place.versions())?;
         let mut undo = Undo::new(parts);
         let text = layout::sidecar_text(archived);
         let (sidecar, _) = parts.temps.write(text, Mode::Public)?;
         let record = state_record(path, before, archived);
-        let committed = parts.committer.begin(record, still_allowed)?;
+        let committed = parts.committer.begin(record, None, still_allowed)?;
         undo.wrote_sidecar(&place, parts.sidecar(&place, !archived)?);
         sidecar.replace(&place.sidecar())?;
         parts.storage.sync_dir(&place.versions())?;
@@ -121,7 +123,7 @@ impl FileStore {
         };
         let cursor = committed.tell(Effect::Standing(standing))?;
         undo.keep();
-        parts.checkpoint_if_due();
+        parts.after_write();
         Ok(Written {
             outcome,
             version: before.current.number,

@@ -153,7 +153,8 @@ impl Writer {
         let Segment { file, salt, len } = &mut self.segment;
         format::seal(bytes, *len, *salt);
         if let Err(error) = file.write_at(*len, bytes) {
-            self.tail_dirty = file.set_len(*len).is_err();
+            // The sync keeps a power failure from bringing back records that were rejected.
+            self.tail_dirty = file.set_len(*len).and_then(|()| file.sync_data()).is_err();
             return Err(WriteFailure::Refused(error));
         }
         file.sync_data().map_err(WriteFailure::Unsynced)?;

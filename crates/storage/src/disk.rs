@@ -12,6 +12,7 @@
 mod flock;
 mod handle;
 mod meta;
+mod syncfs;
 mod walk;
 
 use std::ffi::OsStr;
@@ -93,6 +94,10 @@ impl Storage for Disk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         fs::File::from(self.open_dir(path)?).sync_all()
+    }
+
+    fn sync_file_system(&self) -> io::Result<bool> {
+        syncfs::sync(&self.open_dir(Path::new(""))?)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

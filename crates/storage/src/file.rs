@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 
-use crate::{Refusal, Stat};
+use crate::{Refusal, Stat, UnixNanos};
 
 /// An open regular file.
 ///
@@ -20,6 +20,11 @@ pub trait File: Send + Sync + Debug {
 
     /// Cuts the file to `len` bytes or grows it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
+
+    /// Sets the modification time.
+    fn set_modified(&self, _time: UnixNanos) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Makes the bytes and the length durable, though not the times.
     fn sync_data(&self) -> io::Result<()>;

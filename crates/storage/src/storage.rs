@@ -57,6 +57,12 @@ pub trait Storage: Send + Sync + Debug {
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
 
+    /// Makes every file and name beneath the root durable in one call, together with whatever else
+    /// is on its file system. Returns false, having synced nothing, where that is not supported.
+    fn sync_file_system(&self) -> io::Result<bool> {
+        Ok(false)
+    }
+
     /// Moves a name, in one step and over whatever file had the name `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 

@@ -9,6 +9,7 @@ use storage::Stamp;
 use wire::{ContentHash, DocPath};
 
 use super::fold::fold;
+use super::metadata_pool::MetadataPool;
 use super::tally::Tally;
 use super::term::{Pairs, Term};
 use super::tree::is_hidden;
@@ -94,6 +95,11 @@ impl Description {
             importance: Importance::of(&metadata),
             metadata,
         }
+    }
+
+    /// Shares the metadata's allocation with other documents.
+    pub(crate) fn share_metadata(&mut self, pool: &mut MetadataPool) {
+        pool.share(&mut self.metadata);
     }
 
     /// The publisher's keys and values.
@@ -242,6 +248,10 @@ impl Document {
             .all(|(older, newer)| {
                 newer.number == older.number + 1 && newer.previous_hash == Some(older.file_hash)
             })
+    }
+
+    pub(super) fn share_metadata(&mut self, pool: &mut MetadataPool) {
+        self.description.share_metadata(pool);
     }
 
     pub(super) fn set_standing(&mut self, standing: Standing) {

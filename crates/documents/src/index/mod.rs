@@ -24,6 +24,7 @@
 mod document;
 mod fold;
 mod hashes;
+mod metadata_pool;
 mod page;
 mod reservation;
 mod tally;
@@ -42,11 +43,12 @@ use wire::{ContentHash, DocPath};
 
 use self::hashes::{HashIndex, Rank};
 use self::reservation::Reserved;
-use self::tree::{Directory, Found};
+use self::tree::{Directory, Found, Node};
 use self::walk::Walk;
 use crate::CanRead;
 
 pub(crate) use self::document::{Description, Document, Standing, VersionEntry};
+pub(crate) use self::metadata_pool::MetadataPool;
 pub(crate) use self::page::{list, visit};
 pub(crate) use self::reservation::{Collision, Reservation};
 pub(crate) use self::term::Term;
@@ -63,6 +65,7 @@ pub(crate) const VERSIONS: &str = "versions";
 pub(crate) struct Index {
     root: Directory,
     hashes: HashIndex,
+    metadata: MetadataPool,
     reserved: Arc<Reserved>,
     len: usize,
 }
@@ -81,8 +84,9 @@ impl Index {
 
     /// Adds a document as it was found on disk; gives it back if a document or a directory is in
     /// the way of it.
-    pub(crate) fn insert_document(&mut self, document: Document) -> Result<(), Box<Document>> {
-        let document = Box::new(document);
+    pub(crate) fn insert_document(&mut self, mut document: Document) -> Result<(), Arc<Document>> {
+        document.share_metadata(&mut self.metadata);
+        let document = Arc::new(document);
         let path = document.path().clone();
         self.root.insert(document)?;
         self.len += 1;
@@ -103,7 +107,7 @@ impl Index {
         &mut self,
         path: &DocPath,
         entry: VersionEntry,
-        description: Description,
+        mut description: Description,
     ) -> bool {
         let Some(document) = self.document(path) else {
             let document = Document::new(path.clone(), Standing::Live, description, [entry]);
@@ -112,6 +116,7 @@ impl Index {
         if entry.number <= document.current().number {
             return false;
         }
+        description.share_metadata(&mut self.metadata);
         self.change(path, |document| {
             document.put(entry);
             document.describe(description);
@@ -199,6 +204,22 @@ impl Index {
     /// Every document, whatever its standing and its name.
     pub(crate) fn documents(&self) -> impl Iterator<Item = &Document> {
         Walk::whole(&self.root)
+    }
+
+    /// Returns every document, in no order. Later changes copy a document instead of affecting the
+    /// snapshot, so it can be read without a lock.
+    pub(crate) fn snapshot(&self) -> Vec<Arc<Document>> {
+        let mut documents = Vec::with_capacity(self.len);
+        let mut directories = vec![&self.root];
+        while let Some(directory) = directories.pop() {
+            for node in directory.children.values() {
+                match node {
+                    Node::Directory(below) => directories.push(below),
+                    Node::Document(document) => documents.push(Arc::clone(document)),
+                }
+            }
+        }
+        documents
     }
 
     /// A version whose body has `hash` and that this reader may read: a current one of a live

@@ -1,6 +1,7 @@
 //! The tree of directories: names in byte order, each a directory or a document and never both.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use wire::DocPath;
 
@@ -18,7 +19,8 @@ pub(super) struct Directory {
 #[derive(Debug)]
 pub(super) enum Node {
     Directory(Box<Directory>),
-    Document(Box<Document>),
+    /// Shared only with the snapshot of a checkpoint.
+    Document(Arc<Document>),
 }
 
 /// True for names that are fetched by those who know them and never listed (D26).
@@ -57,7 +59,7 @@ impl Directory {
     }
 
     /// Puts `document` at its path; gives it back if a document or a directory is in the way.
-    pub(super) fn insert(&mut self, document: Box<Document>) -> Result<(), Box<Document>> {
+    pub(super) fn insert(&mut self, document: Arc<Document>) -> Result<(), Arc<Document>> {
         if document.path().is_root() || !matches!(self.find(document.path()), Found::Nothing) {
             return Err(document);
         }
@@ -108,7 +110,7 @@ impl Directory {
             match directory.children.get_mut(names.next()?)? {
                 Node::Directory(next) => directory = next,
                 Node::Document(document) => {
-                    return names.next().is_none().then_some(&mut **document);
+                    return names.next().is_none().then(|| Arc::make_mut(document));
                 }
             }
         }

@@ -1,13 +1,14 @@
 //! What the checkpoint and the journal say that the tree should hold.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 
 use wire::{ContentHash, DocPath, Seq};
 
 use crate::Change;
 use crate::checkpoint::Checkpoint;
 use crate::index::{Description, Document, Standing, VersionEntry};
-use crate::record::{Record, RecordError, WriteKind, WriteRecord};
+use crate::record::{LoggedFile, Record, RecordError, WriteKind, WriteRecord};
 
 /// A document as it was last committed.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +53,7 @@ impl Known {
         self.in_flight.iter().any(|write| write.kind == kind)
     }
 
-    fn from_checkpoint(document: &Document, checkpoint: &Checkpoint) -> Self {
+    fn from_checkpoint(document: &Document, has_front_matter: bool) -> Self {
         let versions = document.versions().map(|entry| {
             let version = KnownVersion {
                 file_hash: entry.file_hash,
@@ -66,7 +67,7 @@ impl Known {
             unlinked: document.standing() == Standing::Unlinked,
             versions: versions.collect(),
             description: Some((current, document.description().clone())),
-            is_description_stale: !checkpoint.has_front_matter,
+            is_description_stale: !has_front_matter,
             ..Self::default()
         }
     }
@@ -92,10 +93,56 @@ impl Known {
     }
 }
 
+/// The expected state of the documents that have not been compared yet. A [`Known`] takes
+/// kilobytes, so it is built for one document at a time.
+#[derive(Debug)]
+pub(crate) struct Expected<'a> {
+    documents: HashMap<DocPath, Arc<Document>>,
+    records: HashMap<&'a DocPath, Vec<&'a (Seq, WriteRecord)>>,
+    replay: &'a Replay,
+    checkpoint_seq: Seq,
+    has_front_matter: bool,
+}
+
+impl Expected<'_> {
+    /// Removes and returns what is recorded about `path`.
+    pub(crate) fn take(&mut self, path: &DocPath) -> Option<Known> {
+        let document = self.documents.remove(path);
+        let mut known = document.map(|it| Known::from_checkpoint(&it, self.has_front_matter));
+        for (seq, write) in self.records.remove(path).unwrap_or_default() {
+            if self.replay.voided.contains(seq) {
+                if write.kind.makes_version() {
+                    let voided = &mut known.get_or_insert_default().voided;
+                    voided.insert(write.change.version, write.file_hash);
+                }
+                continue;
+            }
+            if *seq > self.checkpoint_seq {
+                let is_told = *seq <= self.replay.told;
+                known.get_or_insert_default().apply(write, *seq, is_told);
+            }
+            if let Some(known) = &mut known {
+                known.kept_from = known.kept_from.max(write.kept_from);
+            }
+        }
+        let mut known = known?;
+        known.versions = known.versions.split_off(&known.kept_from);
+        Some(known)
+    }
+
+    /// The paths that have not been taken. A path may occur twice.
+    pub(crate) fn remaining(&self) -> Vec<DocPath> {
+        let recorded = self.records.keys().copied();
+        self.documents.keys().chain(recorded).cloned().collect()
+    }
+}
+
 /// The records of a journal, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     records: VecDeque<(Seq, WriteRecord)>,
+    /// The writes whose record holds no version file.
+    unlogged: Vec<(Seq, DocPath)>,
     voided: HashSet<Seq>,
     /// Everything up to here was told or taken back.
     told: Seq,
@@ -111,6 +158,9 @@ impl Replay {
             }
             Ok(Record::Write(write)) => {
                 self.told = self.told.max(write.told);
+                if LoggedFile::of(payload).is_none() {
+                    self.unlogged.push((seq, write.change.path.clone()));
+                }
                 self.records.push_back((seq, write));
             }
             Err(error) => {
@@ -124,48 +174,32 @@ impl Replay {
         self.fault
     }
 
-    /// What the tree should hold: the checkpoint, and the records after it.
-    pub(crate) fn known(&self, checkpoint: &Checkpoint) -> HashMap<DocPath, Known> {
-        let told = self.told.max(checkpoint.seq);
-        let mut known: HashMap<DocPath, Known> = checkpoint
-            .documents
-            .iter()
-            .map(|document| {
-                (
-                    document.path().clone(),
-                    Known::from_checkpoint(document, checkpoint),
-                )
-            })
-            .collect();
-        for (seq, write) in &self.records {
-            let change = &write.change;
-            if self.voided.contains(seq) {
-                if write.kind.makes_version() {
-                    let entry = known.entry(change.path.clone()).or_default();
-                    entry.voided.insert(change.version, write.file_hash);
-                }
-                continue;
-            }
-            if *seq > checkpoint.seq {
-                let entry = known.entry(change.path.clone()).or_default();
-                entry.apply(write, *seq, *seq <= told);
-            }
-            if let Some(known) = known.get_mut(&change.path) {
-                known.kept_from = known.kept_from.max(write.kept_from);
+    /// What the tree should hold: the checkpoint, whose documents are moved out of it, and the
+    /// records after it.
+    pub(crate) fn expected(&self, checkpoint: &mut Checkpoint) -> Expected<'_> {
+        let documents = std::mem::take(&mut checkpoint.documents).into_iter();
+        let mut records: HashMap<_, Vec<_>> = HashMap::new();
+        for record @ (seq, write) in &self.records {
+            if *seq > checkpoint.seq || write.kept_from > 0 || self.voided.contains(seq) {
+                records.entry(&write.change.path).or_default().push(record);
             }
         }
-        for known in known.values_mut() {
-            known.versions = known.versions.split_off(&known.kept_from);
+        Expected {
+            documents: documents.map(|it| (it.path().clone(), it)).collect(),
+            records,
+            replay: self,
+            checkpoint_seq: checkpoint.seq,
+            has_front_matter: checkpoint.has_front_matter,
         }
-        known
     }
 
-    /// The documents that were written after the checkpoint; their directories may owe a sync.
+    /// The documents whose directories may owe a sync: those with a record after the checkpoint,
+    /// other than a logged version.
     pub(crate) fn touched(&self, checkpoint: &Checkpoint) -> HashSet<DocPath> {
-        self.records
+        self.unlogged
             .iter()
             .filter(|(seq, _)| *seq > checkpoint.seq)
-            .map(|(_, write)| write.change.path.clone())
+            .map(|(_, path)| path.clone())
             .collect()
     }
 

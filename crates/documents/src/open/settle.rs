@@ -7,13 +7,11 @@ use journal::Journal;
 use storage::{Mode, Storage};
 use wire::Seq;
 
-use super::known::Replay;
+use super::Case;
 use super::reconcile::Fix;
-use super::{Case, Report};
 use crate::OpenError;
-use crate::checkpoint::Checkpoint;
-use crate::dirs::{DirError, Dirs};
-use crate::index::{Index, Standing};
+use crate::dirs::Dirs;
+use crate::index::{Document, Index, Standing};
 use crate::landing;
 use crate::layout::{self, Place};
 use crate::record::Record;
@@ -32,11 +30,8 @@ pub(super) fn mend(
     case: &Case,
     settled: &mut Settled,
 ) -> io::Result<()> {
-    let (Some(found), false) = (&case.found, case.outcome.fixes.is_empty()) else {
-        return Ok(());
-    };
-    let place = &found.place;
-    for fix in &case.outcome.fixes {
+    let place = &case.place;
+    for fix in &case.fixes {
         tracing::info!(path = %case.path, ?fix, "recovering an interrupted write");
         match fix {
             Fix::AdoptFlat(number) => {
@@ -67,30 +62,10 @@ pub(super) fn mend(
 
 /// Makes durable what a killed process may have left in the system's memory alone: the names of
 /// everything that was written after the checkpoint, up to the root.
-pub(super) fn pay_syncs(
-    storage: &dyn Storage,
-    dirs: &Dirs,
-    replay: &Replay,
-    checkpoint: Option<&Checkpoint>,
-    cases: &[Case],
-) -> Result<(), OpenError> {
-    let Some(checkpoint) = checkpoint else {
-        return Ok(());
-    };
-    let touched = replay.touched(checkpoint);
-    let found = cases
-        .iter()
-        .filter(|case| case.found.is_some() && touched.contains(&case.path));
-    for case in found {
-        let place = Place::of(&case.path);
+pub(super) fn pay_syncs(storage: &dyn Storage, dirs: &Dirs, touched: &[Place]) -> io::Result<()> {
+    for place in touched {
         storage.sync_dir(&place.versions())?;
-        let paid = dirs.ensure(&place.versions(), &|_| true, &mut Vec::new());
-        paid.map_err(|error| match error {
-            DirError::Io(error) => OpenError::Storage(error),
-            DirError::Taken(dir) => {
-                OpenError::Storage(io::Error::other(format!("{} changed", dir.display())))
-            }
-        })?;
+        dirs.sync_existing(&place.versions())?;
     }
     Ok(())
 }
@@ -102,7 +77,7 @@ pub(super) fn take_back(journal: &Journal, seqs: &HashSet<Seq>) -> Result<(), Op
     for void in seqs {
         tracing::info!(seq = %void, "rolling back an incomplete write");
         let seq = journal.last().next();
-        let ticket = journal.append(seq, &Record::Void(void).encode());
+        let ticket = journal.append(seq, &Record::Void(void).encode(None));
         ticket
             .and_then(|ticket| journal.wait(&ticket))
             .map_err(|error| OpenError::Storage(io::Error::other(error)))?;
@@ -110,28 +85,14 @@ pub(super) fn take_back(journal: &Journal, seqs: &HashSet<Seq>) -> Result<(), Op
     Ok(())
 }
 
-/// The documents as they are served. Where two claim one place the first by name has it.
-pub(super) fn index(cases: Vec<Case>, report: &mut Report) -> Index {
-    let documents = cases
-        .iter()
-        .filter_map(|case| case.outcome.document.as_ref());
-    let count = documents
-        .filter(|document| document.standing() == Standing::Unlinked)
-        .count();
+/// Warns of documents that are not served because their link was removed.
+pub(super) fn warn_of_unlinked(index: &Index) {
+    let is_unlinked = |document: &&Document| document.standing() == Standing::Unlinked;
+    let count = index.documents().filter(is_unlinked).count();
     if count > 0 {
         tracing::warn!(
             count,
             "documents without their symbolic link are hidden; run `tidings doctor`"
         );
     }
-    let mut index = Index::new();
-    for case in cases {
-        if let Some(document) = case.outcome.document
-            && index.insert_document(document).is_err()
-        {
-            tracing::error!(path = %case.path, "path collides with another document or directory");
-            report.displaced.push(case.path);
-        }
-    }
-    index
 }

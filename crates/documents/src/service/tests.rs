@@ -13,7 +13,7 @@ use crate::{Config, FileStore};
 const CUTS: u64 = 2;
 
 /// Two idempotency records and a version take more disk operations than this.
-const POINTS_MIN: u64 = 15;
+const POINTS_MIN: u64 = 11;
 
 fn open(disk: &CrashingDisk) -> (FileStore, Service, Keys) {
     let storage = Arc::new(disk.clone());

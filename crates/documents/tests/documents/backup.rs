@@ -80,3 +80,27 @@ fn the_journal_decides_what_an_unfinished_write_amounts_to() {
     assert_eq!(backup.document_count(), 2);
     assert_eq!(backup.ignored(), [Path::new("notes.txt")]);
 }
+
+#[test]
+fn versions_that_a_power_failure_left_only_in_the_journal_are_copied() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path();
+    let disk = std::sync::Arc::new(storage::Disk::open(root).unwrap());
+    // This store has no background thread, so nothing but the journal is synced.
+    let store = FileStore::open_in(disk, Config::default(), &mut |_| {}).unwrap();
+    let paths = ["/lost.md", "/torn.md", "/unlinked.md"];
+    for body in ["1", "2"] {
+        for path in paths {
+            publish(&store, path, body, None);
+        }
+    }
+    publish(&store, "/last.md", "1", None);
+    drop(store);
+    fs::remove_dir_all(root.join("versions/lost.md")).unwrap();
+    fs::remove_file(root.join("lost.md")).unwrap();
+    fs::write(root.join("versions/torn.md/v2"), "").unwrap();
+    fs::remove_file(root.join("unlinked.md")).unwrap();
+
+    let backup = Backup::take(root).unwrap();
+    assert_eq!(states(&backup, paths), [Some((2, false)); 3]);
+}

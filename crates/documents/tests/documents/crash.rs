@@ -31,6 +31,8 @@ struct Cut {
 fn config() -> Config {
     Config {
         ring_len: 64,
+        // Once in the script, so that logged versions are synced at some points and not at others.
+        checkpoint_every: 8,
         ..Config::default()
     }
 }

@@ -3,7 +3,7 @@
 
 use std::io::ErrorKind;
 
-use crate::support::model::{Step, View, assert_sound, open_disk, script, view};
+use crate::support::model::{Step, View, assert_sound, large, open_disk, script, view};
 use crate::support::{head, told};
 use documents::{Config, FileStore, WriteError};
 use testkit::disk::{Call, CrashingDisk, Found, Survives};
@@ -112,7 +112,7 @@ fn a_write_that_meets_a_fault_leaves_no_trace_and_the_next_works() {
 #[test]
 fn a_link_whose_sync_failed_is_put_back_by_its_record_or_the_next_checkpoint() {
     // D49: the change was told, and others after it.
-    let step = Step::Publish("/a/tea.md", "# Tea\n", 0);
+    let step = Step::Publish("/a/tea.md", large(), 0);
     let total = Faulty::new().operations(&step);
     for is_closed in [false, true] {
         let Faulty { disk, store } = Faulty::new();
@@ -162,7 +162,7 @@ fn a_version_file_whose_sync_failed_is_written_anew() {
     // D50: repeating the sync on the same file would prove nothing.
     let faulty = Faulty::new();
     faulty.disk.fail_call(Call::SyncData, 0, ErrorKind::Other);
-    let step = Step::Publish("/tea.md", "# Tea\n", 0);
+    let step = Step::Publish("/tea.md", large(), 0);
     assert!(matches!(
         step.run(&faulty.store),
         Err(WriteError::Storage(_))

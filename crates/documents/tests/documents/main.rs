@@ -18,4 +18,5 @@ mod scale;
 mod silence;
 mod support;
 mod wiki;
+mod write_back;
 mod writing;

@@ -142,8 +142,7 @@ fn set_mode(path: &Path, mode: u32) {
 }
 
 fn segment(patient: &Patient) -> PathBuf {
-    let mut names = fs::read_dir(patient.private().join("journal")).unwrap();
-    names.next().unwrap().unwrap().path()
+    patient.private().join(format!("journal/{:020}.seg", 1))
 }
 
 /// Every file and when it was written.

@@ -4,9 +4,10 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
+use std::time::{Duration, UNIX_EPOCH};
 
 use super::meta;
-use crate::{File, Stat};
+use crate::{File, Stat, UnixNanos};
 
 /// The standard library's file, for it repeats interrupted calls and knows what a sync takes on
 /// each system.
@@ -30,6 +31,12 @@ impl File for Handle {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.0.set_len(len)
+    }
+
+    fn set_modified(&self, time: UnixNanos) -> io::Result<()> {
+        let nanos = u64::try_from(time.get()).map_err(io::Error::other)?;
+        self.0
+            .set_modified(UNIX_EPOCH + Duration::from_nanos(nanos))
     }
 
     fn sync_data(&self) -> io::Result<()> {

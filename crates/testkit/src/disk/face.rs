@@ -4,7 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process;
 
-use storage::{Entry, File as StorageFile, Lock, LockError, Mode, Refusal, Stat, Storage};
+use storage::{
+    Entry, File as StorageFile, Lock, LockError, Mode, Refusal, Stat, Storage, UnixNanos,
+};
 
 use super::fault::{Call, Crashed};
 use super::node::{Body, Dir, File};
@@ -214,6 +216,13 @@ impl StorageFile for Handle {
         let mut state = self.disk.state();
         state.faults.begin(Call::SetLen, &self.path)?;
         state.tree.set_len(self.inode, len);
+        Ok(())
+    }
+
+    fn set_modified(&self, time: UnixNanos) -> io::Result<()> {
+        if let Some(node) = self.disk.state().tree.nodes.get_mut(&self.inode) {
+            node.modified = time;
+        }
         Ok(())
     }
 

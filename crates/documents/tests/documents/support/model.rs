@@ -1,7 +1,7 @@
 //! What a watcher knows of a world, and writes that a test can foresee.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -108,6 +108,12 @@ impl Step {
     }
 }
 
+/// A body that is too large for a journal record, so that its writer syncs the version file.
+pub fn large() -> &'static str {
+    static BODY: LazyLock<String> = LazyLock::new(|| "# Water\n".repeat(1025));
+    &BODY
+}
+
 /// A script that meets every kind of write, on shared and on new directories.
 pub fn script() -> Vec<Step> {
     vec![
@@ -120,6 +126,9 @@ pub fn script() -> Vec<Step> {
         Step::Publish("/a/b/c/tea.md", "# Tea\n", 2),
         Step::Archive("/a/coffee.md"),
         Step::Append("/a/b/c/tea.md", "Enjoy."),
+        Step::Publish("/b/water.md", large(), 0),
+        Step::Publish("/b/water.md", "# Water\n", 0),
+        Step::Publish("/b/water.md", large(), 0),
     ]
 }
 

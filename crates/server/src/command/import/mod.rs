@@ -36,9 +36,9 @@ use place::{Outcome, place};
 use tally::Tally;
 use walk::walk;
 
-/// Files that are under way at once: enough for the server to sync them together, and fewer than
-/// the streams that any server gives a connection.
-const UNDER_WAY_MAX: usize = 8;
+/// Files that are under way at once: enough for the server to sync them together, and as many as
+/// it serves per connection by default.
+const UNDER_WAY_MAX: usize = 16;
 
 /// Arguments of `tidings import`.
 #[derive(Args, Debug)]
