@@ -63,25 +63,21 @@ pub(crate) fn publish(directory: &Path, pace: Duration) -> anyhow::Result<Spread
     Ok(spread)
 }
 
-/// Does the file operations of a publish for each packet: the version file and its name, the
-/// journal's record, the link; each synced.
+/// Does the file operations of a publish for each packet: the version file, the journal's record
+/// with a copy of it, and the link. Only the record is synced.
 fn serve_publishes(server: &UdpSocket, directory: &Path) -> anyhow::Result<()> {
     let root = directory.join("floor-publish");
     fs::create_dir(&root)?;
-    let handle = File::open(&root)?;
     let mut journal = File::create(root.join("journal"))?;
     for number in 0..SYNCS {
         server.recv(&mut [0; BLOCK_BYTES])?;
         let version = root.join(format!("v{number}"));
         let mut file = File::create(&version)?;
         file.write_all(&[b'.'; 1024])?;
-        file.sync_data()?;
-        handle.sync_all()?;
-        journal.write_all(&[b'.'; BLOCK_BYTES])?;
+        journal.write_all(&[b'.'; 1024 + BLOCK_BYTES])?;
         journal.sync_data()?;
         symlink(&version, root.join("link.tmp"))?;
         fs::rename(root.join("link.tmp"), root.join("link"))?;
-        handle.sync_all()?;
         server.send(&[b'.'; BLOCK_BYTES])?;
     }
     Ok(())

@@ -12,6 +12,7 @@ mod cluster;
 mod comeback;
 mod compare;
 mod crowd;
+mod documents;
 mod events;
 mod floor;
 mod forward;
@@ -103,6 +104,8 @@ enum Part {
     Comeback,
     /// Fan-out CPU and idle memory against `--baseline`; not run by default.
     Compare,
+    /// Publish latency, and the import and memory of 50,000 documents beside `--baseline`.
+    Documents,
     /// Appends to the event log over HTTP, beside Postgres and JetStream.
     EventsAppend,
     /// The event log in process, with up to ten million aggregates.
@@ -273,6 +276,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
             let largest = extent.shapes[extent.shapes.len() - 1];
             compare::compare([binary, baseline], largest, progress)?
         }
+        Part::Documents => documents::measure(binary, arguments.baseline.as_deref(), is_quick)?,
         Part::EventsAppend => on_one_thread(events::append::measure(binary, is_quick))?,
         Part::EventsEmbedded => events::embedded::measure(is_quick)?,
         Part::EventsWatch => on_one_thread(events::watch::measure(binary, is_quick))?,
