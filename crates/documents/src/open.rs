@@ -79,12 +79,7 @@ pub(crate) fn open(
     report.displaced = tree.displaced;
     report.converted = tree.converted;
     report.taken_back = tree.taken_back.len();
-    let Past {
-        journal,
-        replay,
-        checkpoint,
-        ..
-    } = past;
+    let (journal, replay, checkpoint) = (past.journal, past.replay, past.checkpoint);
     let journal = match (journal, &report.new_epoch) {
         (Some(journal), None) => {
             settle::pay_syncs(&*storage, &dirs, &tree.touched)?;
