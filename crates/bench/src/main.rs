@@ -203,6 +203,10 @@ fn main() -> anyhow::Result<()> {
     // The same program is the processes that load a server.
     let mut arguments = std::env::args().skip(1);
     match arguments.next().as_deref() {
+        Some("bare-http2") => {
+            let options = Parser::parse_from(std::env::args().skip(1));
+            return runtime()?.block_on(tls::bare_http2::serve(options));
+        }
         Some("blaster") => return blaster::blast(&Parser::parse_from(std::env::args().skip(1))),
         Some("cluster-clients") => {
             let clients = Parser::parse_from(std::env::args().skip(1));

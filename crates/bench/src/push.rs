@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use memchr::memmem;
 use testkit::usage::Usage;
 
@@ -74,17 +74,13 @@ struct Runner<'a> {
 
 impl<'a> Runner<'a> {
     fn start(subject: &'a Subject, sockets: usize) -> anyhow::Result<Self> {
-        // The first followers bring what a server needs for any number of them.
-        let _first = Crowd::gather(subject, sockets.div_ceil(FIRST_PART))?;
-        let before = resident(&subject.pids)?;
-        let crowd = Crowd::gather(subject, sockets)?;
-        let grown = resident(&subject.pids)?.saturating_sub(before);
+        let (crowd, idle_kib) = subscribe(subject, sockets)?;
         Ok(Self {
             subject,
             crowd,
             publisher: Publisher::new(subject)?,
             cpu: Duration::ZERO,
-            idle_kib: grown as f64 / 1024.0 / sockets as f64,
+            idle_kib,
         })
     }
 
@@ -100,6 +96,16 @@ impl<'a> Runner<'a> {
             delivered: heard.events as f64 / copies as f64,
         })
     }
+}
+
+/// Connects `sockets` subscribers, and returns them with the server's growth in KiB for each.
+pub(crate) fn subscribe(subject: &Subject, sockets: usize) -> anyhow::Result<(Crowd, f64)> {
+    // The first subscribers cause the allocations that do not depend on their number.
+    let _first = Crowd::gather(subject, sockets.div_ceil(FIRST_PART))?;
+    let before = resident_kib(&subject.pids)?;
+    let crowd = Crowd::gather(subject, sockets)?;
+    let grown = resident_kib(&subject.pids)?.saturating_sub(before);
+    Ok((crowd, grown as f64 / sockets as f64))
 }
 
 /// Has a crowd follow each of `subjects` and publishes to them in turns of a second, so that
@@ -188,9 +194,17 @@ pub(crate) fn burst(subject: &Subject, sockets: usize, events: u32) -> anyhow::R
     Ok(heard.events as f64 / (heard.last - begun).as_secs_f64())
 }
 
-fn resident(pids: &[u32]) -> anyhow::Result<u64> {
-    let sizes = pids.iter().map(|pid| Ok(Usage::of(*pid)?.resident_bytes));
-    sizes.sum()
+/// Excludes the pages of files, such as the program's, which the kernel can evict at any time.
+fn resident_kib(pids: &[u32]) -> anyhow::Result<u64> {
+    let size = |pid| {
+        let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("RssAnon:"));
+        let kib = line.context("no RssAnon in the process status")?;
+        Ok(kib.trim_end_matches("kB").trim().parse::<u64>()?)
+    };
+    pids.iter().map(size).sum()
 }
 
 /// CPU time of all threads, in nanoseconds where the kernel counts them so.

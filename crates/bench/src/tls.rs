@@ -1,10 +1,12 @@
 //! Fan-out with and without TLS, beside Bun's native publish/subscribe.
 
+pub(crate) mod bare_http2;
+
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use tempfile::TempDir;
 use testkit::process::free_tcp_port;
 
@@ -56,32 +58,44 @@ pub(crate) fn measure(
     is_quick: bool,
     progress: &dyn Fn(&str),
 ) -> anyhow::Result<Section> {
-    let shape = |sockets, per_second, seconds| Shape {
-        sockets,
-        per_second,
-        seconds,
+    let (sockets, seconds, idle) = if is_quick {
+        (200, 1, 200)
+    } else {
+        (1_000, 8, 8_000)
     };
-    let (busy, idle) = match is_quick {
-        true => (shape(200, 50, 1), shape(200, 1, 1)),
-        false => (shape(1_000, 50, 8), shape(8_000, 1, 1)),
+    let shape = Shape {
+        sockets,
+        per_second: 50,
+        seconds,
     };
     let mut figures = Vec::new();
     for (transports, is_tls) in [(&TLS[..], true), (&PLAIN[..], false)] {
         progress(if is_tls { "with TLS" } else { "without TLS" });
         let servers = Servers::start(binary, transports, is_tls)?;
-        let (bun, ours) = complete(push::race(
-            &servers.subjects.iter().collect::<Vec<_>>(),
-            busy,
-        )?)?;
+        let pushed = push::race(&servers.subjects.iter().collect::<Vec<_>>(), shape)?;
+        ensure!(
+            pushed.iter().all(|it| it.delivered >= 1.0),
+            "events were lost: {pushed:?}"
+        );
         // New servers, because freed memory would hide the growth.
+        drop(servers);
         let servers = Servers::start(binary, transports, is_tls)?;
-        let alone = servers
+        let kib = servers
             .subjects
             .iter()
-            .map(|it| Ok(push::race(&[it], idle)?[0]));
-        let (bun_idle, ours_idle) = complete(alone.collect::<anyhow::Result<_>>()?)?;
-        for ((transport, ours), ours_idle) in transports.iter().zip(ours).zip(ours_idle) {
-            figures.extend(transport.figures([ours, bun], [ours_idle.idle_kib, bun_idle.idle_kib]));
+            .map(|it| Ok(push::subscribe(it, idle)?.1));
+        let kib = kib.collect::<anyhow::Result<Vec<_>>>()?;
+        for (ours, transport) in (1..).zip(transports) {
+            figures.extend(transport.figures([pushed[ours], pushed[0]], [kib[ours], kib[0]]));
+            if transport.protocol == Tongue::SseHttp2 {
+                let floor = bare_http2_kib(&servers.subjects[ours], idle)?;
+                let name = "SSE over HTTP/2, memory beside the libraries alone";
+                figures.push(
+                    Figure::new(name, "KiB", kib[ours])
+                        .floor(floor)
+                        .aim(1.2 * floor),
+                );
+            }
         }
     }
     Ok(Section {
@@ -91,13 +105,31 @@ pub(crate) fn measure(
     })
 }
 
-/// Checks that nothing was lost, and returns Bun's result and those of Tidings.
-fn complete(mut results: Vec<Pushed>) -> anyhow::Result<(Pushed, Vec<Pushed>)> {
-    ensure!(
-        results.iter().all(|it| it.delivered >= 1.0),
-        "events were lost: {results:?}"
-    );
-    Ok((results.remove(0), results))
+/// The memory per connection of [`bare_http2`], with the certificate of `ours`.
+fn bare_http2_kib(ours: &Subject, sockets: usize) -> anyhow::Result<f64> {
+    let certificate = ours.certificate.as_ref().context("HTTP/2 runs over TLS")?;
+    let (directory, address) = (TempDir::new()?, free_tcp_port());
+    let mut command = Command::new(std::env::current_exe()?);
+    command
+        .args(["bare-http2", &address.to_string()])
+        .args(key_pair(certificate));
+    let server = Running::start(
+        vec![command],
+        &directory.path().join("log"),
+        address,
+        address,
+    )?;
+    let subject = Subject {
+        pids: server.pids()?,
+        address,
+        ..ours.clone()
+    };
+    Ok(push::subscribe(&subject, sockets)?.1)
+}
+
+/// A certificate that Tidings generated, and its key.
+fn key_pair(certificate: &Path) -> [PathBuf; 2] {
+    [certificate.into(), certificate.with_file_name("key.pem")]
 }
 
 impl Transport {
@@ -167,11 +199,7 @@ fn start_bun(directory: &Path, certificate: Option<&Path>) -> anyhow::Result<Run
     fs::write(&script, include_str!("peers/bun.mjs"))?;
     let mut command = Command::new(program);
     command.arg(script).arg(address.port().to_string());
-    command.args(
-        certificate
-            .iter()
-            .flat_map(|it| [it.to_path_buf(), it.with_file_name("key.pem")]),
-    );
+    command.args(certificate.into_iter().flat_map(key_pair));
     command
         .env_clear()
         .envs([("DO_NOT_TRACK", "1"), ("NODE_ENV", "production")]);

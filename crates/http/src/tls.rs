@@ -32,10 +32,7 @@ pub struct TlsStream {
 
 impl TlsStream {
     /// Performs the handshake.
-    pub(crate) async fn accept(
-        socket: TcpStream,
-        config: Arc<ServerConfig>,
-    ) -> io::Result<Box<Self>> {
+    pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<Box<Self>> {
         let mut stream = Session::new(config).map(|session| Box::new(Self { socket, session }))?;
         poll_fn(|cx| stream.poll_handshake(cx)).await?;
         Ok(stream)
