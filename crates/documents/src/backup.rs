@@ -123,12 +123,11 @@ impl Backup {
         let Some(before) = Writes::read(&self.disk)? else {
             return Ok(false);
         };
-        let unsynced = match redo::unsynced(&self.disk) {
+        let mut unsynced = match redo::unsynced(&self.disk) {
             Err(error) if is_missing(&error.source) => return Ok(false),
             unsynced => unsynced?,
         };
         let first_unsynced = unsynced.last().map(|version| version.seq);
-        self.keep_lost(unsynced)?;
         self.walk()?;
         let Some(after) = Writes::read(&self.disk)? else {
             return Ok(false);
@@ -155,6 +154,12 @@ impl Backup {
         for document in checkpoint.iter().flat_map(|it| &it.documents) {
             committed.insert(Place::of(document.path()).link(), document.current().number);
         }
+        match after.start {
+            // A write that was rolled back meanwhile has left its version number to another.
+            Some(_) => unsynced.retain(|version| after.records.contains_key(&version.seq)),
+            None => self.add_logged(&unsynced),
+        }
+        self.keep_lost(unsynced)?;
         for (seq, write) in after.records {
             let (place, version) = (Place::of(&write.change.path), write.change.version);
             committed.insert(place.link(), version);
@@ -176,6 +181,19 @@ impl Backup {
             !is_uncommitted || checkpoint.is_none()
         });
         Ok(true)
+    }
+
+    /// Adds the documents that recovery would restore from the readable part of a corrupt journal.
+    fn add_logged(&mut self, unsynced: &[redo::Version]) {
+        for redo::Version { place, number, .. } in unsynced {
+            let document = self.documents.entry(place.link()).or_insert(Document {
+                place: place.clone(),
+                version: *number,
+                is_linked: true,
+                archived: None,
+            });
+            (document.version, document.is_linked) = (document.version.max(*number), true);
+        }
     }
 
     /// Keeps the logged versions whose files are missing or damaged, as recovery would.

@@ -58,6 +58,8 @@ struct Progress {
     /// What this process last wrote to the marker.
     marked: Option<Seq>,
     has_failed: bool,
+    /// `syncfs` reports an error only once, so a retry must sync each file.
+    needs_each: bool,
 }
 
 impl WriteBack {
@@ -130,8 +132,11 @@ impl Parts {
             versions.map(|(_, version)| version.clone()).collect()
         };
         // An error of the whole file system may concern another program's file.
-        if batch.len() < WRITE_BACK_BATCH / 2 || !self.storage.sync_file_system().unwrap_or(false) {
+        let is_bulk = batch.len() >= WRITE_BACK_BATCH / 2 && !progress.needs_each;
+        if !is_bulk || !self.storage.sync_file_system().unwrap_or(false) {
+            progress.needs_each = true;
             self.sync_each(&batch, &mut progress)?;
+            progress.needs_each = false;
         }
         let mut backlog = lock(&self.write_back.backlog);
         backlog.versions = backlog.versions.split_off(&published.next());

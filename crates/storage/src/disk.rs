@@ -33,12 +33,17 @@ use walk::Walk;
 #[derive(Debug)]
 pub struct Disk {
     walk: Walk,
+    /// `syncfs` reports the write errors since its descriptor was opened. A new descriptor would
+    /// miss those that another caller has already seen.
+    root: Option<OwnedFd>,
 }
 
 impl Disk {
     /// Opens `root`, an existing directory; links in the path to it are followed.
     pub fn open(root: &Path) -> io::Result<Self> {
-        Walk::open(root).map(|walk| Self { walk })
+        let mut disk = Walk::open(root).map(|walk| Self { walk, root: None })?;
+        disk.root = disk.open_dir(Path::new("")).ok();
+        Ok(disk)
     }
 
     /// Opens each path name by name, as is done where the kernel can't resolve one beneath a
@@ -97,7 +102,7 @@ impl Storage for Disk {
     }
 
     fn sync_file_system(&self) -> io::Result<bool> {
-        syncfs::sync(&self.open_dir(Path::new(""))?)
+        self.root.as_ref().map_or(Ok(false), syncfs::sync)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -94,6 +94,7 @@ fn versions_that_a_power_failure_left_only_in_the_journal_are_copied() {
             publish(&store, path, body, None);
         }
     }
+    publish(&store, "/damaged.md", "1", None);
     publish(&store, "/last.md", "1", None);
     drop(store);
     fs::remove_dir_all(root.join("versions/lost.md")).unwrap();
@@ -101,6 +102,17 @@ fn versions_that_a_power_failure_left_only_in_the_journal_are_copied() {
     fs::write(root.join("versions/torn.md/v2"), "").unwrap();
     fs::remove_file(root.join("unlinked.md")).unwrap();
 
+    let backup = Backup::take(root).unwrap();
+    assert_eq!(states(&backup, paths), [Some((2, false)); 3]);
+
+    // The readable part of a corrupt journal counts too.
+    let segment = root.join(format!(".tidings/journal/{:020}.seg", 1));
+    let mut bytes = fs::read(&segment).unwrap();
+    let at = bytes.windows(7).position(|it| it == b"damaged").unwrap();
+    bytes[at] ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    let journal = documents::inspect(root).unwrap().journal;
+    assert!(matches!(journal, documents::JournalState::Unusable(_)));
     let backup = Backup::take(root).unwrap();
     assert_eq!(states(&backup, paths), [Some((2, false)); 3]);
 }

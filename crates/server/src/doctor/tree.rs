@@ -77,7 +77,8 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
         found,
     );
     walk.unlinked.tell(
-        "documents are hidden because their symbolic links are missing",
+        "documents are hidden because their symbolic links are missing (after a power failure, \
+         start the server first: it restores the newest links)",
         &format!("rm '{shown}/.tidings/index'   # while stopped; the next start relinks them all"),
         found,
     );
