@@ -186,12 +186,15 @@ impl Backup {
     /// Adds the documents that recovery would restore from the readable part of a corrupt journal.
     fn add_logged(&mut self, unsynced: &[redo::Version]) {
         for redo::Version { place, number, .. } in unsynced {
-            let document = self.documents.entry(place.link()).or_insert(Document {
-                place: place.clone(),
-                version: *number,
-                is_linked: true,
-                archived: None,
-            });
+            let document = self
+                .documents
+                .entry(place.link())
+                .or_insert_with(|| Document {
+                    place: place.clone(),
+                    version: *number,
+                    is_linked: true,
+                    archived: None,
+                });
             (document.version, document.is_linked) = (document.version.max(*number), true);
         }
     }
