@@ -31,7 +31,7 @@ pub(super) struct Asked {
     pub(super) headers: HeaderMap,
     pub(super) client: proxy::Client,
     pub(super) upgrade: Option<OnUpgrade>,
-    /// The socket can be taken out of HTTP: it is HTTP/1.1 and nothing of the request is outstanding.
+    /// The socket can be taken out of HTTP: the request is HTTP/1.1 and has no body.
     pub(super) can_be_held: bool,
     /// By which the client is told hints and trailers; only over HTTP/1.1.
     pub(super) aside: Option<Aside>,

@@ -303,7 +303,8 @@ mod tests {
 
         #[test]
         fn every_patch_leads_to_the_current_rows(lists in lists()) {
-            let (mut history, mut past) = (History::new(Epoch::new("e").unwrap(), 0, &[], 0), vec![List::new()]);
+            let mut history = History::new(Epoch::new("e").unwrap(), 0, &[], 0);
+            let mut past = vec![List::new()];
             for (list, seq) in lists.into_iter().zip(1..) {
                 let patch = history.update(&records(&list, &history), seq);
                 assert_eq!(apply(past.last().unwrap().clone(), patch), list);

@@ -37,8 +37,8 @@ impl Ring {
         Ok(Self { ring, round })
     }
 
-    /// Sends each frame to its socket and adds what became of each. Those that a broken ring did not
-    /// get to have no room, as far as the caller knows.
+    /// Sends each frame to its socket and adds what became of each. Those that a broken ring did
+    /// not get to have no room, as far as the caller knows.
     pub(crate) fn send<'s, 'b>(
         &mut self,
         writes: &mut impl Iterator<Item = (BorrowedFd<'s>, &'b [u8])>,

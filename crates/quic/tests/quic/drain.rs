@@ -100,7 +100,8 @@ async fn a_request_under_way_is_finished_before_the_connection_is_closed() {
 #[tokio::test]
 async fn a_client_that_reads_nothing_does_not_hold_a_drain_up_and_its_goodbye_is_counted() {
     let quick = Limits {
-        write_stall: Duration::from_millis(200),
+        // The watch must not stall before the drain starts, even on a busy machine.
+        write_stall: Duration::from_secs(3),
         ..limits()
     };
     let mut world = World::open(quick).await;

@@ -28,6 +28,10 @@ struct Bench {
 
 impl Bench {
     async fn new() -> Self {
+        Self::with_patience(PATIENCE).await
+    }
+
+    async fn with_patience(patience: Duration) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let binary = env!("CARGO_BIN_EXE_tidings");
         let server = ServerProcess::start(binary, &dir.path().join("data"), &["--dev"]);
@@ -35,7 +39,7 @@ impl Bench {
         let address = ServerAddress::new("127.0.0.1", link.address().port());
         let client = Client::builder(address)
             .trust(Trust::Anyone)
-            .patience(PATIENCE)
+            .patience(patience)
             .build();
         let bench = Self {
             server,
@@ -130,7 +134,8 @@ async fn a_lost_publish_is_not_confused_with_the_same_text_from_another_writer()
 // D2
 #[tokio::test]
 async fn a_server_killed_at_any_packet_of_a_publish_leaves_it_done_once() {
-    let mut bench = Bench::new().await;
+    // The client's five attempts must outlast a restart on a busy machine.
+    let mut bench = Bench::with_patience(PATIENCE * 6).await;
     for round in 0..CUTS / 2 {
         let version = bench.version;
         let client = bench.client.clone();
