@@ -93,7 +93,10 @@ pub(crate) fn segment(text: &str) -> Result<Cow<'_, str>, String> {
     if text.starts_with(' ') || text.ends_with(' ') {
         return Err(format!("remove the space at the start or end of `{text}`"));
     }
-    if let Some(bad) = text.chars().find(|c| c.is_control() || "/,;".contains(*c)) {
+    if let Some(bad) = text
+        .chars()
+        .find(|c| c.is_control() || matches!(c, '/' | ',' | ';'))
+    {
         return Err(format!(
             "{text:?} cannot be an org, type or id: it contains {bad:?}"
         ));

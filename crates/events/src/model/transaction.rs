@@ -84,6 +84,11 @@ impl<'a> Transaction<'a> {
         Self { committed, updates }
     }
 
+    /// Makes room for this many more `aggregates`.
+    pub(crate) fn reserve(&mut self, aggregates: usize) {
+        self.updates.aggregates.reserve(aggregates);
+    }
+
     pub(crate) const fn last(&self) -> Seq {
         Seq::new(self.updates.totals.last)
     }

@@ -133,6 +133,8 @@ pub(crate) struct Writer {
     is_flushing: Arc<AtomicBool>,
     /// A prefetch is queued or running.
     is_prefetching: Arc<AtomicBool>,
+    /// The number of commands in the previous group.
+    previous_len: u64,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
 }
@@ -145,6 +147,7 @@ impl Writer {
             unflushed_bytes,
             is_flushing: Arc::default(),
             is_prefetching: Arc::default(),
+            previous_len: 0,
             is_failing: false,
         }
     }
@@ -195,9 +198,13 @@ impl Writer {
     }
 
     /// Starts a prefetch for a group, unless the previous one found its aggregates in memory.
-    fn prefetch(&self, commands: Vec<Command>) -> Arc<Prefetch> {
+    fn prefetch(&mut self, commands: Vec<Command>) -> Arc<Prefetch> {
         let group = Arc::new(Prefetch::new(commands));
-        let lookups = self.shard.index.take_misses().min(group.len() as u64);
+        // The miss rate predicts this group's lookups. The number of misses does not, because a
+        // large group often follows a small one.
+        let len = group.len() as u64;
+        let previous = std::mem::replace(&mut self.previous_len, len).max(1);
+        let lookups = len * self.shard.index.take_misses().min(previous) / previous;
         if lookups >= PREFETCH_LOOKUPS_MIN && !self.is_prefetching.swap(true, Ordering::SeqCst) {
             let (shard, group) = (self.shard.clone(), group.clone());
             let is_prefetching = self.is_prefetching.clone();
@@ -213,6 +220,7 @@ impl Writer {
         self.make_room()?;
         let (shard, at_ms) = (self.shard.clone(), Timestamp::now().as_millisecond());
         let mut transaction = Transaction::new(&shard.index, shard.index.totals());
+        transaction.reserve(commands.len());
         let (mut records, mut payload) = (Vec::with_capacity(commands.len()), Vec::new());
         let results = (0..commands.len()).map(|at| {
             let command = commands.take(at, &mut transaction);
