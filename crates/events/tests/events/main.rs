@@ -6,6 +6,7 @@ mod cluster;
 mod faults;
 mod format;
 mod histories;
+mod index;
 mod input;
 mod migration;
 mod model;

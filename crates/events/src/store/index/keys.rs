@@ -12,7 +12,14 @@ pub(super) const AGGREGATE: u8 = b'a';
 pub(super) const CHECKPOINT: &[u8] = b"z";
 
 pub(super) fn aggregate_key(key: &str) -> Vec<u8> {
-    [&[AGGREGATE], key.as_bytes()].concat()
+    let mut bytes = Vec::with_capacity(1 + key.len());
+    push_aggregate_key(key, &mut bytes);
+    bytes
+}
+
+pub(super) fn push_aggregate_key(key: &str, out: &mut Vec<u8>) {
+    out.push(AGGREGATE);
+    out.extend_from_slice(key.as_bytes());
 }
 
 pub(super) fn chunk_key(key: &str, incarnation: u64, number: u64) -> Vec<u8> {

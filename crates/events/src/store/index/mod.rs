@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use indexmap::IndexMap;
 use lsm_tree::compaction::Leveled;
-use lsm_tree::config::BlockSizePolicy;
+use lsm_tree::config::{BlockSizePolicy, PinningPolicy};
 use lsm_tree::{
     AbstractTree, AnyTree, Cache, DescriptorTable, Guard, SeqNo, SequenceNumberCounter,
 };
@@ -28,7 +28,9 @@ use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
 use tracing::{error, warn};
 
-use keys::{AGGREGATE, CHECKPOINT, aggregate_key, chunk_key, highest_key, receipt_key};
+use keys::{
+    AGGREGATE, CHECKPOINT, aggregate_key, chunk_key, highest_key, push_aggregate_key, receipt_key,
+};
 use verify::{DAMAGE_MARKER, into_io, invalid, verify_manifest, verify_tables};
 
 use crate::lock;
@@ -125,8 +127,16 @@ impl Index {
 
     fn new(dir: &Path, SharedCaches(cache, files): &SharedCaches) -> io::Result<Self> {
         let seqno = SequenceNumberCounter::default();
+        // The cache has four shards per core, and never admits a block that is larger than a shard.
+        // A merged table's filter takes megabytes, and every lookup would read it again. So merges
+        // split filters and block indexes into small partitions, and whole ones are pinned.
+        let partitioning = PinningPolicy::new([false, true]);
         let config = lsm_tree::Config::new(dir, seqno.clone(), SequenceNumberCounter::default())
             .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
+            .filter_block_partitioning_policy(partitioning.clone())
+            .index_block_partitioning_policy(partitioning)
+            .filter_block_pinning_policy(PinningPolicy::all(true))
+            .index_block_pinning_policy(PinningPolicy::all(true))
             .use_cache(cache.clone())
             .use_descriptor_table(Some(files.clone()));
         let tree = config.open().map_err(into_io)?;
@@ -291,12 +301,10 @@ impl Index {
         recent.moving = moving.clone();
         drop(recent);
         // Neighbours share their path through the skip list, which then stays in the CPU cache.
-        let mut sorted: Vec<_> = moving.iter().collect();
-        sorted.sort_unstable_by_key(|(key, _)| *key);
-        let (seqno, mut buffer) = (self.seqno.next(), Vec::new());
-        for (key, aggregate) in sorted {
-            self.put(&aggregate_key(key), aggregate, seqno, &mut buffer);
-        }
+        let seqno = self.seqno.next();
+        for_each_sorted(&moving, |key, value| {
+            self.tree.insert(key, value, seqno);
+        });
         lock(&self.recent).moving = Arc::default();
         self.visible.store(seqno + 1, Ordering::Release);
         (seqno + 1, totals)
@@ -340,6 +348,28 @@ impl Index {
                 "the index is damaged; restart the server to rebuild it".into()
             });
         }
+    }
+}
+
+/// Passes the tree's key and value for each aggregate to `visit`, in the order of the keys.
+///
+/// They are first encoded into one buffer, because sorting the map's scattered keys would miss the
+/// CPU cache at almost every comparison.
+fn for_each_sorted(
+    aggregates: &IndexMap<Box<str>, Aggregate>,
+    mut visit: impl FnMut(&[u8], &[u8]),
+) {
+    let (mut buffer, mut bounds) = (Vec::new(), Vec::with_capacity(aggregates.len()));
+    for (key, aggregate) in aggregates {
+        let start = buffer.len();
+        push_aggregate_key(key, &mut buffer);
+        let middle = buffer.len();
+        encode(aggregate, &mut buffer);
+        bounds.push([start, middle, buffer.len()]);
+    }
+    bounds.sort_unstable_by_key(|&[start, middle, _]| &buffer[start..middle]);
+    for [start, middle, end] in bounds {
+        visit(&buffer[start..middle], &buffer[middle..end]);
     }
 }
 
