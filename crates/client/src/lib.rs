@@ -30,6 +30,7 @@
 
 mod address;
 mod backoff;
+mod batch;
 mod cache;
 mod client;
 mod dial;

@@ -168,7 +168,7 @@ impl Client {
     }
 
     /// Drops what the cache has of a document: it is about to be wrong.
-    fn forget(&self, path: &DocPath) {
+    pub(crate) fn forget(&self, path: &DocPath) {
         if let Some(cache) = self.cache() {
             cache.forget(self, path);
         }

@@ -32,7 +32,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use feed::Feed;
-use journal::{Journal, JournalError};
+use journal::{Journal, JournalError, Ticket};
 use storage::Storage;
 use wire::{Cursor, DocPath, Seq};
 
@@ -44,6 +44,8 @@ use crate::{Change, StillAllowed, WriteError};
 #[derive(Debug)]
 pub(crate) struct Committer {
     journal: Journal,
+    /// Held while a batch is in the journal's queue, so that batches cannot fill it.
+    batch: Mutex<()>,
     order: Mutex<Order>,
     tail: Mutex<Tail>,
     /// Notified whenever `tail` moves or breaks.
@@ -59,6 +61,12 @@ struct Order {
     last: Seq,
     /// The store was closed: nothing is committed any more.
     is_closed: bool,
+}
+
+/// A record in the journal's queue. Its owner must wait for it.
+struct Queued {
+    seq: Seq,
+    ticket: Ticket,
 }
 
 /// Where the telling stands.
@@ -122,6 +130,7 @@ impl Committer {
     ) -> Self {
         Self {
             journal,
+            batch: Mutex::new(()),
             order: Mutex::new(Order {
                 last,
                 is_closed: false,
@@ -141,23 +150,30 @@ impl Committer {
     /// Commits a write: when this returns, its record is durable, including `file`.
     pub(crate) fn begin(
         &self,
-        mut write: WriteRecord,
+        write: WriteRecord,
         file: Option<LoggedFile<'_>>,
         still_allowed: StillAllowed<'_>,
     ) -> Result<Committed<'_>, WriteError> {
-        let change = write.change.clone();
-        let seq = self.append(
-            |told| {
-                write.told = told;
-                Record::Write(write).encode(file)
-            },
-            Some(still_allowed),
-        )?;
-        Ok(Committed {
-            committer: self,
-            seq,
-            change: Some(change),
-        })
+        let queued = self.enqueue_write(&mut self.order(), write, file, still_allowed)?;
+        self.commit(queued)
+    }
+
+    /// Like [`Self::begin`] for each write, but with one sync.
+    pub(crate) fn begin_all(
+        &self,
+        writes: Vec<(WriteRecord, Option<LoggedFile<'_>>)>,
+        allowed: &dyn Fn(&DocPath) -> bool,
+    ) -> Vec<Result<Committed<'_>, WriteError>> {
+        let _one = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut order = self.order();
+        // Checked first: a panic in the callback must not leave a seq unfinished.
+        let permits = Vec::from_iter(writes.iter().map(|(write, _)| allowed(&write.change.path)));
+        let mut queued = Vec::new();
+        for ((write, file), is_allowed) in writes.into_iter().zip(permits) {
+            queued.push(self.enqueue_write(&mut order, write, file, &|| is_allowed));
+        }
+        drop(order);
+        queued.into_iter().map(|it| self.commit(it?)).collect()
     }
 
     /// Refuses writes from here on and returns when all that are committed are told.
@@ -232,38 +248,62 @@ impl Committer {
         &self.journal
     }
 
-    /// Gives a record the next seq, under the commit lock, and makes it durable. A record without
-    /// a gate takes a write back, which no loss of rights and no closing may prevent.
-    fn append(
+    fn enqueue_write(
         &self,
+        order: &mut Order,
+        mut write: WriteRecord,
+        file: Option<LoggedFile<'_>>,
+        still_allowed: StillAllowed<'_>,
+    ) -> Result<(Queued, Change), WriteError> {
+        let change = write.change.clone();
+        let record = |told| {
+            write.told = told;
+            Record::Write(write).encode(file)
+        };
+        Ok((self.enqueue(order, record, Some(still_allowed))?, change))
+    }
+
+    fn commit(&self, (queued, change): (Queued, Change)) -> Result<Committed<'_>, WriteError> {
+        Ok(Committed {
+            committer: self,
+            seq: self.wait_durable(&queued)?,
+            change: Some(change),
+        })
+    }
+
+    /// Gives a record the next seq and queues it. A record without a gate takes a write back, which
+    /// no loss of rights and no closing may prevent.
+    fn enqueue(
+        &self,
+        order: &mut Order,
         record: impl FnOnce(Seq) -> Bytes,
         gate: Option<StillAllowed<'_>>,
-    ) -> Result<Seq, WriteError> {
-        let (seq, ticket) = {
-            let mut order = self.order();
-            if order.is_closed && gate.is_some() {
-                return Err(WriteError::Closed);
-            }
-            let (told, broken) = {
-                let tail = self.tail();
-                (tail.settled(), tail.broken.clone())
-            };
-            if let Some((_, reason)) = broken {
-                return Err(WriteError::Poisoned(reason.to_string()));
-            }
-            if gate.is_some_and(|still_allowed| !still_allowed()) {
-                return Err(WriteError::NotPermitted);
-            }
-            let seq = order.last.next();
-            let ticket = self.journal.append(seq, &record(told))?;
-            order.last = seq;
-            (seq, ticket)
+    ) -> Result<Queued, WriteError> {
+        if order.is_closed && gate.is_some() {
+            return Err(WriteError::Closed);
+        }
+        let (told, broken) = {
+            let tail = self.tail();
+            (tail.settled(), tail.broken.clone())
         };
-        match self.journal.wait(&ticket) {
-            Ok(()) => Ok(seq),
+        if let Some((_, reason)) = broken {
+            return Err(WriteError::Poisoned(reason.to_string()));
+        }
+        if gate.is_some_and(|still_allowed| !still_allowed()) {
+            return Err(WriteError::NotPermitted);
+        }
+        let seq = order.last.next();
+        let ticket = self.journal.append(seq, &record(told))?;
+        order.last = seq;
+        Ok(Queued { seq, ticket })
+    }
+
+    fn wait_durable(&self, queued: &Queued) -> Result<Seq, WriteError> {
+        match self.journal.wait(&queued.ticket) {
+            Ok(()) => Ok(queued.seq),
             Err(error) => {
                 // It is not in the journal, so its seq is passed over.
-                self.finish(seq, None);
+                self.finish(queued.seq, None);
                 Err(error.into())
             }
         }
@@ -271,7 +311,8 @@ impl Committer {
 
     /// Makes sure that a committed write counts as never made.
     fn take_back(&self, seq: Seq) {
-        match self.append(|_| Record::Void(seq).encode(None), None) {
+        let queued = self.enqueue(&mut self.order(), |_| Record::Void(seq).encode(None), None);
+        match queued.and_then(|queued| self.wait_durable(&queued)) {
             Ok(void) => {
                 self.finish(seq, None);
                 self.finish(void, None);
@@ -317,7 +358,8 @@ impl Committer {
         self.moved.notify_all();
     }
 
-    fn wait_told(&self, seq: Seq) -> Result<(), WriteError> {
+    /// Waits until every change up to `seq` is published or rolled back.
+    pub(crate) fn wait_told(&self, seq: Seq) -> Result<(), WriteError> {
         let mut tail = self.tail();
         while tail.told < seq {
             if let Some((first, reason)) = &tail.broken
@@ -363,16 +405,20 @@ impl Committed<'_> {
     }
 
     /// Puts the change into the index and tells it, in its turn; returns when that is done.
-    pub(crate) fn tell(mut self, effect: Effect) -> Result<Cursor, WriteError> {
+    pub(crate) fn tell(self, effect: Effect) -> Result<Cursor, WriteError> {
+        let committer = self.committer;
+        let seq = self.finish(effect);
+        committer.wait_told(seq)?;
+        Ok(Cursor::new(committer.journal.epoch().clone(), seq))
+    }
+
+    /// Like [`Self::tell`], but leaves it to the caller to [wait](Committer::wait_told).
+    pub(crate) fn finish(mut self, effect: Effect) -> Seq {
         if let Some(change) = self.change.take() {
             self.committer
                 .finish(self.seq, Some(Told { change, effect }));
         }
-        self.committer.wait_told(self.seq)?;
-        Ok(Cursor::new(
-            self.committer.journal.epoch().clone(),
-            self.seq,
-        ))
+        self.seq
     }
 }
 

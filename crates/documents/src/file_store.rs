@@ -27,7 +27,7 @@ use crate::path_locks::PathLocks;
 use crate::temp::Temps;
 use crate::write_back::{Worker, WriteBack};
 use crate::{
-    CanRead, Change, Current, Fetched, ListPage, ListRequest, Lookup, Matches, OpenError,
+    CanRead, Change, Current, Draft, Fetched, ListPage, ListRequest, Lookup, Matches, OpenError,
     ReadError, Resolved, StillAllowed, Store, VersionsPage, VersionsRequest, Which, WriteError,
     WriteOp, Written, checkpoint,
 };
@@ -259,6 +259,14 @@ impl Store for FileStore {
 
     fn write(&self, op: WriteOp, allowed: StillAllowed) -> Result<Written, WriteError> {
         self.apply(op, allowed)
+    }
+
+    fn create_batch(
+        &self,
+        drafts: Vec<Draft>,
+        allowed: &dyn Fn(&DocPath) -> bool,
+    ) -> Option<Vec<bool>> {
+        Some(self.parts.create_batch(drafts, allowed))
     }
 
     fn close(&self) -> Result<(), OpenError> {

@@ -13,7 +13,8 @@
 //!    answered. Until then the record answers for the link.
 //!
 //! A small version is *logged*: its record holds the whole file, and the syncs of 2 and 6 are left
-//! to [`crate::write_back`]. Its publish waits for the journal's sync alone.
+//! to [`crate::write_back`]. Its publish waits for the journal's sync alone. If it is the first
+//! version, the file is written in place: no link leads into its directory yet.
 //!
 //! A failure before 3 leaves nothing; one after 3 takes the commit back and leaves nothing. A kill
 //! before 3 leaves a file that nothing proves, which the next opening sets aside; after 3 the
@@ -25,10 +26,10 @@ use std::path::{Path, PathBuf};
 use storage::{Kind, Mode, Storage};
 use wire::{Cursor, DocPath, Seq};
 
-use crate::commit::Effect;
+use crate::commit::{Committed, Effect};
 use crate::dirs::DirError;
 use crate::file_store::Parts;
-use crate::index::{Collision, Description, Standing, VersionEntry};
+use crate::index::{Collision, Description, Reservation, Standing, VersionEntry};
 use crate::layout::{self, Hidden, LinkTarget, Place, VERSIONS_DIR};
 use crate::record::{LoggedFile, WriteKind, WriteRecord};
 use crate::temp::Temp;
@@ -85,10 +86,9 @@ impl Landing<'_> {
             .map_or(0, |keep| (self.number() + 1).saturating_sub(keep))
     }
 
-    /// A write that deletes other files syncs its own first. That also keeps content with a
-    /// retention limit out of the journal.
-    fn can_log(&self, composed: &Composed) -> bool {
-        composed.bytes.len() <= LOGGED_BYTES_MAX && self.retention.is_none() && !self.adopts_flat
+    pub(crate) fn compose(&self) -> Composed {
+        let previous = self.before.as_ref().map(|(current, _)| current.file_hash);
+        Composed::new(self.number(), previous, self.metadata, self.body)
     }
 
     fn record(&self, composed: &Composed) -> WriteRecord {
@@ -115,67 +115,138 @@ impl Landing<'_> {
     }
 }
 
+/// A version whose file is in place and that is not published yet. Dropping it undoes the write,
+/// so its [`Committed`] must be dropped first.
+#[derive(Debug)]
+pub(crate) struct Staged<'a> {
+    parts: &'a Parts,
+    landing: Landing<'a>,
+    place: Place,
+    composed: Composed,
+    description: Description,
+    entry: VersionEntry,
+    is_logged: bool,
+    link: Temp,
+    undo: Undo<'a>,
+    _reservation: Reservation,
+}
+
+impl Staged<'_> {
+    /// Returns what step 3 commits.
+    pub(crate) fn record(&self) -> (WriteRecord, Option<LoggedFile<'_>>) {
+        let logged = self.is_logged.then_some(LoggedFile {
+            modified: self.entry.stamp.modified,
+            bytes: &self.composed.bytes,
+        });
+        (self.landing.record(&self.composed), logged)
+    }
+
+    /// Takes step 4, and returns what step 5 applies to the index.
+    pub(crate) fn move_link(&mut self, committed: &Committed<'_>) -> io::Result<Effect> {
+        self.undo.moved_link(&self.place, self.landing.linked());
+        self.link.move_over(&self.place.link())?;
+        let (path, number) = (self.landing.path, self.entry.number);
+        match self.is_logged {
+            true => self.parts.write_back.push(committed.seq(), path, number),
+            false => committed.owe(&self.place.dir),
+        }
+        Ok(Effect::Version(
+            self.entry.clone(),
+            self.description.clone(),
+        ))
+    }
+
+    /// Keeps the files once the change is published.
+    pub(crate) fn keep(&mut self) {
+        self.undo.keep();
+    }
+}
+
 impl Parts {
     /// Makes the version durable, readable and told. The caller holds the path's lock.
     pub(crate) fn land(
         &self,
-        landing: &Landing<'_>,
+        landing: Landing<'_>,
         still_allowed: StillAllowed<'_>,
     ) -> Result<Landed, WriteError> {
+        let (path, body, kept_from) = (landing.path, landing.body, landing.kept_from());
+        let composed = landing.compose();
+        let is_logged = self.can_log(&landing, &composed);
+        let mut staged = self.stage(landing, composed, is_logged)?;
+        let (record, logged) = staged.record();
+        let committed = self.committer.begin(record, logged, still_allowed)?;
+        // From here on `committed` is dropped before `staged`: first the record is taken back.
+        let flat = match staged.landing.adopts_flat {
+            true => Some(self.move_flat(&staged.place, staged.entry.number, &mut staged.undo)?),
+            false => None,
+        };
+        let effect = staged.move_link(&committed)?;
+        let cursor = committed.tell(effect)?;
+        staged.keep();
+        if !is_logged && let Err(error) = self.committer.pay(&*self.storage, &staged.place.dir) {
+            tracing::warn!(%path, %error, "directory sync failed after commit");
+        }
+        if kept_from > 0 {
+            self.retain(path, &staged.place, kept_from);
+        }
+        self.after_writes(1);
+        let kept = flat.filter(|flat| !self.drop_copy(flat, body));
+        Ok(Landed {
+            entry: staged.entry,
+            cursor,
+            kept,
+        })
+    }
+
+    /// A write that deletes other files syncs its own first. That also keeps content with a
+    /// retention limit out of the journal.
+    pub(crate) fn can_log(&self, landing: &Landing<'_>, composed: &Composed) -> bool {
+        composed.bytes.len() <= LOGGED_BYTES_MAX
+            && landing.retention.is_none()
+            && !landing.adopts_flat
+            && self.write_back.has_room()
+    }
+
+    /// Takes steps 1 and 2. The caller holds the path's lock.
+    pub(crate) fn stage<'a>(
+        &'a self,
+        landing: Landing<'a>,
+        composed: Composed,
+        is_logged: bool,
+    ) -> Result<Staged<'a>, WriteError> {
         let reservation = self.index().reserve(landing.path)?;
         let place = Place::of(landing.path);
-        self.check_link(&place, landing)?;
-        let number = landing.number();
-        let previous = landing
-            .before
-            .as_ref()
-            .map(|(current, _)| current.file_hash);
-        let composed = Composed::new(number, previous, landing.metadata, landing.body);
+        self.check_link(&place, &landing)?;
         let description =
             Description::of(landing.path, landing.metadata.clone().into(), landing.body);
-
         let mut undo = Undo::new(self);
-        let (mut temp, file) = self.temps.write_unsynced(&composed.bytes, Mode::Public)?;
-        let link = self.temps.link(&place.link_text(number))?;
-        let is_logged = landing.can_log(&composed) && self.write_back.has_room();
-        self.place_version(&mut temp, &place, landing, is_logged, &mut undo)?;
+        let link = self.temps.link(&place.link_text(landing.number()))?;
+        let file = if is_logged && landing.before.is_none() {
+            let create = |to: &Path| self.storage.create_new(to, Mode::Public);
+            let file = self.place_version(create, &place, &landing, is_logged, &mut undo)?;
+            file.write_at(0, &composed.bytes)?;
+            file
+        } else {
+            let (mut temp, file) = self.temps.write_unsynced(&composed.bytes, Mode::Public)?;
+            self.place_version(|to| temp.place(to), &place, &landing, is_logged, &mut undo)?;
+            file
+        };
         let entry = composed.entry(&*file)?;
         if !is_logged {
             file.sync_data()?;
             self.storage.sync_dir(&place.versions())?;
         }
-        let logged = is_logged.then_some(LoggedFile {
-            modified: entry.stamp.modified,
-            bytes: &composed.bytes,
-        });
-        let record = landing.record(&composed);
-        let committed = self.committer.begin(record, logged, still_allowed)?;
-        // From here on `committed` is dropped before `undo`: first the record is taken back.
-        let flat = match landing.adopts_flat {
-            true => Some(self.move_flat(&place, number, &mut undo)?),
-            false => None,
-        };
-        undo.moved_link(&place, landing.linked());
-        link.replace(&place.link())?;
-        match is_logged {
-            true => self.write_back.push(committed.seq(), landing.path, number),
-            false => committed.owe(&place.dir),
-        }
-        let cursor = committed.tell(Effect::Version(entry.clone(), description))?;
-        undo.keep();
-        if !is_logged && let Err(error) = self.committer.pay(&*self.storage, &place.dir) {
-            tracing::warn!(path = %landing.path, %error, "directory sync failed after commit");
-        }
-        drop(reservation);
-        if landing.kept_from() > 0 {
-            self.retain(landing.path, &place, landing.kept_from());
-        }
-        self.after_write();
-        let kept = flat.filter(|flat| !self.drop_copy(flat, landing.body));
-        Ok(Landed {
+        Ok(Staged {
+            parts: self,
+            landing,
+            place,
+            composed,
+            description,
             entry,
-            cursor,
-            kept,
+            is_logged,
+            link,
+            undo,
+            _reservation: reservation,
         })
     }
 
@@ -196,22 +267,25 @@ impl Parts {
         holds(&*self.storage, file, body) && self.storage.remove_file(file).is_ok()
     }
 
-    /// Moves the temporary file to its place.
-    fn place_version(
+    /// Gives the version's name to a file with `claim`, which must fail if the name is taken.
+    fn place_version<T>(
         &self,
-        temp: &mut Temp,
+        mut claim: impl FnMut(&Path) -> io::Result<T>,
         place: &Place,
         landing: &Landing<'_>,
         is_logged: bool,
         undo: &mut Undo<'_>,
-    ) -> Result<(), WriteError> {
+    ) -> Result<T, WriteError> {
         let number = landing.number();
         let mut attempts = 0;
         loop {
             attempts += 1;
             self.ensure_dirs(place, landing, is_logged, undo)?;
-            match temp.place(&place.version(number)) {
-                Ok(()) => break,
+            match claim(&place.version(number)) {
+                Ok(claimed) => {
+                    undo.placed_version(place, number);
+                    return Ok(claimed);
+                }
                 Err(error) if attempts == ATTEMPTS_MAX => return Err(error.into()),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                     set_aside(&*self.storage, place, number)?;
@@ -220,8 +294,6 @@ impl Parts {
                 Err(error) => return Err(error.into()),
             }
         }
-        undo.placed_version(place, number);
-        Ok(())
     }
 
     fn ensure_dirs(

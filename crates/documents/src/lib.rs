@@ -7,6 +7,7 @@
 
 mod answer;
 mod backup;
+mod batch;
 mod checkpoint;
 mod commit;
 mod dirs;

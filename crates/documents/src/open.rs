@@ -65,10 +65,7 @@ pub(crate) fn open(
     let mut past = Past::read(&storage, &config)?;
     let mut settled = settle::Settled::default();
     // Opening the journal has made its records durable, so no link can get ahead of its record.
-    for version in redo::unsynced(&*storage)? {
-        let restored = version.restore(&*storage, &temps, &dirs, &mut settled.set_aside);
-        restored.map_err(|source| scan::unreadable(&version.place.versions(), source))?;
-    }
+    redo::restore(&*storage, &temps, &dirs, &mut settled.set_aside)?;
     let tree = Tree::read(&*storage, &temps, &mut past, progress)?;
     let mut report = Report::new(past.break_reason(&config), &tree.differences);
 
@@ -105,7 +102,7 @@ pub(crate) fn open(
         checkpoints: Mutex::new(Schedule::new(&config, last)),
         checkpoint_writer: Mutex::new(()),
         write_back: WriteBack::default(),
-        locks: PathLocks::new(),
+        locks: PathLocks::default(),
         lock: Mutex::new(Some(lock)),
         storage,
         index,

@@ -1,39 +1,78 @@
 //! One writer at a time for a path, held from the first check to the acknowledgement.
 //!
-//! A fixed number of locks is shared by all paths. Two paths that share one wait for each other,
-//! which costs time and nothing else: no writer ever holds two.
+//! A writer waits for at most one lock, and holds no other meanwhile. A batch holds several, but
+//! takes only those that are free.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::HashMap;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use wire::DocPath;
 
-/// Enough that 100 writers at work meet by chance in one of ten writes.
-const LOCKS: usize = 1024;
-
-/// The locks.
-#[derive(Debug)]
+/// The paths that are locked or waited for.
+#[derive(Debug, Default)]
 pub(crate) struct PathLocks {
-    locks: Box<[Mutex<()>]>,
-    /// Random, so that nobody can choose paths that share a lock.
-    hasher: RandomState,
+    paths: Mutex<HashMap<DocPath, PathLock>>,
+}
+
+#[derive(Debug, Default)]
+struct PathLock {
+    is_held: bool,
+    waiters: usize,
+    released: Arc<Condvar>,
+}
+
+/// Releases the lock on drop. A writer that panics has undone its changes by then.
+#[derive(Debug)]
+pub(crate) struct PathGuard<'a> {
+    locks: &'a PathLocks,
+    path: DocPath,
 }
 
 impl PathLocks {
-    /// All free.
-    pub(crate) fn new() -> Self {
-        Self {
-            locks: (0..LOCKS).map(|_| Mutex::new(())).collect(),
-            hasher: RandomState::new(),
+    /// Waits until no other writer holds `path`.
+    pub(crate) fn lock(&self, path: &DocPath) -> PathGuard<'_> {
+        let mut paths = self.paths();
+        let mut lock = paths.entry(path.clone()).or_default();
+        while lock.is_held {
+            lock.waiters += 1;
+            let released = Arc::clone(&lock.released);
+            paths = released.wait(paths).unwrap_or_else(PoisonError::into_inner);
+            lock = paths.get_mut(path).expect("a lock with waiters is kept");
+            lock.waiters -= 1;
+        }
+        self.hold(lock, path)
+    }
+
+    /// Returns `None` if another writer holds `path`.
+    pub(crate) fn try_lock(&self, path: &DocPath) -> Option<PathGuard<'_>> {
+        let mut paths = self.paths();
+        let lock = paths.entry(path.clone()).or_default();
+        (!lock.is_held).then(|| self.hold(lock, path))
+    }
+
+    fn hold(&self, lock: &mut PathLock, path: &DocPath) -> PathGuard<'_> {
+        lock.is_held = true;
+        PathGuard {
+            locks: self,
+            path: path.clone(),
         }
     }
 
-    /// Waits until no other writer of `path` is at work. A writer that panicked has put back what
-    /// it did on its way out, so its poison is ignored.
-    pub(crate) fn lock(&self, path: &DocPath) -> MutexGuard<'_, ()> {
-        let hash = self.hasher.hash_one(path) as usize;
-        self.locks[hash % LOCKS]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+    /// No panic can leave the map half changed, so poison is ignored.
+    fn paths(&self) -> MutexGuard<'_, HashMap<DocPath, PathLock>> {
+        self.paths.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for PathGuard<'_> {
+    fn drop(&mut self) {
+        let mut paths = self.locks.paths();
+        match paths.get_mut(&self.path) {
+            Some(lock) if lock.waiters > 0 => {
+                lock.is_held = false;
+                lock.released.notify_one();
+            }
+            _ => drop(paths.remove(&self.path)),
+        }
     }
 }

@@ -6,19 +6,21 @@
 //! the stale blocks of a power failure. A journal that cannot continue its epoch, such as a copy,
 //! is used as far as it can be read. Every step can be repeated.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::Path;
 
-use journal::OpenError;
 use storage::{File, Kind, Mode, Storage, UnixNanos};
 use wire::{DocPath, Seq};
 
+use crate::OpenError;
 use crate::dirs::Dirs;
 use crate::landing::set_aside;
 use crate::layout::{JOURNAL_DIR, LinkTarget, Place, SYNCED};
+use crate::open::scan::unreadable;
 use crate::record::{LoggedFile, Record, WriteKind};
 use crate::temp::Temps;
+use crate::write_back::SYNCFS_VERSIONS_MIN;
 
 /// A committed version whose file may not be on disk.
 #[derive(Debug)]
@@ -30,9 +32,42 @@ pub(crate) struct Version {
     pub(crate) bytes: Vec<u8>,
 }
 
+/// Writes the unsynced versions again and makes them durable. Adds the names of quarantined files
+/// to `quarantined`.
+pub(crate) fn restore(
+    storage: &dyn Storage,
+    temps: &Temps,
+    dirs: &Dirs,
+    quarantined: &mut Vec<String>,
+) -> Result<(), OpenError> {
+    let versions = unsynced(storage)?;
+    let mut write_all = |finish: fn(&dyn File) -> io::Result<()>| {
+        versions.iter().try_for_each(|version| {
+            let file = version.write(storage, temps, dirs, quarantined);
+            let result = file.and_then(|file| finish(&*file));
+            result.map_err(|source| unreadable(&version.place.versions(), source))
+        })
+    };
+    if versions.len() >= SYNCFS_VERSIONS_MIN {
+        write_all(|_| Ok(()))?;
+        if storage.sync_file_system().unwrap_or(false) {
+            return Ok(());
+        }
+    }
+    // A failed `syncfs` may have marked the files clean, so they are written once more.
+    write_all(|file| file.sync_all())?;
+    let places = versions.iter().map(|version| &version.place);
+    let changed = places.flat_map(|place| [place.versions(), place.shelf(), place.dir.clone()]);
+    BTreeSet::from_iter(changed).iter().try_for_each(|dir| {
+        storage
+            .sync_dir(dir)
+            .map_err(|source| unreadable(dir, source))
+    })
+}
+
 /// Reads the logged versions after the marker, newest first, except those that were later rolled
 /// back, deleted by retention or edited.
-pub(crate) fn unsynced(storage: &dyn Storage) -> Result<Vec<Version>, OpenError> {
+pub(crate) fn unsynced(storage: &dyn Storage) -> Result<Vec<Version>, journal::OpenError> {
     let synced = read_marker(storage).unwrap_or(Seq::ZERO);
     let mut writes = BTreeMap::new();
     journal::read(storage, Path::new(JOURNAL_DIR), &mut |record| {
@@ -83,16 +118,21 @@ fn read_marker(storage: &dyn Storage) -> Option<Seq> {
 }
 
 impl Version {
-    /// Makes the file and the link durable. Adds the name of a quarantined file to `quarantined`.
-    pub(crate) fn restore(
+    /// Writes the file and the link, and syncs neither.
+    fn write(
         &self,
         storage: &dyn Storage,
         temps: &Temps,
         dirs: &Dirs,
         quarantined: &mut Vec<String>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Box<dyn File>> {
         let Self { place, number, .. } = self;
-        dirs.sync_existing(&place.versions())?;
+        dirs.sync_existing(&place.shelf())?;
+        if let Err(error) = storage.create_dir(&place.versions())
+            && error.kind() != io::ErrorKind::AlreadyExists
+        {
+            return Err(error);
+        }
         let path = place.version(*number);
         let file = match storage.open_write(&path) {
             Ok(file) if self.is_remnant(&*file) => file,
@@ -108,14 +148,12 @@ impl Version {
         if let Err(error) = file.set_modified(self.modified) {
             tracing::warn!(path = %path.display(), %error, "cannot restore the modification time");
         }
-        file.sync_all()?;
-        storage.sync_dir(&place.versions())?;
         if self.is_link_behind(storage)? {
             temps
                 .link(&place.link_text(*number))?
                 .replace(&place.link())?;
         }
-        storage.sync_dir(&place.dir)
+        Ok(file)
     }
 
     /// Returns true if `file` holds nothing but parts of this version and zeros.

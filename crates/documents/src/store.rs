@@ -55,6 +55,17 @@ pub trait Store: std::fmt::Debug + Send + Sync {
     /// commit. On success the change is durable, readable and in the feed.
     fn write(&self, op: WriteOp, allowed: StillAllowed) -> Result<Written, WriteError>;
 
+    /// Creates those of `drafts` that are new and can share one commit, and returns for each
+    /// whether it was created, with the guarantees of [`write`](Self::write). The caller writes the
+    /// others one by one. Returns `None` if the store does not support batches.
+    fn create_batch(
+        &self,
+        _drafts: Vec<Draft>,
+        _allowed: &dyn Fn(&DocPath) -> bool,
+    ) -> Option<Vec<bool>> {
+        None
+    }
+
     /// Returns the interface through which the [`Service`](crate::Service) writes to a store that
     /// several nodes share, in place of [`write`](Self::write).
     fn sequencer(&self) -> Option<&dyn Sequencer> {

@@ -98,6 +98,11 @@ impl Temps {
 impl Temp {
     /// Moves it to `to`, over whatever lies there. On an error it stays temporary.
     pub(crate) fn replace(mut self, to: &Path) -> io::Result<()> {
+        self.move_over(to)
+    }
+
+    /// Like [`Self::replace`], for a temporary file that is part of something else.
+    pub(crate) fn move_over(&mut self, to: &Path) -> io::Result<()> {
         self.storage.rename(&self.path, to)?;
         self.moved = true;
         Ok(())

@@ -65,7 +65,7 @@ impl<'a> Undo<'a> {
     }
 
     /// The write stands.
-    pub(crate) fn keep(mut self) {
+    pub(crate) fn keep(&mut self) {
         self.steps.clear();
     }
 }

@@ -44,7 +44,7 @@ impl FileStore {
         draft.add_default_type();
         let mut landing = landing(Op::Publish, &draft, before);
         landing.adopts_flat = true;
-        let landed = self.parts.land(&landing, &|| true)?;
+        let landed = self.parts.land(landing, &|| true)?;
         Ok((created(&landed), landed.kept))
     }
 
@@ -94,7 +94,7 @@ impl FileStore {
         still_allowed: StillAllowed<'_>,
     ) -> Result<Written, WriteError> {
         let landing = landing(op, draft, before);
-        let landed = self.parts.land(&landing, still_allowed)?;
+        let landed = self.parts.land(landing, still_allowed)?;
         Ok(created(&landed))
     }
 
@@ -123,7 +123,7 @@ impl FileStore {
         };
         let cursor = committed.tell(Effect::Standing(standing))?;
         undo.keep();
-        parts.after_write();
+        parts.after_writes(1);
         Ok(Written {
             outcome,
             version: before.current.number,
@@ -182,7 +182,7 @@ impl Parts {
     }
 }
 
-fn landing<'a>(op: Op, draft: &'a Draft, before: Option<Before>) -> Landing<'a> {
+pub(crate) fn landing<'a>(op: Op, draft: &'a Draft, before: Option<Before>) -> Landing<'a> {
     Landing {
         op,
         path: &draft.path,

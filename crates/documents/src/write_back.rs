@@ -32,7 +32,9 @@ const WRITE_BACK_DELAY: Duration = Duration::from_secs(1);
 /// A batch of this many versions starts at once, and is synced with one call where possible.
 /// A larger one would delay the journal's syncs for longer.
 const WRITE_BACK_BATCH: usize = 512;
-/// Bounds the work of recovery.
+/// From this many versions on, one sync of the file system is cheaper than one of each file.
+pub(crate) const SYNCFS_VERSIONS_MIN: usize = 256;
+/// Bounds the work of recovery. Writes in progress can exceed it.
 const WRITE_BACK_BACKLOG_MAX: usize = 4096;
 
 /// The work that writers leave behind.
@@ -98,14 +100,15 @@ impl Backlog {
     }
 
     /// Without a worker, this limits the retries after a failure to one per batch.
-    fn is_whole_batches(&self) -> bool {
-        !self.versions.is_empty() && self.versions.len().is_multiple_of(WRITE_BACK_BATCH)
+    fn has_filled_batch(&self, added: usize) -> bool {
+        let len = self.versions.len();
+        len >= WRITE_BACK_BATCH && len % WRITE_BACK_BATCH < added
     }
 }
 
 impl Parts {
-    /// Starts a checkpoint or a batch if a write has made one due.
-    pub(crate) fn after_write(&self) {
+    /// Starts a checkpoint or a batch if the last `count` writes have made one due.
+    pub(crate) fn after_writes(&self, count: usize) {
         let is_checkpoint_due = self.claim_checkpoint();
         let mut backlog = lock(&self.write_back.backlog);
         if backlog.has_worker {
@@ -113,7 +116,7 @@ impl Parts {
                 backlog.is_checkpoint_due = true;
                 self.write_back.changed.notify_one();
             }
-        } else if is_checkpoint_due || backlog.is_whole_batches() {
+        } else if is_checkpoint_due || backlog.has_filled_batch(count) {
             drop(backlog);
             self.maintain(is_checkpoint_due);
         }
@@ -132,7 +135,7 @@ impl Parts {
             versions.map(|(_, version)| version.clone()).collect()
         };
         // An error of the whole file system may concern another program's file.
-        let is_bulk = batch.len() >= WRITE_BACK_BATCH / 2 && !progress.needs_each;
+        let is_bulk = batch.len() >= SYNCFS_VERSIONS_MIN && !progress.needs_each;
         if !is_bulk || !self.storage.sync_file_system().unwrap_or(false) {
             progress.needs_each = true;
             self.sync_each(&batch, &mut progress)?;

@@ -44,13 +44,27 @@ impl<'a> Charge<'a> {
             face.authority.current().knows(&caller, face.handler.now())
         });
         self.client.is_backend.store(is_backend, Ordering::Relaxed);
-        if !is_backend {
-            return self.advance.unwrap_or_else(|| self.take(Sender::Client));
+        let (sender, is_allowed) = if is_backend {
+            if self.advance == Some(true) {
+                face.rates.refund(Sender::Client, self.client.network);
+            }
+            (Sender::Backend, self.take(Sender::Backend))
+        } else {
+            let is_allowed = self.advance.unwrap_or_else(|| self.take(Sender::Client));
+            (Sender::Client, is_allowed)
+        };
+        // A batch counts as one request per document.
+        let len = request.and_then(wire::batch::declared_len).unwrap_or(1);
+        is_allowed && self.take_all(sender, len - 1)
+    }
+
+    /// Counts `count` requests, or none if they exceed the limit.
+    fn take_all(&self, sender: Sender, count: usize) -> bool {
+        let taken = (0..count).take_while(|_| self.take(sender)).count();
+        if taken < count {
+            (0..taken).for_each(|_| self.client.face.rates.refund(sender, self.client.network));
         }
-        if self.advance == Some(true) {
-            face.rates.refund(Sender::Client, self.client.network);
-        }
-        self.take(Sender::Backend)
+        taken == count
     }
 
     fn take(&self, sender: Sender) -> bool {

@@ -42,6 +42,7 @@ mod scope;
 mod status;
 mod verb;
 
+pub mod batch;
 pub mod close;
 pub mod limits;
 pub mod sse;

@@ -15,6 +15,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use auth::{Authority, Caller, Denied, Operation};
+use bytes::Bytes;
 use feed::Feed;
 use jiff::Timestamp;
 use tracing::{debug, error, warn};
@@ -22,8 +23,8 @@ use wire::{ContentHash, DocPath};
 
 use crate::replica::Submission;
 use crate::{
-    Change, Fetched, Health, ListPage, ListRequest, Lookup, LookupPage, ReadError, Resolved, Store,
-    VersionsPage, VersionsRequest, Which, WriteError, WriteOp, Written,
+    Change, Draft, Fetched, Health, ListPage, ListRequest, Lookup, LookupPage, ReadError, Resolved,
+    Store, VersionsPage, VersionsRequest, Which, WriteError, WriteOp, Written,
 };
 
 pub use request::{Action, ETags, InvalidETag, Precondition, WriteRequest};
@@ -199,6 +200,25 @@ impl Service {
             }
         }
         Err(ServiceError::Contended)
+    }
+
+    /// Creates the valid and permitted `documents` as [`Store::create_batch`] does.
+    pub fn create_batch(
+        &self,
+        caller: &Caller,
+        documents: Vec<(DocPath, Bytes)>,
+    ) -> Option<Vec<bool>> {
+        let allowed = |path: &DocPath| self.authorize(caller, Operation::Publish, path).is_ok();
+        let mut created = vec![false; documents.len()];
+        let (indexes, drafts): (Vec<_>, _) = (documents.into_iter().enumerate())
+            .filter(|(_, (path, _))| allowed(path))
+            .filter_map(|(index, (path, body))| Some((index, Draft::publish(path, body, []).ok()?)))
+            .unzip();
+        let results = self.store.create_batch(drafts, &allowed)?;
+        for (index, is_created) in indexes.into_iter().zip(results) {
+            created[index] = is_created;
+        }
+        Some(created)
     }
 
     fn commit(&self, caller: &Caller, path: &DocPath, op: WriteOp) -> Result<Written> {

@@ -8,9 +8,12 @@
 //!    there, under the same epoch. No stray file may be left, and writing must go on.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use crate::support::disks::SyncfsDisk;
 use crate::support::model::{Step, View, assert_sound, learn, open_disk, script, view};
-use crate::support::{head, told};
+use crate::support::{head, publish, told};
 use documents::{Config, FileStore};
 use testkit::disk::{CrashingDisk, Survives};
 use wire::Cursor;
@@ -244,6 +247,58 @@ fn what_an_opening_found_after_a_kill_survives_a_power_cut_that_follows() {
         for (policy, image) in images(&disk) {
             let what = format!("killed at operation {at}, opened, then {policy}");
             check(&image, &cut, &script, &what);
+        }
+    }
+}
+
+#[test]
+fn a_power_failure_around_syncfs_loses_nothing() {
+    /// The fewest versions that are synced with `syncfs`.
+    const VERSIONS: usize = 256;
+    let open = |disk: &CrashingDisk| {
+        let storage = SyncfsDisk {
+            disk: disk.clone(),
+            synced_at: Arc::default(),
+        };
+        let synced_at = Arc::clone(&storage.synced_at);
+        let store = FileStore::open_in(Arc::new(storage), Config::default(), &mut |_| {});
+        (store.expect("opens"), move || {
+            synced_at.load(Ordering::Relaxed)
+        })
+    };
+    let tree = |disk: &CrashingDisk| {
+        let mut contents = disk.contents();
+        contents.retain(|at, _| !at.starts_with(".tidings"));
+        contents
+    };
+    // Closing syncs the backlog, and then writes the marker and a checkpoint.
+    let close = |crash_after| {
+        let disk = CrashingDisk::new();
+        let (store, synced_at) = open(&disk);
+        let since = head(&store);
+        for number in 0..VERSIONS {
+            let at = format!("/{}/{}.md", number % 2, number % 16);
+            publish(&store, &at, &number.to_string()).expect("publishes");
+        }
+        let before = disk.operations();
+        disk.crash_after(crash_after);
+        let is_closed = store.close().is_ok();
+        (disk, since, is_closed, synced_at().saturating_sub(before))
+    };
+    let (.., syncfs_end) = close(u64::from(u32::MAX));
+    assert!(syncfs_end > 0, "the write-back uses syncfs");
+    for at in [0, syncfs_end / 2].into_iter().chain(syncfs_end..) {
+        let (disk, since, is_closed, _) = close(at);
+        let image = disk.crash(Survives::Part(at));
+        let (store, synced_at) = open(&image);
+        assert!(at > syncfs_end || synced_at() > 0, "recovery uses syncfs");
+        let changes = told(&store, &since).expect("resumes");
+        assert_eq!(changes.len(), VERSIONS, "operation {at}");
+        // Recovery has made the tree durable without the journal.
+        let durable = tree(&image.crash(Survives::Nothing));
+        assert!(durable == tree(&disk), "operation {at}");
+        if is_closed {
+            break;
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Integration tests of the `documents` crate.
 
 mod backup;
+mod batch;
 mod clocks;
 mod concurrency;
 mod crash;
 mod directories;
 mod faults;
 mod folding;
+mod format;
 mod import;
 mod journal;
 mod layouts;

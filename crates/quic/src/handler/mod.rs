@@ -6,6 +6,7 @@
 //! Answers are those of the September generation, byte for byte; the golden test names where they
 //! differ from the older one.
 
+mod batch;
 mod condition;
 mod fetch;
 mod listing;
@@ -95,6 +96,9 @@ impl Handler {
         }
         if ask.is_from_relay() {
             return self.serve_relay(&ask);
+        }
+        if let Some(len) = wire::batch::declared_len(&ask.request) {
+            return self.create_batch(&ask, len);
         }
         if !verb.is_write() && ask.path.as_str() != fetch::HEALTH_PATH {
             let refreshed = self.service.refresh();

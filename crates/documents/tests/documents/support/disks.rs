@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use storage::{Entry, File, Lock, LockError, Mode, Stat, Storage};
-use testkit::disk::CrashingDisk;
+use testkit::disk::{CrashingDisk, Found};
 
 /// Hands every call on to a disk in memory: names go through `name`, what a directory shows is
 /// shown to `see` too.
 macro_rules! hand_on {
-    ($disk:ty) => {
+    ($disk:ty $(, $more:item)?) => {
         impl Storage for $disk {
+            $($more)?
             fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
                 self.disk.open(&self.name(path))
             }
@@ -131,3 +132,36 @@ impl FoldingDisk {
 }
 
 hand_on!(FoldingDisk);
+
+/// Supports `syncfs`, as a sequence of syncs that a crash can interrupt.
+#[derive(Clone, Debug)]
+pub struct SyncfsDisk {
+    pub disk: CrashingDisk,
+    /// The number of disk operations when the last `syncfs` returned, or 0.
+    pub synced_at: Arc<AtomicU64>,
+}
+
+impl SyncfsDisk {
+    fn name(&self, path: &Path) -> PathBuf {
+        path.to_owned()
+    }
+
+    fn see(&self, _: &Entry) {}
+}
+
+hand_on!(
+    SyncfsDisk,
+    fn sync_file_system(&self) -> io::Result<bool> {
+        self.disk.sync_dir(Path::new(""))?;
+        for (path, found) in self.disk.contents() {
+            match found {
+                Found::Dir => self.disk.sync_dir(&path)?,
+                Found::File(_) => self.disk.open(&path)?.sync_all()?,
+                _ => {}
+            }
+        }
+        self.synced_at
+            .store(self.disk.operations(), Ordering::Relaxed);
+        Ok(true)
+    }
+);

@@ -1,10 +1,9 @@
 //! `tidings import`: publishes the files of a folder as first versions (D92).
 //!
-//! A folder is read here and published over the wire, a few files at once. What the server has
-//! already with the same content is left alone, so a run that was cut goes on where it was and a
-//! second run makes nothing. What it has with other content is refused unless `--update` is given.
-//! Each file that is refused is named with its reason on stderr, the rest lands, and the exit code
-//! is 1.
+//! A folder is read here and published over the wire: see [`upload`]. What the server has already
+//! with the same content is left alone, so a run that was cut goes on where it was and a second run
+//! makes nothing. What it has with other content is refused unless `--update` is given. Each file
+//! that is refused is named with its reason on stderr, the rest lands, and the exit code is 1.
 //!
 //! Empty files and files that are not Markdown are skipped without failing.
 //!
@@ -16,15 +15,14 @@ mod mirror;
 mod orphans;
 mod place;
 mod tally;
+mod upload;
 mod walk;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use clap::Args;
 use client::{Client, Entry, ListQuery};
-use tokio::task::JoinSet;
 use wire::{DocPath, Status};
 
 use super::connect::Connection;
@@ -32,8 +30,9 @@ use super::failure::Failure;
 use super::source::parse_path;
 use in_place::Place;
 pub(super) use in_place::data_directory_of;
-use place::{Outcome, place};
+use place::Outcome;
 use tally::Tally;
+use upload::Uploader;
 use walk::walk;
 
 /// Files that are under way at once: enough for the server to sync them together, and as many as
@@ -122,7 +121,7 @@ async fn import_over_the_wire(
             &Outcome::Refused(reason.to_string()),
         )?;
     }
-    let client = Arc::new(args.connection.client()?);
+    let client = args.connection.client()?;
     let paths = found.items.iter().map(|item| item.path.clone()).collect();
     let ended = import(found.items, args.update, &client, tally).await;
     // Only a repeated import can have left the documents of deleted files behind.
@@ -137,39 +136,16 @@ async fn import_over_the_wire(
 async fn import(
     items: Vec<Item>,
     update: bool,
-    client: &Arc<Client>,
+    client: &Client,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    let mut under_way = JoinSet::new();
+    let mut uploader = Uploader::new(client, tally, update);
     let mut directory = Directory::default();
     for item in items {
-        if under_way.len() == UNDER_WAY_MAX
-            && let Some(placed) = under_way.join_next().await
-        {
-            let (path, outcome) = flat(placed)?;
-            tally.count(path.as_str(), &outcome)?;
-        }
         let known = directory.entry(client, &item.path).await?;
-        tally.check_front_matter(&item.file);
-        let client = Arc::clone(client);
-        under_way.spawn(async move {
-            let outcome = place(&client, &item, known.as_ref(), update).await?;
-            Ok((item.path, outcome))
-        });
+        uploader.add(item, known).await?;
     }
-    while let Some(placed) = under_way.join_next().await {
-        let (path, outcome) = flat(placed)?;
-        tally.count(path.as_str(), &outcome)?;
-    }
-    Ok(())
-}
-
-type Placed = (DocPath, Outcome);
-
-fn flat(
-    joined: Result<Result<Placed, Failure>, tokio::task::JoinError>,
-) -> Result<Placed, Failure> {
-    joined.map_err(|error| Failure::no(format!("import task failed: {error}")))?
+    uploader.finish().await
 }
 
 /// What the server has in the directory that the files go to at the moment. Files come directory

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use client::{Client, Draft, Entry, Error, Refusal, Which};
 use wire::{ContentHash, Metadata, Status, limits};
 
@@ -35,16 +36,13 @@ pub(super) enum Outcome {
 pub(super) async fn place(
     client: &Client,
     item: &Item,
+    body: Bytes,
     known: Option<&Entry>,
     update: bool,
 ) -> Result<Outcome, Failure> {
-    let body = match read_note(&item.file) {
-        Ok(body) => body,
-        Err(outcome) => return Ok(outcome),
-    };
     let hash = ContentHash::of(&body);
     let mut draft = Draft {
-        body: body.into(),
+        body,
         expected: Some(0),
         metadata: Metadata::new(),
     };

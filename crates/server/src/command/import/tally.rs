@@ -108,8 +108,12 @@ impl Tally {
 
     /// Warns if the front matter of `file` is invalid, which does not prevent its import.
     pub(super) fn check_front_matter(&self, file: &Path) {
-        let body = read_note(file).unwrap_or_default();
-        if let Some(error) = documents::describe_invalid_front_matter(&body) {
+        self.check_front_matter_of(file, &read_note(file).unwrap_or_default());
+    }
+
+    /// Like [`Self::check_front_matter`], for a file that has been read.
+    pub(super) fn check_front_matter_of(&self, file: &Path, body: &[u8]) {
+        if let Some(error) = documents::describe_invalid_front_matter(body) {
             let text = printable(&format!("{}: {error}", file.display()));
             self.bar
                 .suspend(|| say!("warning: {text}; its title and tags are ignored"));

@@ -1,0 +1,146 @@
+//! Sends the files of an import: small new ones in batches, and the others one by one.
+//!
+//! What a batch does not create is sent again alone, which yields its outcome. After a batch has
+//! failed as a whole, for example on an older server, no more are sent.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use client::{Client, Entry};
+use tokio::task::JoinSet;
+use wire::DocPath;
+use wire::batch::BATCH_DOCUMENTS_MAX;
+
+use super::place::{Outcome, place, read_note};
+use super::tally::Tally;
+use super::{Item, UNDER_WAY_MAX};
+use crate::command::failure::Failure;
+
+/// A batch starts while fewer requests than this are in flight. The server works on each batch
+/// with one thread.
+const BATCHES_IN_FLIGHT: usize = 4;
+
+/// With its header, a larger file would not fit in a journal record.
+const BATCHED_BYTES: usize = 8000;
+
+/// The files that are read and have no outcome yet.
+pub(super) struct Uploader<'a> {
+    client: &'a Client,
+    tally: &'a mut Tally,
+    update: bool,
+    uses_batches: bool,
+    batch: Vec<Note>,
+    singles: VecDeque<Note>,
+    requests: JoinSet<Result<Finished, Failure>>,
+}
+
+struct Note {
+    item: Item,
+    body: Bytes,
+    /// What the server has at the same path.
+    known: Option<Entry>,
+}
+
+enum Finished {
+    Batch(Vec<Note>, Option<Vec<bool>>),
+    Single(DocPath, Outcome),
+}
+
+impl<'a> Uploader<'a> {
+    pub(super) fn new(client: &'a Client, tally: &'a mut Tally, update: bool) -> Self {
+        Self {
+            client,
+            tally,
+            update,
+            uses_batches: true,
+            batch: Vec::new(),
+            singles: VecDeque::new(),
+            requests: JoinSet::new(),
+        }
+    }
+
+    /// Reads a file and queues it. Waits while too many requests are in flight.
+    pub(super) async fn add(&mut self, item: Item, known: Option<Entry>) -> Result<(), Failure> {
+        let body = match read_note(&item.file) {
+            Ok(body) => Bytes::from(body),
+            Err(outcome) => return self.tally.count(item.path.as_str(), &outcome),
+        };
+        self.tally.check_front_matter_of(&item.file, &body);
+        let note = Note { item, body, known };
+        if self.uses_batches && note.known.is_none() && note.body.len() <= BATCHED_BYTES {
+            self.batch.push(note);
+        } else {
+            self.singles.push_back(note);
+        }
+        if self.batch.len() == BATCH_DOCUMENTS_MAX {
+            self.send_batch().await?;
+        }
+        self.send_singles().await
+    }
+
+    /// Sends the rest, and waits for every outcome.
+    pub(super) async fn finish(mut self) -> Result<(), Failure> {
+        self.send_batch().await?;
+        self.send_singles().await?;
+        while !self.requests.is_empty() {
+            self.wait_for_fewer_than(self.requests.len()).await?;
+            self.send_singles().await?;
+        }
+        Ok(())
+    }
+
+    async fn send_batch(&mut self) -> Result<(), Failure> {
+        self.wait_for_fewer_than(BATCHES_IN_FLIGHT).await?;
+        let (client, notes) = (self.client.clone(), std::mem::take(&mut self.batch));
+        if !self.uses_batches || notes.len() < 2 {
+            self.singles.extend(notes);
+            return Ok(());
+        }
+        self.requests.spawn(async move {
+            let documents = notes
+                .iter()
+                .map(|it| (it.item.path.clone(), it.body.clone()));
+            let documents = Vec::from_iter(documents);
+            let created = client.create_batch(&documents).await;
+            Ok(Finished::Batch(notes, created))
+        });
+        Ok(())
+    }
+
+    async fn send_singles(&mut self) -> Result<(), Failure> {
+        while let Some(Note { item, body, known }) = self.singles.pop_front() {
+            self.wait_for_fewer_than(UNDER_WAY_MAX).await?;
+            let (client, update) = (self.client.clone(), self.update);
+            self.requests.spawn(async move {
+                let outcome = place(&client, &item, body, known.as_ref(), update).await?;
+                Ok(Finished::Single(item.path, outcome))
+            });
+        }
+        Ok(())
+    }
+
+    async fn wait_for_fewer_than(&mut self, count: usize) -> Result<(), Failure> {
+        while self.requests.len() >= count
+            && let Some(joined) = self.requests.join_next().await
+        {
+            match joined.map_err(|error| Failure::no(format!("import task failed: {error}")))?? {
+                Finished::Single(path, outcome) => self.tally.count(path.as_str(), &outcome)?,
+                Finished::Batch(notes, None) => {
+                    self.uses_batches = false;
+                    self.singles.extend(notes);
+                }
+                Finished::Batch(notes, Some(created)) => {
+                    for (note, is_created) in notes.into_iter().zip(created) {
+                        match is_created {
+                            true => self
+                                .tally
+                                .count(note.item.path.as_str(), &Outcome::Created)?,
+                            false => self.singles.push_back(note),
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
