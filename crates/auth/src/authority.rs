@@ -20,7 +20,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use thiserror::Error;
@@ -106,8 +106,14 @@ struct Inner {
     revision: AtomicU64,
     listeners: Mutex<Vec<Listener>>,
     taken: Mutex<Taken>,
-    /// The tokens file as `refresh` last saw it.
-    identity: Mutex<Option<file::Identity>>,
+    refreshed: Mutex<Refreshed>,
+}
+
+/// The last call of `refresh` that looked at the tokens file.
+#[derive(Default)]
+struct Refreshed {
+    started: Option<Instant>,
+    identity: Option<file::Identity>,
 }
 
 /// What the grants in force were made of.
@@ -183,7 +189,7 @@ impl Authority {
             revision: AtomicU64::new(1),
             listeners: Mutex::default(),
             taken: Mutex::new(taken),
-            identity: Mutex::default(),
+            refreshed: Mutex::default(),
         }))
     }
 
@@ -227,15 +233,24 @@ impl Authority {
             .collect()
     }
 
-    /// Reloads if the tokens file was created or replaced; otherwise costs one `stat`. An edit in
-    /// place is left to [`Self::poll`], which is less likely to find it half written.
+    /// Reloads if the tokens file was created or replaced; otherwise costs one `stat`, at most every
+    /// 250 µs. An edit in place is left to [`Self::poll`], which is less likely to find it half
+    /// written.
     pub fn refresh(&self) {
         let Some(files) = &self.0.files else { return };
-        let current = file::identity(&files.tokens);
+        let now = Instant::now();
         // Held during the reload, so that concurrent requests wait for the new grants.
-        let mut known = lock(&self.0.identity);
-        if current.is_some() && *known != current {
-            *known = current;
+        let mut last = lock(&self.0.refreshed);
+        if last
+            .started
+            .is_some_and(|it| now < it + file::REFRESH_INTERVAL)
+        {
+            return;
+        }
+        last.started = Some(now);
+        let current = file::identity(&files.tokens);
+        if current.is_some() && last.identity != current {
+            last.identity = current;
             let outcome = self.poll();
             lock(&self.0.taken).unreported = Some(outcome);
         }

@@ -8,7 +8,10 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+/// A server looks for a replaced file at most this often, however many requests it serves.
+pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_micros(250);
 
 /// The largest file that is read: [`crate::TOKENS_MAX`] tokens of a few patterns each fit well.
 const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -58,6 +61,8 @@ pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
         let _ = fs::remove_file(&temporary);
     }
     written?;
+    // From then on, no request relies on an earlier look.
+    std::thread::sleep(REFRESH_INTERVAL);
     File::open(dir)?.sync_all()
 }
 

@@ -635,3 +635,25 @@ fn labels_are_unique_and_plain() {
     assert!(desk.keyring().add(&NewToken::default()).is_err());
     assert!(desk.keyring().revoke("nobody").is_err());
 }
+
+#[test]
+fn a_token_command_has_taken_effect_when_it_returns_however_busy_the_server_is() {
+    let desk = Desk::new();
+    desk.add("first", &["/private/**"], &[]);
+    let authority = desk.open();
+    std::thread::scope(|scope| {
+        let commands = scope.spawn(|| {
+            for _ in 0..20 {
+                let caller = desk.add("brief", &["/private/**"], &[]);
+                authority.refresh();
+                assert!(read(&authority, &caller, "/private/a.md").is_ok());
+                desk.keyring().revoke("brief").unwrap();
+                authority.refresh();
+                assert!(read(&authority, &caller, "/private/a.md").is_err());
+            }
+        });
+        while !commands.is_finished() {
+            authority.refresh();
+        }
+    });
+}
