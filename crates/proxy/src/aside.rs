@@ -6,7 +6,7 @@
 //! the library had to write is written, and puts them there.
 
 use std::fmt;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Write};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,6 +28,9 @@ const LAST_CHUNK: &[u8] = b"0\r\n\r\n";
 
 /// Interim answers that wait for a client. They are hints, and it can do without more.
 const INTERIM_BYTES_MAX: usize = 16 << 10;
+
+/// Smaller writes are copied into one buffer, because `send` is cheaper than `writev`.
+const JOINED_BYTES_MAX: usize = 512;
 
 /// Fields that say how a message is to be read: too late for them behind it.
 const NO_TRAILERS: [HeaderName; 11] = [
@@ -286,7 +289,12 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Beside<T> {
         if written > 0 {
             return Poll::Ready(Ok(written));
         }
-        Pin::new(&mut self.io).poll_write_vectored(cx, parts)
+        if parts.iter().map(|part| part.len()).sum::<usize>() > JOINED_BYTES_MAX {
+            return Pin::new(&mut self.io).poll_write_vectored(cx, parts);
+        }
+        let mut joined = [0; JOINED_BYTES_MAX];
+        let len = (&mut joined[..]).write_vectored(parts)?;
+        Pin::new(&mut self.io).poll_write(cx, &joined[..len])
     }
 
     fn is_write_vectored(&self) -> bool {
