@@ -69,18 +69,18 @@ impl Rooms {
         }
     }
 
-    /// Counts one more holder of `topic`.
-    pub(crate) fn hold(&mut self, topic: &Topic) -> Result<(), Full> {
-        if let Some(room) = self.topics.get_mut(topic).filter(|it| it.holders > 0) {
-            room.holders += 1;
-            return Ok(());
+    /// Counts one more holder of `topic`, and returns the copy that its holders share.
+    pub(crate) fn hold(&mut self, topic: &Topic) -> Result<Topic, Full> {
+        if self.topics.get(topic).is_none_or(|it| it.holders == 0) {
+            if self.held >= self.topics_max {
+                return Err(Full);
+            }
+            self.held += 1;
         }
-        if self.held >= self.topics_max {
-            return Err(Full);
-        }
-        self.topics.entry(topic.clone()).or_default().holders = 1;
-        self.held += 1;
-        Ok(())
+        let entry = self.topics.entry(topic.clone());
+        let shared = entry.key().clone();
+        entry.or_default().holders += 1;
+        Ok(shared)
     }
 
     /// Counts one holder less; the last one takes the topic along.

@@ -14,13 +14,14 @@
 
 mod reservation;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::slice;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use auth::Claims;
 use feed::Outlet;
+use vecmap::VecMap;
 use wire::{ChannelScope, Cursor};
 
 use crate::event::Sender;
@@ -55,9 +56,9 @@ struct Own {
     claims: Arc<Claims>,
     /// The version of the claims.
     identity: u64,
-    places: HashMap<Topic, Place>,
+    places: VecMap<Topic, Place>,
     /// Topics that the policy denied this caller.
-    denied: HashSet<Topic>,
+    denied: BTreeSet<Topic>,
     /// Tickets are not used twice.
     tickets: u64,
     is_closed: bool,
@@ -92,8 +93,8 @@ impl Socket {
         let own = Own {
             claims,
             identity: 0,
-            places: HashMap::new(),
-            denied: HashSet::new(),
+            places: VecMap::with_capacity(1),
+            denied: BTreeSet::new(),
             tickets: 0,
             is_closed: false,
         };
@@ -139,7 +140,7 @@ impl Socket {
             }
             None => {}
         }
-        own.admit(hub, &topic)?;
+        let topic = own.admit(hub, &topic)?;
         own.tickets += 1;
         let ticket = own.tickets;
         own.places.insert(topic.clone(), Place::Reserved { ticket });
@@ -350,8 +351,8 @@ impl fmt::Debug for Socket {
 }
 
 impl Own {
-    /// Counts a place in `topic` against every cap, or says which one is reached.
-    fn admit(&self, hub: &Hub, topic: &Topic) -> Result<(), Refusal> {
+    /// Counts a place in `topic` against every cap, and returns the topic's shared copy.
+    fn admit(&self, hub: &Hub, topic: &Topic) -> Result<Topic, Refusal> {
         let counters = hub.counters();
         let limit = hub.limits().topics_per_socket;
         let (counter, refusal) = if self.is_closed || hub.is_draining() {
@@ -360,10 +361,10 @@ impl Own {
             (&counters.denied_again, Refusal::NotPermitted)
         } else if self.places.len() >= limit || self.denied.len() >= limit {
             (&counters.refused_socket_topics, Refusal::SocketTopics)
-        } else if hub.rooms().hold(topic).is_err() {
-            (&counters.refused_node_topics, Refusal::NodeTopics)
+        } else if let Ok(shared) = hub.rooms().hold(topic) {
+            return Ok(shared);
         } else {
-            return Ok(());
+            (&counters.refused_node_topics, Refusal::NodeTopics)
         };
         counter.add(1);
         Err(refusal)
@@ -389,7 +390,7 @@ impl Shared {
 
     /// Gives back the place in `topic`, reserved or taken. False if there is none.
     fn vacate(&self, topic: &Topic, own: &mut Own) -> bool {
-        let Some(place) = own.places.remove(topic) else {
+        let Some(place) = own.places.swap_remove(topic) else {
             return false;
         };
         let mut rooms = self.hub.rooms();

@@ -116,7 +116,8 @@ impl ChannelSource {
         else {
             return Err(Code::SubscriptionTaken.into());
         };
-        Ok((reservation, Registration::new(connection, &topic, access)?))
+        let registration = Registration::new(connection, reservation.topic(), access)?;
+        Ok((reservation, registration))
     }
 }
 

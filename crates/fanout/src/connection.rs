@@ -20,7 +20,7 @@ use crate::metrics::End;
 const LINGER: Duration = Duration::from_secs(2);
 
 /// A client that sends more unexpected bytes than this is disconnected.
-const DISCARD_MAX: usize = 64 << 10;
+const DISCARD_MAX: u32 = 64 << 10;
 
 /// Longer frames are encrypted and sent one at a time, which bounds the ciphertext of a batch.
 const BATCHED_TLS_BYTES_MAX: usize = 4 << 10;
@@ -72,7 +72,7 @@ struct Cold<T> {
     blocked: Option<Instant>,
     is_closing: bool,
     linger_until: Option<Instant>,
-    discarded: usize,
+    discarded: u32,
     state: T,
 }
 
@@ -225,7 +225,7 @@ impl<T> Connection<T> {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(Ok([]) | Err(_)) if self.cold.is_closing => return Err(End::Closed),
                 Poll::Ready(Ok([]) | Err(_)) => break,
-                Poll::Ready(Ok(bytes)) => self.cold.discarded += bytes.len(),
+                Poll::Ready(Ok(bytes)) => self.cold.discarded += bytes.len() as u32,
             }
         }
         Err(End::Left)

@@ -1,6 +1,6 @@
 //! The state of one client: its principal, subscriptions, pending requests and timeouts.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -51,8 +51,8 @@ pub struct Session {
     /// The application build that the client runs.
     build: Option<Box<str>>,
     announced_build: Option<Arc<str>>,
-    /// By canonical scope.
-    active: HashMap<Box<str>, Key>,
+    /// The watch of each canonical scope.
+    active: Vec<(Box<str>, Key)>,
     subscribing: Vec<PendingSubscribe>,
     publishing: Vec<PendingPublish>,
     budget: Bucket,
@@ -91,7 +91,7 @@ impl Session {
             client,
             build: build.map(Box::from),
             announced_build: None,
-            active: HashMap::new(),
+            active: Vec::with_capacity(1),
             subscribing: Vec::new(),
             publishing: Vec::new(),
             budget: Bucket::new(config.frames, now),
@@ -170,7 +170,7 @@ impl Session {
 
     /// Reports a subscription that the transport has dropped.
     pub fn handle_ended(&mut self, watch: Key, code: Code, io: &mut impl Transport) {
-        for (scope, _) in self.active.extract_if(|_, own| *own == watch) {
+        for (scope, _) in self.active.extract_if(.., |(_, own)| *own == watch) {
             let mut fault = Fault::new(code);
             if code == Code::TooSlow {
                 fault = fault.member("cursor", io.position(watch));
@@ -220,7 +220,7 @@ impl Session {
                     let scope = request.canonical;
                     send_subscribed(&request.id, &scope, &start.cursor, start.is_resumed, io);
                     io.start(watch, start);
-                    self.active.insert(scope.into(), watch);
+                    self.active.push((scope.into(), watch));
                 }
                 Poll::Ready(Err(fault)) => {
                     send_error(&fault, Subject::Subscribe(&request.id, &request.scope), io)
@@ -365,7 +365,7 @@ impl Session {
             send_error(&fault.retry_after(RETRY_SOON), subject, io);
         }
         let is_served = |scope: &str| self.config.sources.serves(Sources::kind(scope), &principal);
-        for (scope, watch) in self.active.extract_if(|scope, _| !is_served(scope)) {
+        for (scope, watch) in self.active.extract_if(.., |(scope, _)| !is_served(scope)) {
             io.cancel(watch);
             send_error(&Code::Unauthorized.into(), Subject::Ended(&scope), io);
         }
@@ -385,7 +385,7 @@ impl Session {
     ) -> Result<(), Fault> {
         let (sources, max) = (&self.config.sources, self.config.subscriptions);
         let canonical = sources.canonical(scope)?;
-        if let Some(watch) = self.active.get(&*canonical) {
+        if let Some((_, watch)) = self.active.iter().find(|(it, _)| **it == canonical) {
             send_subscribed(id, &canonical, &io.position(*watch), true, io);
             return Ok(());
         }
@@ -413,7 +413,7 @@ impl Session {
         let scope = canonical.as_deref().unwrap_or(scope);
         self.subscribing
             .retain(|request| request.canonical != scope);
-        if let Some(watch) = self.active.remove(scope) {
+        for (_, watch) in self.active.extract_if(.., |(it, _)| **it == *scope) {
             io.cancel(watch);
         }
         let ack = Ack {
