@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use tempfile::TempDir;
 use testkit::process::free_tcp_port;
 
@@ -88,13 +88,12 @@ pub(crate) fn measure(
         for (ours, transport) in (1..).zip(transports) {
             figures.extend(transport.figures([pushed[ours], pushed[0]], [kib[ours], kib[0]]));
             if transport.protocol == Tongue::SseHttp2 {
-                let floor = bare_http2_kib(&servers.subjects[ours], idle)?;
-                let name = "SSE over HTTP/2, memory beside the libraries alone";
-                figures.push(
-                    Figure::new(name, "KiB", kib[ours])
-                        .floor(floor)
-                        .aim(1.2 * floor),
-                );
+                let bare = kib.len() - 1;
+                let micros = [ours, bare].map(|it| pushed[it].cpu_per_copy.as_secs_f64() * 1e6);
+                figures.extend([
+                    beside_libraries("CPU", "µs", micros),
+                    beside_libraries("memory", "KiB", [kib[ours], kib[bare]]),
+                ]);
             }
         }
     }
@@ -105,26 +104,18 @@ pub(crate) fn measure(
     })
 }
 
-/// The memory per connection of [`bare_http2`], with the certificate of `ours`.
-fn bare_http2_kib(ours: &Subject, sockets: usize) -> anyhow::Result<f64> {
-    let certificate = ours.certificate.as_ref().context("HTTP/2 runs over TLS")?;
-    let (directory, address) = (TempDir::new()?, free_tcp_port());
-    let mut command = Command::new(std::env::current_exe()?);
+/// A figure of HTTP/2 beside that of [`bare_http2`].
+fn beside_libraries(what: &str, unit: &'static str, [ours, bare]: [f64; 2]) -> Figure {
+    let name = format!("SSE over HTTP/2, {what} beside the libraries alone");
+    Figure::new(name, unit, ours).floor(bare).aim(1.2 * bare)
+}
+
+fn start_bare_http2(directory: &Path, certificate: &Path) -> anyhow::Result<Running> {
+    let (mut command, address) = (Command::new(std::env::current_exe()?), free_tcp_port());
     command
         .args(["bare-http2", &address.to_string()])
         .args(key_pair(certificate));
-    let server = Running::start(
-        vec![command],
-        &directory.path().join("log"),
-        address,
-        address,
-    )?;
-    let subject = Subject {
-        pids: server.pids()?,
-        address,
-        ..ours.clone()
-    };
-    Ok(push::subscribe(&subject, sockets)?.1)
+    Running::start(vec![command], &directory.join("bare.log"), address, address)
 }
 
 /// A certificate that Tidings generated, and its key.
@@ -155,9 +146,9 @@ impl Transport {
 
 /// Bun, and one Tidings server per transport.
 struct Servers {
-    /// Bun is the first.
+    /// Bun is the first. With TLS, [`bare_http2`] is the last.
     subjects: Vec<Subject>,
-    _processes: (Running, Vec<Ours>, TempDir),
+    _processes: (Vec<Running>, Vec<Ours>, TempDir),
 }
 
 impl Servers {
@@ -170,16 +161,22 @@ impl Servers {
         }
         let (certificate, directory) = (subjects[0].certificate.clone(), TempDir::new()?);
         let bun = start_bun(directory.path(), certificate.as_deref())?;
-        subjects.insert(
-            0,
-            Subject {
-                certificate,
-                ..bun.subject(Tongue::Bun)?
-            },
-        );
+        let subject = |server: &Running, protocol| {
+            anyhow::Ok(Subject {
+                certificate: certificate.clone(),
+                ..server.subject(protocol)?
+            })
+        };
+        subjects.insert(0, subject(&bun, Tongue::Bun)?);
+        let mut others = vec![bun];
+        if let Some(certificate) = &certificate {
+            let bare = start_bare_http2(directory.path(), certificate)?;
+            subjects.push(subject(&bare, Tongue::SseHttp2)?);
+            others.push(bare);
+        }
         Ok(Self {
             subjects,
-            _processes: (bun, ours, directory),
+            _processes: (others, ours, directory),
         })
     }
 }

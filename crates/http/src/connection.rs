@@ -33,9 +33,6 @@ use crate::limits::Limit;
 use crate::pipe::{Ahead, Pipe};
 use crate::tls::TlsStream;
 
-/// The protocol of HTTP/2 in a TLS handshake.
-const ALPN_H2: &[u8] = b"h2";
-
 /// HTTP/2 windows: one request's body flows at this much per round trip, and all bodies of one
 /// connection together take four times it.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
@@ -76,22 +73,30 @@ pub struct Client {
     pub seat: Seat,
 }
 
-/// Serves a plain connection to its end, or until its socket is handed over.
-pub async fn serve_plain(mut stream: TcpStream, client: Client) {
+/// Detects the protocol of a plain connection. Returns the future that serves it to its end, or
+/// until its socket is handed over.
+pub async fn open_plain(mut stream: TcpStream, client: Client) -> Option<BoxFuture<()>> {
     let context = client.context.clone();
     let reading = timeout(context.limits.head_timeout, read_ahead(&mut stream));
     let ahead = tokio::select! {
         read = reading => read,
-        () = context.stopping.cancelled() => return,
+        () = context.stopping.cancelled() => return None,
     };
-    let Ok(Ok(ahead)) = ahead else {
-        return;
-    };
-    serve(Socket::Left(stream), ahead, ahead.is_preface(), client).await;
+    let ahead = ahead.ok()?.ok()?;
+    Some(serve(
+        Socket::Left(stream),
+        ahead,
+        ahead.is_preface(),
+        client,
+    ))
 }
 
-/// Performs the TLS handshake, and then serves the connection like [`serve_plain`].
-pub async fn serve_tls(stream: TcpStream, mut client: Client, config: Arc<ServerConfig>) {
+/// Like [`open_plain`], with a TLS handshake.
+pub async fn open_tls(
+    stream: TcpStream,
+    mut client: Client,
+    config: Arc<ServerConfig>,
+) -> Option<BoxFuture<()>> {
     let context = client.context.clone();
     let handshake = TlsStream::accept(stream, config);
     let shaken = timeout(context.limits.handshake_timeout, handshake).await;
@@ -99,16 +104,23 @@ pub async fn serve_tls(stream: TcpStream, mut client: Client, config: Arc<Server
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => {
             context.metrics.handshakes_failed.inc();
-            return debug!(peer = %client.peer.addr, %error, "TLS handshake failed");
+            debug!(peer = %client.peer.addr, %error, "TLS handshake failed");
+            return None;
         }
         Err(_) => {
             context.metrics.handshakes_failed.inc();
-            return context.metrics.refused(Limit::HandshakeTimeout);
+            context.metrics.refused(Limit::HandshakeTimeout);
+            return None;
         }
     };
     client.seat.established();
-    let is_h2 = stream.alpn_protocol() == Some(ALPN_H2);
-    serve(Socket::Right(stream), Ahead::default(), is_h2, client).await;
+    let is_h2 = stream.is_http2();
+    Some(serve(
+        Socket::Right(stream),
+        Ahead::default(),
+        is_h2,
+        client,
+    ))
 }
 
 /// The future is boxed, so that a connection pays only for the protocol that it uses.
@@ -116,7 +128,7 @@ fn serve(socket: Socket, ahead: Ahead, is_h2: bool, client: Client) -> BoxFuture
     let link = Arc::new(Link::default());
     let pipe = Pipe::new(socket, ahead, is_h2, link.clone(), &client.context.limits);
     match is_h2 {
-        true => Box::pin(serve_h2(pipe, client, link)),
+        true => Box::pin(serve_h2(pipe, client, &link)),
         false => Box::pin(serve_h1(pipe, client, link)),
     }
 }
@@ -172,7 +184,7 @@ async fn serve_h1(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
     let mut connection = http1(&context)
         .serve_connection(TokioIo::new(pipe), service)
         .with_upgrades();
-    let mut stopping = pin!(context.stopping.cancelled());
+    let mut stopping = pin!(context.stopped());
     let mut is_told = false;
     let ended = std::future::poll_fn(|cx| {
         if !is_told && stopping.as_mut().poll(cx).is_ready() {
@@ -222,9 +234,14 @@ where
     }
 }
 
-async fn serve_h2(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
-    let context = client.context.clone();
-    let service = service_fn(service(&client, &link));
+/// Not `async`: the future would keep the arguments and the builder beside the connection.
+fn serve_h2(
+    pipe: Pipe<Socket>,
+    client: Client,
+    link: &Arc<Link>,
+) -> impl Future<Output = ()> + use<> {
+    let context = &client.context;
+    let service = service_fn(service(&client, link));
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
@@ -235,15 +252,20 @@ async fn serve_h2(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
         .max_send_buf_size(STREAM_SEND_BYTES)
         .keep_alive_interval(context.limits.head_timeout)
         .keep_alive_timeout(context.limits.head_timeout);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(pipe), service));
-    let result = tokio::select! {
-        result = connection.as_mut() => result,
-        () = context.stopping.cancelled() => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        }
-    };
-    tell_end(&context, &client.peer, result);
+    let mut connection = Box::pin(builder.serve_connection(TokioIo::new(pipe), service));
+    async move {
+        let result = tokio::select! {
+            biased;
+            () = client.context.stopped() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+            result = connection.as_mut() => result,
+        };
+        tell_end(&client.context, &client.peer, result);
+        // Captures all of it, so that the connection keeps counting against the limits.
+        drop(client);
+    }
 }
 
 /// A client that leaves or that sends what is no request is no fault of ours.

@@ -1,8 +1,11 @@
 //! The state that the HTTP listeners of one server share.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use auth::Authority;
@@ -100,6 +103,8 @@ pub struct Context {
     pub(crate) uploads: Arc<Semaphore>,
     pub(crate) rates: RateLimiter,
     pub(crate) refused_origins: RefusalLog,
+    /// Set before `stopping` is cancelled.
+    is_stopping: AtomicBool,
     streams: Admission,
     tickets: AtomicU64,
     started_unix_ms: i64,
@@ -139,6 +144,7 @@ impl Context {
             signal: watch::Sender::new(Signal { grants, phase }),
             started: now,
             stopping: CancellationToken::new(),
+            is_stopping: AtomicBool::new(false),
             memory,
             requests: Arc::new(Semaphore::new(limits.requests)),
             tokens,
@@ -229,8 +235,25 @@ impl Context {
     pub fn enter(&self, phase: Phase) {
         self.signal.send_modify(|signal| signal.phase = phase);
         if phase == Phase::Stopping {
+            self.is_stopping.store(true, Ordering::Release);
             self.stopping.cancel();
         }
+    }
+
+    /// Waits for [`Phase::Stopping`]. Polling the token takes two locks that all connections share,
+    /// so only the first poll does. The future must therefore stay in one task.
+    pub(crate) async fn stopped(&self) {
+        let (mut cancelled, mut is_registered) = (pin!(self.stopping.cancelled()), false);
+        poll_fn(|cx| {
+            if self.is_stopping.load(Ordering::Acquire) {
+                Poll::Ready(())
+            } else if std::mem::replace(&mut is_registered, true) {
+                Poll::Pending
+            } else {
+                cancelled.as_mut().poll(cx)
+            }
+        })
+        .await;
     }
 
     /// The window of a drain that starts at `now`.

@@ -3,6 +3,7 @@
 //! Unlike `tokio-rustls`, it keeps no buffer while it is idle, and it can encrypt without writing,
 //! so that a broadcast sends to many TLS sockets in one system call.
 
+mod cipher;
 mod session;
 
 use std::future::poll_fn;
@@ -14,13 +15,28 @@ use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
 use rustls::ServerConfig;
+use rustls::server::ResolvesServerCert;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 use session::{PLAINTEXT_MAX, Session, consume};
 
+const ALPN_H2: &[u8] = b"h2";
+
 /// Bytes per read, on the stack: two full records.
 const READ_BYTES: usize = 33 << 10;
+
+/// The configuration of a listener that offers HTTP/2 and HTTP/1.1.
+pub fn config(certificate: Arc<dyn ResolvesServerCert>) -> Result<ServerConfig, rustls::Error> {
+    let mut config = ServerConfig::builder_with_provider(cipher::provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_cert_resolver(certificate);
+    config.alpn_protocols = vec![ALPN_H2.into(), b"http/1.1".into()];
+    // Browsers prefer AES-128, which takes more memory.
+    config.ignore_client_order = true;
+    Ok(config)
+}
 
 /// An established TLS connection.
 ///
@@ -56,8 +72,9 @@ impl TlsStream {
         &self.socket
     }
 
-    pub(crate) fn alpn_protocol(&self) -> Option<&[u8]> {
-        self.session.alpn_protocol()
+    /// True if the handshake selected HTTP/2.
+    pub fn is_http2(&self) -> bool {
+        self.session.alpn_protocol() == Some(ALPN_H2)
     }
 
     fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

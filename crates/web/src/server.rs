@@ -23,7 +23,6 @@ use prometheus_client::registry::Registry;
 use quic::{EndpointError, MarkServer};
 use rows::{RecordChannels, Rows};
 use rustls::ServerConfig;
-use rustls::crypto::aws_lc_rs;
 use shapes::Shapes;
 use socket2::{Domain, Protocol, Socket, Type};
 use source::{Code, Sources};
@@ -52,9 +51,6 @@ const BACKLOG: i32 = 65_535;
 
 /// After an accept failed for want of descriptors, others need a moment to give some back.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
-/// The protocols of a TLS handshake, best first.
-const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// What a listener is made of.
 #[derive(Clone, Debug)]
@@ -368,15 +364,21 @@ impl WebServer {
         let connections = self.context.metrics.connections.clone();
         let acceptor = listener.acceptor.clone();
         let (handshakes, network) = (self.handshakes.clone(), (!is_proxy).then_some(network));
+        // Boxed, so that its memory is freed when the connection is open.
+        let open = Box::pin(async move {
+            let Some(acceptor) = acceptor else {
+                return connection::open_plain(stream, client).await;
+            };
+            if !handshakes.admit(network, &stream, &mut client).await {
+                return None;
+            }
+            connection::open_tls(stream, client, acceptor).await
+        });
         self.context.connections.spawn(async move {
             connections.inc();
-            if acceptor.is_some() && !handshakes.admit(network, &stream, &mut client).await {
-                connections.dec();
-                return;
-            }
-            match acceptor {
-                Some(acceptor) => connection::serve_tls(stream, client, acceptor).await,
-                None => connection::serve_plain(stream, client).await,
+            let opened = open.await;
+            if let Some(serve) = opened {
+                serve.await;
             }
             connections.dec();
         });
@@ -531,14 +533,8 @@ fn listen(addr: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn acceptor(certificate: Certificate) -> Result<Arc<ServerConfig>, BindError> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(BindError::Tls)?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(certificate));
-    config.alpn_protocols = ALPN.map(<[u8]>::to_vec).into();
-    Ok(Arc::new(config))
+    let config = tidings_http::tls::config(Arc::new(certificate));
+    config.map(Arc::new).map_err(BindError::Tls)
 }
 
 /// Why a listener can't be made.

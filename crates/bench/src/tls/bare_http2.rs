@@ -1,24 +1,27 @@
-//! A server that only holds HTTP/2 responses open over TLS: what hyper, h2 and rustls cost alone.
+//! A server that only copies each POST's body to every open response: what hyper, h2 and rustls
+//! cost alone.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use clap::Parser;
-use hyper::Response;
-use hyper::body::{Body, Frame};
-use hyper::server::conn::http2;
+use futures_channel::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use gate::Certificate;
+use http_body_util::{BodyExt, Either, Empty, StreamBody};
+use hyper::body::{Frame, Incoming};
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
+use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::ServerConfig;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tidings_http::tls::TlsStream;
+use tidings_http::tls::{self, TlsStream};
 use tokio::net::TcpListener;
+
+type Event = Result<Frame<Bytes>, Infallible>;
+
+static SUBSCRIBERS: Mutex<Vec<UnboundedSender<Event>>> = Mutex::new(Vec::new());
 
 #[derive(Debug, Parser)]
 pub(crate) struct Options {
@@ -27,42 +30,39 @@ pub(crate) struct Options {
     key: PathBuf,
 }
 
-/// One frame, and then nothing.
-struct Endless(Option<Bytes>);
-
-impl Body for Endless {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let frame = self.0.take().map(Frame::data);
-        frame.map_or(Poll::Pending, |frame| Poll::Ready(Some(Ok(frame))))
-    }
-}
-
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
-    let chain = vec![CertificateDer::from_pem_file(options.certificate)?];
-    let key = PrivateKeyDer::from_pem_file(options.key)?;
-    let mut config = ServerConfig::builder()
-        .with_no_client_auth()
-        .with_single_cert(chain, key)?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    let (config, listener) = (Arc::new(config), TcpListener::bind(options.address).await?);
+    let certificate = Certificate::load(&options.certificate, &options.key)?;
+    let config = Arc::new(tls::config(Arc::new(certificate))?);
+    let listener = TcpListener::bind(options.address).await?;
     loop {
         let (socket, config) = (listener.accept().await?.0, config.clone());
         socket.set_nodelay(true)?;
         tokio::spawn(async move {
-            let stream = TokioIo::new(TlsStream::accept(socket, config).await?);
-            let service = service_fn(|_| async {
-                let body = Endless(Some(Bytes::from_static(b"event: beat\n\n")));
-                Ok::<_, Infallible>(Response::new(body))
-            });
-            let connection =
-                http2::Builder::new(TokioExecutor::new()).serve_connection(stream, service);
-            anyhow::Ok(connection.await?)
+            let stream = TlsStream::accept(socket, config).await?;
+            let (is_http2, stream) = (stream.is_http2(), TokioIo::new(stream));
+            let service = service_fn(respond);
+            // A task of its own is only as large as its protocol needs.
+            anyhow::Ok(match is_http2 {
+                true => tokio::spawn(
+                    http2::Builder::new(TokioExecutor::new()).serve_connection(stream, service),
+                ),
+                false => tokio::spawn(http1::Builder::new().serve_connection(stream, service)),
+            })
         });
     }
+}
+
+async fn respond(
+    request: Request<Incoming>,
+) -> hyper::Result<Response<Either<StreamBody<UnboundedReceiver<Event>>, Empty<Bytes>>>> {
+    let subscribers = || SUBSCRIBERS.lock().expect("no task panics");
+    if request.method() == Method::GET {
+        let (sender, frames) = mpsc::unbounded();
+        let _ = sender.unbounded_send(Ok(Frame::data("event: beat\n\n".into())));
+        subscribers().push(sender);
+        return Ok(Response::new(Either::Left(StreamBody::new(frames))));
+    }
+    let event = request.into_body().collect().await?.to_bytes();
+    subscribers().retain(|it| it.unbounded_send(Ok(Frame::data(event.clone()))).is_ok());
+    Ok(Response::new(Either::Right(Empty::new())))
 }

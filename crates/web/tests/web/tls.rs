@@ -9,8 +9,10 @@ use crate::world::{World, limits, within};
 use auth::Authority;
 use gate::Certificate;
 use jiff::Timestamp;
+use rustls::crypto::CryptoProvider;
+use rustls::crypto::aws_lc_rs::{DEFAULT_CIPHER_SUITES, default_provider};
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
+use rustls::{ClientConfig, RootCertStore, SupportedCipherSuite, SupportedProtocolVersion};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -40,11 +42,25 @@ fn client_config(
     alpn: &[u8],
     versions: &[&'static SupportedProtocolVersion],
 ) -> ClientConfig {
+    let suites = DEFAULT_CIPHER_SUITES.iter().copied();
+    let suites = suites.filter(|suite| versions.contains(&suite.version()));
+    config_with_suites(certificate, alpn, suites.collect())
+}
+
+fn config_with_suites(
+    certificate: &Certificate,
+    alpn: &[u8],
+    cipher_suites: Vec<SupportedCipherSuite>,
+) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add(certificate.leaf()).unwrap();
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(versions)
+    let versions: Vec<_> = cipher_suites.iter().map(|it| it.version()).collect();
+    let provider = CryptoProvider {
+        cipher_suites,
+        ..default_provider()
+    };
+    let mut config = ClientConfig::builder_with_provider(provider.into())
+        .with_protocol_versions(&versions)
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();

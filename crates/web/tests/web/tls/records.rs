@@ -2,6 +2,10 @@
 
 use std::sync::Arc;
 
+use rustls::crypto::aws_lc_rs::cipher_suite::{
+    TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384,
+    TLS13_CHACHA20_POLY1305_SHA256,
+};
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, ClientConfig, SupportedProtocolVersion};
@@ -10,7 +14,7 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::{certificate, client_config, dial, open, read_until};
+use super::{certificate, client_config, config_with_suites, dial, open, read_until};
 use crate::listener::tell;
 use crate::world::{World, limits, within};
 
@@ -44,11 +48,20 @@ async fn a_document_survives_any_fragmentation_and_key_updates() {
         (1_000, Some(700), 30_000),
         (1 << 20, None, 60_000),
     ];
-    for version in [&TLS12, &TLS13] {
+    // The server selects the last of each offer.
+    let offers = [
+        vec![TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256],
+        vec![TLS13_AES_128_GCM_SHA256],
+        vec![TLS13_CHACHA20_POLY1305_SHA256],
+        vec![TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384],
+    ];
+    for offer in offers {
+        let suite = *offer.last().unwrap();
         for (piece, record, lines) in shapes {
-            let mut config = client_config(&certificate, b"http/1.1", &[version]);
+            let mut config = config_with_suites(&certificate, b"http/1.1", offer.clone());
             config.max_fragment_size = record;
             let mut stream = connect(&world, config, piece).await.unwrap();
+            assert_eq!(stream.get_ref().1.negotiated_cipher_suite(), Some(suite));
             let text: String = (0..lines).map(|line| format!("{line}\n")).collect();
             let start = format!("/v1/documents/{piece}.md HTTP/1.1\r\nHost: localhost\r\n");
             let requests = format!(
@@ -57,7 +70,7 @@ async fn a_document_survives_any_fragmentation_and_key_updates() {
             );
             for part in requests.as_bytes().chunks(requests.len() / 3 + 1) {
                 within(stream.write_all(part)).await.unwrap();
-                update_keys(&mut stream, version);
+                update_keys(&mut stream, suite.version());
             }
             within(stream.flush()).await.unwrap();
             // This fails unless the server sends `close_notify`.
@@ -65,7 +78,7 @@ async fn a_document_survives_any_fragmentation_and_key_updates() {
             within(stream.read_to_string(&mut responses)).await.unwrap();
             assert!(
                 responses.ends_with(&format!("\r\n\r\n{text}")),
-                "{version:?} {piece}"
+                "{suite:?} {piece}"
             );
         }
     }
