@@ -11,6 +11,7 @@ use anyhow::{Context, ensure};
 use testkit::process::free_tcp_port;
 
 use super::install;
+use crate::crowd::following::greet;
 use crate::origin;
 use crate::push::Subject;
 use crate::tongue::Tongue;
@@ -261,7 +262,14 @@ pub(crate) fn pushpin(programs: &Path, scratch: &Path) -> anyhow::Result<Running
         command
     };
     let commands = vec![command("zurl"), command("pushpin")];
-    Running::start(commands, &scratch.join("pushpin.log"), address, door)
+    let running = Running::start(commands, &scratch.join("pushpin.log"), address, door)?;
+    // It responds with 500 until its processes have connected to each other.
+    let deadline = Instant::now() + PATIENCE;
+    while let Err(error) = greet(address, None, &Tongue::Held.greeting()) {
+        ensure!(Instant::now() < deadline, "it holds no stream: {error}");
+        std::thread::sleep(LOOK_AGAIN);
+    }
+    Ok(running)
 }
 
 /// A synchronous back end that answers every request with a page of `page_bytes`.
