@@ -1,43 +1,40 @@
 //! Live delivery: read a cohort's batch once, encode it once and send it to every member.
 
 use std::collections::BTreeSet;
-use std::io;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use gate::{Key, Slab};
 use source::{Batch, ReadStatus};
 use sync::frames::encode;
-use volley::Volley;
 use wire::{Cursor, Seq};
 
 use crate::client::Client;
-use crate::connection::{Connection, Route, Sent};
+use crate::connection::{Connection, Sent};
 use crate::connections::Peer;
 use crate::metrics::FrameKind;
 use crate::subscriber::Tables;
 use crate::watches::Member;
+use crate::writer::{SOCKETS_PER_CALL, Writer};
 
 /// Frames for one cohort before the others have their turn.
 const FRAMES_PER_TURN: usize = 32;
 
-/// Sockets per system call, which then takes about a millisecond.
-const VOLLEY_MAX: u16 = 128;
+/// A cohort of up to this many members shares a system call with other cohorts.
+const SMALL_COHORT: usize = 16;
 
 /// System calls between two yields. A yield wakes another thread, which competes with the readers.
-const VOLLEYS_PER_TURN: usize = 8;
+const CALLS_PER_TURN: usize = 8;
 
 /// After a gap, refetches are spread over one millisecond per member, up to this many.
 const REFETCH_SPREAD_MAX_MS: usize = 10_000;
 
-/// Sends to cohorts. It owns the buffers that make a send free of allocations.
+/// Sends to cohorts.
 pub(crate) struct Broadcaster {
-    volley: Volley,
+    writer: Writer,
     batch: Batch,
-    routes: Vec<Route>,
-    /// The TLS records of one system call.
-    ciphertext: BytesMut,
-    results: Vec<io::Result<usize>>,
+    /// Connections that were given a frame for [`Self::send_postponed`].
+    postponed: Vec<Key>,
     /// Members that did not accept the last frame.
     behind: Vec<Member>,
     /// Connections that the worker must poll next, because they are blocked, broken or have output.
@@ -49,11 +46,9 @@ pub(crate) struct Broadcaster {
 impl Broadcaster {
     pub(crate) fn new() -> Self {
         Self {
-            volley: Volley::new(VOLLEY_MAX),
+            writer: Writer::new(),
             batch: Batch::default(),
-            routes: Vec::new(),
-            ciphertext: BytesMut::new(),
-            results: Vec::new(),
+            postponed: Vec::new(),
             behind: Vec::new(),
             unsettled: Vec::new(),
             grouped: BTreeSet::new(),
@@ -174,58 +169,73 @@ impl Broadcaster {
             return;
         }
         let (connections, mut copies) = (&mut tables.connections.slab, 0);
-        for (round, members) in cohort.members.chunks(VOLLEY_MAX.into()).enumerate() {
-            if round > 0 && round % VOLLEYS_PER_TURN == 0 {
+        let is_small = cohort.members.len() <= SMALL_COHORT;
+        if !is_small || self.postponed.len() + cohort.members.len() > SOCKETS_PER_CALL.into() {
+            self.send_postponed(connections);
+        }
+        for (round, members) in cohort.members.chunks(SOCKETS_PER_CALL.into()).enumerate() {
+            if round > 0 && round % CALLS_PER_TURN == 0 {
                 tokio::task::yield_now().await;
             }
             let due = members.iter().filter(|member| is_due(member));
-            // A connection has at most one member in a cohort, so no socket is written twice.
-            self.write(frame, due.clone(), connections);
-            let mut results = self.results.iter();
-            for (member, route) in due.zip(self.routes.drain(..)) {
-                let connection = &mut connections[member.connection];
-                let mut result = || results.next().expect("a batched write has a result");
-                let sent = match route {
-                    Route::Plain => connection.sent(result(), frame, now),
-                    Route::Encrypted(record) => {
-                        connection.sent_encrypted(result(), &self.ciphertext[record], now)
-                    }
-                    Route::Separate => connection.send(frame, now),
-                };
-                match sent {
-                    Sent::Accepted if connection.is_blocked() => {
-                        self.unsettled.push(member.connection)
-                    }
-                    Sent::Accepted => {}
-                    Sent::Blocked | Sent::Gone if connection.is_closing() => {}
-                    Sent::Blocked | Sent::Gone => self.behind.push(*member),
+            if is_small
+                && due
+                    .clone()
+                    .all(|it| connections[it.connection].can_postpone())
+            {
+                for member in due {
+                    connections[member.connection].postpone(frame);
+                    self.postponed.push(member.connection);
+                    copies += 1;
                 }
-                copies += u64::from(sent == Sent::Accepted);
+                continue;
             }
+            // A connection has at most one member in a cohort.
+            let sends = due.map(|member| (member.connection, frame, member));
+            self.writer
+                .send(sends, connections, now, |member, connection, sent| {
+                    match sent {
+                        Sent::Accepted if connection.is_blocked() => {
+                            self.unsettled.push(member.connection)
+                        }
+                        Sent::Accepted => {}
+                        Sent::Blocked | Sent::Gone if connection.is_closing() => {}
+                        Sent::Blocked | Sent::Gone => self.behind.push(*member),
+                    }
+                    copies += u64::from(sent == Sent::Accepted);
+                });
         }
         let transport = cohort.encoder.format.name();
         tables.shared.metrics.sent(transport, kind, copies);
     }
 
-    /// Fills `routes` for `members`, and `results` for those that one system call can write to.
-    fn write<'m>(
-        &mut self,
-        frame: &[u8],
-        members: impl Iterator<Item = &'m Member> + Clone,
-        connections: &mut Slab<Connection<Peer>>,
-    ) {
-        self.ciphertext.clear();
-        let route = |it: &Member| connections[it.connection].route(frame, &mut self.ciphertext);
-        self.routes.extend(members.clone().map(route));
-        let writes = members.zip(&self.routes).filter_map(|(member, route)| {
-            let bytes = match route {
-                Route::Plain => frame,
-                Route::Encrypted(record) => &self.ciphertext[record.clone()],
-                Route::Separate => return None,
-            };
-            Some((connections[member.connection].socket()?, bytes))
-        });
-        self.volley.send_each(writes, &mut self.results);
+    /// Sends the frames of small cohorts together. The worker must call this before it waits.
+    pub(crate) fn send_postponed(&mut self, connections: &mut Slab<Connection<Peer>>) {
+        let mut frames = Vec::with_capacity(self.postponed.len());
+        for key in self.postponed.drain(..) {
+            match connections
+                .get_mut(key)
+                .and_then(Connection::take_postponed)
+            {
+                Some(frame) => frames.push((key, frame)),
+                None => self.unsettled.push(key),
+            }
+        }
+        let sends = frames.iter().map(|(key, frame)| (*key, frame, *key));
+        self.writer.send(
+            sends,
+            connections,
+            Instant::now(),
+            |key, connection, sent| {
+                if sent != Sent::Accepted {
+                    // Its cohort has moved on, so only a reconnect can recover the frame.
+                    connection.close();
+                }
+                if connection.is_blocked() {
+                    self.unsettled.push(key);
+                }
+            },
+        );
     }
 
     /// Applies a gap or an end to each member that has not passed it on its own reader.

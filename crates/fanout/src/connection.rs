@@ -64,7 +64,7 @@ const _: () = assert!(size_of::<Connection<()>>() <= 56, "one cache line per slo
 #[derive(Debug)]
 struct Cold<T> {
     waker: KeyWaker,
-    /// The rest of the frame that is being written.
+    /// The rest of the frame that is being written, or a postponed frame.
     pending: Bytes,
     /// Bytes for this connection alone, which follow `pending`.
     outbox: Vec<u8>,
@@ -123,7 +123,8 @@ impl<T> Connection<T> {
     /// Sends a shared frame without copying it.
     pub(crate) fn send(&mut self, frame: &Bytes, now: Instant) -> Sent {
         if !self.is_free {
-            if !self.cold.outbox.is_empty() && self.flush(now) == Sent::Gone {
+            let has_unsent = self.has_postponed() || !self.cold.outbox.is_empty();
+            if has_unsent && self.flush(now) == Sent::Gone {
                 return Sent::Gone;
             }
             if self.is_blocked() {
@@ -135,6 +136,28 @@ impl<T> Connection<T> {
             Poll::Ready(Ok(len)) => self.wrote(len, frame, now),
             Poll::Pending => self.wrote(0, frame, now),
         }
+    }
+
+    /// True if nothing is waiting, and a batch can write to the socket.
+    pub(crate) fn can_postpone(&self) -> bool {
+        self.is_free && self.socket().is_some()
+    }
+
+    /// Accepts `frame` without writing it yet. Any other write sends it first.
+    pub(crate) fn postpone(&mut self, frame: &Bytes) {
+        assert!(self.is_free, "a frame must not replace another");
+        (self.cold.pending, self.is_free) = (frame.clone(), false);
+    }
+
+    /// Gives back the postponed frame for sending, unless it was written or needs a flush.
+    pub(crate) fn take_postponed(&mut self) -> Option<Bytes> {
+        let is_alone = self.has_postponed() && self.cold.outbox.is_empty() && !self.cold.is_closing;
+        self.is_free |= is_alone;
+        is_alone.then(|| std::mem::take(&mut self.cold.pending))
+    }
+
+    fn has_postponed(&self) -> bool {
+        self.cold.blocked.is_none() && !self.cold.pending.is_empty()
     }
 
     /// Prepares to send `frame` in a batch. A TLS connection appends its record to `ciphertext`,
@@ -240,7 +263,8 @@ impl<T> Connection<T> {
 
     fn update_is_free(&mut self) {
         let cold = &self.cold;
-        self.is_free = cold.outbox.is_empty() && cold.blocked.is_none() && !cold.is_closing;
+        let is_empty = cold.pending.is_empty() && cold.outbox.is_empty();
+        self.is_free = is_empty && cold.blocked.is_none() && !cold.is_closing;
     }
 
     /// Keeps the rest of a frame of which `len` bytes were written.

@@ -30,6 +30,7 @@ mod subscriber;
 mod watches;
 mod websocket;
 mod worker;
+mod writer;
 
 pub use arrival::Stream;
 pub use fanout::Fanout;

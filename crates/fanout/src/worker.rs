@@ -107,6 +107,8 @@ impl Worker {
                     None => {}
                 }
             }
+            self.broadcaster
+                .send_postponed(&mut self.tables.connections.slab);
             while let Some(key) = self.broadcaster.grouped.pop_first() {
                 self.drive(key, |client| client.send_positions());
             }
