@@ -233,9 +233,9 @@ impl Authority {
             .collect()
     }
 
-    /// Reloads if the tokens file was created or replaced; otherwise costs one `stat`, at most every
-    /// 250 µs. An edit in place is left to [`Self::poll`], which is less likely to find it half
-    /// written.
+    /// Reloads if the tokens file was created or replaced; otherwise costs one `stat`, at most
+    /// every 250 µs. An edit in place is left to [`Self::poll`], which is less likely to find it
+    /// half written.
     pub fn refresh(&self) {
         let Some(files) = &self.0.files else { return };
         let now = Instant::now();
