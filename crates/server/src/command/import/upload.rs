@@ -17,8 +17,8 @@ use super::{Item, UNDER_WAY_MAX};
 use crate::command::failure::Failure;
 
 /// A batch starts while fewer requests than this are in flight. The server works on each batch
-/// with one thread.
-const BATCHES_IN_FLIGHT: usize = 4;
+/// with one thread, so it needs several to stay busy during a sync.
+const BATCHES_IN_FLIGHT: usize = 8;
 
 /// With its header, a larger file would not fit in a journal record.
 const BATCHED_BYTES: usize = 8000;
