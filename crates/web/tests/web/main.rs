@@ -4,6 +4,7 @@
 
 mod asking;
 mod channels;
+mod cohorts;
 mod contract;
 mod cookies;
 mod described;
