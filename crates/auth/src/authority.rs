@@ -109,7 +109,7 @@ struct Inner {
     refreshed: Mutex<Refreshed>,
 }
 
-/// The last call of `refresh` that looked at the tokens file.
+/// The last call of `refresh` that checked the tokens file.
 #[derive(Default)]
 struct Refreshed {
     started: Option<Instant>,

@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-/// A server looks for a replaced file at most this often, however many requests it serves.
+/// A server checks for a replaced file at most this often, however many requests it serves.
 pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_micros(250);
 
 /// The largest file that is read: [`crate::TOKENS_MAX`] tokens of a few patterns each fit well.
@@ -61,7 +61,7 @@ pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
         let _ = fs::remove_file(&temporary);
     }
     written?;
-    // From then on, no request relies on an earlier look.
+    // From then on, no request relies on an earlier check.
     std::thread::sleep(REFRESH_INTERVAL);
     File::open(dir)?.sync_all()
 }

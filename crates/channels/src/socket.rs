@@ -351,7 +351,7 @@ impl fmt::Debug for Socket {
 }
 
 impl Own {
-    /// Counts a place in `topic` against every cap, and returns the topic's shared copy.
+    /// Counts a subscription to `topic` against every limit, and returns the topic's shared copy.
     fn admit(&self, hub: &Hub, topic: &Topic) -> Result<Topic, Refusal> {
         let counters = hub.counters();
         let limit = hub.limits().topics_per_socket;

@@ -39,6 +39,8 @@ pub(crate) struct Broadcaster {
     behind: Vec<Member>,
     /// Connections that the worker must poll next, because they are blocked, broken or have output.
     pub(crate) unsettled: Vec<Key>,
+    /// Connections that the worker must remove, because a postponed frame could not be written.
+    pub(crate) broken: Vec<Key>,
     /// Connections that are due the positions of their watches, after a grouped batch.
     pub(crate) grouped: BTreeSet<Key>,
 }
@@ -51,6 +53,7 @@ impl Broadcaster {
             postponed: Vec::new(),
             behind: Vec::new(),
             unsettled: Vec::new(),
+            broken: Vec::new(),
             grouped: BTreeSet::new(),
         }
     }
@@ -230,8 +233,8 @@ impl Broadcaster {
                 if sent != Sent::Accepted {
                     // Its cohort has moved on, so only a reconnect can recover the frame.
                     connection.close();
-                }
-                if connection.is_blocked() {
+                    self.broken.push(key);
+                } else if connection.is_blocked() {
                     self.unsettled.push(key);
                 }
             },

@@ -149,7 +149,7 @@ impl<T> Connection<T> {
         (self.cold.pending, self.is_free) = (frame.clone(), false);
     }
 
-    /// Gives back the postponed frame for sending, unless it was written or needs a flush.
+    /// Returns the postponed frame for sending, unless it was written or needs a flush.
     pub(crate) fn take_postponed(&mut self) -> Option<Bytes> {
         let is_alone = self.has_postponed() && self.cold.outbox.is_empty() && !self.cold.is_closing;
         self.is_free |= is_alone;

@@ -109,6 +109,9 @@ impl Worker {
             }
             self.broadcaster
                 .send_postponed(&mut self.tables.connections.slab);
+            while let Some(key) = self.broadcaster.broken.pop() {
+                self.remove(key, End::Left);
+            }
             while let Some(key) = self.broadcaster.grouped.pop_first() {
                 self.drive(key, |client| client.send_positions());
             }
