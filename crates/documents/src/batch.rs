@@ -53,7 +53,8 @@ impl Parts {
                 created[member.index] = true;
             }
         }
-        drop(members);
+        // In reverse, because a member can remove the directories it created only when empty.
+        members.into_iter().rev().for_each(drop);
         self.after_writes(created.iter().filter(|it| **it).count());
         created
     }

@@ -167,9 +167,9 @@ impl Committer {
         let _one = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
         let mut order = self.order();
         // Checked first: a panic in the callback must not leave a seq unfinished.
-        let permits = Vec::from_iter(writes.iter().map(|(write, _)| allowed(&write.change.path)));
+        let decisions = Vec::from_iter(writes.iter().map(|(write, _)| allowed(&write.change.path)));
         let mut queued = Vec::new();
-        for ((write, file), is_allowed) in writes.into_iter().zip(permits) {
+        for ((write, file), is_allowed) in writes.into_iter().zip(decisions) {
             queued.push(self.enqueue_write(&mut order, write, file, &|| is_allowed));
         }
         drop(order);

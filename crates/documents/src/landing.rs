@@ -141,7 +141,7 @@ impl Staged<'_> {
         (self.landing.record(&self.composed), logged)
     }
 
-    /// Takes step 4, and returns what step 5 applies to the index.
+    /// Moves the link (step 4), and returns the change to the index.
     pub(crate) fn move_link(&mut self, committed: &Committed<'_>) -> io::Result<Effect> {
         self.undo.moved_link(&self.place, self.landing.linked());
         self.link.move_over(&self.place.link())?;
@@ -207,7 +207,7 @@ impl Parts {
             && self.write_back.has_room()
     }
 
-    /// Takes steps 1 and 2. The caller holds the path's lock.
+    /// Writes the version's file (steps 1 and 2). The caller holds the path's lock.
     pub(crate) fn stage<'a>(
         &'a self,
         landing: Landing<'a>,

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use feed::Feed;
 use jiff::Timestamp;
 use tracing::{debug, error, warn};
+use wire::limits::NAME_LEN_MAX;
 use wire::{ContentHash, DocPath};
 
 use crate::replica::Submission;
@@ -211,6 +212,7 @@ impl Service {
         let allowed = |path: &DocPath| self.authorize(caller, Operation::Publish, path).is_ok();
         let mut created = vec![false; documents.len()];
         let (indexes, drafts): (Vec<_>, _) = (documents.into_iter().enumerate())
+            .filter(|(_, (path, _))| path.segments().all(|name| name.len() <= NAME_LEN_MAX))
             .filter(|(_, (path, _))| allowed(path))
             .filter_map(|(index, (path, body))| Some((index, Draft::publish(path, body, []).ok()?)))
             .unzip();

@@ -82,6 +82,16 @@ fn a_batch_takes_one_sync_and_creates_only_what_is_new_small_and_allowed() {
 }
 
 #[test]
+fn a_batch_that_is_denied_at_its_commit_leaves_no_directory() {
+    let disk = CrashingDisk::new();
+    let store = open(&disk);
+    let before = Vec::from_iter(disk.contents().into_keys());
+    let drafts = PATHS.map(|at| draft(at, at, &[])).into();
+    assert_eq!(store.create_batch(drafts, &|_| false).unwrap(), [false; 3]);
+    assert_eq!(Vec::from_iter(disk.contents().into_keys()), before);
+}
+
+#[test]
 fn a_crash_at_any_operation_of_a_batch_loses_nothing_and_hides_nothing() {
     for at in 0..=operations() {
         let disk = CrashingDisk::new();

@@ -97,7 +97,7 @@ fn read_stdin() -> io::Result<Vec<u8>> {
 
 /// Reads one byte more than a document has at most, so that a longer one shows.
 fn read_bounded(source: impl Read) -> io::Result<Vec<u8>> {
-    // Without room, `read_to_end` starts with many tiny reads.
+    // Without reserved capacity, `read_to_end` starts with many tiny reads.
     let mut body = Vec::with_capacity(4096);
     let most = limits::BODY_LEN_MAX as u64 + 1;
     source.take(most).read_to_end(&mut body)?;

@@ -29,12 +29,12 @@ pub(super) struct Uploader<'a> {
     tally: &'a mut Tally,
     update: bool,
     uses_batches: bool,
-    batch: Vec<Note>,
-    singles: VecDeque<Note>,
+    batch: Vec<PendingFile>,
+    singles: VecDeque<PendingFile>,
     requests: JoinSet<Result<Finished, Failure>>,
 }
 
-struct Note {
+struct PendingFile {
     item: Item,
     body: Bytes,
     /// What the server has at the same path.
@@ -42,7 +42,7 @@ struct Note {
 }
 
 enum Finished {
-    Batch(Vec<Note>, Option<Vec<bool>>),
+    Batch(Vec<PendingFile>, Option<Vec<bool>>),
     Single(DocPath, Outcome),
 }
 
@@ -66,11 +66,11 @@ impl<'a> Uploader<'a> {
             Err(outcome) => return self.tally.count(item.path.as_str(), &outcome),
         };
         self.tally.check_front_matter_of(&item.file, &body);
-        let note = Note { item, body, known };
-        if self.uses_batches && note.known.is_none() && note.body.len() <= BATCHED_BYTES {
-            self.batch.push(note);
+        let file = PendingFile { item, body, known };
+        if self.uses_batches && file.known.is_none() && file.body.len() <= BATCHED_BYTES {
+            self.batch.push(file);
         } else {
-            self.singles.push_back(note);
+            self.singles.push_back(file);
         }
         if self.batch.len() == BATCH_DOCUMENTS_MAX {
             self.send_batch().await?;
@@ -91,24 +91,24 @@ impl<'a> Uploader<'a> {
 
     async fn send_batch(&mut self) -> Result<(), Failure> {
         self.wait_for_fewer_than(BATCHES_IN_FLIGHT).await?;
-        let (client, notes) = (self.client.clone(), std::mem::take(&mut self.batch));
-        if !self.uses_batches || notes.len() < 2 {
-            self.singles.extend(notes);
+        let (client, files) = (self.client.clone(), std::mem::take(&mut self.batch));
+        if !self.uses_batches || files.len() < 2 {
+            self.singles.extend(files);
             return Ok(());
         }
         self.requests.spawn(async move {
-            let documents = notes
+            let documents = files
                 .iter()
                 .map(|it| (it.item.path.clone(), it.body.clone()));
             let documents = Vec::from_iter(documents);
             let created = client.create_batch(&documents).await;
-            Ok(Finished::Batch(notes, created))
+            Ok(Finished::Batch(files, created))
         });
         Ok(())
     }
 
     async fn send_singles(&mut self) -> Result<(), Failure> {
-        while let Some(Note { item, body, known }) = self.singles.pop_front() {
+        while let Some(PendingFile { item, body, known }) = self.singles.pop_front() {
             self.wait_for_fewer_than(UNDER_WAY_MAX).await?;
             let (client, update) = (self.client.clone(), self.update);
             self.requests.spawn(async move {
@@ -125,17 +125,17 @@ impl<'a> Uploader<'a> {
         {
             match joined.map_err(|error| Failure::no(format!("import task failed: {error}")))?? {
                 Finished::Single(path, outcome) => self.tally.count(path.as_str(), &outcome)?,
-                Finished::Batch(notes, None) => {
+                Finished::Batch(files, None) => {
                     self.uses_batches = false;
-                    self.singles.extend(notes);
+                    self.singles.extend(files);
                 }
-                Finished::Batch(notes, Some(created)) => {
-                    for (note, is_created) in notes.into_iter().zip(created) {
+                Finished::Batch(files, Some(created)) => {
+                    for (file, is_created) in files.into_iter().zip(created) {
                         match is_created {
                             true => self
                                 .tally
-                                .count(note.item.path.as_str(), &Outcome::Created)?,
-                            false => self.singles.push_back(note),
+                                .count(file.item.path.as_str(), &Outcome::Created)?,
+                            false => self.singles.push_back(file),
                         }
                     }
                 }
