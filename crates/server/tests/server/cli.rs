@@ -301,6 +301,36 @@ fn spare_stdout() -> ChildStdout {
 
 // D92
 #[test]
+fn an_import_continues_past_a_directory_that_its_token_cannot_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let add_token = |args: &[&str]| {
+        let mut command = tidings_in(dir.path());
+        command.args(["token", "add", "--data", "data"]).args(args);
+        String::from_utf8(command.output().unwrap().stdout).unwrap()
+    };
+    add_token(&["--read", "/r/**"]);
+    let token = add_token(&["--read", "/r/b/**", "--publish", "/r/b/**"]);
+    let binary = env!("CARGO_BIN_EXE_tidings");
+    let process = ServerProcess::start(binary, &dir.path().join("data"), &[]);
+    let server = Server { process, dir };
+    for name in ["a", "b", "c"] {
+        let folder = server.path("wiki").join(name);
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("tea.md"), "tea").unwrap();
+    }
+    let output = server.run(&["import", "wiki", "/r", "--token", token.trim()]);
+    let report = stderr(&output);
+    assert_eq!(code(&output), 1, "{report}");
+    for expected in [
+        "/r/a/tea.md",
+        "/r/c/tea.md",
+        "1 imported, 0 unchanged, 2 refused",
+    ] {
+        assert!(report.contains(expected), "{report}");
+    }
+}
+
+#[test]
 fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
     let server = Server::start();
     let wiki = server.path("wiki");

@@ -3,7 +3,8 @@
 //! A folder is read here and published over the wire: see [`upload`]. What the server has already
 //! with the same content is left alone, so a run that was cut goes on where it was and a second run
 //! makes nothing. What it has with other content is refused unless `--update` is given. Each file
-//! that is refused is named with its reason on stderr, the rest lands, and the exit code is 1.
+//! that is refused is named with its reason on stderr, the rest is imported, and the exit code
+//! is 1.
 //!
 //! Empty files and files that are not Markdown are skipped without failing.
 //!
@@ -180,10 +181,12 @@ async fn list(client: &Client, dir: &DocPath) -> Result<BTreeMap<String, Entry>,
             .into_iter()
             .map(|entry| (entry.name.clone(), entry))
             .collect()),
-        // Nothing there, or something else: the server will say so of each file.
-        Err(error) if matches!(error.status(), Some(Status::NotFound | Status::BadRequest)) => {
-            Ok(BTreeMap::new())
-        }
-        Err(error) => Err(error),
+        Err(error) => match error.status() {
+            // The directory is missing or unreadable, so each file gets its own outcome.
+            Some(Status::NotFound | Status::BadRequest | Status::NotPermitted) => {
+                Ok(BTreeMap::new())
+            }
+            _ => Err(error),
+        },
     }
 }
