@@ -35,6 +35,8 @@ pub(crate) struct Broadcaster {
     batch: Batch,
     /// Connections that were given a frame for [`Self::send_postponed`].
     postponed: Vec<Key>,
+    /// Their frames, while they are being sent.
+    frames: Vec<(Key, Bytes)>,
     /// Members that did not accept the last frame.
     behind: Vec<Member>,
     /// Connections that the worker must poll next, because they are blocked, broken or have output.
@@ -51,6 +53,7 @@ impl Broadcaster {
             writer: Writer::new(),
             batch: Batch::default(),
             postponed: Vec::new(),
+            frames: Vec::new(),
             behind: Vec::new(),
             unsettled: Vec::new(),
             broken: Vec::new(),
@@ -214,22 +217,19 @@ impl Broadcaster {
 
     /// Sends the frames of small cohorts together. The worker must call this before it waits.
     pub(crate) fn send_postponed(&mut self, connections: &mut Slab<Connection<Peer>>) {
-        let mut frames = Vec::with_capacity(self.postponed.len());
         for key in self.postponed.drain(..) {
             match connections
                 .get_mut(key)
                 .and_then(Connection::take_postponed)
             {
-                Some(frame) => frames.push((key, frame)),
+                Some(frame) => self.frames.push((key, frame)),
                 None => self.unsettled.push(key),
             }
         }
-        let sends = frames.iter().map(|(key, frame)| (*key, frame, *key));
-        self.writer.send(
-            sends,
-            connections,
-            Instant::now(),
-            |key, connection, sent| {
+        let sends = self.frames.iter().map(|(key, frame)| (*key, frame, *key));
+        let now = Instant::now();
+        self.writer
+            .send(sends, connections, now, |key, connection, sent| {
                 if sent != Sent::Accepted {
                     // Its cohort has moved on, so only a reconnect can recover the frame.
                     connection.close();
@@ -237,8 +237,8 @@ impl Broadcaster {
                 } else if connection.is_blocked() {
                     self.unsettled.push(key);
                 }
-            },
-        );
+            });
+        self.frames.clear();
     }
 
     /// Applies a gap or an end to each member that has not passed it on its own reader.
