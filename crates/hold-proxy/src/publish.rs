@@ -9,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holds::{Command, Hub, Outcome, PublishError, Refusal, parse_items};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::body::Incoming;
-use hyper::header::{ACCEPT, ALLOW, HeaderValue};
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use journal::JournalError;
@@ -93,7 +93,8 @@ pub async fn serve(
         .headers()
         .get(ACCEPT)
         .is_some_and(|accept| accept.as_bytes().starts_with(b"application/json"));
-    let answered = take(&publisher, peer.addr.ip(), request).await;
+    let mut is_read = request.body().is_end_stream();
+    let answered = take(&publisher, peer.addr.ip(), request, &mut is_read).await;
     let (status, text) = match &answered {
         Ok((message, _)) => (StatusCode::OK, format!("{message}\n")),
         Err(fault) => (fault.code.status(), format!("{}\n", fault.text())),
@@ -102,21 +103,29 @@ pub async fn serve(
         .context
         .metrics
         .answered("publish", status.as_u16());
-    match answered {
+    let mut response = match answered {
         Ok((message, outcomes)) if wants_json => {
             let items: Vec<_> = outcomes.iter().map(HoldPublished::from).collect();
             answer::json(status, &json!({ "message": message, "items": items }))
         }
         Err(fault) if wants_json || fault.code == Code::MethodNotAllowed => answer::refusal(&fault),
         _ => answer::typed(status, HeaderValue::from_static("text/plain"), text),
+    };
+    if !is_read {
+        // hyper may close the connection, so the client must not reuse it.
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(CONNECTION, close);
     }
+    response
 }
 
-/// Handles a request, and returns the message that Pushpin responds with.
+/// Handles a request, and returns the message that Pushpin responds with. Sets `is_read` once the
+/// body has been read.
 async fn take(
     Publisher { context, hub }: &Publisher,
     peer: IpAddr,
     request: Request<Incoming>,
+    is_read: &mut bool,
 ) -> Result<(&'static str, Vec<Outcome>), Fault> {
     let hub = hub.as_ref().ok_or(Code::NotFound)?;
     let (head, body) = request.into_parts();
@@ -132,8 +141,10 @@ async fn take(
     if path == "/recover" {
         return Ok(("Updated", execute(context, hub, Command::GapAll).await?));
     }
-    let items = parse_items(&read(context, body).await?)
-        .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
+    let body = read(context, body).await?;
+    *is_read = true;
+    let items =
+        parse_items(&body).map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     let outcomes = execute(context, hub, Command::Publish(items)).await?;
     Ok(("Published", outcomes))
 }

@@ -92,6 +92,7 @@ def test_what_is_too_large_or_for_nobody_is_refused_and_not_told(front):
         item = {"channel": "size", "event": {"data": "x" * 3_000_000}}
         refused = client.post(f"{front.door}/publish/", json={"items": [item]})
         assert (refused.status_code, "2097152 bytes" in refused.text) == (413, True)
+        assert refused.headers["connection"] == "close"
         publish(front, "size", ["small"])
         assert next(stream)["data"] == "small"
     url = f"{front.api}/v1/holds/empty?must_reach=true"
