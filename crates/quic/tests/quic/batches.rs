@@ -1,10 +1,9 @@
 //! The batch extension: permissions and rate limits apply to each document.
 
 use bytes::Bytes;
-use quic::Limits;
 use wire::{DocPath, Request, Status, Verb, batch};
 
-use crate::world::{World, limits};
+use crate::world::{World, limits, low_rate};
 
 fn request(paths: &[&str]) -> Request {
     let document = |path: &&str| (DocPath::parse(path).expect("a path"), Bytes::from("tea"));
@@ -34,12 +33,7 @@ async fn a_batch_creates_only_valid_and_permitted_documents() {
 
 #[tokio::test]
 async fn a_batch_counts_as_one_request_per_document() {
-    let slow = Limits {
-        rate_per_second: 1,
-        rate_burst: 3,
-        ..limits()
-    };
-    let world = World::open(slow).await;
+    let world = World::open(low_rate()).await;
     let client = world.dial().await;
     let response = client.ask(request(&["/a.md"; 64])).await;
     assert_eq!(response.status, Status::RateLimited);

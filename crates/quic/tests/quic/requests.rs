@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::world::{Client, World, limits, read, within};
+use crate::world::{Client, World, limits, low_rate, read, within};
 use quic::Limits;
 use quinn::VarInt;
 use wire::{Request, Response, Status, Verb, limits as bounds};
@@ -242,12 +242,7 @@ async fn answers_that_one_address_leaves_unread_take_no_room_of_another() {
 
 #[tokio::test]
 async fn over_the_rate_a_request_is_told_so_without_a_body() {
-    let slow = Limits {
-        rate_per_second: 1,
-        rate_burst: 3,
-        ..limits()
-    };
-    let world = World::open(slow).await;
+    let world = World::open(low_rate()).await;
     let client = world.dial().await;
     let mut refused = 0;
     for _ in 0..6 {
@@ -267,11 +262,9 @@ async fn over_the_rate_a_request_is_told_so_without_a_body() {
 #[tokio::test]
 async fn a_watch_is_charged_once_and_holds_no_slot() {
     let narrow = Limits {
-        rate_per_second: 1,
-        rate_burst: 3,
         requests: 1,
         requests_per_connection: 1,
-        ..limits()
+        ..low_rate()
     };
     let world = World::open(narrow).await;
     let client = world.dial().await;

@@ -45,6 +45,15 @@ pub fn limits() -> Limits {
     }
 }
 
+/// Allows three requests at once, and then one per second.
+pub fn low_rate() -> Limits {
+    Limits {
+        rate_per_second: 1,
+        rate_burst: 3,
+        ..limits()
+    }
+}
+
 /// A running server with its store.
 pub struct World {
     pub dir: TempDir,
