@@ -411,16 +411,21 @@ fn holds(storage: &dyn Storage, file: &Path, bytes: &[u8]) -> bool {
 
 /// Gives what lies at a version's name a hidden one beside it, which it tells (D53).
 pub(crate) fn set_aside(storage: &dyn Storage, place: &Place, number: u64) -> io::Result<PathBuf> {
-    let to = hide(
+    let to = quarantine(storage, place, number)?;
+    let from = place.version(number);
+    tracing::warn!(from = %from.display(), to = %to.display(), "stray file quarantined");
+    Ok(to)
+}
+
+/// Like [`set_aside`], but leaves logging to the caller.
+pub(crate) fn quarantine(storage: &dyn Storage, place: &Place, number: u64) -> io::Result<PathBuf> {
+    hide(
         storage,
         &place.version(number),
         place,
         number,
         Hidden::Aside,
-    )?;
-    let from = place.version(number);
-    tracing::warn!(from = %from.display(), to = %to.display(), "stray file quarantined");
-    Ok(to)
+    )
 }
 
 /// Moves a file to a hidden name beside the versions; it overwrites nothing.

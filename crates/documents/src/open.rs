@@ -69,9 +69,7 @@ pub(crate) fn open(
     let tree = Tree::read(&*storage, &temps, &mut past, progress)?;
     let mut report = Report::new(past.break_reason(&config), &tree.differences);
 
-    for case in &tree.cases {
-        settle::mend(&*storage, &temps, case, &mut settled)?;
-    }
+    settle::repair_all(&*storage, &temps, &tree.cases, &mut settled)?;
     report.set_aside = settled.set_aside;
     report.displaced = tree.displaced;
     report.converted = tree.converted;

@@ -23,8 +23,30 @@ pub(super) struct Settled {
     pub(super) set_aside: Vec<String>,
 }
 
+/// Repairs every document, and logs one warning for all the files that this quarantines.
+pub(super) fn repair_all(
+    storage: &dyn Storage,
+    temps: &Temps,
+    cases: &[Case],
+    settled: &mut Settled,
+) -> io::Result<()> {
+    let before = settled.set_aside.len();
+    let repaired = cases
+        .iter()
+        .try_for_each(|case| mend(storage, temps, case, settled));
+    if let files @ [first, ..] = &settled.set_aside[before..] {
+        tracing::warn!(
+            count = files.len(),
+            first,
+            "quarantined version files that have no journal record as versions/NAME/.vN.aside; \
+             after a crash, these are writes that were never acknowledged; run `tidings doctor`"
+        );
+    }
+    repaired
+}
+
 /// Makes one document's files what was decided, and makes that last.
-pub(super) fn mend(
+fn mend(
     storage: &dyn Storage,
     temps: &Temps,
     case: &Case,
@@ -32,7 +54,9 @@ pub(super) fn mend(
 ) -> io::Result<()> {
     let place = &case.place;
     for fix in &case.fixes {
-        tracing::info!(path = %case.path, ?fix, "recovering an interrupted write");
+        if !matches!(fix, Fix::SetAside(_)) {
+            tracing::info!(path = %case.path, ?fix, "recovering an interrupted write");
+        }
         match fix {
             Fix::AdoptFlat(number) => {
                 landing::adopt_flat(storage, place, *number)?;
@@ -46,7 +70,8 @@ pub(super) fn mend(
             Fix::RemoveLink => storage.remove_file(&place.link())?,
             Fix::RemoveVersion(number) => storage.remove_file(&place.version(*number))?,
             Fix::SetAside(number) => {
-                let aside = landing::set_aside(storage, place, *number)?;
+                let aside = landing::quarantine(storage, place, *number)?;
+                tracing::debug!(path = %case.path, to = %aside.display(), "version file quarantined");
                 settled.set_aside.push(aside.display().to_string());
             }
             Fix::WriteSidecar(archived) => {
