@@ -51,6 +51,7 @@ mod write;
 
 pub use address::{DEFAULT_PORT, MarkUrl, ServerAddress, UrlError};
 pub use backoff::Backoff;
+pub use batch::BatchError;
 pub use cache::Cache;
 pub use client::{Builder, Client};
 pub use dial::DialError;

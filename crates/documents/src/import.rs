@@ -170,7 +170,7 @@ impl FileStore {
         visit: ImportVisit<'_>,
     ) -> io::Result<()> {
         let folder = Folder::read(source, Path::new(""), prefix)?;
-        each(folder, visit, |folder, file, path| {
+        each(folder, &|| false, visit, |folder, file, path| {
             let body = folder.body(file)?;
             self.import_one(path, body, existing)
         });
@@ -179,6 +179,17 @@ impl FileStore {
 
     /// Makes documents of the flat files that lie below `dir` in the tree itself.
     pub fn import_in_place(&self, dir: &DocPath, visit: ImportVisit<'_>) -> io::Result<()> {
+        self.import_in_place_until(dir, &|| false, visit)
+    }
+
+    /// Like [`import_in_place`](Self::import_in_place), but returns before the next file once
+    /// `should_stop` is true.
+    pub fn import_in_place_until(
+        &self,
+        dir: &DocPath,
+        should_stop: &dyn Fn() -> bool,
+        visit: ImportVisit<'_>,
+    ) -> io::Result<()> {
         let storage = &*self.parts.storage;
         let mut folder = Folder::read(storage, &layout::dir_of(dir), dir)?;
         // The links and directories of the documents that are there are no news.
@@ -188,7 +199,7 @@ impl FileStore {
                 Err(ImportError::Link | ImportError::ForeignDir)
             )
         });
-        each(folder, visit, |folder, file, path| {
+        each(folder, should_stop, visit, |folder, file, path| {
             let body = folder.body(file)?;
             let draft = Draft::publish(path, body, [])?;
             let (written, kept) = self.adopt(draft).map_err(ImportError::Write)?;
@@ -239,12 +250,16 @@ impl FileStore {
 
 fn each(
     mut folder: Folder<'_>,
+    should_stop: &dyn Fn() -> bool,
     visit: ImportVisit<'_>,
     import: impl Fn(&Folder<'_>, &Path, DocPath) -> Result<Written, ImportError>,
 ) {
     let candidates = std::mem::take(&mut folder.candidates);
     let total = candidates.len();
     for (place, candidate) in candidates.into_iter().enumerate() {
+        if should_stop() {
+            return;
+        }
         let Candidate { file, path } = candidate;
         let result = path.and_then(|path| import(&folder, &file, path));
         let done = place + 1;

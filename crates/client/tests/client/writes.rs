@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use crate::fake::{Call, FakeServer, Part};
-use client::{Draft, Error, RequestError, Written};
+use client::{BatchError, Draft, Error, RequestError, Written};
 use wire::{ContentHash, DocPath, Metadata, Response, Status, Verb};
 
 /// A store of one document, right in all it does.
@@ -352,5 +352,24 @@ async fn a_body_arrives_byte_for_byte() {
         client.publish(&tea(), &draft(body, None)).await.unwrap();
         let document = client.fetch(&tea(), client::Which::Current).await.unwrap();
         assert_eq!(document.content_hash, ContentHash::of(body.as_bytes()));
+    }
+}
+
+#[tokio::test]
+async fn a_failed_batch_reports_whether_it_may_have_been_applied() {
+    use BatchError::{NotApplied, UnknownOutcome, Unsupported};
+    let documents = [(DocPath::parse("/a.md").unwrap(), "tea".into())];
+    for (status, expected) in [
+        (Some(Status::BadRequest), Unsupported),
+        (Some(Status::NotPermitted), Unsupported),
+        (Some(Status::RateLimited), NotApplied),
+        (Some(Status::ServerError), UnknownOutcome),
+        (None, UnknownOutcome),
+    ] {
+        let server = FakeServer::start(move |_| {
+            vec![status.map_or(Part::Reset, |it| Response::new(it).into())]
+        });
+        let created = server.client().create_batch(&documents).await;
+        assert_eq!(created, Err(expected), "{status:?}");
     }
 }

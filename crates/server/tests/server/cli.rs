@@ -2,6 +2,8 @@
 //!
 //! Each test has a server, a data directory and a home of its own, and nothing of the environment.
 
+mod interrupted_import;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};

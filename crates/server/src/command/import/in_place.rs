@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use documents::{DraftError, FileStore, ImportError, OpenError, Written};
 use wire::{DocPath, Target};
 
-use super::Tally;
 use super::place::{Outcome, read_note};
 use super::walk::{Rejection, VERSIONS_DIR, walk};
+use super::{Tally, interrupt};
 use crate::command::failure::Failure;
 use crate::command::output::printable;
 use crate::stderr::{self, say};
@@ -86,19 +86,25 @@ impl Place {
             tally.check_front_matter(&item.file);
         }
         let mut told = Ok(());
-        let imported = store.import_in_place(&self.dir, &mut |file, result, progress| {
-            tally.expect(progress.total);
-            let counted = match self.outcome(file, result) {
-                Some(outcome) => tally.count(&file.to_string_lossy(), &outcome),
-                None => tally.count_other(file),
-            };
-            if told.is_ok() {
-                told = counted;
-            }
-        });
+        let interrupted = interrupt::listen()?;
+        let should_stop = || interrupted.is_cancelled();
+        let imported =
+            store.import_in_place_until(&self.dir, &should_stop, &mut |file, result, progress| {
+                tally.expect(progress.total);
+                let counted = match self.outcome(file, result) {
+                    Some(outcome) => tally.count(&file.to_string_lossy(), &outcome),
+                    None => tally.count_other(file),
+                };
+                if told.is_ok() {
+                    told = counted;
+                }
+            });
         store.close().map_err(unopened)?;
         imported?;
         told?;
+        if should_stop() {
+            return Err(interrupt::failure());
+        }
         self.report_ignored(tally)
     }
 

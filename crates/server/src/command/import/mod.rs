@@ -12,6 +12,7 @@
 //! With `--watch`, the folder is followed: see [`mirror`].
 
 mod in_place;
+mod interrupt;
 mod mirror;
 mod orphans;
 mod place;
@@ -124,11 +125,15 @@ async fn import_over_the_wire(
     }
     let client = args.connection.client()?;
     let paths = found.items.iter().map(|item| item.path.clone()).collect();
-    let ended = import(found.items, args.update, &client, tally).await;
+    let interrupted = interrupt::listen()?;
+    let upload = import(found.items, args.update, &client, tally);
+    let ended = interrupted.run_until_cancelled(upload).await;
+    let ended = ended.unwrap_or_else(|| Err(interrupt::failure()));
     // Only a repeated import can have left the documents of deleted files behind.
     if ended.is_ok() && (args.update || tally.unchanged > 0) {
         tally.hide_progress();
-        orphans::check(&client, &args.dir, prefix, &paths).await;
+        let check = orphans::check(&client, &args.dir, prefix, &paths);
+        interrupted.run_until_cancelled(check).await;
     }
     client.close().await;
     ended

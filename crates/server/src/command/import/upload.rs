@@ -1,12 +1,12 @@
 //! Sends the files of an import: small new ones in batches, and the others one by one.
 //!
-//! What a batch does not create is sent again alone, which yields its outcome. After a batch has
-//! failed as a whole, for example on an older server, no more are sent.
+//! What a batch does not create is sent again alone, which yields its outcome. No more batches
+//! are sent to a server that does not support them.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use client::{Client, Entry};
+use client::{BatchError, Client, Entry};
 use tokio::task::JoinSet;
 use wire::DocPath;
 use wire::batch::BATCH_DOCUMENTS_MAX;
@@ -39,10 +39,12 @@ struct PendingFile {
     body: Bytes,
     /// What the server has at the same path.
     known: Option<Entry>,
+    /// The file was in a batch whose outcome is unknown.
+    may_be_created: bool,
 }
 
 enum Finished {
-    Batch(Vec<PendingFile>, Option<Vec<bool>>),
+    Batch(Vec<PendingFile>, Result<Vec<bool>, BatchError>),
     Single(DocPath, Outcome),
 }
 
@@ -66,7 +68,12 @@ impl<'a> Uploader<'a> {
             Err(outcome) => return self.tally.count(item.path.as_str(), &outcome),
         };
         self.tally.check_front_matter_of(&item.file, &body);
-        let file = PendingFile { item, body, known };
+        let file = PendingFile {
+            item,
+            body,
+            known,
+            may_be_created: false,
+        };
         if self.uses_batches && file.known.is_none() && file.body.len() <= BATCHED_BYTES {
             self.batch.push(file);
         } else {
@@ -108,12 +115,17 @@ impl<'a> Uploader<'a> {
     }
 
     async fn send_singles(&mut self) -> Result<(), Failure> {
-        while let Some(PendingFile { item, body, known }) = self.singles.pop_front() {
+        while let Some(file) = self.singles.pop_front() {
             self.wait_for_fewer_than(UNDER_WAY_MAX).await?;
             let (client, update) = (self.client.clone(), self.update);
             self.requests.spawn(async move {
-                let outcome = place(&client, &item, body, known.as_ref(), update).await?;
-                Ok(Finished::Single(item.path, outcome))
+                let known = file.known.as_ref();
+                let outcome = match place(&client, &file.item, file.body, known, update).await? {
+                    // The document was not listed before the batch, so the batch created it.
+                    Outcome::Unchanged if file.may_be_created => Outcome::Created,
+                    outcome => outcome,
+                };
+                Ok(Finished::Single(file.item.path, outcome))
             });
         }
         Ok(())
@@ -125,11 +137,14 @@ impl<'a> Uploader<'a> {
         {
             match joined.map_err(|error| Failure::no(format!("import task failed: {error}")))?? {
                 Finished::Single(path, outcome) => self.tally.count(path.as_str(), &outcome)?,
-                Finished::Batch(files, None) => {
-                    self.uses_batches = false;
+                Finished::Batch(mut files, Err(error)) => {
+                    self.uses_batches &= error != BatchError::Unsupported;
+                    for file in &mut files {
+                        file.may_be_created = error == BatchError::UnknownOutcome;
+                    }
                     self.singles.extend(files);
                 }
-                Finished::Batch(files, Some(created)) => {
+                Finished::Batch(files, Ok(created)) => {
                     for (file, is_created) in files.into_iter().zip(created) {
                         match is_created {
                             true => self
