@@ -102,6 +102,11 @@ impl<'a> Transaction<'a> {
         Ok(aggregate)
     }
 
+    /// True if the transaction has read or changed the aggregate.
+    pub(crate) fn contains(&self, key: &str) -> bool {
+        self.updates.aggregates.contains_key(key)
+    }
+
     /// Saves a lookup by supplying the `committed` state of an aggregate.
     pub(crate) fn preload(&mut self, key: &str, committed: Aggregate) {
         self.updates

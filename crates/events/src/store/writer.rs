@@ -16,7 +16,7 @@ use source::{Code, Fault, RETRY_SOON};
 use tracing::{error, info, warn};
 use wire::Seq;
 
-use super::prefetch::Prefetch;
+use super::prefetch::Prefetcher;
 use super::shard::Shard;
 use crate::limits::WRITE_QUEUE_BYTES_MAX;
 use crate::lock;
@@ -25,9 +25,6 @@ use crate::output::{AggregateVersion, Committed};
 
 /// The index is checkpointed after this much journal at the latest, which bounds recovery.
 const CHECKPOINT_JOURNAL_BYTES: u64 = 256 << 20;
-
-/// Waking the prefetch thread takes about as long as this many lookups in the tree.
-const PREFETCH_LOOKUPS_MIN: u64 = 8;
 
 /// Receives a command's result, on the writer's thread. It must not block.
 pub(crate) type Reply = Box<dyn FnOnce(Result<Committed, Fault>) + Send>;
@@ -87,6 +84,11 @@ impl Queue {
         lock(&self.state).is_closed
     }
 
+    /// Reads the queued commands. The next group starts with them.
+    pub(super) fn peek<T>(&self, read: impl FnOnce(&[Command]) -> T) -> T {
+        read(&lock(&self.state).group.commands)
+    }
+
     fn enqueue(&self, add: impl FnOnce(&mut Group) -> Result<(), Fault>) -> Result<(), Fault> {
         let mut state = lock(&self.state);
         if state.is_closed {
@@ -131,10 +133,7 @@ pub(crate) struct Writer {
     unflushed_bytes: u64,
     /// A background flush is running or has failed.
     is_flushing: Arc<AtomicBool>,
-    /// A prefetch is queued or running.
-    is_prefetching: Arc<AtomicBool>,
-    /// The number of commands in the previous group.
-    previous_len: u64,
+    prefetcher: Prefetcher,
     /// The last write failed. Only the first failure of a series is logged.
     is_failing: bool,
 }
@@ -146,8 +145,7 @@ impl Writer {
             appender,
             unflushed_bytes,
             is_flushing: Arc::default(),
-            is_prefetching: Arc::default(),
-            previous_len: 0,
+            prefetcher: Prefetcher::default(),
             is_failing: false,
         }
     }
@@ -162,7 +160,6 @@ impl Writer {
             ..
         }) = self.shard.queue.take()
         {
-            let commands = self.prefetch(commands);
             match self.commit(&commands) {
                 Ok(results) => replies
                     .into_iter()
@@ -173,6 +170,8 @@ impl Writer {
                     .for_each(|reply| reply(Err(fault.clone()))),
             }
             for job in jobs {
+                // A job may change aggregates.
+                self.prefetcher.clear();
                 job(&mut self);
             }
             self.checkpoint_if_due();
@@ -197,33 +196,15 @@ impl Writer {
         Ok(())
     }
 
-    /// Starts a prefetch for a group, unless the previous one found its aggregates in memory.
-    fn prefetch(&mut self, commands: Vec<Command>) -> Arc<Prefetch> {
-        let group = Arc::new(Prefetch::new(commands));
-        // The miss rate predicts this group's lookups. The number of misses does not, because a
-        // large group often follows a small one.
-        let len = group.len() as u64;
-        let previous = std::mem::replace(&mut self.previous_len, len).max(1);
-        let lookups = len * self.shard.index.take_misses().min(previous) / previous;
-        if lookups >= PREFETCH_LOOKUPS_MIN && !self.is_prefetching.swap(true, Ordering::SeqCst) {
-            let (shard, group) = (self.shard.clone(), group.clone());
-            let is_prefetching = self.is_prefetching.clone();
-            self.shard.workers.prefetch.run(move || {
-                group.run(&shard.index);
-                is_prefetching.store(false, Ordering::SeqCst);
-            });
-        }
-        group
-    }
-
-    fn commit(&mut self, commands: &Prefetch) -> Result<Vec<Result<Committed, Fault>>, Fault> {
-        self.make_room()?;
+    fn commit(&mut self, commands: &[Command]) -> Result<Vec<Result<Committed, Fault>>, Fault> {
+        self.make_room().inspect_err(|_| self.prefetcher.clear())?;
         let (shard, at_ms) = (self.shard.clone(), Timestamp::now().as_millisecond());
         let mut transaction = Transaction::new(&shard.index, shard.index.totals());
         transaction.reserve(commands.len());
         let (mut records, mut payload) = (Vec::with_capacity(commands.len()), Vec::new());
-        let results = (0..commands.len()).map(|at| {
-            let command = commands.take(at, &mut transaction);
+        self.prefetcher.begin_group(&shard, commands);
+        let results = commands.iter().enumerate().map(|(at, command)| {
+            self.prefetcher.preload(at, &shard.index, &mut transaction);
             let (written, is_replayed) = match decide(command, &mut transaction, at_ms)? {
                 Decision::Commit(record) => {
                     let written = transaction.apply(&record)?;
@@ -239,6 +220,8 @@ impl Writer {
             Ok(committed(&shard, &written, transaction.last(), is_replayed))
         });
         let results = results.collect();
+        self.prefetcher.clear();
+        self.prefetcher.look_ahead(&shard, &transaction);
         self.finish(transaction, &records)?;
         Ok(results)
     }
