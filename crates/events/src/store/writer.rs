@@ -153,6 +153,11 @@ impl Writer {
     /// Commits groups until the queue is closed.
     pub(crate) fn run(mut self) {
         self.shard.compact_if_due();
+        let shard = self.shard.clone();
+        self.shard
+            .workers
+            .merge
+            .run(move || shard.index.refresh_view(|| shard.queue.is_closed()));
         while let Some(Group {
             commands,
             replies,

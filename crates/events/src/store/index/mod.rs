@@ -4,10 +4,13 @@
 //! the journal from there. An index that cannot be opened or verified is deleted and rebuilt.
 //!
 //! Changed aggregates wait in a hash map until a flush or a list needs them in the tree. The tree's
-//! own buffer is a skip list, which would take most of the writer's time.
+//! own buffer is a skip list, which would take most of the writer's time. Other aggregates are looked
+//! up in a [`View`] of the tree.
 
 mod keys;
+mod locator;
 mod verify;
+mod view;
 
 use std::fmt;
 use std::fs;
@@ -31,7 +34,9 @@ use tracing::{error, warn};
 use keys::{
     AGGREGATE, CHECKPOINT, aggregate_key, chunk_key, highest_key, push_aggregate_key, receipt_key,
 };
+use locator::Locators;
 use verify::{DAMAGE_MARKER, into_io, invalid, verify_manifest, verify_tables};
+use view::View;
 
 use crate::lock;
 use crate::model::{Aggregate, Chunk, IdempotencyKey, Lookup, Receipt, Totals, Updates, encode};
@@ -51,7 +56,7 @@ const UNMERGED_RUNS_MAX: usize = 200;
 
 /// What the indexes of all shards share.
 #[derive(Clone)]
-pub(crate) struct SharedCaches(Arc<Cache>, Arc<DescriptorTable>);
+pub(crate) struct SharedCaches(Arc<Cache>, Arc<DescriptorTable>, Arc<Locators>);
 
 /// How far the flushed part of the index reaches.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -65,18 +70,22 @@ pub(super) struct Checkpoint {
 
 /// The state that is newer than the tree. An `IndexMap` grows without hashing its keys again, and
 /// its table is small enough for the CPU cache.
-#[derive(Default)]
 struct Recent {
     aggregates: IndexMap<Box<str>, Aggregate>,
     /// Older than `aggregates`, and being moved to the tree.
     moving: Arc<IndexMap<Box<str>, Aggregate>>,
+    /// Has all other aggregates.
+    view: Arc<View>,
 }
 
 pub(super) struct Index {
     tree: AnyTree,
     dir: PathBuf,
     seqno: SequenceNumberCounter,
-    /// Held while aggregates are moved to the tree. Locked before `recent`.
+    locators: Arc<Locators>,
+    /// Held while a new view is prepared. Locked before `mover`.
+    refresher: Mutex<()>,
+    /// Held while aggregates are moved to the tree or its memtable is sealed. Locked before `recent`.
     mover: Mutex<()>,
     recent: Mutex<Recent>,
     /// Changed only while `recent` is locked.
@@ -125,7 +134,7 @@ impl Index {
         Self::new(dir, caches)
     }
 
-    fn new(dir: &Path, SharedCaches(cache, files): &SharedCaches) -> io::Result<Self> {
+    fn new(dir: &Path, SharedCaches(cache, files, locators): &SharedCaches) -> io::Result<Self> {
         let seqno = SequenceNumberCounter::default();
         // The cache has four shards per core, and never admits a block that is larger than a shard.
         // A merged table's filter takes megabytes, and every lookup would read it again. So merges
@@ -141,11 +150,18 @@ impl Index {
             .use_descriptor_table(Some(files.clone()));
         let tree = config.open().map_err(into_io)?;
         seqno.set(tree.get_highest_seqno().unwrap_or(0) + 1);
+        let recent = Recent {
+            aggregates: IndexMap::new(),
+            moving: Arc::default(),
+            view: View::of(&tree).into(),
+        };
         Ok(Self {
             tree,
+            locators: locators.clone(),
+            refresher: Mutex::default(),
             dir: dir.to_owned(),
             mover: Mutex::default(),
-            recent: Mutex::default(),
+            recent: recent.into(),
             totals: Mutex::default(),
             visible: seqno.get().into(),
             seqno,
@@ -209,8 +225,34 @@ impl Index {
         self.put(CHECKPOINT, &checkpoint, self.seqno.next(), &mut Vec::new());
         // This may include chunks and receipts of later changes. A replay writes them again.
         self.tree.rotate_memtable();
+        let active = self.tree.active_memtable();
+        Arc::make_mut(&mut lock(&self.recent).view)
+            .memtables
+            .push(active);
         drop(mover);
-        self.flush_sealed()
+        self.flush_sealed()?;
+        self.refresh_view(|| false);
+        Ok(())
+    }
+
+    /// Makes lookups use the tree's current tables. Reads the new ones, until `should_stop`.
+    pub(super) fn refresh_view(&self, should_stop: impl Fn() -> bool) {
+        let _refresher = lock(&self.refresher);
+        let mover = lock(&self.mover);
+        if self.tree.sealed_memtable_count() > 0 {
+            // Their flush is followed by another refresh.
+            return;
+        }
+        let (mut view, previous) = (View::of(&self.tree), lock(&self.recent).view.clone());
+        drop(mover);
+        view.add_locators(&previous, &self.locators, should_stop);
+        let mut recent = lock(&self.recent);
+        let added = &recent.view.memtables[previous.memtables.len()..];
+        view.memtables.extend_from_slice(added);
+        let replaced = std::mem::replace(&mut recent.view, view.into());
+        // Dropping a view frees memtables and deletes files, which lookups must not wait for.
+        drop(recent);
+        drop(replaced);
     }
 
     fn flush_sealed(&self) -> io::Result<()> {
@@ -235,6 +277,7 @@ impl Index {
             merged
                 .map_err(into_io)
                 .inspect_err(|it| self.note_damage(it))?;
+            self.refresh_view(&should_stop);
         }
         Ok(())
     }
@@ -384,11 +427,14 @@ impl Lookup for Index {
         {
             return Ok(*aggregate);
         }
+        let view = recent.view.clone();
         drop(recent);
         self.misses.fetch_add(1, Ordering::Relaxed);
-        Ok(self
-            .get(&aggregate_key(key), SeqNo::MAX)?
-            .unwrap_or_default())
+        match view.get(&aggregate_key(key), &self.locators) {
+            Ok(Some(entry)) => self.decode(&entry.value),
+            Ok(None) => Ok(Aggregate::default()),
+            Err(error) => Err(self.fault(&into_io(error))),
+        }
     }
 
     fn receipt(&self, key: &str, id: IdempotencyKey) -> Result<Option<Receipt>, Fault> {
@@ -427,7 +473,11 @@ impl Drop for Snapshot<'_> {
 impl Default for SharedCaches {
     fn default() -> Self {
         let cache = Cache::with_capacity_bytes(CACHE_BYTES);
-        Self(cache.into(), DescriptorTable::new(OPEN_FILES_MAX).into())
+        Self(
+            cache.into(),
+            DescriptorTable::new(OPEN_FILES_MAX).into(),
+            Arc::default(),
+        )
     }
 }
 
