@@ -71,7 +71,7 @@ fn mend(
             Fix::RemoveVersion(number) => storage.remove_file(&place.version(*number))?,
             Fix::SetAside(number) => {
                 let aside = landing::quarantine(storage, place, *number)?;
-                tracing::debug!(path = %case.path, to = %aside.display(), "version file quarantined");
+                tracing::debug!(path = %case.path, to = %aside.display(), "file quarantined");
                 settled.set_aside.push(aside.display().to_string());
             }
             Fix::WriteSidecar(archived) => {

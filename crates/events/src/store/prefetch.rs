@@ -17,7 +17,7 @@ use crate::model::{Aggregate, Command, Lookup, Transaction};
 /// Waking the helper takes about as long as this many lookups in the tree.
 const LOOKUPS_MIN: u64 = 8;
 
-/// A group has one job for the commands that arrived before the previous sync, and one for the rest.
+/// A group has one job for the commands queued before the previous sync, and one for the rest.
 const JOBS_MAX: usize = 2;
 
 /// The writer's side of the lookups for one shard.
@@ -46,7 +46,7 @@ struct Slot {
 }
 
 impl Prefetcher {
-    /// Starts the remaining lookups of a group, unless recent ones found their aggregates in memory.
+    /// Starts the remaining lookups of a group, unless recent aggregates were in memory.
     pub(super) fn begin_group(&mut self, shard: &Arc<Shard>, commands: &[Command]) {
         let previous = std::mem::replace(&mut self.group_len, commands.len() as u64);
         self.miss_rate = (shard.index.take_misses().min(previous), previous);
@@ -84,7 +84,7 @@ impl Prefetcher {
 
     /// Starts the lookups for the commands that are queued behind the group in `transaction`.
     pub(super) fn look_ahead(&mut self, shard: &Arc<Shard>, transaction: &Transaction<'_>) {
-        if self.miss_rate.0 == 0 || crate::knob_early() == 0 {
+        if self.miss_rate.0 == 0 {
             return;
         }
         let slots = shard.queue.peek(|commands| {

@@ -4,8 +4,8 @@ use events::{Append, Command, EventLog, ListOptions, Recovery};
 
 use crate::support::{batch, config, open, recover};
 
-const AGGREGATES: u64 = 24_000;
-const PER_COMMAND: u64 = 4_000;
+const AGGREGATES: u64 = 18_000;
+const PER_COMMAND: u64 = 3_000;
 
 fn name(id: u64) -> String {
     format!("a/b/{id}")
@@ -32,14 +32,14 @@ fn append_to_all(log: &EventLog, version: u64) {
 fn merged_tables_return_the_newest_version_of_every_aggregate() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path(), &config());
-    (0..3).for_each(|version| append_to_all(&log, version));
+    (0..8).for_each(|version| append_to_all(&log, version));
     drop(log);
-    // Unlike the writer, a rebuild waits for its merges.
+    // Unlike the writer, a rebuild waits for its merges. It flushes nine times here.
     drop(recover(dir.path(), &config(), Recovery::Reindex).unwrap());
     let log = open(dir.path(), &config());
     let tables = dir.path().join(EventLog::DIR).join("0/index/tables");
     assert_eq!(std::fs::read_dir(tables).unwrap().count(), 1, "not merged");
-    append_to_all(&log, 3);
+    append_to_all(&log, 8);
 
     let scope = EventLog::list_scope(&["a", "b"]).unwrap();
     let mut options = ListOptions {
@@ -55,7 +55,7 @@ fn merged_tables_return_the_newest_version_of_every_aggregate() {
             break;
         }
     }
-    let mut expected: Vec<_> = (0..AGGREGATES).map(|id| (name(id), Some(4))).collect();
+    let mut expected: Vec<_> = (0..AGGREGATES).map(|id| (name(id), Some(9))).collect();
     expected.sort();
     assert!(listed == expected, "listed {} aggregates", listed.len());
 }

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 
 use events::{Append, Command, Config, EventLog, IdempotencyKey, ListOptions, ReadOptions};
+use futures_util::{StreamExt, stream};
 use source::{Code, Since};
 
 use crate::support::{Subscriber, append, batch, block_on, config, head, open};
@@ -67,6 +68,33 @@ fn a_large_group_sees_both_stored_versions_and_its_own_earlier_commands() {
             assert_eq!(version.map_err(|it| it.code), expected, "command {at}");
         }
     }
+}
+
+/// Lookups for one group start while the previous group, which changes some of the same
+/// aggregates, is being synced. Meanwhile the index is flushed and merged.
+#[test]
+fn pipelined_appends_see_the_versions_of_the_previous_group() {
+    const AGGREGATES: u64 = 200;
+    const IN_FLIGHT: usize = 350;
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path(), &config());
+    let appends = stream::iter(0..60 * AGGREGATES).map(|number| {
+        let key = format!("a/b/{}", number % AGGREGATES).parse().unwrap();
+        let command = Command::append(key, Some(number / AGGREGATES), batch("1"));
+        let mut append = Box::pin(log.execute(command));
+        // The first poll submits the command, so they are queued in order.
+        let polled = append
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()));
+        async move {
+            let result = match polled {
+                Poll::Ready(result) => result,
+                Poll::Pending => append.await,
+            };
+            assert_eq!(result.unwrap().versions[0].version, number / AGGREGATES + 1);
+        }
+    });
+    block_on(appends.buffered(IN_FLIGHT).collect::<()>());
 }
 
 #[test]

@@ -107,6 +107,15 @@ impl Locators {
 }
 
 impl Locator {
+    /// Starts to load the first slot for `hash` into the CPU cache.
+    pub(super) fn prefetch(&self, hash: u64) {
+        std::hint::black_box(
+            probe(hash, self.slots.len())
+                .next()
+                .map(|at| self.slots[at]),
+        );
+    }
+
     /// Returns the table's newest entry for the aggregate `key`.
     pub(super) fn get(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<InternalValue>> {
         let slots = probe(hash, self.slots.len()).map(|at| self.slots[at]);

@@ -4,8 +4,8 @@
 //! the journal from there. An index that cannot be opened or verified is deleted and rebuilt.
 //!
 //! Changed aggregates wait in a hash map until a flush or a list needs them in the tree. The tree's
-//! own buffer is a skip list, which would take most of the writer's time. Other aggregates are looked
-//! up in a [`View`] of the tree.
+//! own buffer is a skip list, which would take most of the writer's time. Other aggregates are
+//! looked up in a [`View`] of the tree.
 
 mod keys;
 mod locator;
@@ -51,6 +51,9 @@ const OPEN_FILES_MAX: usize = 128;
 /// Looking up an aggregate that is not cached reads and checksums one block.
 const BLOCK_BYTES: u32 = 2 << 10;
 
+/// Flushed runs that start a merge. Each adds a probe to lookups, but a merge rewrites a level.
+const RUNS_PER_MERGE: u8 = 8;
+
 /// The tree's manifest cannot list more than 255 runs in a level.
 const UNMERGED_RUNS_MAX: usize = 200;
 
@@ -85,7 +88,8 @@ pub(super) struct Index {
     locators: Arc<Locators>,
     /// Held while a new view is prepared. Locked before `mover`.
     refresher: Mutex<()>,
-    /// Held while aggregates are moved to the tree or its memtable is sealed. Locked before `recent`.
+    /// Held while aggregates are moved to the tree or its memtable is sealed.
+    /// Locked before `recent`.
     mover: Mutex<()>,
     recent: Mutex<Recent>,
     /// Changed only while `recent` is locked.
@@ -271,9 +275,8 @@ impl Index {
         let mut before = None;
         while !should_stop() && before != Some(self.tree.current_version().id()) {
             before = Some(self.tree.current_version().id());
-            let merged = self
-                .tree
-                .compact(Arc::new(Leveled::default()), self.watermark());
+            let strategy = Leveled::default().with_l0_threshold(RUNS_PER_MERGE);
+            let merged = self.tree.compact(Arc::new(strategy), self.watermark());
             merged
                 .map_err(into_io)
                 .inspect_err(|it| self.note_damage(it))?;

@@ -56,7 +56,7 @@ impl View {
                 match locators.build(table) {
                     Ok(built) => *locator = built.map(Arc::new),
                     Err(error) => {
-                        warn!(%error, path = %table.path.display(), "cannot read a table of the event index")
+                        warn!(%error, path = ?table.path, "cannot read the event index")
                     }
                 }
             }
@@ -74,12 +74,17 @@ impl View {
             return Ok(Some(entry));
         }
         let hash = locators.hash(key);
-        for run in &self.runs {
-            let at = run.partition_point(|(table, _)| **table.metadata.key_range.max() < *key);
-            let entry = match run.get(at) {
-                Some((_, Some(locator))) => locator.get(key, hash)?,
-                Some((table, None)) => table.get(key, SeqNo::MAX, Bloom::get_hash(key))?,
-                None => None,
+        let candidates = Vec::from_iter(self.runs.iter().filter_map(|run| {
+            run.get(run.partition_point(|(table, _)| **table.metadata.key_range.max() < *key))
+        }));
+        // The cache misses of all runs then overlap.
+        for locator in candidates.iter().filter_map(|(_, it)| it.as_ref()) {
+            locator.prefetch(hash);
+        }
+        for (table, locator) in candidates {
+            let entry = match locator {
+                Some(locator) => locator.get(key, hash)?,
+                None => table.get(key, SeqNo::MAX, Bloom::get_hash(key))?,
             };
             if entry.is_some() {
                 return Ok(entry);
