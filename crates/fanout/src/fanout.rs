@@ -29,6 +29,10 @@ use crate::metrics::StreamMetrics;
 use crate::shared::Shared;
 use crate::worker::Worker;
 
+/// Until the other workers have this many connections each, one core is left for requests. A worker
+/// on every core raises the delivery rate, but delays publishes and costs 10% more per delivery.
+const CONNECTIONS_PER_WORKER: usize = 2048;
+
 /// Connections that may wait for one worker: a reconnect storm during one long broadcast. Further
 /// ones are closed, and reconnect.
 const ARRIVALS_MAX: usize = 4_096;
@@ -70,11 +74,9 @@ impl Fanout {
             tokio::spawn(tokio::task::unconstrained(run));
             sender
         };
-        // One core is left for requests. A worker on every core delays the next publish by a whole
-        // broadcast, and costs 10% more per copy.
         let cores = available_parallelism().map_or(1, usize::from);
         Arc::new(Self {
-            workers: (1..cores.max(2)).map(spawn).collect(),
+            workers: (0..cores).map(spawn).collect(),
             shared,
             sessions,
             next_worker: AtomicUsize::new(0),
@@ -216,9 +218,37 @@ impl Fanout {
     }
 
     fn assign(&self, arrival: Arrival) {
-        let index = self.next_worker.fetch_add(1, Ordering::Relaxed) % self.workers.len();
+        let count = workers_in_use(self.workers.len(), self.shared.context.held.len());
+        let index = self.next_worker.fetch_add(1, Ordering::Relaxed) % count;
         if self.workers[index].try_send(arrival).is_err() {
             self.shared.metrics.turned_away.inc();
         }
+    }
+}
+
+/// How many workers take new connections.
+fn workers_in_use(cores: usize, connections: usize) -> usize {
+    match connections > (cores - 1) * CONNECTIONS_PER_WORKER {
+        true => cores,
+        false => (cores - 1).max(1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_core_delivers_only_when_the_others_have_many_connections() {
+        let cases = [
+            (1, 0),
+            (1, 9_000),
+            (2, 2_048),
+            (2, 2_049),
+            (8, 9_000),
+            (8, 15_000),
+        ];
+        let workers = cases.map(|(cores, connections)| workers_in_use(cores, connections));
+        assert_eq!(workers, [1, 1, 1, 2, 7, 8]);
     }
 }

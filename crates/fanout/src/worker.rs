@@ -4,10 +4,12 @@
 //! that a revocation takes effect on time under any load. Every turn also serves new connections
 //! and deferred work, so that a busy cohort cannot starve them.
 
+use std::hint::black_box;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
+use feed::Token;
 use gate::{Alarm, Key};
 use source::Batch;
 use tidings_http::Signal;
@@ -31,6 +33,8 @@ const ARRIVALS_PER_TURN: usize = 256;
 
 /// A worker that is never idle lets other tasks run after this many turns.
 const TURNS_PER_YIELD: u64 = 64;
+
+const COHORTS_PER_PREFETCH: usize = 32;
 
 const READ_BYTES: usize = 16 << 10;
 
@@ -98,15 +102,8 @@ impl Worker {
                 () = tokio::task::yield_now(), if has_deferred => {}
             }
             self.run_deferred().await;
-            for token in tokens.drain(..) {
-                match self.tables.watches.owners.get(&token).copied() {
-                    Some(Owner::Cohort(key)) => {
-                        self.broadcaster.deliver(key, &mut self.tables).await
-                    }
-                    Some(Owner::Connection(key)) => woken.push(key),
-                    None => {}
-                }
-            }
+            self.deliver(&tokens, &mut woken).await;
+            tokens.clear();
             self.broadcaster
                 .send_postponed(&mut self.tables.connections.slab);
             while let Some(key) = self.broadcaster.broken.pop() {
@@ -121,6 +118,43 @@ impl Worker {
             arrived
                 .take(ARRIVALS_PER_TURN)
                 .for_each(|it| self.accept(it));
+        }
+    }
+
+    /// Delivers to the cohorts that own `tokens`, and adds the connections that do to `woken`.
+    async fn deliver(&mut self, tokens: &[Token], woken: &mut Vec<Key>) {
+        for tokens in tokens.chunks(COHORTS_PER_PREFETCH) {
+            let mut cohorts = [None; COHORTS_PER_PREFETCH];
+            for (token, cohort) in tokens.iter().zip(&mut cohorts) {
+                match self.tables.watches.owners.get(token).copied() {
+                    Some(Owner::Cohort(key)) => *cohort = Some(key),
+                    Some(Owner::Connection(key)) => woken.push(key),
+                    None => {}
+                }
+            }
+            let cohorts = cohorts[..tokens.len()].iter().flatten().copied();
+            self.prefetch(cohorts.clone());
+            for key in cohorts {
+                self.broadcaster.deliver(key, &mut self.tables).await;
+            }
+        }
+    }
+
+    /// Loads cohorts into the CPU cache. Each loop follows one more pointer, and is so short that
+    /// its cache misses overlap.
+    fn prefetch(&self, keys: impl Iterator<Item = Key> + Clone) {
+        let cohorts = keys.map(|key| &self.tables.watches.cohorts[key]);
+        for cohort in cohorts.clone() {
+            let key = &cohort.encoder.key;
+            black_box((cohort.members.len(), cohort.last_sent, key.min_gap));
+        }
+        for cohort in cohorts.clone() {
+            let scope = cohort.encoder.key.scopes.first();
+            black_box(scope.and_then(|it| it.bytes().next()));
+            black_box(cohort.members.first().copied());
+        }
+        for member in cohorts.filter_map(|it| it.members.first()) {
+            black_box(self.tables.connections.slab[member.connection].can_postpone());
         }
     }
 

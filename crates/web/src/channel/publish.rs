@@ -198,9 +198,9 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
         );
         return Err(Fault::detailed(Code::TooLarge, detail));
     }
-    let mut checked = Vec::with_capacity(count);
+    let (mut checked, mut authorized) = (Vec::with_capacity(count), None);
     for (index, event) in events.iter().enumerate() {
-        let publications = check(&call, &channels, event);
+        let publications = check(&call, &channels, event, &mut authorized);
         checked.extend(publications.map_err(|it| it.within(&format!("events[{index}]")))?);
     }
     let key = idempotency_key::digest(&call)?.map(|it| it.to_string());
@@ -209,16 +209,21 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
     Ok(respond(&receipt, &PublishedBatch { results }))
 }
 
-/// Authorises and validates `event` for each of its topics.
+/// Authorises and validates `event` for each of its topics. `authorized` is the last channel whose
+/// grant was checked.
 fn check(
     call: &Call,
     channels: &ChannelSource,
     event: &BatchEvent,
+    authorized: &mut Option<String>,
 ) -> Result<Vec<NewEvent>, Fault> {
     let data = payload(event.data.as_deref())?;
     let check_topic = |topic: &String| {
         let scope = parse_scope(topic)?;
-        require(call, scope.name(), Grant::Publish)?;
+        if authorized.as_deref() != Some(scope.name()) {
+            require(call, scope.name(), Grant::Publish)?;
+            *authorized = Some(scope.name().to_owned());
+        }
         let publisher = channels.backend_publisher(&scope)?;
         let publisher = publisher.excluding(event.exclude.as_deref(), Code::BadBody)?;
         publisher.prepare(&event.event, data.clone())
