@@ -245,9 +245,11 @@ def test_a_token_is_limited_to_its_channels(server, join):
     backend.publish(1)
     with pytest.raises(Refused, match="no `publish` policy"):
         join("counter?id=1").publish(2)
+    mixed = ["counter?id=1", "counter?id=2", "room?id=1"]
     for method, path, body in [
         ("POST", "channels/inbox?id=1", {"event": "message"}),
         ("POST", "channels", {"events": [{"channel": "room?id=1", "event": "message"}]}),
+        ("POST", "channels", {"events": [{"channel": mixed, "event": "message"}]}),
         ("POST", "disconnect", {"user": 1, "channel": "room"}),
         ("DELETE", "channels/room/history?id=1", None),
         ("GET", "channels/club/presence", None),
