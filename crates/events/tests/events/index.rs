@@ -1,20 +1,22 @@
 //! An index that is large enough for merged tables with several filter and index partitions.
 
-use events::{Append, Command, EventLog, ListOptions, Recovery};
+use std::ops::Range;
 
-use crate::support::{batch, config, open, recover};
+use events::{Append, Command, Config, EventLog, ListOptions};
 
-const AGGREGATES: u64 = 18_000;
-const PER_COMMAND: u64 = 3_000;
+use crate::support::{batch, config, open};
+
+const AGGREGATES: u64 = 24_000;
+const PER_COMMAND: u64 = 4_000;
 
 fn name(id: u64) -> String {
     format!("a/b/{id}")
 }
 
-/// Appends to every aggregate, each of which must be at `version`.
-fn append_to_all(log: &EventLog, version: u64) {
+/// Runs some of the six commands that together append to every aggregate at `version`.
+fn append_to(log: &EventLog, version: u64, numbers: Range<u64>) {
     let commands = AGGREGATES / PER_COMMAND;
-    for number in 0..commands {
+    for number in numbers {
         let append = |at| Append {
             key: name(at * commands + number).parse().unwrap(),
             expect: Some(version),
@@ -31,15 +33,20 @@ fn append_to_all(log: &EventLog, version: u64) {
 #[test]
 fn merged_tables_return_the_newest_version_of_every_aggregate() {
     let dir = tempfile::tempdir().unwrap();
-    let log = open(dir.path(), &config());
-    (0..8).for_each(|version| append_to_all(&log, version));
-    drop(log);
-    // Unlike the writer, a rebuild waits for its merges. It flushes nine times here.
-    drop(recover(dir.path(), &config(), Recovery::Reindex).unwrap());
+    for step in 0..9 {
+        let first = step % 3 * 2;
+        append_to(
+            &open(dir.path(), &Config::default()),
+            step / 3,
+            first..first + 2,
+        );
+        // With the tiny buffer, recovery flushes once. Unlike the writer, it waits for its merges.
+        drop(open(dir.path(), &config()));
+    }
     let log = open(dir.path(), &config());
     let tables = dir.path().join(EventLog::DIR).join("0/index/tables");
     assert_eq!(std::fs::read_dir(tables).unwrap().count(), 1, "not merged");
-    append_to_all(&log, 8);
+    append_to(&log, 3, 0..6);
 
     let scope = EventLog::list_scope(&["a", "b"]).unwrap();
     let mut options = ListOptions {
@@ -55,7 +62,7 @@ fn merged_tables_return_the_newest_version_of_every_aggregate() {
             break;
         }
     }
-    let mut expected: Vec<_> = (0..AGGREGATES).map(|id| (name(id), Some(9))).collect();
+    let mut expected: Vec<_> = (0..AGGREGATES).map(|id| (name(id), Some(4))).collect();
     expected.sort();
     assert!(listed == expected, "listed {} aggregates", listed.len());
 }
