@@ -5,6 +5,7 @@ pub(crate) mod bare_http2;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::ensure;
 use tempfile::TempDir;
@@ -58,10 +59,10 @@ pub(crate) fn measure(
     is_quick: bool,
     progress: &dyn Fn(&str),
 ) -> anyhow::Result<Section> {
-    let (sockets, seconds, idle) = if is_quick {
-        (200, 1, 200)
+    let (sockets, rounds, seconds, idle) = if is_quick {
+        (200, 1, 1, 200)
     } else {
-        (1_000, 8, 8_000)
+        (1_000, 3, 5, 8_000)
     };
     let shape = Shape {
         sockets,
@@ -71,15 +72,10 @@ pub(crate) fn measure(
     let mut figures = Vec::new();
     for (transports, is_tls) in [(&TLS[..], true), (&PLAIN[..], false)] {
         progress(if is_tls { "with TLS" } else { "without TLS" });
-        let servers = Servers::start(binary, transports, is_tls)?;
-        let pushed = push::race(&servers.subjects.iter().collect::<Vec<_>>(), shape)?;
-        ensure!(
-            pushed.iter().all(|it| it.delivered >= 1.0),
-            "events were lost: {pushed:?}"
-        );
+        let start = || Servers::start(binary, transports, is_tls);
+        let pushed = race(start, if is_tls { rounds } else { 1 }, shape)?;
         // New servers, because freed memory would hide the growth.
-        drop(servers);
-        let servers = Servers::start(binary, transports, is_tls)?;
+        let servers = start()?;
         let kib = servers
             .subjects
             .iter()
@@ -102,6 +98,39 @@ pub(crate) fn measure(
         file: "tls",
         figures,
     })
+}
+
+/// Races new servers `rounds` times, each time in another order, and returns each server's mean CPU
+/// time and median latency. Two processes of one program differ by up to 7% for as long as they run.
+fn race(
+    start: impl Fn() -> anyhow::Result<Servers>,
+    rounds: usize,
+    shape: Shape,
+) -> anyhow::Result<Vec<Pushed>> {
+    let mut results = Vec::new();
+    for round in 0..rounds {
+        let servers = start()?;
+        let mut subjects: Vec<_> = servers.subjects.iter().collect();
+        let shift = round * subjects.len() / rounds;
+        subjects.rotate_left(shift);
+        let mut pushed = push::race(&subjects, shape)?;
+        ensure!(
+            pushed.iter().all(|it| it.delivered >= 1.0),
+            "events were lost: {pushed:?}"
+        );
+        pushed.rotate_right(shift);
+        results.push(pushed);
+    }
+    let combine = |server: usize| {
+        let mut runs: Vec<Pushed> = results.iter().map(|it| it[server]).collect();
+        runs.sort_by_key(|it| it.p99);
+        let cpu: Duration = runs.iter().map(|it| it.cpu_per_copy).sum();
+        Pushed {
+            cpu_per_copy: cpu.div_f64(rounds as f64),
+            ..runs[rounds / 2]
+        }
+    };
+    Ok((0..results[0].len()).map(combine).collect())
 }
 
 /// A figure of HTTP/2 beside that of [`bare_http2`].
