@@ -101,7 +101,7 @@ pub(crate) fn measure(
 }
 
 /// Races new servers `rounds` times, each time in another order, and returns each server's mean CPU
-/// time and median latency. Two processes of one program differ by up to 7% for as long as they run.
+/// time and median latency. Two processes of one program can differ by 7% in CPU time.
 fn race(
     start: impl Fn() -> anyhow::Result<Servers>,
     rounds: usize,

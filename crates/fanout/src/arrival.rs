@@ -76,7 +76,7 @@ pub(crate) struct Arrival {
 #[derive(Debug)]
 pub(crate) struct Permits {
     /// The connection limits, unless the HTTP server still owns the socket.
-    pub(crate) _connection: Option<(Place, Seat)>,
+    pub(crate) _connection: Option<Box<(Place, Seat)>>,
     pub(crate) _drain: TaskTrackerToken,
     pub(crate) _stream: Admitted,
 }

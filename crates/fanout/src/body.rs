@@ -34,7 +34,10 @@ pub(crate) struct BodyPipe(Arc<Mutex<Queue>>);
 
 impl BodyPipe {
     pub(crate) fn pair() -> (Self, Self) {
-        let queue = Arc::default();
+        let queue = Arc::new(Mutex::new(Queue {
+            frames: VecDeque::with_capacity(1),
+            ..Queue::default()
+        }));
         (Self(Arc::clone(&queue)), Self(queue))
     }
 

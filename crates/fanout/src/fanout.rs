@@ -17,6 +17,7 @@ use tidings_http::Context;
 use tidings_http::admission::Admitted;
 use tidings_http::answer::Answer;
 use tidings_http::held::{self, Held};
+use tidings_http::http2::LongLived;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
 use wire::limits::SYNC_FRAME_LEN_MAX;
@@ -94,10 +95,11 @@ impl Fanout {
         take_socket: bool,
     ) -> Result<Answer, Fault> {
         let (protocol, permits) = (Protocol::Stream(Box::new(stream)), self.permits(admitted));
-        let (head, preface) = response.into_parts();
+        let (mut head, preface) = response.into_parts();
         if take_socket {
             return Ok(self.take_socket(head.status, head.headers, preface, protocol, permits));
         }
+        head.extensions.insert(LongLived);
         let (writer, body) = BodyPipe::pair();
         self.assign(Arrival {
             io: Io::Body(writer),
@@ -204,7 +206,7 @@ impl Fanout {
         let fanout = self.clone();
         Answer::Hold(Box::new(move |held: Held| {
             headers.extend(held.headers);
-            permits._connection = Some((held.place, held.seat));
+            permits._connection = Some(Box::new((held.place, held.seat)));
             let mut output = held::response_head(status, &headers);
             output.extend_from_slice(&preface);
             fanout.assign(Arrival {

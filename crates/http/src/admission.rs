@@ -23,7 +23,8 @@ pub(crate) struct Admission {
 #[derive(Debug)]
 pub struct Admitted {
     _place: OwnedSemaphorePermit,
-    budget: Option<(Arc<Mutex<Bucket>>, Rate)>,
+    /// Boxed, because a stream keeps this struct long after the budget is settled.
+    budget: Option<Box<(Arc<Mutex<Bucket>>, Rate)>>,
 }
 
 impl Admission {
@@ -48,7 +49,7 @@ impl Admission {
         }
         Ok(Admitted {
             _place: place,
-            budget: Some((self.bucket.clone(), self.rate)),
+            budget: Some(Box::new((self.bucket.clone(), self.rate))),
         })
     }
 }
@@ -61,9 +62,9 @@ impl Admitted {
 
     /// Returns its part of the budget now, because the request only continues an earlier one.
     pub fn refund(&mut self) {
-        if let Some((bucket, rate)) = self.budget.take() {
+        if let Some((bucket, rate)) = self.budget.take().as_deref() {
             let mut bucket = bucket.lock().unwrap_or_else(PoisonError::into_inner);
-            bucket.give_back(rate);
+            bucket.give_back(*rate);
         }
     }
 }

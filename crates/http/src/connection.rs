@@ -5,19 +5,14 @@
 //! reads nothing ends by the stall limit of `Pipe`. A drain tells HTTP/2 to go away and ends
 //! HTTP/1 after the answer under way.
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{self, Poll};
 
-use gate::Seat;
-use hyper::body::Incoming;
-use hyper::header::HeaderValue;
-use hyper::server::conn::{http1, http2};
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Request, Response};
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use rustls::ServerConfig;
 use source::BoxFuture;
 use tokio::io::AsyncReadExt;
@@ -25,57 +20,22 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tracing::debug;
 
-use crate::answer::Body;
-use crate::call::Peer;
+pub use crate::client::{Client, Handler, handler};
+use crate::client::{respond, tell_end};
 use crate::context::Context;
-use crate::held::{Held, Link, Place, Socket};
+use crate::held::{Held, Link, Socket};
+use crate::http2::{self, Workers};
 use crate::limits::Limit;
 use crate::pipe::{Ahead, Pipe};
 use crate::tls::TlsStream;
 
-/// HTTP/2 windows: one request's body flows at this much per round trip, and all bodies of one
-/// connection together take four times it.
-const STREAM_WINDOW_BYTES: u32 = 64 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 256 << 10;
-/// What one HTTP/2 stream may have waiting to be sent.
-const STREAM_SEND_BYTES: usize = 64 << 10;
-
-/// Responds to the requests of one listener.
-pub type Handler = Arc<dyn Fn(Peer, Arc<Link>, Request<Incoming>) -> Serving + Send + Sync>;
-
-/// A handler that calls `serve` with `state`.
-pub fn handler<S, F>(
-    state: Arc<S>,
-    serve: fn(Arc<S>, Peer, Arc<Link>, Request<Incoming>) -> F,
-) -> Handler
-where
-    S: Send + Sync + 'static,
-    F: Future<Output = Response<Body>> + Send + 'static,
-{
-    Arc::new(move |peer, link, request| {
-        let state = state.clone();
-        Box::pin(async move { Ok(serve(state, peer, link, request).await) })
-    })
-}
-
-/// An admitted connection.
-#[expect(missing_debug_implementations, reason = "it holds a closure")]
-pub struct Client {
-    /// The server's shared state.
-    pub context: Arc<Context>,
-    /// Responds to its requests.
-    pub handler: Handler,
-    /// The remote end.
-    pub peer: Peer,
-    /// Counts against the connection limit.
-    pub place: Place,
-    /// Counts against the limit of its address.
-    pub seat: Seat,
-}
-
-/// Detects the protocol of a plain connection. Returns the future that serves it to its end, or
-/// until its socket is handed over.
-pub async fn open_plain(mut stream: TcpStream, client: Client) -> Option<BoxFuture<()>> {
+/// Detects the protocol of a plain connection. For HTTP/1, returns the future that serves it to its
+/// end, or until its socket is handed over. HTTP/2 is served by a task of its own.
+pub async fn open_plain(
+    mut stream: TcpStream,
+    client: Client,
+    workers: &Workers,
+) -> Option<BoxFuture<()>> {
     let context = client.context.clone();
     let reading = timeout(context.limits.head_timeout, read_ahead(&mut stream));
     let ahead = tokio::select! {
@@ -83,12 +43,13 @@ pub async fn open_plain(mut stream: TcpStream, client: Client) -> Option<BoxFutu
         () = context.stopping.cancelled() => return None,
     };
     let ahead = ahead.ok()?.ok()?;
-    Some(serve(
+    serve(
         Socket::Left(stream),
         ahead,
         ahead.is_preface(),
         client,
-    ))
+        workers,
+    )
 }
 
 /// Like [`open_plain`], with a TLS handshake.
@@ -96,6 +57,7 @@ pub async fn open_tls(
     stream: TcpStream,
     mut client: Client,
     config: Arc<ServerConfig>,
+    workers: &Workers,
 ) -> Option<BoxFuture<()>> {
     let context = client.context.clone();
     let handshake = TlsStream::accept(stream, config);
@@ -115,22 +77,30 @@ pub async fn open_tls(
     };
     client.seat.established();
     let is_h2 = stream.is_http2();
-    Some(serve(
+    serve(
         Socket::Right(stream),
         Ahead::default(),
         is_h2,
         client,
-    ))
+        workers,
+    )
 }
 
-/// The future is boxed, so that a connection pays only for the protocol that it uses.
-fn serve(socket: Socket, ahead: Ahead, is_h2: bool, client: Client) -> BoxFuture<()> {
-    let link = Arc::new(Link::default());
-    let pipe = Pipe::new(socket, ahead, is_h2, link.clone(), &client.context.limits);
-    match is_h2 {
-        true => Box::pin(serve_h2(pipe, client, &link)),
-        false => Box::pin(serve_h1(pipe, client, link)),
+/// The future is boxed, so that an HTTP/2 connection does not pay for it.
+fn serve(
+    socket: Socket,
+    ahead: Ahead,
+    is_h2: bool,
+    client: Client,
+    workers: &Workers,
+) -> Option<BoxFuture<()>> {
+    if is_h2 {
+        http2::spawn(socket, ahead.is_preface(), client, workers);
+        return None;
     }
+    let link = Arc::new(Link::default());
+    let pipe = Pipe::new(socket, ahead, link.clone(), &client.context.limits);
+    Some(Box::pin(serve_h1(pipe, client, link)))
 }
 
 /// Reads until it is clear which version the client speaks.
@@ -160,27 +130,10 @@ fn http1(context: &Context) -> http1::Builder {
     builder
 }
 
-/// An answer in time.
-type Serving = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
-
-/// Responds to the requests of one connection, and determines the client address of each.
-fn service(
-    client: &Client,
-    link: &Arc<Link>,
-) -> impl Fn(Request<Incoming>) -> Serving + Clone + use<> {
-    let (handler, peer, link) = (client.handler.clone(), client.peer, link.clone());
-    let context = client.context.clone();
-    move |request| {
-        let proxies = &context.deployment.trusted_proxies;
-        let forwarded_for = request.headers().get_all("x-forwarded-for").iter();
-        let client = proxies.client(peer.addr.ip(), forwarded_for.map(HeaderValue::as_bytes));
-        handler(Peer { client, ..peer }, link.clone(), request)
-    }
-}
-
 async fn serve_h1(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
     let context = client.context.clone();
-    let service = service_fn(service(&client, &link));
+    let service =
+        service_fn(|it| respond(&context, &client.handler, client.peer, link.clone(), it));
     let mut connection = http1(&context)
         .serve_connection(TokioIo::new(pipe), service)
         .with_upgrades();
@@ -232,49 +185,4 @@ where
         Some((holder, headers)) => Poll::Ready(Ended::Taken(holder, headers)),
         None => Poll::Pending,
     }
-}
-
-/// Not `async`: the future would keep the arguments and the builder beside the connection.
-fn serve_h2(
-    pipe: Pipe<Socket>,
-    client: Client,
-    link: &Arc<Link>,
-) -> impl Future<Output = ()> + use<> {
-    let context = &client.context;
-    let service = service_fn(service(&client, link));
-    let mut builder = http2::Builder::new(TokioExecutor::new());
-    builder
-        .timer(TokioTimer::new())
-        .max_concurrent_streams(context.limits.streams_per_connection)
-        .max_header_list_size(u32::try_from(context.limits.head_bytes).unwrap_or(u32::MAX))
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .max_send_buf_size(STREAM_SEND_BYTES)
-        .keep_alive_interval(context.limits.head_timeout)
-        .keep_alive_timeout(context.limits.head_timeout);
-    let mut connection = Box::pin(builder.serve_connection(TokioIo::new(pipe), service));
-    async move {
-        let result = tokio::select! {
-            biased;
-            () = client.context.stopped() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-            result = connection.as_mut() => result,
-        };
-        tell_end(&client.context, &client.peer, result);
-        // Captures all of it, so that the connection keeps counting against the limits.
-        drop(client);
-    }
-}
-
-/// A client that leaves or that sends what is no request is no fault of ours.
-fn tell_end(context: &Context, peer: &Peer, result: hyper::Result<()>) {
-    let Err(error) = result else {
-        return;
-    };
-    if error.is_parse() {
-        context.metrics.malformed.inc();
-    }
-    debug!(peer = %peer.addr, %error, "connection closed with an error");
 }

@@ -14,7 +14,7 @@ use std::sync::{Mutex, PoisonError};
 use bytes::Bytes;
 use gate::Seat;
 use hyper::StatusCode;
-use hyper::header::{DATE, HeaderMap};
+use hyper::header::{DATE, HeaderMap, HeaderValue};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::either::Either;
@@ -78,13 +78,18 @@ impl Link {
     }
 }
 
+/// The value of a `Date` header for now.
+pub(crate) fn date() -> HeaderValue {
+    let date = jiff::Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
+    HeaderValue::try_from(date.to_string()).expect("a date is ASCII")
+}
+
 /// Encodes an HTTP/1.1 response head. Unless it switches protocols, the body ends with the socket.
 pub fn response_head(status: StatusCode, headers: &HeaderMap) -> Vec<u8> {
     let has_body = status != StatusCode::SWITCHING_PROTOCOLS;
     let mut head = format!("HTTP/1.1 {status}\r\n").into_bytes();
     if has_body && !headers.contains_key(DATE) {
-        let date = jiff::Timestamp::now().strftime("%a, %d %b %Y %H:%M:%S GMT");
-        head.extend_from_slice(format!("date: {date}\r\n").as_bytes());
+        head.extend([b"date: ", date().as_bytes(), b"\r\n"].concat());
     }
     for (name, value) in headers {
         head.extend([name.as_ref(), b": ".as_slice(), value.as_bytes(), b"\r\n"].concat());

@@ -11,6 +11,7 @@ pub mod call;
 pub mod connection;
 pub mod cookie;
 pub mod held;
+pub mod http2;
 pub mod limits;
 pub mod metrics;
 pub mod origin;
@@ -23,12 +24,14 @@ pub mod tls;
 pub mod upload;
 pub mod websocket;
 
+mod client;
 mod context;
 mod deployment;
 mod grammar;
 mod guard;
 mod pipe;
 mod reserved;
+mod timeouts;
 
 pub use context::{Context, Signal, TokenSettings, WebTokens};
 pub use deployment::{Deployment, InvalidPrefix, PathPrefix, Readiness};

@@ -1,11 +1,7 @@
-//! A stream with bytes that were read ahead of it, and with an end for readers that stall.
+//! The socket of an HTTP/1 connection.
 //!
-//! The first bytes of a plain connection tell HTTP/1 from HTTP/2 and are given back here. A write
-//! that the kernel does not take arms a clock; if nothing moves until it rings, the write fails,
-//! so that a client that reads nothing holds its answer for a bounded time (T22). When the server
-//! ends the connection, what the client still sends is read for a moment and thrown away: closing
-//! over unread bytes would make the kernel take back the answer that says why.
-//! What is read of HTTP/1 passes the [`Guard`].
+//! Input begins with the bytes that were read to detect the protocol, and passes the [`Guard`].
+//! Request heads, writes and the shutdown each have a timeout.
 
 use std::io;
 use std::pin::Pin;
@@ -16,20 +12,17 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use proxy::Beside;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::time::{Instant, Sleep};
+use tokio::time::Sleep;
 
 use crate::grammar;
 use crate::guard::Guard;
 use crate::held::Link;
 use crate::limits::Limits;
+use crate::timeouts::{Linger, WriteTimeout};
 
 /// What an HTTP/2 client with prior knowledge begins with.
 pub(crate) const PREFACE: &[u8; PREFACE_LEN] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(crate) const PREFACE_LEN: usize = 24;
-
-/// How long a closing connection may still send, and how much of it is read.
-const LINGER: Duration = Duration::from_secs(1);
-const LINGER_BYTES_MAX: usize = 4 << 20;
 
 /// Bytes that were read before the rest.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,38 +64,29 @@ impl Ahead {
 pub(crate) struct Pipe<T> {
     ahead: Ahead,
     io: Beside<T>,
-    /// None on HTTP/2, whose framing leaves no doubt.
-    guard: Option<Guard>,
+    guard: Guard,
     head_timeout: Duration,
     /// The index and the deadline of the last request head that did not arrive at once.
     head_deadline: Option<(u64, Pin<Box<Sleep>>)>,
     link: Arc<Link>,
-    stall: Duration,
-    /// Set while the kernel takes nothing.
-    clock: Option<Pin<Box<Sleep>>>,
-    /// Set once the last byte went out, for as long as the client may still send.
-    linger: Option<Pin<Box<Sleep>>>,
+    timeout: WriteTimeout,
+    linger: Linger,
     /// What is written in place of an answer of the library's own.
     retold: Option<Bytes>,
-    /// Bytes that were thrown away at the end.
-    lingered: usize,
 }
 
 impl<T> Pipe<T> {
-    /// A pipe for HTTP/2 if `is_h2`.
-    pub(crate) fn new(io: T, ahead: Ahead, is_h2: bool, link: Arc<Link>, limits: &Limits) -> Self {
+    pub(crate) fn new(io: T, ahead: Ahead, link: Arc<Link>, limits: &Limits) -> Self {
         Self {
             ahead,
             io: Beside::new(io, link.aside.clone()),
-            guard: (!is_h2).then(Guard::default),
+            guard: Guard::default(),
             head_timeout: limits.head_timeout,
             head_deadline: None,
             link,
-            stall: limits.write_stall,
-            clock: None,
-            linger: None,
+            timeout: WriteTimeout::new(limits.write_stall),
+            linger: Linger::default(),
             retold: None,
-            lingered: 0,
         }
     }
 
@@ -112,7 +96,7 @@ impl<T> Pipe<T> {
 
     /// Called when no input is available. Fails once an incomplete request head has timed out.
     fn poll_head_timeout(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let pending = self.guard.as_ref().and_then(Guard::pending_head);
+        let pending = self.guard.pending_head();
         self.head_deadline
             .take_if(|(head, _)| Some(*head) != pending);
         let Some(head) = pending else {
@@ -131,16 +115,7 @@ impl<T> Pipe<T> {
         written: Poll<io::Result<R>>,
     ) -> Poll<io::Result<R>> {
         self.link.set_blocked(written.is_pending());
-        if written.is_ready() {
-            self.clock = None;
-            return written;
-        }
-        let stall = self.stall;
-        let clock = self
-            .clock
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(Instant::now() + stall)));
-        ready!(clock.as_mut().poll(cx));
-        Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
+        self.timeout.check(cx, written)
     }
 }
 
@@ -149,7 +124,7 @@ impl<T: AsyncWrite + Unpin> Pipe<T> {
     /// counts as written.
     fn retell(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Option<Poll<io::Result<usize>>> {
         if self.retold.is_none() {
-            let is_ambiguous = self.guard.as_ref().is_some_and(Guard::is_spoilt);
+            let is_ambiguous = self.guard.is_spoilt();
             self.retold = grammar::retold(bytes, is_ambiguous);
         }
         while let Some(rest) = self.retold.as_mut().filter(|rest| !rest.is_empty()) {
@@ -166,27 +141,6 @@ impl<T: AsyncWrite + Unpin> Pipe<T> {
     }
 }
 
-impl<T: AsyncRead + Unpin> Pipe<T> {
-    /// Throws away what the client sends until it ends, or time or patience do.
-    fn poll_linger(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let linger = self
-            .linger
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(LINGER)));
-        if linger.as_mut().poll(cx).is_ready() {
-            return Poll::Ready(Ok(()));
-        }
-        let mut waste = [0; 4 << 10];
-        while self.lingered < LINGER_BYTES_MAX {
-            let mut buf = ReadBuf::new(&mut waste);
-            match ready!(Pin::new(&mut self.io).poll_read(cx, &mut buf)) {
-                Ok(()) if !buf.filled().is_empty() => self.lingered += buf.filled().len(),
-                _ => break,
-            }
-        }
-        Poll::Ready(Ok(()))
-    }
-}
-
 impl<T: AsyncRead + Unpin> AsyncRead for Pipe<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -197,9 +151,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Pipe<T> {
         if !self.ahead.take(buf) && Pin::new(&mut self.io).poll_read(cx, buf)?.is_pending() {
             return self.poll_head_timeout(cx);
         }
-        if let Some(guard) = &mut self.guard {
-            guard.look(&mut buf.filled_mut()[begin..]);
-        }
+        self.guard.look(&mut buf.filled_mut()[begin..]);
         Poll::Ready(Ok(()))
     }
 }
@@ -241,9 +193,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Pipe<T> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.linger.is_none() {
+        if !self.linger.is_started() {
             ready!(Pin::new(&mut self.io).poll_shutdown(cx))?;
         }
-        self.poll_linger(cx)
+        let pipe = &mut *self;
+        pipe.linger.poll(cx, &mut pipe.io).map(Ok)
     }
 }

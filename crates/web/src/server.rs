@@ -31,6 +31,7 @@ use thiserror::Error;
 use tidings_http::call::Peer;
 use tidings_http::connection::{self, Client, Handler, handler};
 use tidings_http::held::Place;
+use tidings_http::http2::Workers;
 use tidings_http::limits::{Limit, Limits, LimitsError};
 use tidings_http::origin::Origins;
 use tidings_http::{Context, Deployment, TokenSettings, WebTokens, router};
@@ -146,6 +147,7 @@ pub struct WebServer {
     context: Arc<Context>,
     fanout: Arc<Fanout>,
     handshakes: Arc<HandshakeQueue>,
+    http2: Arc<Workers>,
     api: Listener,
     front: Option<Listener>,
     publish: Option<Listener>,
@@ -236,6 +238,7 @@ impl WebServer {
             context,
             fanout,
             handshakes: HandshakeQueue::new(config.limits.handshakes),
+            http2: Arc::default(),
             api,
             front: front.transpose()?,
             publish: publish.transpose()?,
@@ -362,17 +365,17 @@ impl WebServer {
             seat,
         };
         let connections = self.context.metrics.connections.clone();
-        let acceptor = listener.acceptor.clone();
+        let (acceptor, http2) = (listener.acceptor.clone(), self.http2.clone());
         let (handshakes, network) = (self.handshakes.clone(), (!is_proxy).then_some(network));
         // Boxed, so that its memory is freed when the connection is open.
         let open = Box::pin(async move {
             let Some(acceptor) = acceptor else {
-                return connection::open_plain(stream, client).await;
+                return connection::open_plain(stream, client, &http2).await;
             };
             if !handshakes.admit(network, &stream, &mut client).await {
                 return None;
             }
-            connection::open_tls(stream, client, acceptor).await
+            connection::open_tls(stream, client, acceptor, &http2).await
         });
         self.context.connections.spawn(async move {
             connections.inc();

@@ -1,5 +1,6 @@
 //! The same over TLS: both protocols, a bad handshake, a new certificate.
 
+mod http2;
 mod records;
 
 use std::net::SocketAddr;
