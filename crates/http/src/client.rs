@@ -48,7 +48,7 @@ pub struct Client {
     pub seat: Seat,
 }
 
-/// An answer in time.
+/// The future of a handler's response.
 pub(crate) type Serving = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
 /// Determines the client address of a request, and passes it to `handler`.
@@ -65,8 +65,8 @@ pub(crate) fn respond(
     handler(Peer { client, ..peer }, link, request)
 }
 
-/// A client that leaves or that sends what is no request is no fault of ours.
-pub(crate) fn tell_end(context: &Context, peer: &Peer, result: hyper::Result<()>) {
+/// Logs and counts how a connection ended. Errors here are caused by the client.
+pub(crate) fn log_close(context: &Context, peer: &Peer, result: hyper::Result<()>) {
     let Err(error) = result else {
         return;
     };

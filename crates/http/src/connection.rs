@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 pub use crate::client::{Client, Handler, handler};
-use crate::client::{respond, tell_end};
+use crate::client::{log_close, respond};
 use crate::context::Context;
 use crate::held::{Held, Link, Socket};
 use crate::http2::{self, Workers};
@@ -148,7 +148,7 @@ async fn serve_h1(pipe: Pipe<Socket>, client: Client, link: Arc<Link>) {
     })
     .await;
     match ended {
-        Ended::Over(result) => tell_end(&context, &client.peer, result),
+        Ended::Over(result) => log_close(&context, &client.peer, result),
         Ended::Taken(holder, headers) => {
             let Some(parts) = connection.into_parts() else {
                 return;

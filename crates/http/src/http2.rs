@@ -25,7 +25,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::answer::Body;
 use crate::call::Peer;
-use crate::client::{Client, Handler, Serving, respond, tell_end};
+use crate::client::{Client, Handler, Serving, log_close, respond};
 use crate::held::{self, Place, Socket};
 use transport::Transport;
 use worker::Handle;
@@ -105,7 +105,7 @@ impl Connection {
     /// Ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let result = ready!(self.hyper.as_mut().poll(cx));
-        tell_end(&self.shared.context, &self.shared.peer, result);
+        log_close(&self.shared.context, &self.shared.peer, result);
         Poll::Ready(())
     }
 

@@ -25,6 +25,11 @@ impl WriteTimeout {
         Self { stall, timer: None }
     }
 
+    /// True if the last write or flush was pending.
+    pub(crate) fn is_running(&self) -> bool {
+        self.timer.is_some()
+    }
+
     /// Passes on the result of a write or flush, or fails if it has been pending for too long.
     pub(crate) fn check<R>(
         &mut self,

@@ -37,11 +37,17 @@ impl Transport {
         }
     }
 
-    /// Writes what an earlier batch left over. If nothing remains, small writes are deferred, and
-    /// the caller must [take](Self::take_deferred) them after it has polled the connection.
+    /// Writes what an earlier batch left over. Unless a write is blocked, small writes are then
+    /// deferred, and the caller must [take](Self::take_deferred) them after polling the connection.
     pub(super) fn start_deferring(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        self.is_deferring = false;
-        self.is_deferring = self.poll_flush(cx)?.is_ready();
+        if self.poll_write_deferred(cx)?.is_pending() {
+            return Ok(());
+        }
+        // An empty flush is no progress, so it must not stop the timeout of a write by h2.
+        if Pin::new(&mut self.socket).poll_flush(cx)?.is_pending() {
+            let _ = self.timeout.check::<()>(cx, Poll::Pending)?;
+        }
+        self.is_deferring = !self.timeout.is_running();
         Ok(())
     }
 

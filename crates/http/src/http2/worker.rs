@@ -42,7 +42,7 @@ pub struct Workers {
 }
 
 impl Workers {
-    /// Selects the worker for a new connection. As in the fan-out, one core is left for requests.
+    /// Selects the worker for a new connection. One core is left for requests.
     pub(super) fn next(&self, stopping: &CancellationToken) -> Handle {
         let spawn = |_| {
             let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
@@ -123,6 +123,10 @@ struct Worker {
     connections: Tasks<Connection>,
     is_stopping: bool,
     polls: usize,
+    /// Connections that used up tokio's budget. They are not polled again until the turn ends.
+    throttled: Vec<Key>,
+    /// Those of them that have been woken since.
+    postponed: Vec<Key>,
     /// Connections with deferred output. None is polled again before it is sent.
     batch: Vec<Key>,
     output: BytesMut,
@@ -137,6 +141,8 @@ impl Worker {
             connections: Tasks::new(),
             is_stopping: false,
             polls: 0,
+            throttled: Vec::new(),
+            postponed: Vec::new(),
             batch: Vec::new(),
             output: BytesMut::new(),
             results: Vec::new(),
@@ -184,6 +190,9 @@ impl Worker {
                 self.poll_connections(&mut connections).await;
             }
             streams.clear();
+            self.throttled.clear();
+            connections.append(&mut self.postponed);
+            self.poll_connections(&mut connections).await;
         }
     }
 
@@ -212,6 +221,10 @@ impl Worker {
         // A key is queued again only after its poll, so none occurs twice.
         take_woken(&self.connections.wakes, keys);
         for key in keys.drain(..) {
+            if self.throttled.contains(&key) {
+                self.postponed.push(key);
+                continue;
+            }
             let connection = self.connections.poll(key, |connection, cx| {
                 if let Err(error) = connection.shared.transport().start_deferring(cx) {
                     let peer = connection.shared.peer.addr;
@@ -222,6 +235,9 @@ impl Worker {
             });
             if connection.is_some_and(|it| it.shared.transport().has_deferred()) {
                 self.batch.push(key);
+            }
+            if !coop::has_budget_remaining() {
+                self.throttled.push(key);
             }
             self.polls += 1;
             if self.batch.len() == usize::from(BATCH) || self.must_yield() {

@@ -37,6 +37,8 @@ impl Subscriber {
         let config = client_config(&certificate, b"h2", rustls::DEFAULT_VERSIONS);
         let limits = web::Limits {
             write_stall,
+            // Otherwise an unanswered PING would close the connection too.
+            head_timeout: Duration::from_secs(3_600),
             ..limits()
         };
         let (origins, certificate) = (Origins::default(), is_tls.then_some(certificate));
@@ -77,14 +79,16 @@ impl Subscriber {
         }
     }
 
-    /// Publishes until the server reports `metric`. Returns the last version.
-    async fn publish_until(&self, metric: &str) -> u64 {
+    /// Publishes `burst` changes per frame until `metric` appears. Returns the last version.
+    async fn publish_until(&self, metric: &str, burst: u64) -> u64 {
         let (path, mut last) = (format!("/{}", "x".repeat(900)), 0);
         // Rendering the metrics takes much longer than a delivery.
         while last % 32 != 0 || !self.world.metrics().contains(metric) {
             last += 1;
             tell(&self.world.store, &path, last);
-            tokio::task::yield_now().await;
+            if last % burst == 0 {
+                tokio::task::yield_now().await;
+            }
         }
         last
     }
@@ -106,7 +110,7 @@ async fn over<T>(network: impl Future<Output = ()>, work: impl Future<Output = T
 async fn frames_stay_in_order_when_the_socket_is_full() {
     for is_tls in [false, true] {
         let mut it = Subscriber::open(is_tls, Duration::from_secs(3_600)).await;
-        let last = within(it.publish_until("departed_total 1")).await;
+        let last = within(it.publish_until("departed_total 1", 1)).await;
         let mut received = String::new();
         over(&mut it.network, async {
             let end = format!("\"version\":{last},");
@@ -133,9 +137,10 @@ async fn frames_stay_in_order_when_the_socket_is_full() {
 
 #[tokio::test]
 async fn a_connection_whose_socket_stays_full_is_closed() {
-    for is_tls in [false, true] {
+    // Frames of eight changes are too large for a batch.
+    for (is_tls, burst) in [(false, 1), (false, 8), (true, 1), (true, 8)] {
         let it = Subscriber::open(is_tls, Duration::from_millis(200)).await;
-        within(it.publish_until("tidings_web_connections 0\n")).await;
+        within(it.publish_until("tidings_web_connections 0\n", burst)).await;
         it.world.stop().await;
     }
 }
