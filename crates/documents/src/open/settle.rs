@@ -33,7 +33,7 @@ pub(super) fn repair_all(
     let before = settled.set_aside.len();
     let repaired = cases
         .iter()
-        .try_for_each(|case| mend(storage, temps, case, settled));
+        .try_for_each(|case| repair(storage, temps, case, settled));
     if let files @ [first, ..] = &settled.set_aside[before..] {
         tracing::warn!(
             count = files.len(),
@@ -46,7 +46,7 @@ pub(super) fn repair_all(
 }
 
 /// Makes one document's files what was decided, and makes that last.
-fn mend(
+fn repair(
     storage: &dyn Storage,
     temps: &Temps,
     case: &Case,

@@ -122,7 +122,7 @@ impl Opener<'_> {
             unflushed_bytes += replay_step(&opened.log, &index)?;
             if index.buffered_bytes() > tuning.index_buffer_bytes {
                 index
-                    .flush(epoch.as_str(), checkpoint.reclaimed_bytes)
+                    .flush(epoch.as_str(), checkpoint.reclaimed_bytes, || false)
                     .map_err(failed)?;
                 index.merge(|| false).map_err(failed)?;
                 unflushed_bytes = 0;

@@ -1,8 +1,8 @@
 //! Looks up the aggregates of queued commands on a second thread.
 //!
-//! A lookup in the tree takes longer than the rest of an append. So the helper starts on the next
-//! group while the writer syncs the current one, and continues while the writer decides it. The
-//! writer never waits for the helper: when a result is missing, it takes over the next lookup.
+//! A lookup in the tree takes longer than the rest of an append. So the prefetch thread starts on
+//! the next group while the writer syncs the current one, and continues while the writer decides
+//! it. The writer never waits for it: when a result is missing, it takes over the next lookup.
 //!
 //! A result cannot be stale. Only the writer changes aggregates, and it reads a group's results
 //! before it applies that group. Lookups that start during the previous group skip its aggregates,
@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use super::shard::Shard;
 use crate::model::{Aggregate, Command, Lookup, Transaction};
 
-/// Waking the helper takes about as long as this many lookups in the tree.
+/// Waking the prefetch thread takes about as long as this many lookups in the tree.
 const LOOKUPS_MIN: u64 = 8;
 
 /// A group has one job for the commands queued before the previous sync, and one for the rest.
@@ -107,8 +107,8 @@ impl Prefetcher {
     /// The miss rate predicts the lookups. The number of misses does not, because a large group
     /// often follows a small one.
     fn should_start(&self, commands: usize) -> bool {
-        let (misses, of) = self.miss_rate;
-        commands as u64 * misses / of.max(1) >= LOOKUPS_MIN
+        let (misses, sample_len) = self.miss_rate;
+        commands as u64 * misses / sample_len.max(1) >= LOOKUPS_MIN
             && Arc::strong_count(&self.jobs) <= JOBS_MAX
     }
 

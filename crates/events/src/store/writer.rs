@@ -336,8 +336,11 @@ impl Shard {
         if self.head() == Seq::ZERO || self.poison.get().is_some() {
             return Ok(());
         }
-        self.index
-            .flush(self.epoch.as_str(), self.compaction.reclaimed_bytes())
+        self.index.flush(
+            self.epoch.as_str(),
+            self.compaction.reclaimed_bytes(),
+            || self.queue.is_closed(),
+        )
     }
 }
 

@@ -157,7 +157,7 @@ impl Index {
         let recent = Recent {
             aggregates: IndexMap::new(),
             moving: Arc::default(),
-            view: View::of(&tree).into(),
+            view: View::current(&tree).into(),
         };
         Ok(Self {
             tree,
@@ -216,7 +216,12 @@ impl Index {
     }
 
     /// Writes everything that was applied to disk, with a checkpoint. It runs beside the writer.
-    pub(super) fn flush(&self, epoch: &str, reclaimed_bytes: u64) -> io::Result<()> {
+    pub(super) fn flush(
+        &self,
+        epoch: &str,
+        reclaimed_bytes: u64,
+        should_stop: impl Fn() -> bool,
+    ) -> io::Result<()> {
         // After a failure, the tree's buffer is full already and must not grow further.
         self.flush_sealed()?;
         let mover = lock(&self.mover);
@@ -235,21 +240,31 @@ impl Index {
             .push(active);
         drop(mover);
         self.flush_sealed()?;
-        self.refresh_view(|| false);
+        // A flush must not wait for another refresh. The merge that follows it refreshes again.
+        if let Ok(refresher) = self.refresher.try_lock() {
+            self.replace_view(&refresher, should_stop);
+        }
         Ok(())
     }
 
     /// Makes lookups use the tree's current tables. Reads the new ones, until `should_stop`.
     pub(super) fn refresh_view(&self, should_stop: impl Fn() -> bool) {
-        let _refresher = lock(&self.refresher);
+        self.replace_view(&lock(&self.refresher), should_stop);
+    }
+
+    fn replace_view(&self, _refresher: &MutexGuard<'_, ()>, should_stop: impl Fn() -> bool) {
         let mover = lock(&self.mover);
         if self.tree.sealed_memtable_count() > 0 {
             // Their flush is followed by another refresh.
             return;
         }
-        let (mut view, previous) = (View::of(&self.tree), lock(&self.recent).view.clone());
+        let (mut view, previous) = (View::current(&self.tree), lock(&self.recent).view.clone());
         drop(mover);
-        view.add_locators(&previous, &self.locators, should_stop);
+        view.add_locators(&previous, &self.locators, should_stop, |error| {
+            let error = into_io(error);
+            warn!(%error, dir = %self.dir.display(), "cannot read the event index");
+            self.note_damage(&error);
+        });
         let mut recent = lock(&self.recent);
         let added = &recent.view.memtables[previous.memtables.len()..];
         view.memtables.extend_from_slice(added);

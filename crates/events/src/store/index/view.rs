@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use lsm_tree::table::filter::standard_bloom::Builder as Bloom;
 use lsm_tree::{AbstractTree, AnyTree, InternalValue, Memtable, SeqNo, Table};
-use tracing::warn;
 
 use super::keys::AGGREGATE;
 use super::locator::{Locator, Locators};
@@ -24,7 +23,7 @@ pub(super) struct View {
 
 impl View {
     /// The current parts of `tree`, which must have no sealed memtable, without locators.
-    pub(super) fn of(tree: &AnyTree) -> Self {
+    pub(super) fn current(tree: &AnyTree) -> Self {
         let version = tree.current_version();
         let runs = version.iter_levels().flat_map(|level| level.iter());
         let runs = runs.map(|run| {
@@ -45,6 +44,7 @@ impl View {
         previous: &Self,
         locators: &Arc<Locators>,
         should_stop: impl Fn() -> bool,
+        on_error: impl Fn(lsm_tree::Error),
     ) {
         let previous = previous.runs.iter().flatten();
         let built: HashMap<_, _> = previous
@@ -55,9 +55,7 @@ impl View {
             if locator.is_none() && !should_stop() {
                 match locators.build(table) {
                     Ok(built) => *locator = built.map(Arc::new),
-                    Err(error) => {
-                        warn!(%error, path = ?table.path, "cannot read the event index")
-                    }
+                    Err(error) => on_error(error),
                 }
             }
         }

@@ -149,7 +149,9 @@ async fn import(
     let mut directory = Directory::default();
     for item in items {
         let known = directory.entry(client, &item.path).await?;
-        uploader.add(item, known).await?;
+        uploader
+            .add(item, known, directory.entries.is_some())
+            .await?;
     }
     uploader.finish().await
 }
@@ -159,7 +161,8 @@ async fn import(
 #[derive(Default)]
 struct Directory {
     path: Option<DocPath>,
-    entries: BTreeMap<String, Entry>,
+    /// `None` if the directory cannot be listed.
+    entries: Option<BTreeMap<String, Entry>>,
 }
 
 impl Directory {
@@ -171,26 +174,34 @@ impl Directory {
             self.entries = list(client, dir).await?;
             self.path = parent;
         }
-        Ok(self.entries.get(path.name()).cloned())
+        Ok(self
+            .entries
+            .as_ref()
+            .and_then(|it| it.get(path.name()))
+            .cloned())
     }
 }
 
-async fn list(client: &Client, dir: &DocPath) -> Result<BTreeMap<String, Entry>, client::Error> {
+async fn list(
+    client: &Client,
+    dir: &DocPath,
+) -> Result<Option<BTreeMap<String, Entry>>, client::Error> {
     let query = ListQuery {
         include_archived: true,
         details: true,
         ..ListQuery::default()
     };
     match client.list_all(dir, &query).await {
-        Ok(entries) => Ok(entries
-            .into_iter()
-            .map(|entry| (entry.name.clone(), entry))
-            .collect()),
+        Ok(entries) => Ok(Some(
+            entries
+                .into_iter()
+                .map(|entry| (entry.name.clone(), entry))
+                .collect(),
+        )),
         Err(error) => match error.status() {
-            // The directory is missing or unreadable, so each file gets its own outcome.
-            Some(Status::NotFound | Status::BadRequest | Status::NotPermitted) => {
-                Ok(BTreeMap::new())
-            }
+            Some(Status::NotFound) => Ok(Some(BTreeMap::new())),
+            // The directory is unreadable, so each file gets its own outcome.
+            Some(Status::BadRequest | Status::NotPermitted) => Ok(None),
             _ => Err(error),
         },
     }

@@ -1,7 +1,7 @@
 //! Sends the files of an import: small new ones in batches, and the others one by one.
 //!
 //! What a batch does not create is sent again alone, which yields its outcome. No more batches
-//! are sent to a server that does not support them.
+//! are sent to a server that does not support them, or after many in a row got no response.
 
 use std::collections::VecDeque;
 
@@ -20,6 +20,10 @@ use crate::command::failure::Failure;
 /// with one thread, so it needs several to stay busy during a sync.
 const BATCHES_IN_FLIGHT: usize = 8;
 
+/// Consecutive batches with an unknown outcome that turn batching off. One lost connection can fail
+/// all that are in flight.
+const UNKNOWN_OUTCOMES_LIMIT: usize = 2 * BATCHES_IN_FLIGHT;
+
 /// With its header, a larger file would not fit in a journal record.
 const BATCHED_BYTES: usize = 8000;
 
@@ -29,6 +33,7 @@ pub(super) struct Uploader<'a> {
     tally: &'a mut Tally,
     update: bool,
     uses_batches: bool,
+    unknown_outcomes: usize,
     batch: Vec<PendingFile>,
     singles: VecDeque<PendingFile>,
     requests: JoinSet<Result<Finished, Failure>>,
@@ -39,7 +44,9 @@ struct PendingFile {
     body: Bytes,
     /// What the server has at the same path.
     known: Option<Entry>,
-    /// The file was in a batch whose outcome is unknown.
+    /// The directory could be listed, so `known` is reliable.
+    is_listed: bool,
+    /// The document did not exist before a batch whose outcome is unknown.
     may_be_created: bool,
 }
 
@@ -55,6 +62,7 @@ impl<'a> Uploader<'a> {
             tally,
             update,
             uses_batches: true,
+            unknown_outcomes: 0,
             batch: Vec::new(),
             singles: VecDeque::new(),
             requests: JoinSet::new(),
@@ -62,7 +70,12 @@ impl<'a> Uploader<'a> {
     }
 
     /// Reads a file and queues it. Waits while too many requests are in flight.
-    pub(super) async fn add(&mut self, item: Item, known: Option<Entry>) -> Result<(), Failure> {
+    pub(super) async fn add(
+        &mut self,
+        item: Item,
+        known: Option<Entry>,
+        is_listed: bool,
+    ) -> Result<(), Failure> {
         let body = match read_note(&item.file) {
             Ok(body) => Bytes::from(body),
             Err(outcome) => return self.tally.count(item.path.as_str(), &outcome),
@@ -72,6 +85,7 @@ impl<'a> Uploader<'a> {
             item,
             body,
             known,
+            is_listed,
             may_be_created: false,
         };
         if self.uses_batches && file.known.is_none() && file.body.len() <= BATCHED_BYTES {
@@ -138,13 +152,17 @@ impl<'a> Uploader<'a> {
             match joined.map_err(|error| Failure::no(format!("import task failed: {error}")))?? {
                 Finished::Single(path, outcome) => self.tally.count(path.as_str(), &outcome)?,
                 Finished::Batch(mut files, Err(error)) => {
-                    self.uses_batches &= error != BatchError::Unsupported;
+                    let is_unknown = error == BatchError::UnknownOutcome;
+                    self.unknown_outcomes += usize::from(is_unknown);
+                    self.uses_batches &= error != BatchError::Unsupported
+                        && self.unknown_outcomes < UNKNOWN_OUTCOMES_LIMIT;
                     for file in &mut files {
-                        file.may_be_created = error == BatchError::UnknownOutcome;
+                        file.may_be_created = is_unknown && file.is_listed;
                     }
                     self.singles.extend(files);
                 }
                 Finished::Batch(files, Ok(created)) => {
+                    self.unknown_outcomes = 0;
                     for (file, is_created) in files.into_iter().zip(created) {
                         match is_created {
                             true => self

@@ -231,7 +231,7 @@ pub(super) async fn list_tree(
     let mut documents = BTreeMap::new();
     let mut pending = vec![prefix.clone()];
     while let Some(dir) = pending.pop() {
-        for entry in list(client, &dir).await?.into_values() {
+        for entry in list(client, &dir).await?.unwrap_or_default().into_values() {
             match (dir.child(&entry.name), entry.version, entry.content_hash) {
                 (Ok(path), ..) if entry.is_directory => pending.push(path),
                 (Ok(path), Some(version), Some(hash)) => {
