@@ -1,7 +1,7 @@
 //! Serves an HTTP/2 connection with hyper.
 //!
 //! A connection and each of its streams start as tokio tasks. When a response is [`LongLived`], its
-//! stream and its connection move to a [worker], which polls thousands of them in one task and
+//! stream and its connection move to a worker, which polls thousands of them in one task and
 //! writes to many sockets in one system call. Handlers always run in tasks of their own.
 
 mod transport;
