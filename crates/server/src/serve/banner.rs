@@ -125,12 +125,14 @@ fn document_commands(settings: &Settings, access: &Access, mark: SocketAddr) -> 
     }
     let writes = !matches!(access, Access::Tokens(_));
     if !writes {
-        let place = if settings.data == Settings::default().data {
-            String::new()
-        } else {
-            format!(" --data '{data}'")
-        };
-        let _ = writeln!(lines, "  tidings token{place} add --publish '/**'");
+        let mut flags = String::new();
+        if settings.data != Settings::default().data {
+            let _ = write!(flags, " --data '{data}'");
+        }
+        if let Some(tokens) = &settings.tokens {
+            let _ = write!(flags, " --tokens '{}'", tokens.display());
+        }
+        let _ = writeln!(lines, "  tidings token{flags} add --publish '/**'");
     }
     let token = if writes { "" } else { " --token TOKEN" };
     let _ = write!(
@@ -200,5 +202,12 @@ mod tests {
             text.contains("watch / --url mark://127.0.0.1:7000\n"),
             "{text}"
         );
+        let settings = Settings {
+            tokens: Some("auth/tokens.toml".into()),
+            ..settings
+        };
+        let commands = document_commands(&settings, &access, settings.mark);
+        let add = "  tidings token --tokens 'auth/tokens.toml' add";
+        assert!(commands.starts_with(add), "{commands}");
     }
 }
