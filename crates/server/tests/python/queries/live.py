@@ -175,13 +175,20 @@ class Client:
         if "cursor" in frame:
             self.cursors[scope] = frame["cursor"]
 
-    def settle(self):
-        """Reads until every query claims to include all commits, and returns their rows."""
+    def settle(self, is_reconnecting=False):
+        """Reads until every query claims to include all commits, and returns their rows.
+
+        A server that is slow to reconnect to its database asks subscribers to retry.
+        """
         position = self.app.position()
+        kinds = ("ack", "error") if is_reconnecting else ("ack",)
 
         def is_settled():
             while self.pending:
-                self.next("ack")
+                frame = self.next(*kinds)
+                if frame["t"] == "error":
+                    assert frame["code"] == "database-unavailable", (frame, self.app.log())
+                    self.pending.remove(frame["scope"])
             for scope in self.states:
                 if seq(self.cursors[scope]) < position:
                     self.subscribe(scope)

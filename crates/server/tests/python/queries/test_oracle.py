@@ -143,9 +143,9 @@ def start(app, rng):
     return clients
 
 
-def compare(app, clients):
+def compare(app, clients, is_reconnecting=False):
     for client, queries in clients.items():
-        for sql, rows in zip(queries, client.settle(), strict=True):
+        for sql, rows in zip(queries, client.settle(is_reconnecting), strict=True):
             assert rows == app.select(sql), sql
 
 
@@ -208,4 +208,4 @@ def test_reads_are_joined_to_concurrent_commits(app):
             elif app.is_postgres:
                 app.sql(f"alter table tasks add column c{n} text")
             list(writers)
-        compare(app, clients)
+        compare(app, clients, is_reconnecting=app.is_postgres)
