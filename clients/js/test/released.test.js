@@ -1,12 +1,25 @@
-/** The entry point and values of version 0.1.0. `types/released.ts` covers types and members. */
+/** The released entry points and values. `types/released*.ts` cover types and members. */
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import * as api from "@tidings/client";
+const STORE = "Store createStore";
+const HOOKS = `${STORE} TidingsProvider useChannel useConnection useMutation useMutationQueue
+  useQuery useRecord`;
 
-test("the package entry point exports every released value", () => {
-  for (const name of ["Channel", "Client", "Roster", "TidingsError", "Watch", "connect"]) {
-    assert.equal(typeof Reflect.get(api, name), "function", name);
-  }
-});
+const RELEASED = {
+  "@tidings/client": "Channel Client Roster TidingsError Watch connect",
+  "@tidings/client/events": "EventLog EventLogError TidingsError connectEventLog",
+  "@tidings/client/persist": "createOfflineStore",
+  "@tidings/client/react": HOOKS,
+  "@tidings/client/solid": HOOKS,
+  "@tidings/client/store": STORE,
+  "@tidings/client/webtransport": "webTransport",
+};
+
+for (const [entryPoint, names] of Object.entries(RELEASED)) {
+  test(`${entryPoint} exports every released value`, async () => {
+    const api = await import(entryPoint);
+    for (const name of names.split(/\s+/)) assert.equal(typeof api[name], "function", name);
+  });
+}
