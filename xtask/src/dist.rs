@@ -1,14 +1,32 @@
-//! Builds the files to distribute: a server archive, an npm tarball and a Python wheel.
+//! Builds the files to distribute. Three contain the server, and two are for any platform:
+//!
+//! | File | Contents |
+//! |---|---|
+//! | `tidings-VERSION-ARCH-OS.tar.gz` | The server, the docs and `deploy/` |
+//! | `tidings-server-VERSION-ARCH-OS.tgz` | The server and the JavaScript client |
+//! | `tidings_server-VERSION-py3-none-PLATFORM.whl` | The server and the Python client |
+//! | `tidings-client-VERSION.tgz` | The JavaScript client |
+//! | `tidings-VERSION-py3-none-any.whl` | The Python client |
+//!
+//! Each glob in `docs/guide/installing.md` must match exactly one of them. A package with the
+//! server is the client's package plus the binary: it cannot depend on the client, which is on no
+//! registry. Its `tidings` command is the binary itself, so no launcher has to forward signals.
+
+mod compile;
+mod platform;
 
 use std::env::consts::{ARCH, OS};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
+use self::platform::Platform;
 use crate::clients::{PYTHON_CLIENT_DIR, install_js, npm};
-use crate::steps::{cargo_command, root, run, target};
+use crate::steps::{root, run, target};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// What the archive contains besides the binary. The quick start imports `docs/guide`.
 const ARCHIVED: [&str; 6] = [
@@ -20,7 +38,7 @@ const ARCHIVED: [&str; 6] = [
     "docs",
 ];
 
-/// Writes the three files to `out`. Without a `binary`, builds the server in release mode.
+/// Writes the five files to `out`. Without a `binary`, builds the server in release mode.
 pub(crate) fn build(binary: Option<&Path>, out: Option<&Path>) -> anyhow::Result<()> {
     if let Some(binary) = binary {
         ensure!(
@@ -31,49 +49,108 @@ pub(crate) fn build(binary: Option<&Path>, out: Option<&Path>) -> anyhow::Result
     }
     let out = out.map_or_else(|| Ok(target().join("dist")), std::path::absolute)?;
     fs::create_dir_all(&out).with_context(|| format!("create {}", out.display()))?;
-    // The clients come first, so that a missing tool fails before the long build.
-    pack_js(&out)?;
-    pack_python(&out)?;
-    if binary.is_none() {
-        run(cargo_command(&["build", "--release", "--locked"]))?;
+    let staging = target().join("dist-staging");
+    if staging.exists() {
+        fs::remove_dir_all(&staging)?;
     }
-    let release = target().join("release/tidings");
-    pack_server(binary.unwrap_or(&release), &out)?;
+    fs::create_dir_all(&staging)?;
+
+    // The clients come first, so that a missing tool fails before the long build.
+    let js_client = pack_js_client(&out)?;
+    let python_client = pack_python_client(&out)?;
+    let binary = match binary {
+        Some(binary) => std::path::absolute(binary)?,
+        None => compile::server()?,
+    };
+    let platform = Platform::of(&binary)?;
+    pack_archive(&binary, &staging, &out)?;
+    pack_js_server(&binary, &platform, &js_client, &staging, &out)?;
+    pack_python_server(&binary, &platform, &python_client, &out)?;
+    fs::remove_dir_all(staging)?;
     println!("{}", out.display());
     Ok(())
 }
 
-fn pack_js(out: &Path) -> anyhow::Result<()> {
-    ensure!(install_js()?, "the npm tarball needs Node.js 20 or later");
+fn pack_js_client(out: &Path) -> anyhow::Result<PathBuf> {
+    ensure!(install_js()?, "the npm packages need Node.js 20 or later");
     // `prepack` would not run where npm is configured with `ignore-scripts`.
     run(npm(&["run", "--silent", "build"]))?;
     let mut pack = npm(&["pack", "--loglevel=warn", "--ignore-scripts"]);
     pack.arg("--pack-destination").arg(out);
-    run(pack)
+    run(pack)?;
+    Ok(out.join(format!("tidings-client-{VERSION}.tgz")))
 }
 
-fn pack_python(out: &Path) -> anyhow::Result<()> {
+fn pack_python_client(out: &Path) -> anyhow::Result<PathBuf> {
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir"]);
     pip.arg(out).arg(root().join(PYTHON_CLIENT_DIR));
-    run(pip).context("the wheel needs Python 3.11 or later, with pip")
+    run(pip).context("the wheels need Python 3.11 or later, with pip")?;
+    Ok(out.join(format!("tidings-{VERSION}-py3-none-any.whl")))
 }
 
-fn pack_server(binary: &Path, out: &Path) -> anyhow::Result<()> {
-    let name = format!("tidings-{}-{ARCH}-{OS}", env!("CARGO_PKG_VERSION"));
-    let staging = target().join("dist-staging");
+fn pack_archive(binary: &Path, staging: &Path, out: &Path) -> anyhow::Result<()> {
+    let name = format!("tidings-{VERSION}-{ARCH}-{OS}");
     let dir = staging.join(&name);
-    if staging.exists() {
-        fs::remove_dir_all(&staging)?;
-    }
-    fs::create_dir_all(&dir)?;
-    fs::copy(binary, dir.join("tidings")).with_context(|| format!("copy {}", binary.display()))?;
+    copy_binary(binary, &dir)?;
     let mut copy = Command::new("cp");
-    copy.arg("-R").args(ARCHIVED).arg(dir).current_dir(root());
+    copy.arg("-R").args(ARCHIVED).arg(&dir).current_dir(root());
     run(copy)?;
-    let mut tar = Command::new("tar");
-    tar.arg("-czf").arg(out.join(format!("{name}.tar.gz")));
-    tar.arg(name).current_dir(&staging);
-    run(tar)?;
-    Ok(fs::remove_dir_all(staging)?)
+    write_tarball(&dir, &out.join(format!("{name}.tar.gz")))
+}
+
+/// Keeps the name `@tidings/client`, so that imports are the same with either package.
+fn pack_js_server(
+    binary: &Path,
+    platform: &Platform,
+    client: &Path,
+    staging: &Path,
+    out: &Path,
+) -> anyhow::Result<()> {
+    let mut unpack = Command::new("tar");
+    unpack.arg("-xzf").arg(client).current_dir(staging);
+    run(unpack)?;
+    let dir = staging.join("package");
+    copy_binary(binary, &dir.join("bin"))?;
+
+    let mut delete = npm(&["pkg", "delete", "scripts", "devDependencies"]);
+    delete.current_dir(&dir);
+    run(delete)?;
+    let mut set = npm(&["pkg", "set", "bin.tidings=bin/tidings", "files[]=bin"]);
+    set.args(&platform.npm_fields).current_dir(&dir);
+    run(set)?;
+    let name = format!("tidings-server-{VERSION}-{ARCH}-{OS}.tgz");
+    write_tarball(&dir, &out.join(name))
+}
+
+fn pack_python_server(
+    binary: &Path,
+    platform: &Platform,
+    client: &Path,
+    out: &Path,
+) -> anyhow::Result<()> {
+    let mut pack = script("server_wheel.py");
+    pack.args([client, binary, out]).arg(&platform.wheel_tag);
+    run(pack)
+}
+
+fn copy_binary(binary: &Path, dir: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(dir)?;
+    fs::copy(binary, dir.join("tidings")).with_context(|| format!("copy {}", binary.display()))?;
+    Ok(())
+}
+
+fn write_tarball(dir: &Path, tarball: &Path) -> anyhow::Result<()> {
+    let mut pack = script("tarball.py");
+    pack.args([dir, tarball]);
+    run(pack)
+}
+
+/// A script in `dist/`. Its first argument is the compression level, which the tests set to 0.
+fn script(name: &str) -> Command {
+    let level = std::env::var_os("TIDINGS_DIST_COMPRESSION").unwrap_or_else(|| "6".into());
+    let mut python = Command::new("python3");
+    python.arg(root().join("xtask/src/dist").join(name));
+    python.arg(level);
+    python
 }

@@ -39,9 +39,9 @@ enum Command {
         #[arg(long)]
         seed: Option<u64>,
     },
-    /// Build a server archive, an npm tarball and a Python wheel.
+    /// Build a server archive, and npm packages and wheels with and without the server.
     Dist {
-        /// Archive this server binary instead of a new release build.
+        /// Package this server binary instead of a new release build.
         #[arg(long, value_name = "PATH")]
         binary: Option<PathBuf>,
         /// Where to write the files [default: target/dist].

@@ -6,14 +6,21 @@ import json
 import os
 import re
 import shutil
+import signal
+import socket
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
+from zipfile import ZipFile
 
 import pytest
+import yaml
+from terminal import wait_until
 from test_manual import ROOT, follow, session  # noqa: F401
 
 GUIDE = ROOT / "docs/guide/installing.md"
+USAGE_ERROR = 2
 
 
 @pytest.fixture(scope="module")
@@ -37,9 +44,29 @@ def dist(tmp_path_factory):
     if not os.environ.get("TIDINGS_XTASK"):
         pytest.skip("TIDINGS_XTASK is not set: run cargo xtask clients")
     path = tmp_path_factory.mktemp("dist")
-    # The debug binary is large, so compress it quickly.
-    shell('GZIP=-1 "$TIDINGS_XTASK" dist --binary "$TIDINGS_BIN" --out .', path)
-    return path
+    # The debug binary is large, so it is stripped once and never compressed.
+    shell('strip -o server "$TIDINGS_BIN"', path)
+    shell('TIDINGS_DIST_COMPRESSION=0 "$TIDINGS_XTASK" dist --binary server --out .', path)
+    (path / "server").unlink()
+    yield path
+    shutil.rmtree(path)
+
+
+@pytest.fixture
+def user(dist, session):
+    """A session whose directory has only the files of `dist`, with no Rust or server on PATH."""
+    project = session.home / "project"
+    project.mkdir()
+    for file in dist.iterdir():
+        (project / file.name).symlink_to(file)
+    tools = session.home / "tools"
+    tools.mkdir()
+    for name in ["bash", "curl", "env", "node", "npx", "sh"]:
+        (tools / name).symlink_to(shutil.which(name))
+    del session.env["TIDINGS_BIN"]
+    session.env |= {"PWD": str(project), "PATH": str(tools), "npm_config_offline": "true"}
+    yield session
+    shutil.rmtree(project)
 
 
 @pytest.fixture(params=["git", "dist"])
@@ -48,15 +75,17 @@ def install(request, tmp_path):
     project = tmp_path / "project"
     project.mkdir()
     if request.param == "git":
-        source, env = "git+", {"REPOSITORY": request.getfixturevalue("repository")}
+        source = {"npm": "git+", "pip": "git+"}
+        env = {"REPOSITORY": request.getfixturevalue("repository")}
     else:
         for file in request.getfixturevalue("dist").iterdir():
             (project / file.name).symlink_to(file)
-        source, env = "./", {}
+        source = {"npm": "./tidings-client-*.tgz", "pip": "./tidings-*.whl"}
+        env = {}
 
     def run(tool, options):
         (project / "package.json").write_text('{ "type": "module" }')
-        command = guide_command(f"{tool} install ", source)
+        command = guide_command(f"{tool} install ", source[tool])
         shell(f"{command} {options}", project, **env)
         return project
 
@@ -69,6 +98,58 @@ def test_the_archive_runs_the_quick_start(dist, session):
     directory = shutil.move(unpacked.parent, session.home / "unpacked")
     session.env |= {"PWD": str(directory), "TIDINGS_BIN": str(directory / "tidings")}
     follow(directory / "README.md", session)
+
+
+def test_the_npm_package_with_the_server_runs_the_demo(user):
+    project = Path(user.env["PWD"])
+    # `--prefix` keeps npm from choosing a project in a parent directory.
+    install = guide_command("npm install ", "tidings-server")
+    shell(f"{install} --no-audit --ignore-scripts --prefix .", project)
+    manifest = json.loads((project / "node_modules/@tidings/client/package.json").read_text())
+    user.run("node -p 'process.platform + \" \" + process.arch'")
+    assert manifest["os"] + manifest["cpu"] == user.outputs["shell"].text().split()
+    assert "scripts" not in manifest
+
+    user.step("start server /queries", "sh", guide_command("npx ") + "\n")
+    user.step("file first.mjs", "js", user.substitute(first_block(GUIDE, "js")))
+    user.step("start program 'Write the release notes'", "sh", "node first.mjs\n")
+    # Like Ctrl-C, this signals npx and the server.
+    user.outputs["server"].stop(signal.SIGINT)
+    wait_until(lambda: not is_listening(user), lambda: "the server outlived npx")
+    assert user.shell("npx --no-install tidings --no-such-option").wait() == USAGE_ERROR
+    assert_is_the_server(project / "node_modules/.bin/tidings", user)
+
+
+def test_the_wheel_with_the_server_runs_the_demo(user):
+    project = Path(user.env["PWD"])
+    install = guide_command("pip install ", "tidings_server")
+    shell(f"python -m venv --without-pip venv && PIP_PYTHON=venv {install}", project)
+    user.env["PATH"] += f":{project}/venv/bin"
+
+    user.step("start server /queries", "sh", guide_command("tidings ") + "\n")
+    user.run('curl "http://$TIDINGS_SERVE_HTTP/queries"')
+    user.step("file first.py", "python", first_block(ROOT / "clients/python/README.md", "python"))
+    user.run('TIDINGS_URL="http://$TIDINGS_SERVE_HTTP" python first.py')
+    user.expect("shell", ["already at version 1", "['paid', 'receipt']"])
+    user.act(["stop", "server"])
+    assert_is_the_server(project / "venv/bin/tidings", user)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the manylinux tag: run the tests on Linux")
+def test_the_wheel_is_tagged_with_the_glibc_version_that_the_binary_needs(dist):
+    headers = subprocess.check_output(["objdump", "-p", os.environ["TIDINGS_BIN"]], text=True)
+    minors = re.findall(r"GLIBC_2\.(\d+)", headers.replace("ABI_DT_RELR", "2.36"))
+    tag = f"py3-none-manylinux_2_{max(map(int, minors))}_{os.uname().machine}"
+    [path] = dist.glob(f"tidings_server-*-{tag}.whl")
+    with ZipFile(path) as wheel:
+        [name] = [name for name in wheel.namelist() if name.endswith("/WHEEL")]
+        assert f"Tag: {tag}\n" in wheel.read(name).decode()
+
+
+def test_each_glob_of_the_guide_matches_one_file(dist):
+    globs = re.findall(r"tidings\S*\*\S+", GUIDE.read_text())
+    matches = [sorted(dist.glob(glob)) for glob in globs]
+    assert sorted(matches) == [[file] for file in sorted(dist.iterdir())]
 
 
 def test_the_npm_package_follows_a_live_query(install, session):
@@ -108,6 +189,32 @@ def test_the_root_manifest_mirrors_the_npm_package():
         assert root[key] == client[key], key
     assert root.get("dependencies") == client.get("dependencies")
     assert root["devDependencies"].items() <= client["devDependencies"].items()
+
+
+def test_every_manifest_has_the_version_of_the_workspace():
+    workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]
+    python = tomllib.loads((ROOT / "clients/python/pyproject.toml").read_text())["project"]
+    chart = yaml.safe_load((ROOT / "deploy/helm/tidings/Chart.yaml").read_text())
+    npm = json.loads((ROOT / "clients/js/package.json").read_text())
+    lock = json.loads((ROOT / "clients/js/package-lock.json").read_text())
+    versions = {manifest["version"] for manifest in [python, chart, npm, lock]}
+    assert versions | {chart["appVersion"]} == {workspace["version"]}
+
+
+def assert_is_the_server(command, session):
+    """Checks that `command` is no launcher, and so gets signals and sets the exit code itself."""
+    with command.open("rb") as file:
+        assert file.read(2) != b"#!"
+    session.step("start direct /queries", "sh", f"{command} demo --data direct\n")
+    server = session.outputs["direct"]
+    server.process.terminate()
+    assert server.wait() == 0
+
+
+def is_listening(session):
+    host, port = session.env["TIDINGS_SERVE_HTTP"].split(":")
+    with socket.socket() as probe:
+        return probe.connect_ex((host, int(port))) == 0
 
 
 def guide_command(start, containing=""):
