@@ -64,7 +64,7 @@ services:
   init:
     image: tidings
     pull_policy: build
-    build: {context: ../.., dockerfile: deploy/Containerfile}
+    build: {context: ../.., dockerfile: deploy/Containerfile, args: [TIDINGS_COMMIT]}
     working_dir: /data
     volumes: ["auth:/data"]
     entrypoint:

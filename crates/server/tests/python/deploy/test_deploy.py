@@ -1,4 +1,4 @@
-"""The Helm chart, the compose file and the alert rules, as far as they run without containers."""
+"""The Helm chart, compose file, alert rules and release workflow, checked without containers."""
 
 import fcntl
 import os
@@ -21,6 +21,7 @@ DEPLOY = Path(__file__).parents[5] / "deploy"
 CHART = DEPLOY / "helm/tidings"
 COMPOSE = DEPLOY / "compose"
 ALERTS = CHART / "files/alerts.yaml"
+WORKFLOW = DEPLOY.parent / ".github/workflows/release.yml"
 SIGN = "openssl req -x509 -nodes -subj /CN=example -newkey ed25519 -out tls.crt -keyout tls.key"
 
 EVERY_OPTION = {
@@ -188,6 +189,12 @@ def test_the_compose_file_gives_its_nodes_a_valid_configuration(check, postgres,
     ]:
         hosts = set(re.findall(pattern, (COMPOSE / name).read_text()))
         assert len(hosts) >= 3 and hosts <= set(services)
+
+
+def test_the_release_workflow_passes_actionlint():
+    actionlint = conda("actionlint", "actionlint")
+    shellcheck = conda("shellcheck", "shellcheck")
+    assert run(actionlint, "-shellcheck", shellcheck, WORKFLOW) == ""
 
 
 def test_the_alerts_fire_and_name_only_metrics_and_labels_that_exist(tmp_path):
