@@ -7,6 +7,7 @@ mod events;
 mod holds;
 mod live_query;
 mod migrate;
+mod release;
 mod rows;
 mod shapes;
 mod silence;

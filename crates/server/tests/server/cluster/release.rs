@@ -1,0 +1,153 @@
+//! The NATS streams, bucket and Postgres database that a cluster of release `6ed87b7` wrote.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use async_nats::HeaderMap;
+use base64::prelude::{BASE64_STANDARD, Engine};
+use object_store::ObjectStoreExt;
+use object_store::aws::AmazonS3Builder;
+use postgres::cluster::Record;
+use serde::Deserialize;
+use serde_json::Value;
+use testkit::minio::{BUCKET, Minio};
+use testkit::nats::Nats;
+use testkit::postgres::Cluster as Postgres;
+use wire::ContentHash;
+
+use super::Cluster;
+use crate::release::fixture;
+use crate::release::interface::{assert_includes, metrics};
+use crate::release::transcript::{assert_changes_are_captured, replay};
+
+/// The `bus.name` of the fixture.
+const NAME: &str = "released";
+
+/// One line of `nats.ndjson`.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Stream {
+        stream: Value,
+    },
+    Message {
+        subject: String,
+        headers: BTreeMap<String, String>,
+        data: String,
+    },
+}
+
+#[tokio::test]
+async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
+    let minio = Minio::shared();
+    let postgres = Postgres::start();
+    let mut cluster = Cluster::on(Arc::new(Nats::start(1)), &fixture("6ed87b7/tidings.toml"));
+    postgres.sql(&fixture("6ed87b7/postgres.sql"));
+    restore_streams(&cluster.nats).await;
+    restore_bucket(&minio, &cluster.name).await;
+
+    cluster.environment = minio.environment();
+    let store = format!("s3://{BUCKET}/{}", cluster.name);
+    let variables = [
+        ("TIDINGS_BUS_NAME", NAME),
+        ("TIDINGS_DATABASE_URL", &postgres.url()),
+        ("TIDINGS_DOCUMENTS_STORE", &store),
+        ("TIDINGS_HOLDS_PUBLISH_LISTEN", "off"),
+    ];
+    let node = cluster.node_with("node", &["--dev"], &variables);
+    assert_includes(
+        &BTreeSet::from_iter(metrics(&node)),
+        "6ed87b7/cluster-metrics.txt",
+    );
+    replay(&node, "6ed87b7/cluster.ndjson");
+    replay(&node, "6ed87b7/postgres.ndjson");
+    assert_changes_are_captured(&node);
+
+    // Under another name, the release's slot would be left behind, and would retain WAL for ever.
+    let oid = postgres.sql("select oid from pg_database where datname = current_database()");
+    let hash = ContentHash::of(format!("{oid} {NAME}").as_bytes()).hex();
+    let slots = "select slot_name from pg_replication_slots where database = current_database()";
+    assert_eq!(
+        postgres.sql(slots),
+        format!("tidings_cluster_{}", &hash[..16])
+    );
+    node.assert_quiet(&["--dev"]);
+}
+
+/// A node reads this log only from its end, so only a rolling upgrade meets the release's records.
+#[test]
+fn records_of_row_changes_are_read_and_written_as_in_the_release() {
+    let mut messages = Vec::new();
+    for line in lines() {
+        if let Line::Message { subject, data, .. } = line
+            && subject.starts_with("released.log.rows.")
+        {
+            let bytes = BASE64_STANDARD.decode(data).unwrap();
+            let record = Record::decode(&bytes).unwrap();
+            assert_eq!(record.encode(), bytes);
+            messages.extend(
+                record
+                    .transactions
+                    .into_iter()
+                    .flat_map(|commit| commit.messages),
+            );
+        }
+    }
+    let kinds: String = messages
+        .iter()
+        .map(|message| char::from(message[0]))
+        .collect();
+    assert_eq!(kinds, "BRIC", "Begin, Relation, Insert and Commit");
+}
+
+fn lines() -> Vec<Line> {
+    let dump = fixture("6ed87b7/nats.ndjson");
+    dump.lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
+}
+
+async fn restore_streams(nats: &Nats) {
+    let client = async_nats::connect(nats.url()).await.unwrap();
+    for line in lines() {
+        let mut header_map = HeaderMap::new();
+        let (subject, payload) = match line {
+            Line::Stream { stream } => {
+                let name = stream["name"].as_str().unwrap();
+                (
+                    format!("$JS.API.STREAM.CREATE.{name}"),
+                    stream.to_string().into_bytes(),
+                )
+            }
+            Line::Message {
+                subject,
+                headers,
+                data,
+            } => {
+                for (name, value) in headers {
+                    header_map.insert(name, value);
+                }
+                (subject, BASE64_STANDARD.decode(data).unwrap())
+            }
+        };
+        let request = client.request_with_headers(subject, header_map, payload.into());
+        let response: Value = serde_json::from_slice(&request.await.unwrap().payload).unwrap();
+        assert!(response["error"].is_null(), "{response}");
+    }
+}
+
+async fn restore_bucket(minio: &Minio, prefix: &str) {
+    let mut builder = AmazonS3Builder::new().with_bucket_name(BUCKET);
+    for (name, value) in minio.environment() {
+        if let Ok(key) = name.to_lowercase().parse() {
+            builder = builder.with_config(key, value);
+        }
+    }
+    let bucket = builder.build().unwrap();
+    let objects: BTreeMap<String, String> =
+        serde_json::from_str(&fixture("6ed87b7/bucket.json")).unwrap();
+    for (name, content) in objects {
+        let path = format!("{prefix}/{name}").into();
+        bucket.put(&path, content.into()).await.unwrap();
+    }
+}
