@@ -7,6 +7,7 @@
 mod catalog;
 mod engine;
 mod error;
+pub mod identity;
 mod resume;
 mod stream;
 mod value;

@@ -8,30 +8,32 @@ use std::sync::Arc;
 pub type Row = Box<[Value]>;
 
 /// How values are parsed from parameters and rendered as JSON.
+///
+/// The discriminants are part of a query's [identity](crate::identity), and must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Type {
     /// [`Value::Int`], 0 or 1.
-    Bool,
+    Bool = 0,
     /// [`Value::Int`].
-    Int,
+    Int = 1,
     /// [`Value::Float`].
-    Float,
+    Float = 2,
     /// [`Value::Text`]. In SQLite, a column with TEXT affinity.
-    Text,
+    Text = 3,
     /// [`Value::Text`] that contains JSON.
-    Json,
+    Json = 4,
     /// A Postgres UUID as text.
-    Uuid,
+    Uuid = 5,
     /// The label of a Postgres enum.
-    Enum,
+    Enum = 6,
     /// A Postgres date or timestamp as text, in ISO style and UTC.
-    Time,
+    Time = 7,
     /// A Postgres array as text.
-    Array,
+    Array = 8,
     /// Any other Postgres type as text.
-    Other,
+    Other = 9,
     /// Not known in advance, as for SQLite expressions.
-    Any,
+    Any = 10,
 }
 
 /// One value. A SQLite column can hold any kind of value, whatever its type.

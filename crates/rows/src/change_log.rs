@@ -200,19 +200,21 @@ impl ChangeLog {
 
 #[cfg(test)]
 mod tests {
+    use database::identity::Digest;
     use proptest::collection::{btree_map, vec};
     use proptest::prelude::*;
     use proptest::test_runner::{Config, RngSeed};
 
     use super::*;
-    use crate::record::digest;
 
     type State = BTreeMap<i64, i64>;
 
     fn records(state: &State) -> Vec<Arc<Record>> {
         let record = |(key, value): (&i64, &i64)| Record {
             key: "".into(),
-            digest: digest((key, value)),
+            digest: Digest::new()
+                .row(&[Value::Int(*key), Value::Int(*value)])
+                .finish(),
             values: [Value::Int(*key), Value::Int(*value)].into(),
         };
         state.iter().map(record).map(Arc::new).collect()

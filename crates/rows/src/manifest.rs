@@ -193,5 +193,18 @@ fn params(inputs: &Inputs) -> Vec<ParamInfo> {
 }
 
 fn type_name(kind: Type) -> String {
-    format!("{kind:?}").to_lowercase()
+    let name = match kind {
+        Type::Bool => "bool",
+        Type::Int => "int",
+        Type::Float => "float",
+        Type::Text => "text",
+        Type::Json => "json",
+        Type::Uuid => "uuid",
+        Type::Enum => "enum",
+        Type::Time => "time",
+        Type::Array => "array",
+        Type::Other => "other",
+        Type::Any => "any",
+    };
+    name.to_owned()
 }

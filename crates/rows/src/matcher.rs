@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
+use database::identity::Digest;
 use database::{Change, Commit, Error, ResumeId, Row, Snapshot, Statement, Visibility};
 use source::{Code, Fault, RETRY_SOON};
 
@@ -18,7 +19,6 @@ use crate::index::{Id, Index, Term};
 use crate::instance::{Effect, Instance};
 use crate::metrics::Metrics;
 use crate::output::{Loaded, Output};
-use crate::record::digest;
 use crate::schema::{Query, Schema};
 
 /// Larger results are not kept without subscribers.
@@ -341,8 +341,14 @@ impl Matcher {
             // Another server would resume this position from different rows.
             return Ok(true);
         }
+        let identity = generation.map(|generation| {
+            Digest::new()
+                .string(generation)
+                .bytes(&instance.resume_id)
+                .finish()
+        });
         instance.output.load(Loaded {
-            identity: generation.map(|it| digest((it, instance.resume_id))),
+            identity,
             query: &instance.query,
             database: &stream.database,
             records: instance.window.as_ref().map_or(&records, |it| it.visible()),

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use database::identity::Digest;
 use database::{Commit, Saved};
 use feed::{Notifier, Outlet, Token};
 use source::{Access, Batch, Code, Fault, Item, Kind, ReadStatus, Reader, Since, Start};
@@ -19,7 +20,7 @@ use wire::{Cursor, Epoch, GapReason, Seq};
 
 use crate::change_log::{ChangeLog, Edit};
 use crate::history::{History, Patch};
-use crate::record::{Record, digest};
+use crate::record::Record;
 use crate::schema::Query;
 use crate::{frame, lock};
 
@@ -144,10 +145,13 @@ impl Output {
             // Another server may have delivered the states that this read skips.
             state.history.add_hole(before, seq);
         }
-        let definition = digest((loaded.query.definition, loaded.database));
-        let definition = loaded
-            .identity
-            .map_or(definition, |it| digest((definition, it)));
+        let definition = Digest::new()
+            .integer(loaded.query.definition)
+            .string(loaded.database)
+            .finish();
+        let definition = loaded.identity.map_or(definition, |identity| {
+            Digest::new().integer(definition).integer(identity).finish()
+        });
         let continues = state.history.definition == definition && seq >= before;
         let patch = continues.then(|| state.history.update(loaded.records, seq));
         // One cursor must never stand for two different lists.

@@ -1,10 +1,10 @@
 //! One row of a result, and its JSON form.
 
 use std::collections::HashMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::io::Write;
 use std::sync::Arc;
 
+use database::identity::Digest;
 use database::{Row, Type, Value};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ impl Record {
     pub(crate) fn new(values: Row, plan: &QueryPlan) -> Self {
         Self {
             key: key_json(plan.key.iter().map(|it| &values[*it])),
-            digest: digest(&values[..plan.columns.len()]),
+            digest: Digest::new().row(&values[..plan.columns.len()]).finish(),
             values,
         }
     }
@@ -61,11 +61,6 @@ impl Record {
         };
         rows.into_iter().map(record).collect()
     }
-}
-
-/// A hash that is the same in every run. If a later build computes another, resuming sends more.
-pub(crate) fn digest(value: impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
 pub(crate) fn key_parts<'a>(values: impl IntoIterator<Item = &'a Value>) -> Vec<String> {

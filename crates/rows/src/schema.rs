@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use database::identity::Digest;
 use database::{Capture, Catalog, Database, Error, TableId, quote};
 use source::Access;
 use sql::{MutationPlan, Params, PlanError, Planner, QueryPlan};
@@ -11,7 +12,6 @@ use tokio::sync::Semaphore;
 use wire::{ChannelScope, is_channel_name};
 
 use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
-use crate::record::digest;
 use crate::shape::ShapeEntity;
 
 /// Every declaration that could be planned, and what is wrong with the others.
@@ -322,14 +322,9 @@ impl Loader<'_> {
         let kind = plan
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
-        let columns: Vec<_> = plan
-            .columns
-            .iter()
-            .map(|it| (&it.name, it.kind as u8))
-            .collect();
         self.schema.capture.tables.extend(plan.tables());
         let is_persistent = self.is_persistent(&plan);
-        let definition = digest((&spec.sql, &spec.policy, &kind, columns, &plan.key));
+        let definition = definition_digest(spec, &kind, &plan);
         let query = Query {
             name: name.to_owned(),
             // Only a snapshot carries the flag, so changing it must prevent a resume.
@@ -486,6 +481,24 @@ fn check_name(name: &str) -> Result<(), PlanError> {
     is_channel_name(name)
         .then_some(())
         .ok_or_else(|| rule.into())
+}
+
+fn definition_digest(spec: &QuerySpec, kind: &str, plan: &QueryPlan) -> u64 {
+    let mut digest = Digest::new();
+    digest.string(&spec.sql);
+    match &spec.policy {
+        Some(policy) => digest.integer(1).string(policy),
+        None => digest.integer(0),
+    };
+    digest.string(kind).integer(plan.columns.len() as u64);
+    for column in &plan.columns {
+        digest.string(&column.name).byte(column.kind as u8);
+    }
+    digest.integer(plan.key.len() as u64);
+    for index in &plan.key {
+        digest.integer(*index as u64);
+    }
+    digest.finish()
 }
 
 fn policy(text: Option<&str>) -> Result<&str, PlanError> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use auth::Claims;
 use bytes::Bytes;
+use database::identity::Digest;
 use database::{Capture, Commit, Database, Error, ResumeStore, Sink};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
@@ -20,7 +21,6 @@ use crate::manifest::{MutationInfo, QueryInfo};
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
 use crate::output::Output;
-use crate::record::digest;
 use crate::schema::{Query, Schema};
 use crate::scope::QueryScope;
 use crate::shared::{Shared, Status};
@@ -157,7 +157,8 @@ impl Rows {
 
     /// Declares a query without a policy, for as long as the server is in development mode.
     pub async fn declare(&self, sql: &str) -> Result<QueryInfo, Fault> {
-        let (shared, name) = (&self.0, format!("sql-{:016x}", digest(sql)));
+        let shared = &self.0;
+        let name = format!("sql-{:016x}", Digest::new().string(sql).finish());
         let catalog = shared
             .database
             .catalog()
@@ -328,7 +329,7 @@ struct StreamSink {
 
 impl Sink for StreamSink {
     fn start(&self, history: &str, seq: u64) {
-        let database = format!("{:012x}", digest(history) >> 16);
+        let database = format!("{:012x}", Digest::new().string(history).finish() >> 16);
         let stream = Arc::new(Stream {
             schema: self.schema.clone(),
             database,

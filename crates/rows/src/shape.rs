@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use auth::Claims;
-use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, quote};
+use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, identity, quote};
 use source::{Access, Code, Fault};
 use sql::{Params, PlanError, Planner, QueryPlan};
 use tokio::sync::Semaphore;
@@ -209,8 +209,14 @@ impl Rows {
         };
         let inputs = entity.plan.inputs.bind(claims.members(), &Params::new());
         let inputs = inputs.map_err(fault::unbound)?;
+        let identity = format!(
+            "{} {} {}",
+            stream.database,
+            identity::string(&entity.policy),
+            identity::rows(&inputs)
+        );
         Ok(ShapeTable {
-            identity: format!("{} {:?} {inputs:?}", stream.database, entity.policy),
+            identity,
             entity,
             stream,
             claims: claims.clone(),

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use database::{Database, Error, ResumeId, ResumeStore, Row};
+use database::{Database, Error, ResumeId, ResumeStore, Row, identity};
 use source::Fault;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -97,7 +97,8 @@ impl Shared {
         query: &Arc<Query>,
         inputs: Vec<Row>,
     ) -> Result<(Arc<Output>, bool), Fault> {
-        let hash = ContentHash::of(format!("{} {inputs:?}", query.name).as_bytes());
+        let text = format!("{} {}", query.name, identity::rows(&inputs));
+        let hash = ContentHash::of(text.as_bytes());
         let resume_id = std::array::from_fn(|index| hash.as_bytes()[index]);
         self.matcher(|it| it.acquire(query, inputs, resume_id))
     }

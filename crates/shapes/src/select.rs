@@ -223,7 +223,13 @@ impl<'a> Printer<'a> {
     }
 
     fn call(&mut self, function: Function, args: &[Expr], wanted: Kind<'_>) -> Printed {
-        let name = format!("{function:?}").to_lowercase();
+        let name = match function {
+            Function::Coalesce => "coalesce",
+            Function::Concat => "concat",
+            Function::Length => "length",
+            Function::Lower => "lower",
+            Function::Upper => "upper",
+        };
         match (function, args.len()) {
             (Function::Coalesce, 2..) | (Function::Concat, _) => {}
             (Function::Coalesce, _) => return Err("`coalesce` takes two or more arguments".into()),

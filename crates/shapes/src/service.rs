@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use auth::Claims;
+use database::identity;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -241,7 +242,8 @@ impl Definition {
         let columns = resolve("columns", &request.columns, &queryable)?;
         let select = printer(request, &table)?.finish(&columns);
         let schema = value::schema(table.table(), &columns, table.dialect());
-        let hash = ContentHash::of(format!("{} {schema} {select:?}", table.identity).as_bytes());
+        let text = format!("{} {schema} {}", table.identity, encode_select(&select));
+        let hash = ContentHash::of(text.as_bytes());
         Ok(Self {
             id: hash.as_bytes()[..16]
                 .iter()
@@ -254,6 +256,15 @@ impl Definition {
             select,
         })
     }
+}
+
+/// The part of a shape's [`identity`] that its filter and columns determine.
+fn encode_select(select: &Select) -> String {
+    let sql = identity::string(&select.sql);
+    let params = identity::list(&select.params, |(name, text)| {
+        format!("({}, {})", identity::string(name), identity::string(text))
+    });
+    format!("Select {{ sql: {sql}, params: {params} }}")
 }
 
 /// A printer that has the request's `where`.

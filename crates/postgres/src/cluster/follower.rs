@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use broker::OUTAGE_GRACE;
 use bus::{Event, Log};
-use database::{Error, Row, Sink};
+use database::{Error, Row, Sink, identity};
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
@@ -49,15 +49,25 @@ impl Member {
             Some(follower) => follower,
             None => Follower::open(&self.log, origin, &slot, monitor).await?,
         };
-        // Changes that bypass the stream are DDL, an altered publication and a restored backup.
-        let generation = (&follower.origin, &monitor.schema, &monitor.publication);
-        *lock(&self.generation) = text::hex(&Sha256::digest(format!("{generation:?}")));
+        *lock(&self.generation) =
+            generation(&follower.origin, &monitor.schema, &monitor.publication);
         let Err(error) = follower
             .deliver(postgres, (&history, slot), monitor, sink)
             .await;
         *lock(&self.parked) = Some(follower);
         Err(error)
     }
+}
+
+/// Differs after each change that bypasses the stream: a restored backup, DDL or an altered
+/// publication.
+fn generation(origin: &str, schema: &[Row], publication: &[Vec<Row>]) -> String {
+    let origin = identity::string(origin);
+    let schema = identity::rows(schema);
+    let publication = identity::list(publication, |rows| identity::rows(rows));
+    text::hex(&Sha256::digest(format!(
+        "({origin}, {schema}, {publication})"
+    )))
 }
 
 impl Follower {
@@ -186,5 +196,22 @@ impl Follower {
             return Err(Error::Unavailable(message.into()));
         }
         Ok(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use database::Value;
+
+    use super::*;
+
+    #[test]
+    fn the_generation_has_a_known_value() {
+        let schema = [Row::from(["notes".into(), Value::Null])];
+        let publication = [vec![Row::from([Value::Int(1)])], Vec::new()];
+        assert_eq!(
+            generation("7-1-5-9", &schema, &publication),
+            "061df29b74c0f54d667b52d152025741c1c8d0cca1fe6a840e673587ebb6ca78"
+        );
     }
 }

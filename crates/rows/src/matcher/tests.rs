@@ -167,6 +167,15 @@ fn invalidate(matcher: &mut Matcher, seq: u32) {
     });
 }
 
+/// Nodes of different versions resume each other's cursors only if they compute the same epoch.
+#[tokio::test]
+async fn a_shared_epoch_has_a_known_value() {
+    let (mut matcher, output) = reading_in(Some("g"), WINDOW).await;
+    finish(&mut matcher, &[&[1]], Visibility::UpTo(10)).unwrap();
+    let history = History::decode(&output.saved(true).data).unwrap();
+    assert_eq!(history.epoch.as_str(), "d.c88c4afe3d53");
+}
+
 #[tokio::test]
 async fn a_cluster_resumes_no_cursor_from_between_two_reads() {
     let (mut matcher, output) = reading_in(Some("g"), WINDOW).await;
