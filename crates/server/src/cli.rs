@@ -17,9 +17,12 @@ use crate::new_epoch::NewEpochArgs;
 use crate::serve::{DemoArgs, ProxyArgs, RelayArgs, ServeArgs};
 use crate::token::TokenCommand;
 
+/// What `--version` prints after the program's name.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TIDINGS_COMMIT"), ")");
+
 /// A realtime server for live SQL queries, event logs, documents, channels and held streams.
 #[derive(Debug, Parser)]
-#[command(name = "tidings", version)]
+#[command(name = "tidings", version = VERSION)]
 pub(crate) struct Cli {
     /// What to do.
     #[command(subcommand)]
