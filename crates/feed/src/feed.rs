@@ -279,10 +279,15 @@ impl State {
         let before = self.head;
         self.head = seq;
         let mut touched = 0;
-        self.index.visit_concerned(name, |registration| {
+        let mut mark = |registration: &Arc<Registration>| {
             registration.mark_change(turn, before, wakes);
             touched += 1;
-        });
+        };
+        if slot.change().is_broadcast() {
+            self.index.iter().for_each(&mut mark);
+        } else {
+            self.index.visit_concerned(name, &mut mark);
+        }
         self.stats.published += 1;
         self.stats.touched += touched;
         (displaced, heavy)

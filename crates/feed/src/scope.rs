@@ -11,6 +11,11 @@ pub trait Change: fmt::Debug + Send + Sync + 'static {
     /// text every time.
     fn name(&self) -> &str;
 
+    /// True if every subscription receives this change, whatever its scope.
+    fn is_broadcast(&self) -> bool {
+        false
+    }
+
     /// What it costs to keep, in bytes, the same every time. It counts where the ring has a bound
     /// in bytes; changes that only name something have no need of one.
     fn bytes(&self) -> usize {

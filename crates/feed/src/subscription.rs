@@ -120,7 +120,8 @@ impl<C: Change> Subscription<C> {
                     // Overwritten: `next` finds the same and tells it.
                     return lock(&self.registration.due).advance(Some(next), before);
                 };
-                if self.registration.scope.contains(slot.change().name()) {
+                let change = slot.change();
+                if self.registration.scope.contains(change.name()) || change.is_broadcast() {
                     return lock(&self.registration.due).advance(Some(next), before);
                 }
                 (read, before) = (next, slot.seq());

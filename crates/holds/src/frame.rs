@@ -11,6 +11,9 @@ use wire::{Cursor, Seq};
 use crate::channel::Channel;
 use crate::item::{Item, Variant};
 
+/// The channel of a hole that applies to all channels.
+pub(crate) const MARKER: &str = "tidings:lost";
+
 /// Bytes of a publication besides its content: its position, names, pointers and counts.
 const OVERHEAD_BYTES: usize = 384;
 
@@ -89,6 +92,11 @@ impl Frame {
         }
     }
 
+    /// True if it records a loss on all channels.
+    pub(crate) fn is_marker(&self) -> bool {
+        self.item().is_none() && self.channel().as_str() == MARKER
+    }
+
     /// The publisher's own name for it.
     pub fn id(&self) -> Option<&str> {
         self.item()?.id.as_deref()
@@ -136,6 +144,7 @@ impl Frame {
         Placed {
             channel: self.channel().clone(),
             frame: Arc::downgrade(&self.0),
+            is_marker: self.is_marker(),
         }
     }
 }
@@ -165,6 +174,7 @@ impl fmt::Debug for Frame {
 pub(crate) struct Placed {
     channel: Channel,
     frame: Weak<Inner>,
+    is_marker: bool,
 }
 
 impl Placed {
@@ -176,6 +186,10 @@ impl Placed {
 impl Change for Placed {
     fn name(&self) -> &str {
         self.channel.as_str()
+    }
+
+    fn is_broadcast(&self) -> bool {
+        self.is_marker
     }
 }
 

@@ -22,7 +22,7 @@ use wire::{Cursor, Epoch, GapReason, Seq};
 
 use crate::channel::Channel;
 use crate::counters::Stats;
-use crate::frame::{Content, Frame, Placed};
+use crate::frame::{Content, Frame, MARKER, Placed};
 use crate::item::Item;
 use crate::limits::{HOLD_CHANNELS_DEFAULT, Limits};
 use crate::order::{Order, Verdict};
@@ -33,9 +33,6 @@ mod cluster;
 mod follow;
 
 pub use cluster::Peers;
-
-/// The channel on which a loss of all channels takes its place.
-const MARKER: &str = "tidings:lost";
 
 /// Where a hold begins.
 #[derive(Clone, Copy, Debug)]
@@ -178,13 +175,11 @@ impl Hub {
                 let named = (frame.channel().clone(), id.into());
                 state.order.recall(named, now + left, now);
             }
-            if is_marker(&frame) {
-                state.history.forget_all(one.seq);
+            if frame.is_marker() {
                 // Release 3a063c3 issued the sequence after a marker without journalling it.
                 state.last = state.last.max(one.seq.next());
-            } else {
-                hub.keep(&mut state, frame);
             }
+            hub.keep(&mut state, frame);
         }
         drop(state);
         hub
@@ -509,10 +504,6 @@ impl Hub {
 
     fn tell(&self, state: &mut State, frame: Frame) {
         let (seq, placed) = (frame.cursor().seq, frame.placed());
-        if is_marker(&frame) {
-            state.history.forget_all(seq);
-            return self.shared.feed.skip(seq);
-        }
         state.stats.published += u64::from(frame.item().is_some());
         self.keep(state, frame);
         let told = self.shared.feed.publish_at(seq, placed);
@@ -529,6 +520,9 @@ impl Hub {
                 break;
             };
             state.recent_bytes -= bytes(&oldest);
+        }
+        if frame.is_marker() {
+            return state.history.forget_all(frame.cursor().seq);
         }
         let channel = frame.channel().clone();
         // One is kept in any case: the order of the next goes by its id.
@@ -552,11 +546,6 @@ impl Hub {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// True for the record of a loss on all channels.
-fn is_marker(frame: &Frame) -> bool {
-    frame.item().is_none() && frame.channel().as_str() == MARKER
 }
 
 impl State {

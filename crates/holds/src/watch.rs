@@ -35,6 +35,8 @@ pub struct Watch {
     hub: Hub,
     channels: Arc<[Channel]>,
     frames: Replay<Placed, Frame>,
+    /// The frame after a gap that was read to find the gap's end, and the gap's cursor.
+    ahead: Option<Box<(Frame, Cursor)>>,
 }
 
 impl Watch {
@@ -49,6 +51,7 @@ impl Watch {
             hub,
             channels,
             frames: Replay::new(told, replay, merged),
+            ahead: None,
         }
     }
 
@@ -69,16 +72,19 @@ impl Watch {
 
     /// Everything up to here was told or does not concern it.
     pub fn position(&self) -> Cursor {
-        self.frames.position()
+        match self.ahead.as_deref() {
+            Some((_, gap)) => gap.clone(),
+            None => self.frames.position(),
+        }
     }
 
     /// The next thing to tell. After `Idle` the outlet names the watch again when there is more.
     // Not an iterator's `next`: that one's `None` means the end, and `Idle` doesn't.
     #[allow(clippy::should_implement_trait)]
     pub fn next(&mut self) -> Next {
-        let history = |after: &_, upto: &_| self.hub.recover(&self.channels, after, upto).ok();
         loop {
-            return match self.frames.next(history) {
+            return match self.step() {
+                Step::Entry(frame) if frame.is_marker() => self.merge_gaps(frame.cursor().clone()),
                 Step::Entry(frame) if frame.item().is_none() => Next::Gap {
                     reason: GapReason::Hole,
                     cursor: frame.cursor().clone(),
@@ -90,6 +96,32 @@ impl Watch {
                 Step::Idle => Next::Idle,
                 Step::Closed => Next::Closed,
             };
+        }
+    }
+
+    /// Reports the losses on all channels that directly follow the one at `cursor` as one gap, so
+    /// that a burst of them does not make every client refetch for each.
+    fn merge_gaps(&mut self, mut cursor: Cursor) -> Next {
+        loop {
+            match self.step() {
+                Step::Entry(frame) if frame.is_marker() => cursor = frame.cursor().clone(),
+                Step::Entry(frame) => {
+                    self.ahead = Some(Box::new((frame, cursor.clone())));
+                    break;
+                }
+                Step::Gap(reason, cursor) => return Next::Gap { reason, cursor },
+                Step::Recovered | Step::Idle | Step::Closed => break,
+            }
+        }
+        let reason = GapReason::Hole;
+        Next::Gap { reason, cursor }
+    }
+
+    fn step(&mut self) -> Step<Frame> {
+        let history = |after: &_, upto: &_| self.hub.recover(&self.channels, after, upto).ok();
+        match self.ahead.take() {
+            Some(ahead) => Step::Entry(ahead.0),
+            None => self.frames.next(history),
         }
     }
 }

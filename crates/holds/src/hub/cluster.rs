@@ -13,10 +13,10 @@ use broker::{Broker, BrokerError, Entry, Pending, Sink};
 use source::{Code, Fault, RETRY_SOON};
 use wire::{Cursor, Epoch, Seq};
 
-use super::{Hub, MARKER, Outcome, Refusal, Shared, State};
+use super::{Hub, Outcome, Refusal, Shared, State};
 use crate::channel::Channel;
 use crate::command::Command;
-use crate::frame::{Content, Frame};
+use crate::frame::{Content, Frame, MARKER};
 use crate::item::Item;
 use crate::limits::Limits;
 use crate::record::{Operation, Record};

@@ -256,6 +256,26 @@ fn a_loss_of_nobody_knows_what_is_told_to_everybody() {
     assert!(return_to(&hub, &["a"], after.seq.get()).is_err());
 }
 
+#[test]
+fn a_loss_on_all_channels_keeps_the_unread_events_before_and_after_it() {
+    for channels in [vec![channel("a")], vec![channel("a"), channel("b")]] {
+        let hub = hub(64);
+        let mut held = hub.follow(&channels, Since::Head, &Outlet::new());
+        publish(&hub, "a", "before");
+        hub.lose_all(NOW).unwrap();
+        publish(&hub, "other", "unrelated");
+        hub.lose_all(NOW).unwrap();
+        publish(&hub, "a", "after");
+        let steps = std::iter::from_fn(|| match held.watch.next() {
+            Next::Frame(frame) => Some(format!("event {}", frame.cursor().seq)),
+            Next::Gap { cursor, .. } => Some(format!("gap {}", cursor.seq)),
+            Next::Idle | Next::Closed => None,
+        });
+        let expected = ["event 1", "gap 4", "event 5"];
+        assert_eq!(steps.collect::<Vec<_>>(), expected);
+    }
+}
+
 // H21
 #[test]
 fn a_publisher_is_told_how_many_are_held() {

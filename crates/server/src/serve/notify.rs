@@ -137,7 +137,8 @@ impl Notices {
             listened = self.listen(status) => listened,
             () = lease.lost() => Err(anyhow!("this node lost the lease `{LEASE}`")),
         };
-        if !lease.is_held() {
+        // After a pause, the bus can name a successor before the lease's own renewal has failed.
+        if !lease.is_held() || !is_leader(bus).await.unwrap_or(false) {
             // What this node had queued may be stored after its successor's notifications.
             self.execute(Command::GapAll).await?;
         }
@@ -198,8 +199,7 @@ impl Notices {
             // A node that was paused may have been replaced. If it still has the lease, this batch
             // was sent before any successor began to listen.
             if let Some(bus) = &self.bus {
-                let is_leader = bus.leader(LEASE).await?.as_deref() == Some(bus.node());
-                ensure!(is_leader, "this node lost the lease `{LEASE}`");
+                ensure!(is_leader(bus).await?, "this node lost the lease `{LEASE}`");
             }
             for command in payload::commands(&payloads, &self.malformed) {
                 self.execute(command).await?;
@@ -217,6 +217,11 @@ impl Notices {
         };
         Ok(())
     }
+}
+
+/// Asks the bus whether this node holds the lease.
+async fn is_leader(bus: &Bus) -> Result<bool, bus::Error> {
+    Ok(bus.leader(LEASE).await?.as_deref() == Some(bus.node()))
 }
 
 /// Forwards the application's payloads until the connection fails.

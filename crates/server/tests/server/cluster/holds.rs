@@ -222,6 +222,7 @@ fn a_notification_is_published_once_and_a_new_listener_is_a_gap() {
 
     a.process.signal("STOP");
     wait_for("the standby to take over", || b.is_listening());
+    stream.until("event: m0-gap\n");
     notify("three");
     a.process.signal("CONT");
     wait_for("the first node to step down", || !a.is_listening());
@@ -229,8 +230,8 @@ fn a_notification_is_published_once_and_a_new_listener_is_a_gap() {
     notify("five");
     let mut events = stream.events("five");
     events.sort();
-    // One gap from the new listener, and one behind whatever the old one had queued.
-    assert_eq!(events, ["five", "four", "gap", "gap", "three"]);
+    // The second gap follows whatever the old listener had queued.
+    assert_eq!(events, ["five", "four", "gap", "three"]);
 }
 
 #[test]
