@@ -1,4 +1,4 @@
-//! The JavaScript and Python suites and linters, and the packages they need.
+//! The JavaScript and Python linters, and the packages that they and the tests need.
 
 use std::fs;
 use std::path::Path;
@@ -9,8 +9,8 @@ use anyhow::Context;
 use crate::skipped;
 use crate::steps::{is_there, root, run, target};
 
-const JS_DIR: &str = "clients/js";
-const PYTHON_DIR: &str = "crates/server/tests/python";
+pub(crate) const JS_DIR: &str = "clients/js";
+pub(crate) const PYTHON_DIR: &str = "crates/server/tests/python";
 pub(crate) const PYTHON_CLIENT_DIR: &str = "clients/python";
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
@@ -30,39 +30,6 @@ pub(crate) fn lint() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Installs what the suites need, and returns them in two sequences that may run at the same time.
-/// They test the debug build, which must be up to date when they run.
-pub(crate) fn suites() -> anyhow::Result<[Vec<Command>; 2]> {
-    install_chromium()?;
-    let (mut with_js, mut others) = (Vec::new(), Vec::new());
-    if install_js()? {
-        with_js.push(suite(npm(&["test"])));
-    }
-    if install_python()? {
-        let pytest = |dir: &str, selection: &str| {
-            let mut pytest = python(&["pytest", "--quiet", "-p", "no:cacheprovider", selection]);
-            pytest.current_dir(root().join(dir));
-            suite(pytest)
-        };
-        // These and the JavaScript suite both write and read the built JavaScript client.
-        with_js.push(pytest(PYTHON_DIR, "manual"));
-        others.push(pytest(PYTHON_DIR, "--ignore=manual"));
-        others.push(pytest(PYTHON_CLIENT_DIR, "--"));
-    }
-    Ok([with_js, others])
-}
-
-fn suite(mut command: Command) -> Command {
-    command
-        .env("CARGO_TARGET_DIR", target())
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .env("TIDINGS_BIN", target().join("debug/tidings"))
-        .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
-        .env("TIDINGS_XTASK", target().join("debug/xtask"))
-        .env("TIDINGS_SKIPPED", skipped::path());
-    command
-}
-
 /// Installs the npm packages. Returns false if npm is missing.
 pub(crate) fn install_js() -> anyhow::Result<bool> {
     if !is_there("npm")? {
@@ -79,7 +46,7 @@ pub(crate) fn install_js() -> anyhow::Result<bool> {
 }
 
 /// Installs the Python packages in a virtual environment. Returns false if Python is missing.
-fn install_python() -> anyhow::Result<bool> {
+pub(crate) fn install_python() -> anyhow::Result<bool> {
     if !is_there("python3")? {
         skipped::record("the Python checks: install Python 3.11 or later, with venv")?;
         return Ok(false);
@@ -129,7 +96,13 @@ pub(crate) fn install_chromium() -> anyhow::Result<()> {
         run(command)
     };
     apt(&["update"])?;
-    apt(&["install", "--yes", "--no-install-recommends", "chromium"])
+    let install = |package| apt(&["install", "--yes", "--no-install-recommends", package]);
+    install("chromium")?;
+    // Optional: most browser tests take half the CPU time in it.
+    if let Err(error) = install("chromium-headless-shell") {
+        eprintln!("continuing without Chromium's headless shell: {error}");
+    }
+    Ok(())
 }
 
 pub(crate) fn npm(arguments: &[&str]) -> Command {
@@ -138,7 +111,7 @@ pub(crate) fn npm(arguments: &[&str]) -> Command {
     command
 }
 
-fn python(module_and_arguments: &[&str]) -> Command {
+pub(crate) fn python(module_and_arguments: &[&str]) -> Command {
     let mut command = Command::new(target().join("python/bin/python"));
     command
         .arg("-m")

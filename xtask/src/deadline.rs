@@ -1,6 +1,6 @@
-//! A deadline for Rust tests, which the standard harness lacks.
+//! A deadline for tests, which Rust's standard harness lacks.
 //!
-//! The harness prints a line when a test finishes, and names each test that has run for a minute.
+//! A harness prints something when a test finishes, and Rust's names those that run for a minute.
 //! A run that prints nothing for a whole deadline therefore has only stuck tests left.
 
 use std::io::{self, Read, Write};
@@ -11,26 +11,37 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
-/// Runs `command`, and kills it and its descendants if it prints nothing for `deadline`.
-pub(crate) fn run(mut command: Command, deadline: Duration) -> anyhow::Result<()> {
-    let spawned = command.stdout(Stdio::piped()).spawn();
+/// Several times what the slowest test takes on two busy cores.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(300);
+
+/// Runs `command`, and copies both its output streams to `sink`. Kills it and its descendants if
+/// it prints nothing for `deadline`.
+pub(crate) fn run(
+    mut command: Command,
+    deadline: Duration,
+    sink: &mut impl Write,
+) -> anyhow::Result<()> {
+    let (mut pipe, writer) = io::pipe()?;
+    command.stdin(Stdio::null());
+    let spawned = command.stdout(writer.try_clone()?).stderr(writer).spawn();
     let mut child = spawned.with_context(|| format!("start {command:?}"))?;
-    let mut stdout = child.stdout.take().expect("stdout is piped");
+    // It holds the pipe's write end, which must be closed for the reader to see the end.
+    drop(command);
     let (sender, output) = mpsc::sync_channel(1);
     thread::spawn(move || {
         let mut buf = [0; 4096];
-        while let Ok(len @ 1..) = stdout.read(&mut buf)
+        while let Ok(len @ 1..) = pipe.read(&mut buf)
             && sender.send(buf[..len].to_vec()).is_ok()
         {}
     });
     loop {
         match output.recv_timeout(deadline) {
-            Ok(bytes) => io::stdout().write_all(&bytes)?,
+            Ok(bytes) => sink.write_all(&bytes)?,
             Err(RecvTimeoutError::Disconnected) => break,
             Err(RecvTimeoutError::Timeout) => {
                 kill_tree(&child.id().to_string())?;
                 child.wait()?;
-                bail!("no test finished within {deadline:?}; the stuck tests are named above");
+                bail!("no test finished within {deadline:?}; its output names the stuck tests");
             }
         }
     }
@@ -57,7 +68,7 @@ mod tests {
     fn a_stuck_command_is_killed() {
         let mut stuck = Command::new("tail");
         stuck.args(["-f", "/dev/null"]);
-        let error = run(stuck, Duration::ZERO).unwrap_err();
+        let error = run(stuck, Duration::ZERO, &mut io::sink()).unwrap_err();
         assert!(error.to_string().starts_with("no test finished"), "{error}");
     }
 }

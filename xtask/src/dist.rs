@@ -17,13 +17,14 @@ mod platform;
 
 use std::env::consts::{ARCH, OS};
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
 
 use self::platform::Platform;
-use crate::clients::{PYTHON_CLIENT_DIR, install_js, npm};
+use crate::clients::{JS_DIR, PYTHON_CLIENT_DIR, install_js, npm};
 use crate::steps::{root, run, target};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -36,6 +37,16 @@ const ARCHIVED: [&str; 6] = [
     "LICENSE-MIT",
     "deploy",
     "docs",
+];
+
+/// What the npm package is made from.
+const JS_SOURCES: [&str; 6] = [
+    "LICENSE-APACHE",
+    "LICENSE-MIT",
+    "README.md",
+    "package.json",
+    "src",
+    "tsconfig.json",
 ];
 
 /// Writes the five files to `out`. Without a `binary`, builds the server in release mode.
@@ -56,7 +67,7 @@ pub(crate) fn build(binary: Option<&Path>, out: Option<&Path>) -> anyhow::Result
     fs::create_dir_all(&staging)?;
 
     // The clients come first, so that a missing tool fails before the long build.
-    let js_client = pack_js_client(&out)?;
+    let js_client = pack_js_client(&staging, &out)?;
     let python_client = pack_python_client(&out)?;
     let binary = match binary {
         Some(binary) => std::path::absolute(binary)?,
@@ -71,12 +82,26 @@ pub(crate) fn build(binary: Option<&Path>, out: Option<&Path>) -> anyhow::Result
     Ok(())
 }
 
-fn pack_js_client(out: &Path) -> anyhow::Result<PathBuf> {
+/// Compiles a copy, because the checkout's `dist` may have stale files or be in use by tests.
+fn pack_js_client(staging: &Path, out: &Path) -> anyhow::Result<PathBuf> {
     ensure!(install_js()?, "the npm packages need Node.js 20 or later");
+    let source = root().join(JS_DIR);
+    let dir = staging.join("client");
+    fs::create_dir(&dir)?;
+    let mut copy = Command::new("cp");
+    copy.arg("-RL")
+        .args(JS_SOURCES)
+        .arg(&dir)
+        .current_dir(&source);
+    run(copy)?;
+    symlink(source.join("node_modules"), dir.join("node_modules"))?;
+
     // `prepack` would not run where npm is configured with `ignore-scripts`.
-    run(npm(&["run", "--silent", "build"]))?;
+    let mut compile = npm(&["run", "--silent", "build"]);
+    compile.current_dir(&dir);
+    run(compile)?;
     let mut pack = npm(&["pack", "--loglevel=warn", "--ignore-scripts"]);
-    pack.arg("--pack-destination").arg(out);
+    pack.arg("--pack-destination").arg(out).current_dir(&dir);
     run(pack)?;
     Ok(out.join(format!("tidings-client-{VERSION}.tgz")))
 }

@@ -4,13 +4,17 @@ mod clients;
 mod cluster;
 mod deadline;
 mod dist;
+mod jobs;
 mod macos;
 mod skipped;
 mod steps;
+mod suites;
 
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
+
+use crate::suites::Selection;
 
 /// Developer commands of Tidings.
 #[derive(Debug, Parser)]
@@ -52,6 +56,9 @@ enum Command {
     Lint,
     /// All tests. Installs and starts what they need.
     Test {
+        /// Leave out the cluster, browsers, reference servers, packaging and the longest tests.
+        #[arg(long, conflicts_with_all = ["package", "rest"])]
+        quick: bool,
         /// Only the Rust tests of this crate, such as `holds`.
         #[arg(short, long, value_name = "CRATE")]
         package: Vec<String>,
@@ -88,8 +95,12 @@ fn main() -> anyhow::Result<()> {
         Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
         Command::Lint => steps::lint(),
-        Command::Test { package, rest } => steps::test(&package, &rest),
-        Command::Clients => steps::clients(),
+        Command::Test { quick: true, .. } => suites::test(Selection::Quick),
+        Command::Test { package, rest, .. } if package.is_empty() && rest.is_empty() => {
+            suites::test(Selection::All)
+        }
+        Command::Test { package, rest, .. } => suites::test_rust(&package, &rest),
+        Command::Clients => suites::test(Selection::Clients),
         Command::Macos { rustc } => macos::check(rustc.as_deref()),
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),

@@ -1,17 +1,12 @@
 //! What the developer commands do, each as a few calls of cargo.
 
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread;
-use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, bail};
 
-use crate::{clients, deadline};
-
-/// Several times what the slowest test takes on two busy cores.
-const TEST_DEADLINE: Duration = Duration::from_secs(300);
+use crate::clients;
 
 /// Checks formatting, lints and API documentation without changing anything.
 pub(crate) fn lint() -> anyhow::Result<()> {
@@ -23,76 +18,6 @@ pub(crate) fn lint() -> anyhow::Result<()> {
     doc.env("RUSTDOCFLAGS", "--deny warnings");
     run(doc)?;
     clients::lint()
-}
-
-/// Runs the selected Rust tests; without a selection, all of them and then the client suites.
-pub(crate) fn test(packages: &[String], rest: &[String]) -> anyhow::Result<()> {
-    let mut tests = cargo_test(packages);
-    tests.arg("--no-fail-fast").args(rest);
-    if !packages.is_empty() || !rest.is_empty() {
-        // Compiling does not count towards the deadline.
-        build_tests(packages)?;
-        return deadline::run(tests, TEST_DEADLINE);
-    }
-    with_client_suites(|| {
-        run(Command::new(target().join("debug/examples/install")))?;
-        deadline::run(tests, TEST_DEADLINE)
-    })
-}
-
-/// Runs the JavaScript and Python suites.
-pub(crate) fn clients() -> anyhow::Result<()> {
-    with_client_suites(|| Ok(()))
-}
-
-/// Builds everything, and runs the client suites beside `other`. Much of their time is waiting.
-fn with_client_suites(other: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let join_error = |_| anyhow!("a thread of xtask panicked");
-    thread::scope(|scope| {
-        let installing = scope.spawn(clients::suites);
-        build_tests(&[])?;
-        let suites = installing.join().map_err(join_error)??;
-        let running = suites.map(|it| scope.spawn(|| it.into_iter().try_for_each(run_buffered)));
-        let mut results = vec![other()];
-        for thread in running {
-            results.push(thread.join().map_err(join_error)?);
-        }
-        let errors = results.into_iter().filter_map(Result::err);
-        let errors: Vec<_> = errors.map(|error| format!("{error:#}")).collect();
-        ensure!(errors.is_empty(), "{}", errors.join("\n"));
-        Ok(())
-    })
-}
-
-/// Like [`run`], but prints the output in one piece at the end.
-fn run_buffered(mut command: Command) -> anyhow::Result<()> {
-    let output = command.output();
-    let output = output.with_context(|| format!("{command:?} could not be started"))?;
-    std::io::stdout().write_all(&[output.stdout, output.stderr].concat())?;
-    let status = output.status;
-    ensure!(status.success(), "{command:?} ended with {status}");
-    Ok(())
-}
-
-/// Builds the tests, and with them the server and the examples. `cargo build` would resolve other
-/// features and compile the server a second time.
-fn build_tests(packages: &[String]) -> anyhow::Result<()> {
-    let mut build = cargo_test(packages);
-    build.arg("--no-run");
-    run(build)
-}
-
-fn cargo_test(packages: &[String]) -> Command {
-    let mut command = cargo_command(&["test", "--locked"]);
-    if packages.is_empty() {
-        command.arg("--workspace");
-    }
-    for name in packages {
-        let is_short = root().join("crates").join(name).is_dir();
-        let prefix = if is_short { "tidings-" } else { "" };
-        command.arg(format!("--package={prefix}{name}"));
-    }
-    command
 }
 
 /// Builds server and harness for speed and runs the harness.

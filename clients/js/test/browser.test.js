@@ -13,7 +13,7 @@ import { until } from "./support/clock.js";
 import { Browser, skip } from "./support/browser.js";
 
 describe("a page in Chromium", { skip }, () => {
-  const browser = new Browser();
+  const browser = new Browser({ backForwardCache: true });
 
   before(() => browser.start());
   after(() => browser.stop());

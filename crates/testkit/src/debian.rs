@@ -8,6 +8,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 /// Returns `/path` if it exists, and otherwise `path` in the unpacked `package`.
 pub(crate) fn find(package: &str, path: &str) -> io::Result<PathBuf> {
@@ -28,7 +29,9 @@ pub(crate) fn libraries(package: &str) -> String {
 }
 
 pub(crate) fn is_root() -> bool {
-    output(Command::new("id").arg("-u")).is_ok_and(|id| id == "0")
+    static IS_ROOT: LazyLock<bool> =
+        LazyLock::new(|| output(Command::new("id").arg("-u")).is_ok_and(|id| id == "0"));
+    *IS_ROOT
 }
 
 /// Root runs servers as `nobody`, who may be unable to read the checkout.

@@ -6,6 +6,7 @@ pub mod disk;
 pub mod link;
 pub mod minio;
 pub mod nats;
+mod ports;
 pub mod postgres;
 pub mod process;
 pub mod programs;

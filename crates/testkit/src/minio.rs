@@ -40,7 +40,7 @@ impl Minio {
         // MinIO takes each top-level directory for a bucket.
         fs::create_dir_all(directory.path().join("data").join(BUCKET)).expect("create the bucket");
         let log = directory.path().join("log");
-        let mut command = Command::new(programs::minio());
+        let mut command = Command::new(programs::minio().expect("find MinIO"));
         command.args(["server", "data", "--quiet", "--address"]);
         command.arg(address.to_string()).current_dir(&directory);
         command.env_clear().env("HOME", directory.path()).envs([

@@ -114,7 +114,7 @@ impl Nats {
     /// Starts a killed server again without waiting.
     pub fn spawn(&mut self, index: usize) {
         let log = File::create(self.data(index).with_extension("log")).expect("create the log");
-        let mut command = Command::new(programs::nats_server());
+        let mut command = Command::new(programs::nats_server().expect("find NATS"));
         command.arg(format!("--config=n{index}.conf"));
         command.current_dir(&self.directory).stderr(log);
         self.servers[index].child = Some(command.spawn().expect("start NATS"));

@@ -4,6 +4,7 @@
 //! else Debian's package, which is unpacked on first use.
 
 use std::fs::{self, File, Permissions};
+use std::io;
 use std::net::TcpStream;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
@@ -15,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::debian::{self, output};
 use crate::process::{free_tcp_port, wait_for};
+use crate::programs;
 
 /// Postgres refuses to run as root, so root runs it as `nobody`.
 static USER: LazyLock<Option<u32>> = LazyLock::new(|| debian::is_root().then_some(65534));
@@ -52,19 +54,26 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates and starts a cluster with UTF-8 encoding and the C locale.
+    ///
+    /// It is a copy of a template that all tests share, since `initdb` takes ten times as long.
+    /// Such clusters have the same system identifier, like a primary and its backup.
     pub fn start() -> Self {
         let mut cluster = Self::empty();
-        cluster.run(
-            "initdb",
-            &[
-                "-Ddata",
-                "-Upostgres",
-                "-Atrust",
-                "-EUTF8",
-                "--locale=C",
-                "-N",
-            ],
-        );
+        let version = cluster.run("postgres", &["--version"]);
+        let name = version.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+        let template = programs::cached(&name, "data", |directory| {
+            let options = ["-Upostgres", "-Atrust", "-EUTF8", "--locale=C", "-N"];
+            let mut initdb = cluster.command("initdb");
+            output(initdb.arg("-Dtemplate").args(options))?;
+            // The rename keeps an interrupted copy from being taken for the template.
+            let partial = directory.join("partial");
+            let _ = fs::remove_dir_all(&partial);
+            fs::create_dir_all(directory)?;
+            copy(&cluster.directory.path().join("template"), &partial)?;
+            fs::rename(partial, directory.join("data"))
+        });
+        let template = template.expect("create the template of the data directory");
+        copy(&template, &cluster.directory.path().join("data")).expect("copy the template");
         let settings = "wal_level = logical\nfsync = off\nshared_buffers = 16MB\n\
             max_replication_slots = 32\nmax_wal_senders = 32\n";
         cluster.write_file("postgresql.conf", settings);
@@ -197,6 +206,11 @@ impl Cluster {
             let _ = server.wait();
         }
     }
+}
+
+/// Copies a directory with its owner and permissions, which Postgres checks.
+fn copy(source: &Path, target: &Path) -> io::Result<()> {
+    output(Command::new("cp").arg("-Rp").args([source, target])).map(drop)
 }
 
 impl Drop for Cluster {

@@ -1,15 +1,13 @@
 //! A `tidings serve` process that a test starts, kills, restarts and listens to.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+pub use crate::ports::{free_tcp_port, free_udp_port};
 use crate::usage::Usage;
 
 /// How long a server may take to become ready, or to leave, before the test fails.
@@ -327,23 +325,4 @@ pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
         assert!(Instant::now() < deadline, "waited in vain for {what}");
         std::thread::sleep(LOOK_AGAIN);
     }
-}
-
-/// A loopback UDP port that was free a moment ago.
-pub fn free_udp_port() -> SocketAddr {
-    let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-    socket.local_addr().expect("the socket is bound")
-}
-
-/// A loopback TCP port that was free a moment ago, and that no earlier call has returned.
-///
-/// It is below the ephemeral range, so the kernel gives it to nobody else while a server starts.
-pub fn free_tcp_port() -> SocketAddr {
-    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let (mut returned, random) = (RETURNED.lock().expect("no panic"), RandomState::new());
-    let ports = (0..1000).map(|attempt| 10_000 + (random.hash_one(attempt) % 22_000) as u16);
-    let mut unused = ports.filter(|port| returned.insert(*port));
-    let listener = unused.find_map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok());
-    let listener = listener.expect("a port is free");
-    listener.local_addr().expect("the listener is bound")
 }

@@ -11,7 +11,7 @@ const NATS_VERSION: &str = "2.15.3";
 
 /// `nats-server`: the file that `TIDINGS_TEST_NATS` names, or else a build from its source.
 /// Debian's version has no atomic batches.
-pub fn nats_server() -> PathBuf {
+pub fn nats_server() -> io::Result<PathBuf> {
     let install = |directory: &Path| {
         let module = format!("github.com/nats-io/nats-server/v2@v{NATS_VERSION}");
         let mut go = Command::new(on_path("go").map_or_else(|| conda("go-nocgo", "go"), Ok)?);
@@ -21,13 +21,23 @@ pub fn nats_server() -> PathBuf {
     let built = || cached(&format!("nats-{NATS_VERSION}"), "nats-server", install);
     let named = std::env::var_os("TIDINGS_TEST_NATS").map(PathBuf::from);
     let advice = "install Go, or set TIDINGS_TEST_NATS to a nats-server of 2.12.1 or later";
-    named.map_or_else(built, Ok).expect(advice)
+    named.map_or_else(built, Ok).map_err(with_advice(advice))
 }
 
 /// `minio`: the one on the path, or else conda-forge's.
-pub fn minio() -> PathBuf {
+pub fn minio() -> io::Result<PathBuf> {
     let found = on_path("minio").map_or_else(|| conda("minio-server", "minio"), Ok);
-    found.expect("install MinIO's server or micromamba")
+    found.map_err(with_advice("put `minio` or `micromamba` on PATH"))
+}
+
+fn with_advice(advice: &'static str) -> impl FnOnce(io::Error) -> io::Error {
+    move |error| match error.kind() {
+        io::ErrorKind::NotFound => io::Error::other(advice),
+        _ => io::Error::other(format!(
+            "{advice} ({})",
+            error.to_string().replace('\n', " ")
+        )),
+    }
 }
 
 /// The program `name` of a conda-forge package.
@@ -46,7 +56,7 @@ fn on_path(name: &str) -> Option<PathBuf> {
 }
 
 /// Returns `file` in the cache's `directory`, which one process installs while the others wait.
-fn cached(
+pub(crate) fn cached(
     directory: &str,
     file: &str,
     install: impl FnOnce(&Path) -> io::Result<()>,

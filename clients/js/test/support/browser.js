@@ -12,11 +12,16 @@ import { chromium } from "playwright-core";
 import { skipUnless } from "./skip.js";
 import { noBinary, Tidings } from "./tidings.js";
 
-const EXECUTABLE =
-  process.env.TIDINGS_CHROMIUM ??
-  ["chromium", "chromium-browser", "google-chrome"]
-    .flatMap((name) => (process.env.PATH ?? "").split(delimiter).map((dir) => join(dir, name)))
-    .find(existsSync);
+const EXECUTABLE = findBrowser("chromium", "chromium-browser", "google-chrome");
+
+/** Takes half the CPU time of the whole browser, but has no back/forward cache. */
+const HEADLESS_SHELL = findBrowser("chromium-headless-shell") ?? EXECUTABLE;
+
+function findBrowser(...names) {
+  const dirs = (process.env.PATH ?? "").split(delimiter);
+  const paths = names.flatMap((name) => dirs.map((dir) => join(dir, name)));
+  return process.env.TIDINGS_CHROMIUM ?? paths.find(existsSync);
+}
 
 /** Quiet: nothing of the browser's own goes to the network. */
 const FLAGS = [
@@ -42,6 +47,12 @@ export class Browser {
   #pages;
   #strangers;
   #relay;
+  #options;
+
+  /** `options` are those of `launch`. */
+  constructor(options) {
+    this.#options = options;
+  }
 
   /** `create` receives the origin of the pages, and returns the server to start. */
   async start(create = (origin) => new Tidings(`[serve]\norigins = ["${origin}"]\n`)) {
@@ -51,7 +62,7 @@ export class Browser {
     await this.server.start();
     this.#relay = new Relay(Number(new URL(this.server.url).port));
     await this.#relay.mend();
-    this.#browser = await launch();
+    this.#browser = await launch(this.#options);
     this.#context = await this.#browser.newContext();
   }
 
@@ -93,9 +104,10 @@ export class Browser {
 }
 
 /** WebTransport needs `quic`. */
-export function launch({ quic = false } = {}) {
+export function launch({ quic = false, backForwardCache = false } = {}) {
   const args = FLAGS.filter((flag) => !quic || flag !== "--disable-quic");
-  return chromium.launch({ ...launchOptions(), args });
+  const executablePath = backForwardCache ? EXECUTABLE : HEADLESS_SHELL;
+  return chromium.launch({ ...launchOptions(), executablePath, args });
 }
 
 /** Starts a browser whose profile is in a temporary directory. Other contexts store in memory. */
@@ -106,7 +118,7 @@ export function launchOnDisk() {
 function launchOptions() {
   const ignoreDefaultArgs = ["--disable-back-forward-cache"];
   return {
-    executablePath: EXECUTABLE,
+    executablePath: HEADLESS_SHELL,
     args: FLAGS,
     ignoreDefaultArgs,
     // Playwright's handler would keep this process alive past the test runner's deadline.

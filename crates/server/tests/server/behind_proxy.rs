@@ -224,7 +224,7 @@ fn an_idle_connection_outlives_the_head_timeout_and_a_slow_head_does_not() {
         .get_mut()
         .write_all(b"GET /livez HTTP/1.1\r\n")
         .unwrap();
-    assert_eq!(slow.0.read(&mut [0]).unwrap(), 0);
+    assert_eq!(slow.0.read_to_end(&mut Vec::new()).unwrap(), 0);
     let head = idle.send("GET /v1/status/stream", "host: localhost\r\n");
     assert_eq!(header(&head, "x-accel-buffering"), Some("no"), "{head}");
 }

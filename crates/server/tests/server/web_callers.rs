@@ -156,7 +156,7 @@ pub(crate) fn subscribe(server: &ServerProcess, token: &str, scope: &str) -> Str
     let mut told = Vec::new();
     loop {
         let mut piece = [0; 1024];
-        let len = stream.read(&mut piece).unwrap();
+        let len = testkit::tcp::read(&mut stream, &mut piece).unwrap();
         told.extend_from_slice(&piece[..len]);
         let text = String::from_utf8_lossy(&told);
         if len == 0 || text.contains(r#""id":"1""#) {

@@ -286,7 +286,7 @@ fn a_build_that_the_operator_names_is_told_to_sockets_of_another() {
     let mut told = Vec::new();
     wait_for("the update to be told", || {
         let mut piece = [0; 1024];
-        let len = stream.read(&mut piece).unwrap();
+        let len = testkit::tcp::read(&mut stream, &mut piece).unwrap();
         told.extend_from_slice(&piece[..len]);
         let text = String::from_utf8_lossy(&told);
         text.contains(r#""t":"update-available""#) && text.contains("2026-12-01")

@@ -3,6 +3,7 @@
 Unpacking runs no maintainer scripts, so it starts no service.
 """
 
+import fcntl
 import os
 import re
 import subprocess
@@ -22,12 +23,16 @@ def find(package, pattern):
     """Returns a file of `package` or its dependencies. Skips the test if it is unavailable."""
     if installed := max(PREFIX.glob(pattern), default=None):
         return installed
-    if not (CACHE / package).exists():
-        try:
-            unpack(package)
-        except (OSError, subprocess.SubprocessError) as error:
-            detail = getattr(error, "stderr", None) or error
-            pytest.skip(f"tests with {package}: install the Debian package {package} ({detail})")
+    try:
+        CACHE.mkdir(parents=True, exist_ok=True)
+        # Other suites, the Rust tests among them, may be unpacking at the same time.
+        with (CACHE / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if not (CACHE / package).exists():
+                unpack(package)
+    except (OSError, subprocess.SubprocessError) as error:
+        detail = getattr(error, "stderr", None) or error
+        pytest.skip(f"tests with {package}: install the Debian package {package} ({detail})")
     return max((CACHE / package).glob(pattern))
 
 
@@ -47,7 +52,6 @@ def unpack(package):
         run("apt-get", "update")
     plan = run("apt-get", "install", "--simulate", "--no-install-recommends", package)
     missing = re.findall(r"^Inst (\S+) \(", plan, re.MULTILINE)
-    CACHE.mkdir(parents=True, exist_ok=True)
     CACHE.chmod(0o755)
     with tempfile.TemporaryDirectory(dir=CACHE) as staging:
         run("apt-get", "download", *missing, cwd=staging)

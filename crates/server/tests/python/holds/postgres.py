@@ -1,5 +1,7 @@
 """A Postgres of its own, on a free port, that goes with its folder."""
 
+import atexit
+import functools
 import os
 import shutil
 import socket
@@ -20,6 +22,15 @@ PASSWORD = "known to the database"
 
 def program(name):
     return debian_packages.find("postgresql", f"usr/lib/postgresql/*/bin/{name}")
+
+
+@functools.cache
+def template():
+    """A data directory that trusts everyone. Copying it is ten times as fast as initdb."""
+    postgres = Postgres()
+    atexit.register(shutil.rmtree, postgres.folder)
+    postgres.initdb("--auth=trust")
+    return f"{postgres.folder}/data"
 
 
 class Postgres:
@@ -43,22 +54,24 @@ class Postgres:
 
     def start(self):
         data = f"{self.folder}/data"
-        make = [self.bin / "initdb", "--username=app", "--no-sync", "--encoding=UTF8", "-D", data]
         serve = [self.bin / "postgres", "-D", data, "-p", str(self.port), "-k", ""]
         serve += ["-c", "fsync=off", "-c", "wal_level=logical"]
         if self.is_secure:
             password = Path(self.folder, "password")
             password.write_text(PASSWORD)
             password.chmod(0o644)
-            make += ["--auth=scram-sha-256", f"--pwfile={password}"]
+            self.initdb("--auth=scram-sha-256", f"--pwfile={password}")
             serve += ["-c", "ssl=on", "-c", f"ssl_cert_file={self.certificate}"]
             serve += ["-c", f"ssl_key_file={self.folder}/server.key"]
             wait_or_kill(self.run(SIGN))
         else:
-            make.append("--auth=trust")
-        wait_or_kill(self.run(make))
+            subprocess.run(["cp", "-Rp", template(), data], check=True, timeout=PATIENCE_S)
         self.process = self.run([*serve, "-c", "listen_addresses=127.0.0.1"])
         wait_for(lambda: self.ask("SELECT 1") == "1")
+
+    def initdb(self, *options):
+        command = [self.bin / "initdb", "--username=app", "--no-sync", "--encoding=UTF8", *options]
+        assert wait_or_kill(self.run([*command, "-D", "data"])) == 0
 
     def run(self, command, package="postgresql"):
         command = [*self.user, *command]

@@ -10,7 +10,8 @@ from terminal import DEADLINE_S
 
 def command(profile):
     """Returns the command line of a browser that can reach only 127.0.0.1."""
-    names = [os.environ.get("TIDINGS_CHROMIUM"), "chromium", "chromium-browser", "google-chrome"]
+    names = [os.environ.get("TIDINGS_CHROMIUM"), "chromium-headless-shell"]
+    names += ["chromium", "chromium-browser", "google-chrome"]
     executable = next(filter(None, map(shutil.which, filter(None, names))), None)
     if not executable:
         pytest.skip("Chromium is not on PATH: apt-get install chromium")

@@ -1,0 +1,270 @@
+//! `cargo xtask test`: which suites exist, what each needs, and what `--quick` leaves out.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::thread;
+
+use anyhow::{Context, anyhow, ensure};
+use serde_json::Value;
+
+use crate::clients::{self, JS_DIR, PYTHON_CLIENT_DIR, PYTHON_DIR};
+use crate::jobs::{self, Job};
+use crate::steps::{cargo_command, root, run, target};
+use crate::{deadline, skipped};
+
+/// Which tests run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Selection {
+    All,
+    /// The JavaScript and Python suites.
+    Clients,
+    /// All but the cluster, browsers, reference servers, packaging and the longest tests.
+    Quick,
+}
+
+/// The tests that need NATS or MinIO: their executable, and a part of their names.
+const CLUSTER_TESTS: [(&str, &str); 4] = [
+    ("bucket", "minio"),
+    ("bus", "::"),
+    ("events", "cluster::"),
+    ("server", "cluster::"),
+];
+
+/// Parts of the names of exhaustive crash tests and of load tests.
+const LONG_RUST_TESTS: [&str; 9] = [
+    "a_gigabyte_passes",
+    "agents::swarm::",
+    "contract::a_drain",
+    "contract::a_slow_reader",
+    "crash::",
+    "held_memory::",
+    "herd::",
+    "histories::",
+    "silence::",
+];
+
+/// The Python suites: a name, pytest's arguments, and whether `--quick` runs it.
+const PYTHON_SUITES: [(&str, &str, bool); 5] = [
+    (
+        "API",
+        "--ignore=deploy --ignore=holds --ignore=manual --ignore=queries",
+        true,
+    ),
+    ("holds", "holds", true),
+    ("queries", "queries", true),
+    ("packaging", "manual/test_installing.py deploy", false),
+    ("manual", "manual --ignore=manual/test_installing.py", false),
+];
+
+/// Leaves out the reference servers, and the longest of the randomised tests.
+const QUICK_PYTHON_FILTER: &str = "not (pushpin or nginx or made_up_requests or test_oracle)";
+
+/// Builds and installs what `selection` needs, and runs it.
+pub(crate) fn test(selection: Selection) -> anyhow::Result<()> {
+    let (executables, client_jobs) = thread::scope(|scope| {
+        let preparing = scope.spawn(|| client_jobs(selection));
+        (build(), preparing.join())
+    });
+    let executables = executables?;
+    let client_jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
+    if selection == Selection::Clients {
+        return jobs::run(client_jobs);
+    }
+    let has_cluster = selection == Selection::All && install_cluster_servers()?;
+    let rust_jobs = executables
+        .iter()
+        .flat_map(|executable| executable.jobs(selection, has_cluster));
+    let doc_job = Job {
+        name: "Rust documentation".to_owned(),
+        command: cargo_command(&["test", "--locked", "--workspace", "--doc"]),
+    };
+    // Long jobs start first, so that the short ones fill the cores at the end.
+    let (mut jobs, others): (Vec<_>, Vec<_>) =
+        rust_jobs.partition(|job| job.name.starts_with("Rust server"));
+    jobs.extend(client_jobs);
+    jobs.push(doc_job);
+    jobs.extend(others);
+    jobs::run(jobs)
+}
+
+/// Runs `cargo test` on `packages`, or on all of them, with further `arguments`.
+pub(crate) fn test_rust(packages: &[String], arguments: &[String]) -> anyhow::Result<()> {
+    // Compiling does not count towards the deadline.
+    let mut build = cargo_test(packages);
+    build.arg("--no-run");
+    run(build)?;
+    let mut tests = cargo_test(packages);
+    tests.arg("--no-fail-fast").args(arguments);
+    deadline::run(tests, deadline::SILENCE_MAX, &mut io::stdout())
+}
+
+fn cargo_test(packages: &[String]) -> Command {
+    let mut command = cargo_command(&["test", "--locked"]);
+    if packages.is_empty() {
+        command.arg("--workspace");
+    }
+    for name in packages {
+        let is_short = root().join("crates").join(name).is_dir();
+        let prefix = if is_short { "tidings-" } else { "" };
+        command.arg(format!("--package={prefix}{name}"));
+    }
+    command
+}
+
+/// Builds the tests, and with them the server and the examples. Returns the largest ones first.
+fn build() -> anyhow::Result<Vec<Executable>> {
+    let mut build = cargo_test(&[]);
+    build.args(["--no-run", "--message-format=json-render-diagnostics"]);
+    let output = build.stderr(Stdio::inherit()).output()?;
+    ensure!(output.status.success(), "the tests do not compile");
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    let messages: Vec<Value> = messages.collect::<Result<_, _>>()?;
+    let mut executables: Vec<_> = messages.iter().filter_map(Executable::parse).collect();
+    ensure!(!executables.is_empty(), "cargo reported no test executable");
+    executables.sort_by_key(|executable| {
+        let bytes = fs::metadata(&executable.path).map_or(0, |metadata| metadata.len());
+        std::cmp::Reverse((executable.is_integration, bytes))
+    });
+    Ok(executables)
+}
+
+/// Returns false, and records the skip, if NATS or MinIO cannot be had.
+fn install_cluster_servers() -> anyhow::Result<bool> {
+    let output = Command::new(target().join("debug/examples/install")).output()?;
+    if !output.status.success() {
+        let advice = String::from_utf8_lossy(&output.stderr);
+        skipped::record(&format!("the cluster tests: {}", advice.trim()))?;
+    }
+    Ok(output.status.success())
+}
+
+/// A compiled set of Rust tests.
+#[derive(Debug)]
+struct Executable {
+    path: PathBuf,
+    /// The name of its Cargo target.
+    name: String,
+    package_dir: PathBuf,
+    is_integration: bool,
+}
+
+impl Executable {
+    /// Reads one of Cargo's JSON messages.
+    fn parse(message: &Value) -> Option<Self> {
+        let path = message["executable"].as_str()?;
+        let manifest = Path::new(message["manifest_path"].as_str()?);
+        (message["profile"]["test"] == true).then_some(Self {
+            path: path.into(),
+            name: message["target"]["name"].as_str()?.to_owned(),
+            package_dir: manifest.parent()?.to_owned(),
+            is_integration: message["target"]["kind"][0] == "test",
+        })
+    }
+
+    /// One job for the tests that need a cluster, if they can run, and one for the others.
+    fn jobs(&self, selection: Selection, has_cluster: bool) -> Vec<Job> {
+        let mut others = self.job(if self.is_integration { "" } else { ", unit" });
+        if selection == Selection::Quick {
+            let skips = LONG_RUST_TESTS.map(|name| format!("--skip={name}"));
+            others.command.args(skips);
+        }
+        let is_own = |(name, _): &&(&str, &str)| self.is_integration && *name == self.name;
+        let Some((_, filter)) = CLUSTER_TESTS.iter().find(is_own) else {
+            return vec![others];
+        };
+        others.command.args(["--skip", filter]);
+        let mut cluster = self.job(", cluster");
+        cluster.command.arg(filter);
+        [others]
+            .into_iter()
+            .chain(has_cluster.then_some(cluster))
+            .collect()
+    }
+
+    fn job(&self, suffix: &str) -> Job {
+        let mut command = Command::new(&self.path);
+        command.arg(format!("--test-threads={}", jobs::concurrency()));
+        command.env("CARGO_TARGET_DIR", target());
+        command.current_dir(&self.package_dir);
+        let name = format!("Rust {}{suffix}", self.name);
+        Job { name, command }
+    }
+}
+
+/// Installs what the JavaScript and Python suites need, and returns those that can run.
+fn client_jobs(selection: Selection) -> anyhow::Result<Vec<Job>> {
+    let is_quick = selection == Selection::Quick;
+    if !is_quick {
+        clients::install_chromium()?;
+    }
+    let mut jobs = Vec::new();
+    if clients::install_js()? {
+        // Several suites read the built client, so it is written before any of them starts.
+        run(clients::npm(&["run", "--silent", "check"]))?;
+        let (with_browser, others) = js_files()?;
+        if !is_quick {
+            jobs.push(node_job("browsers and packaging", &with_browser));
+        }
+        jobs.push(node_job("client", &others));
+    }
+    if clients::install_python()? {
+        for (name, arguments, is_in_quick) in PYTHON_SUITES {
+            let mut job = pytest_job(name, PYTHON_DIR, arguments);
+            if is_quick {
+                job.command.args(["-k", QUICK_PYTHON_FILTER]);
+            }
+            jobs.extend((is_in_quick || !is_quick).then_some(job));
+        }
+        jobs.push(pytest_job("client", PYTHON_CLIENT_DIR, "tests"));
+    }
+    Ok(jobs)
+}
+
+/// The JavaScript test files that start a browser or pack the client, and the others.
+fn js_files() -> anyhow::Result<(Vec<PathBuf>, Vec<PathBuf>)> {
+    let mut slow = Vec::new();
+    let mut others = Vec::new();
+    for entry in fs::read_dir(root().join(JS_DIR).join("test"))? {
+        let path = entry?.path();
+        if !path.to_string_lossy().ends_with(".test.js") {
+            continue;
+        }
+        let source = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+        if source.contains("./support/browser.js") || path.ends_with("package.test.js") {
+            slow.push(path);
+        } else {
+            others.push(path);
+        }
+    }
+    Ok((slow, others))
+}
+
+fn node_job(name: &str, files: &[PathBuf]) -> Job {
+    let mut node = Command::new("node");
+    node.args(["--test", "--test-reporter=spec", "--test-timeout=300000"]);
+    node.args(files).current_dir(root().join(JS_DIR));
+    client_job(format!("JavaScript {name}"), node)
+}
+
+fn pytest_job(name: &str, dir: &str, arguments: &str) -> Job {
+    let mut pytest = clients::python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
+    // Importing the plugins of installed packages takes seconds, and only this one is used.
+    pytest.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
+    pytest.args(["-p", "timeout"]).args(arguments.split(' '));
+    pytest.current_dir(root().join(dir));
+    client_job(format!("Python {name}"), pytest)
+}
+
+/// A job that tests the programs which [`build`] made.
+fn client_job(name: String, mut command: Command) -> Job {
+    command
+        .env("CARGO_TARGET_DIR", target())
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("TIDINGS_BIN", target().join("debug/tidings"))
+        .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
+        .env("TIDINGS_XTASK", target().join("debug/xtask"))
+        .env("TIDINGS_SKIPPED", skipped::path());
+    Job { name, command }
+}
