@@ -9,7 +9,7 @@ from pathlib import Path
 
 
 def without_owner(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-    """Keeps root from unpacking files that belong to whoever has the builder's user id."""
+    """Keeps root from unpacking files that are owned by the builder's user id."""
     entry.uid = entry.gid = 0
     entry.uname = entry.gname = ""
     return entry
