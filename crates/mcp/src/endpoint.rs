@@ -17,7 +17,7 @@ use rmcp::transport::streamable_http_server::session::never::NeverSessionManager
 use rmcp::transport::streamable_http_server::{StreamableHttpServerConfig, StreamableHttpService};
 use rows::Rows;
 use serde::Deserialize;
-use source::{Code, Fault, Sources};
+use source::{BoxFuture, Code, Fault, Sources};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer, Body};
 use tidings_http::call::Call;
@@ -100,13 +100,24 @@ impl Endpoint {
         let mut response = match call.head.method {
             Method::POST => {
                 let upload = upload::receive(&mut call, MESSAGE_BYTES_MAX).await?;
-                Box::pin(self.post(api, call.head, upload.bytes)).await?
+                self.post_boxed(api, call.head, upload.bytes).await?
             }
             _ => self.manage_session(api, &call.head, call.admitted)?,
         };
         let no_store = HeaderValue::from_static("no-store, no-transform");
         response.headers_mut().insert(CACHE_CONTROL, no_store);
         Ok(response.into())
+    }
+
+    /// A future is compiled in each crate that polls it. The box keeps all of rmcp in this one.
+    fn post_boxed(
+        &self,
+        api: Api,
+        head: Parts,
+        body: Bytes,
+    ) -> BoxFuture<Result<Response<Body>, Fault>> {
+        let endpoint = self.clone();
+        Box::pin(async move { endpoint.post(api, head, body).await })
     }
 
     async fn post(&self, api: Api, head: Parts, body: Bytes) -> Result<Response<Body>, Fault> {
