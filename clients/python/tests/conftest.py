@@ -29,7 +29,7 @@ class Server:
         return subprocess.check_output(command, cwd=self.directory, env=self._env).decode().strip()
 
     def start(self):
-        command = [self._binary, "serve", "--http", self.url.removeprefix("http://")]
+        command = [self._binary, "serve", "--http", self.url.partition("://")[2]]
         command += ["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
         with (self.directory / "log").open("w") as log:
             self._process = subprocess.Popen(command, cwd=self.directory, env=self._env, stderr=log)
@@ -41,7 +41,7 @@ class Server:
         def find():
             log = (self.directory / "log").read_text()
             assert self._process.poll() is None, log
-            return re.search(rf"{label} +(http://[\d.:]+)[/\s]", log)
+            return re.search(rf"{label} +(https?://[\d.:]+)[/\s]", log)
 
         return wait_for(find)[1]
 

@@ -15,6 +15,7 @@ from .errors import (
     NotFound,
     NotPermitted,
     TidingsError,
+    UnexpectedResponse,
     VersionConflict,
 )
 from .event_log import EventLog
@@ -64,6 +65,7 @@ __all__ = [
     "Projection",
     "Step",
     "TidingsError",
+    "UnexpectedResponse",
     "VersionConflict",
     "Watch",
 ]

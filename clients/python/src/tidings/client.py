@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from .event_log import EventLog
-from .transport import Transport, path_segment
+from .transport import Json, Transport, path_segment
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,14 +21,27 @@ class HoldPublished:
     receivers: int
     repeated: bool
 
+    @classmethod
+    def _from_json(cls, json: Json) -> Self:
+        results = json.get("items") or [json]
+        published = [it for it in results if not (it.get("repeated") or it.get("waiting"))]
+        return cls(
+            id=published[-1]["id"] if published else None,
+            receivers=sum(it["receivers"] for it in published),
+            repeated=not published,
+        )
+
 
 class Client:
     """A connection pool for one server or cluster. It can be shared between threads.
 
+    After a fork, each process opens its own connections.
+
     For a cluster, `url` is a list or a comma-separated string, and the client fails over.
 
     `url` and `token` default to `TIDINGS_URL` and `TIDINGS_TOKEN`. `timeout` is the number of
-    seconds that connecting, or one read or write, may take. `tls` replaces the default context.
+    seconds that connecting, or one read or write, may take; a whole response body may take ten
+    times as long. `tls` replaces the default context.
     """
 
     def __init__(
@@ -55,8 +68,8 @@ class Client:
     ) -> str | None:
         """Publishes on a declared channel. Returns the event's cursor if it keeps a history."""
         path = f"/v1/channels/{path_segment(channel)}"
-        result = self._transport.request("POST", path, params, {"event": event, "data": data})
-        return result.get("cursor")
+        body = {"event": event, "data": data}
+        return self._transport.request("POST", path, _published_cursor, params, body)
 
     def publish_hold(
         self,
@@ -75,23 +88,18 @@ class Client:
         """
         params = {"also": also, "must_reach": must_reach}
         body = {"event": event, "data": data, "id": id}
-        result = self._transport.request("POST", _hold_path(channel), params, body)
-        published = [it for it in result.get("items", [result]) if "id" in it]
-        return HoldPublished(
-            id=published[-1]["id"] if published else None,
-            receivers=sum(it["receivers"] for it in published),
-            repeated=not published,
-        )
+        path = _hold_path(channel)
+        return self._transport.request("POST", path, HoldPublished._from_json, params, body)
 
     def hold_position(self, channel: str) -> str:
         """Returns the ID that a page passes as `since` to receive every later message."""
-        return str(self._transport.request("GET", _hold_path(channel))["id"])
+        return str(self._transport.request("GET", _hold_path(channel), HoldPublished._from_json).id)
 
     def end_holds(self, channel: str, session: Mapping[str, str | int] | None = None) -> None:
         """Ends the streams on `channel` whose `Tidings-Session` matches `session`, or all."""
         # An omitted parameter would widen the match, so `None` is sent as text too.
         params = {name: str(value) for name, value in (session or {}).items()}
-        self._transport.request("DELETE", _hold_path(channel), params)
+        self._transport.request("DELETE", _hold_path(channel), HoldPublished._from_json, params)
 
     def close(self) -> None:
         """Closes the client's watches, projections and connections."""
@@ -103,6 +111,10 @@ class Client:
 
     def __exit__(self, *exception: object) -> None:
         self.close()
+
+
+def _published_cursor(json: Json) -> str | None:
+    return None if json == {} else str(json["cursor"])
 
 
 def _hold_path(channel: str) -> str:

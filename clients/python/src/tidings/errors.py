@@ -21,6 +21,13 @@ class ConnectionFailed(TidingsError):
         return True
 
 
+class UnexpectedResponse(ConnectionFailed):
+    """The response is not the server's result for this request. A write may have been applied.
+
+    Examples are a proxy's page with status 200, and a response that names another aggregate.
+    """
+
+
 class AggregateRecreated(TidingsError):
     """The aggregate was deleted and created again between two pages of a read."""
 
@@ -40,7 +47,10 @@ class ApiError(TidingsError):
 
     @property
     def is_transient(self) -> bool:
-        return self.code != "log-damaged" and (self.status == 429 or self.status >= 500)
+        if not self.code:
+            # A proxy's 403 or 404 is not the server's decision, but its size limits are final.
+            return self.status not in (413, 414, 431)
+        return self.code != "log-damaged" and (self.status in (408, 429) or self.status >= 500)
 
     def __str__(self) -> str:
         parts = (self.code, self.members.get("message"), self.members.get("detail"))

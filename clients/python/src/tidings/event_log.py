@@ -1,10 +1,11 @@
 """The requests of the event log."""
 
-import threading
+import re
+import weakref
 from collections.abc import Iterable, Iterator, Sequence
-from weakref import WeakSet
+from contextlib import contextmanager
 
-from .errors import AggregateRecreated
+from .errors import AggregateRecreated, UnexpectedResponse, VersionConflict
 from .messages import (
     AggregatePage,
     Append,
@@ -19,10 +20,11 @@ from .messages import (
 )
 from .projection import Projection
 from .streams import OnInterrupt, ShardStreams
-from .transport import Transport, path_segment
+from .transport import Json, Transport, path_segment
 from .watch import Watch
 
 PAGE_LEN = 1000
+UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
 class EventLog:
@@ -34,8 +36,8 @@ class EventLog:
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
-        self._streams: WeakSet[ShardStreams] = WeakSet()
-        self._streams_lock = threading.Lock()
+        # Unlike a `WeakSet`, this can be copied atomically, so it needs no lock.
+        self._streams: set[weakref.ref[ShardStreams]] = set()
 
     def append(
         self,
@@ -46,22 +48,29 @@ class EventLog:
         idempotency_key: str | None = None,
     ) -> Appended:
         """Appends one batch, if the aggregate is at version `expect`. 0 means that it is new."""
-        path, body = _aggregate_path(name), encode_events(events)
-        result = self._transport.request("POST", path, {"expect": expect}, body, idempotency_key)
-        return Appended._from_json(result)
+        return self._write("POST", name, {"expect": expect}, encode_events(events), idempotency_key)
 
     def append_atomically(
         self, appends: Iterable[Append], *, idempotency_key: str | None = None
     ) -> AppendedAtomically:
         """Applies all of `appends` or none. They must be on one shard."""
-        body = {"appends": [append._to_json() for append in appends]}
-        result = self._transport.request("POST", "/v1/events", None, body, idempotency_key)
-        return AppendedAtomically._from_json(result)
+        entries = [append._to_json() for append in appends]
+
+        def decode(json: Json) -> AppendedAtomically:
+            written = [entry["name"] for entry in entries if entry["events"]]
+            for name, result in zip(written, json["appends"], strict=True):
+                _check_name(result["name"], {_canonical(name)})
+            return AppendedAtomically._from_json(json)
+
+        with _check_conflicts([entry["name"] for entry in entries]):
+            body = {"appends": entries}
+            return self._transport.request(
+                "POST", "/v1/events", decode, None, body, idempotency_key
+            )
 
     def trim(self, name: str, keep_from: int, *, expect: int | None = None) -> Appended:
         """Drops the versions below `keep_from`."""
-        params = {"trim": keep_from, "expect": expect}
-        return Appended._from_json(self._transport.request("POST", _aggregate_path(name), params))
+        return self._write("POST", name, {"trim": keep_from, "expect": expect})
 
     def delete(
         self,
@@ -77,7 +86,7 @@ class EventLog:
         `continue_versions`.
         """
         params = {"expect": expect, "recreate": recreate or None, "continue": continue_versions}
-        return Appended._from_json(self._transport.request("DELETE", _aggregate_path(name), params))
+        return self._write("DELETE", name, params)
 
     def read(
         self,
@@ -127,8 +136,12 @@ class EventLog:
             "type": types,
             "limit": limit,
         }
-        result = self._transport.request("GET", _aggregate_path(name), params)
-        return AggregatePage._from_json(result)
+
+        def decode(json: Json) -> AggregatePage:
+            _check_name(json["name"], {_canonical(name)})
+            return AggregatePage._from_json(json)
+
+        return self._transport.request("GET", _aggregate_path(name), decode, params)
 
     def read_log(
         self,
@@ -145,7 +158,7 @@ class EventLog:
         """
         since = since or None
         params = {"scope": scope, "since": since, "type": types, "limit": limit, "split": split}
-        return LogPage._from_json(self._transport.request("GET", "/v1/event-log", params))
+        return self._transport.request("GET", "/v1/event-log", LogPage._from_json, params)
 
     def list(
         self, parent: str = "", *, after: str | None = None, deleted: bool = False
@@ -170,7 +183,16 @@ class EventLog:
         if len(segments) > 2:
             raise ValueError(f"expected ORG or ORG/TYPE, found {parent!r}")
         params = {"after": after, "deleted": deleted, "limit": limit}
-        return ListPage._from_json(self._transport.request("GET", _path(segments), params))
+        prefix = _canonical("/".join([*segments, ""]))
+
+        def decode(json: Json) -> ListPage:
+            page = ListPage._from_json(json)
+            for item in page.items:
+                if not item.name.startswith(prefix):
+                    raise UnexpectedResponse(f"the list of `{parent}` contains `{item.name}`")
+            return page
+
+        return self._transport.request("GET", _path(segments), decode, params)
 
     def watch(
         self, scope: str, since: str | None = None, *, on_interrupt: OnInterrupt | None = None
@@ -203,16 +225,43 @@ class EventLog:
             scope += ";op=write,trim,delete"
         return Projection(self._new_streams(scope, on_interrupt), read_log, checkpoint)
 
+    def _write(
+        self, method: str, name: str, params: Json, body: object = None, key: str | None = None
+    ) -> Appended:
+        path = _aggregate_path(name)
+        with _check_conflicts([name]):
+            return self._transport.request(method, path, Appended._from_json, params, body, key)
+
     def _new_streams(self, scope: str, on_interrupt: OnInterrupt | None) -> ShardStreams:
         streams = ShardStreams(self._transport, scope, on_interrupt)
-        with self._streams_lock:
-            self._streams.add(streams)
+        self._streams.add(weakref.ref(streams, self._streams.discard))
         return streams
 
     def _close_streams(self) -> None:
-        with self._streams_lock:
-            for streams in self._streams:
+        for reference in self._streams.copy():
+            if streams := reference():
                 streams.close()
+
+
+def _canonical(name: str) -> str:
+    """Returns a name as the server spells it, with UUIDs in lower case."""
+    return "/".join(it.lower() if UUID_PATTERN.fullmatch(it) else it for it in name.split("/"))
+
+
+def _check_name(found: str, requested: set[str]) -> None:
+    if found not in requested:
+        raise UnexpectedResponse(f"the response names `{found}`, which was not requested")
+
+
+@contextmanager
+def _check_conflicts(requested: list[str]) -> Iterator[None]:
+    try:
+        yield
+    except VersionConflict as error:
+        names = set(map(_canonical, requested))
+        for conflict in error.members.get("conflicts", ()):
+            _check_name(conflict["name"], names)
+        raise
 
 
 def _aggregate_path(name: str) -> str:

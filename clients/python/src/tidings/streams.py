@@ -3,6 +3,8 @@
 Each stream has a thread, which stops reading while the queue is full, so nothing is dropped. The
 streams open and fail as a group. `close` may be called from any thread; the other methods belong
 to the consumer.
+
+A forked process starts out disconnected, so its consumer reconnects from its own position.
 """
 
 import logging
@@ -11,9 +13,11 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack, closing
+from dataclasses import dataclass, field
 
 from .errors import ApiError, ConnectionFailed, MultipleShards, TidingsError
 from .position import fit_to_shards
+from .process_local import ProcessLocal
 from .transport import Json, Stream, Transport
 
 OnInterrupt = Callable[[TidingsError], object]
@@ -25,6 +29,15 @@ _BACKOFF_MAX = 4.0
 _logger = logging.getLogger("tidings")
 
 
+@dataclass(slots=True)
+class _Shared:
+    """What the consumer shares with the reading threads. `changed` guards the other fields."""
+
+    changed: threading.Condition = field(default_factory=threading.Condition)
+    streams: list[Stream] = field(default_factory=list)
+    queue: deque[tuple[int, Json | Exception]] = field(default_factory=deque)
+
+
 class ShardStreams:
     """The frames of a scope, from every shard that it covers."""
 
@@ -32,9 +45,7 @@ class ShardStreams:
         self._transport = transport
         self._scope = "events:" + scope.removeprefix("events:")
         self._on_interrupt = on_interrupt
-        self._changed = threading.Condition()
-        self._streams: list[Stream] = []
-        self._queue: deque[tuple[int, Json | Exception]] = deque()
+        self._shared = ProcessLocal(_Shared)
         self._backoff = _BACKOFF_MIN
         self._retry_after = 0.0
         self.scopes: list[str] = []
@@ -43,7 +54,7 @@ class ShardStreams:
     @property
     def is_connected(self) -> bool:
         """False before `connect`, and after `recover` or `close`."""
-        return bool(self._streams)
+        return bool(self._shared.get().streams)
 
     def connect(self, cursors: list[str]) -> list[str]:
         """Opens every stream or none, and returns the cursors that they start after.
@@ -51,19 +62,20 @@ class ShardStreams:
         A shard without a cursor starts at its head. A rejected cursor is returned unchanged, and
         its stream begins with a `gap` frame.
         """
+        shared = self._shared.get()
         with ExitStack() as opened:
             streams = self._open(cursors, opened)
             cursors = list(fit_to_shards(cursors, len(streams)))
             frames = [stream.read() for stream in streams]
-            with self._changed:
+            with shared.changed:
                 if self.is_closed:
                     return cursors
-                self._streams = streams
+                shared.streams = streams
                 for shard, frame in enumerate(frames):
                     if frame["op"] != "gap":
                         cursors[shard] = frame["cursor"]
                     if frame["op"] != "beat":
-                        self._queue.append((shard, frame))
+                        shared.queue.append((shard, frame))
                     threading.Thread(
                         target=self._forward, args=(streams, shard), name="tidings", daemon=True
                     ).start()
@@ -72,12 +84,13 @@ class ShardStreams:
 
     def receive(self) -> tuple[int, Json]:
         """Waits for a frame. Returns it with the index of its stream."""
-        with self._changed:
-            self._changed.wait_for(lambda: self._queue or self.is_closed)
+        shared = self._shared.get()
+        with shared.changed:
+            shared.changed.wait_for(lambda: shared.queue or self.is_closed)
             if self.is_closed:
                 raise ConnectionFailed("the watch is closed")
-            shard, frame = self._queue.popleft()
-            self._changed.notify_all()
+            shard, frame = shared.queue.popleft()
+            shared.changed.notify_all()
         if isinstance(frame, Exception):
             raise frame
         if frame["op"] == "closing":
@@ -103,8 +116,9 @@ class ShardStreams:
             self._retry_after = error.members.get("retry_after_ms", 0) / 1000
         delay = max(self._retry_after, self._backoff * random.uniform(0.5, 1))
         self._retry_after, self._backoff = 0.0, min(self._backoff * 2, _BACKOFF_MAX)
-        with self._changed:
-            self._changed.wait_for(lambda: self.is_closed, delay)
+        shared = self._shared.get()
+        with shared.changed:
+            shared.changed.wait_for(lambda: self.is_closed, delay)
 
     def close(self) -> None:
         """Ends the streams for good, and wakes the consumer."""
@@ -125,12 +139,13 @@ class ShardStreams:
         return [open_stream(scope, cursor) for scope, cursor in pairs]
 
     def _disconnect(self) -> None:
-        with self._changed:
-            for stream in self._streams:
+        shared = self._shared.get()
+        with shared.changed:
+            for stream in shared.streams:
                 stream.abort()
-            self._streams = []
-            self._queue.clear()
-            self._changed.notify_all()
+            shared.streams = []
+            shared.queue.clear()
+            shared.changed.notify_all()
 
     def _forward(self, streams: list[Stream], shard: int) -> None:
         with closing(streams[shard]) as stream:
@@ -147,12 +162,13 @@ class ShardStreams:
 
     def _enqueue(self, streams: list[Stream], shard: int, item: Json | Exception) -> bool:
         """Returns false if `streams` have been disconnected."""
-        with self._changed:
-            self._changed.wait_for(
-                lambda: self._streams is not streams or len(self._queue) < _QUEUE_LEN_MAX
+        shared = self._shared.get()
+        with shared.changed:
+            shared.changed.wait_for(
+                lambda: shared.streams is not streams or len(shared.queue) < _QUEUE_LEN_MAX
             )
-            if self._streams is not streams:
+            if shared.streams is not streams:
                 return False
-            self._queue.append((shard, item))
-            self._changed.notify_all()
+            shared.queue.append((shard, item))
+            shared.changed.notify_all()
             return True

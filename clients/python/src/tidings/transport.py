@@ -1,25 +1,32 @@
 """HTTP requests and NDJSON streams over a shared connection pool."""
 
 import json
+import math
+import re
 import socket
 import ssl
-import threading
+from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
+from time import monotonic
 from typing import Any, TypeVar
 from urllib.parse import quote
 
 import httpx
 
-from .errors import ApiError, ConnectionFailed, TidingsError, api_error
+from .errors import ApiError, ConnectionFailed, TidingsError, UnexpectedResponse, api_error
+from .process_local import ProcessLocal
 
 Json = dict[str, Any]
 _T = TypeVar("_T")
 
 # Three heartbeats of an idle watch.
 _STREAM_TIMEOUT_MIN = 15.0
+# A response body, or one frame of a stream, may take this many times the timeout of one read.
+_BODY_TIMEOUT_FACTOR = 10
 _IDLE_CONNECTIONS_MAX = 128
+_ERROR_CODE = re.compile(r"[a-z][a-z0-9-]*")
 
 
 class Transport:
@@ -41,41 +48,38 @@ class Transport:
         self._urls = [url.rstrip("/") for url in urls]
         self._current = 0
         self._timeout = timeout
+        self._body_timeout = (timeout or math.inf) * _BODY_TIMEOUT_FACTOR
         self._new_connection = partial(
             httpx.Client,
             headers={"Authorization": f"Bearer {token}"} if token else {},
             timeout=timeout,
-            verify=tls or httpx.create_ssl_context(),
         )
-        self._lock = threading.Lock()
-        self._idle: list[httpx.Client] = []
+        # OpenSSL takes a context's locks during a handshake.
+        self._tls = ProcessLocal(lambda: tls or httpx.create_ssl_context())
+        self._idle: ProcessLocal[deque[httpx.Client]] = ProcessLocal(deque)
         self._is_closed = False
 
     def request(
         self,
         method: str,
         path: str,
+        decode: Callable[[Json], _T],
         params: Mapping[str, Any] | None = None,
         body: object = None,
         idempotency_key: str | None = None,
-    ) -> Json:
-        """Returns the JSON response. Parameters that are `None` are omitted."""
+    ) -> _T:
+        """Returns the decoded JSON response. Parameters that are `None` are omitted."""
         if idempotency_key and not idempotency_key.isascii():
             raise ValueError(f"an idempotency key must be ASCII, found {idempotency_key!r}")
         headers = {} if idempotency_key is None else {"Idempotency-Key": idempotency_key}
         query = _query(params or {})
 
-        def send(url: str) -> Json:
-            http = self._acquire()
-            try:
-                with _connection_errors():
-                    response = http.request(
-                        method, url + path, params=query, json=body, headers=headers
-                    )
-            finally:
-                self._release(http)
-            _raise_for_status(response)
-            return _parse(response.content)
+        def send(url: str) -> _T:
+            with _connection_errors(), self._connection() as http:
+                request = http.stream(method, url + path, params=query, json=body, headers=headers)
+                with request as response:
+                    self._raise_for_status(response)
+                    return _parse(self._read_body(response), decode)
 
         return self._with_failover(send, method == "GET" or idempotency_key is not None)
 
@@ -92,17 +96,17 @@ class Transport:
                     "GET", url + "/v1/watch", params=params, headers=headers, timeout=timeout
                 )
                 response = resources.enter_context(request)
-                _raise_for_status(response)
-                return Stream(response, resources.pop_all())
+                self._raise_for_status(response)
+                return Stream(response, resources.pop_all(), self._body_timeout)
 
         return self._with_failover(send, is_repeatable=True)
 
     def close(self) -> None:
         """Closes the idle connections, and the others when their requests end."""
-        with self._lock:
-            self._is_closed = True
-            while self._idle:
-                self._idle.pop().close()
+        self._is_closed = True
+        with suppress(IndexError):
+            while True:
+                self._idle.get().pop().close()
 
     def _with_failover(self, send: Callable[[str], _T], is_repeatable: bool) -> _T:
         first, count = self._current, len(self._urls)
@@ -110,7 +114,7 @@ class Transport:
             try:
                 return send(self._urls[index % count])
             except (ApiError, ConnectionFailed) as error:
-                if isinstance(error, ApiError) and error.status not in (502, 503, 504):
+                if isinstance(error, ApiError) and not _is_unavailable(error):
                     raise
                 self._current, failure = (index + 1) % count, error
                 is_unsent = isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout)
@@ -119,27 +123,56 @@ class Transport:
         raise failure
 
     def _acquire(self) -> httpx.Client:
-        with self._lock:
-            if self._is_closed:
-                raise TidingsError("the client is closed")
-            if self._idle:
-                return self._idle.pop()
-        return self._new_connection()
+        if self._is_closed:
+            raise TidingsError("the client is closed")
+        with suppress(IndexError):
+            return self._idle.get().pop()
+        return self._new_connection(verify=self._tls.get())
 
-    def _release(self, http: httpx.Client) -> None:
-        with self._lock:
-            if self._is_closed or len(self._idle) >= _IDLE_CONNECTIONS_MAX:
+    @contextmanager
+    def _connection(self) -> Iterator[httpx.Client]:
+        http, idle = self._acquire(), self._idle.get()
+        try:
+            yield http
+        except UnexpectedResponse:
+            # The right response may still arrive, and the next request must not receive it.
+            http.close()
+            raise
+        finally:
+            if len(idle) >= _IDLE_CONNECTIONS_MAX:
                 http.close()
-            else:
-                self._idle.append(http)
+            elif not http.is_closed:
+                idle.append(http)
+            if self._is_closed:
+                self.close()
+
+    def _read_body(self, response: httpx.Response) -> bytes:
+        started, chunks = monotonic(), []
+        for chunk in response.iter_bytes():
+            _check_deadline(started, self._body_timeout)
+            chunks.append(chunk)
+        return b"".join(chunks)
+
+    def _raise_for_status(self, response: httpx.Response) -> None:
+        if response.is_success:
+            return
+        body = self._read_body(response)
+        with suppress(ValueError, KeyError, TypeError):
+            members = json.loads(body)["error"]
+            if _ERROR_CODE.fullmatch(members["code"]):
+                raise api_error(response.status_code, members)
+        raise ApiError(response.status_code, {"message": response.reason_phrase})
 
 
 class Stream:
     """The frames of one NDJSON response. One thread reads and closes it; any may abort it."""
 
-    def __init__(self, response: httpx.Response, resources: ExitStack) -> None:
+    def __init__(
+        self, response: httpx.Response, resources: ExitStack, frame_timeout: float
+    ) -> None:
         self._response = response
         self._resources = resources
+        self._frame_timeout = frame_timeout
         self._socket = response.extensions["network_stream"].get_extra_info("socket")
         self._lines = self._split_lines()
 
@@ -149,7 +182,7 @@ class Stream:
             line = next(self._lines, None)
         if line is None:
             raise ConnectionFailed("the server closed the stream")
-        return _parse(line)
+        return _parse(line, _frame)
 
     def abort(self) -> None:
         """Makes a blocked `read` fail, which closing the socket would not."""
@@ -163,10 +196,14 @@ class Stream:
 
     def _split_lines(self) -> Iterator[bytes]:
         # `iter_lines` also splits at U+2028, which a name may contain.
-        rest = b""
+        started, rest = monotonic(), b""
         for chunk in self._response.iter_bytes():
             *lines, rest = (rest + chunk).split(b"\n")
-            yield from lines
+            if lines:
+                yield from lines
+                started = monotonic()
+            else:
+                _check_deadline(started, self._frame_timeout)
 
 
 def path_segment(text: str) -> str:
@@ -185,21 +222,26 @@ def _query(params: Mapping[str, Any]) -> Json:
     }
 
 
-def _parse(text: bytes) -> Json:
-    with suppress(ValueError):
-        if isinstance(value := json.loads(text), dict):
-            return value
-    raise TidingsError(f"expected a JSON object from the server, found {text[:100]!r}")
-
-
-def _raise_for_status(response: httpx.Response) -> None:
-    if response.is_success:
-        return
+def _parse(text: bytes, decode: Callable[[Json], _T]) -> _T:
     try:
-        members = dict(json.loads(response.read())["error"])
-    except (ValueError, KeyError, TypeError):
-        members = {"message": response.reason_phrase}
-    raise api_error(response.status_code, members)
+        return decode(json.loads(text))
+    except (ValueError, LookupError, TypeError, AttributeError) as error:
+        raise UnexpectedResponse(f"expected a Tidings response, found {text[:100]!r}") from error
+
+
+def _frame(frame: Json) -> Json:
+    if not isinstance(frame["op"], str) or not isinstance(frame["cursor"], str):
+        raise TypeError("`op` and `cursor` must be strings")
+    return frame
+
+
+def _check_deadline(started: float, timeout: float) -> None:
+    if monotonic() - started > timeout:
+        raise ConnectionFailed(f"the response was incomplete after {timeout:g} s")
+
+
+def _is_unavailable(error: ApiError) -> bool:
+    return error.status in (502, 503, 504) if error.code else error.is_transient
 
 
 @contextmanager

@@ -15,6 +15,7 @@ from eventsourcing.application import LRUCache
 from eventsourcing.persistence import AggregateRecorder, IntegrityError, StoredEvent
 
 from ..messages import Append
+from ..process_local import ProcessLocal
 from .encoding import to_event, to_stored_event
 from .store import Plan, Store
 
@@ -27,7 +28,8 @@ class TidingsAggregateRecorder(AggregateRecorder):
     def __init__(self, store: Store, purpose: str = "events") -> None:
         self.store = store
         self._purpose = purpose
-        self._offsets: LRUCache[str, int] = LRUCache(_OFFSETS_MAX)
+        # The cache has a lock.
+        self._offsets = ProcessLocal(lambda: LRUCache[str, int](_OFFSETS_MAX))
 
     def insert_events(
         self, stored_events: Sequence[StoredEvent], **kwargs: Any
@@ -53,7 +55,7 @@ class TidingsAggregateRecorder(AggregateRecorder):
         batches = self.store.read(name, first, last, backwards=desc, limit=extra_limit)
         events = [to_stored_event(batch.events[0]) for batch in batches]
         if events:
-            self._offsets.put(name, batches[0].version - events[0].originator_version)
+            self._offsets.get().put(name, batches[0].version - events[0].originator_version)
         return [
             event
             for event in events
@@ -69,7 +71,7 @@ class TidingsAggregateRecorder(AggregateRecorder):
         plan = partial(self._plan, names, stored_events)
         results = self.store.insert(lambda conflicted: plan(conflicted) + more(conflicted))
         for name, event, (version, _) in zip(names, stored_events, results, strict=False):
-            self._offsets.put(name, version - event.originator_version)
+            self._offsets.get().put(name, version - event.originator_version)
         return results
 
     def _plan(
@@ -88,12 +90,12 @@ class TidingsAggregateRecorder(AggregateRecorder):
 
     def _offset(self, name: str, version: int, has_conflicted: bool) -> int:
         with suppress(KeyError):
-            return self._offsets.get(name)
+            return self._offsets.get().get(name)
         # Versions 0 and 1 usually begin an aggregate. If not, expecting 0 fails harmlessly.
         if version > 1 or has_conflicted:
             for batch in self.store.read(name, backwards=True, limit=1):
                 offset = batch.version - to_stored_event(batch.events[0]).originator_version
-                self._offsets.put(name, offset)
+                self._offsets.get().put(name, offset)
                 return offset
         if version not in (0, 1):
             raise IntegrityError(f"the first version of {name} must be 0 or 1, found {version}")

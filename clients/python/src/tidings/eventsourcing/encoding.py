@@ -6,12 +6,12 @@ from uuid import UUID
 
 from eventsourcing.persistence import Notification, StoredEvent
 
+from ..event_log import UUID_PATTERN
 from ..messages import Event, LogEntry
 from ..position import split_cursor
 
 _PLAIN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@-]{0,199}")
 _NUMBER = re.compile(r"0|[1-9][0-9]{0,37}")
-_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
 def segment(name: UUID | str) -> str:
@@ -19,7 +19,7 @@ def segment(name: UUID | str) -> str:
     text = str(name)
     is_bad_number = text.isdigit() and not _NUMBER.fullmatch(text)
     # The server would fold it to lower case.
-    is_folded = _UUID.fullmatch(text) and text != text.lower()
+    is_folded = UUID_PATTERN.fullmatch(text) and text != text.lower()
     if _PLAIN.fullmatch(text) and not is_bad_number and not is_folded:
         return text
     return "~" + sha256(text.encode()).hexdigest()

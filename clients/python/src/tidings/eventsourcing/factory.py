@@ -1,6 +1,5 @@
 """Creates an application's recorders from its environment."""
 
-from functools import cached_property
 from typing import TypeVar
 
 from eventsourcing.persistence import (
@@ -24,6 +23,9 @@ T = TypeVar("T")
 class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
     """Connects to `TIDINGS_URL` with `TIDINGS_TOKEN` when the first recorder is created."""
 
+    _client: Client | None = None
+    _cached_store: Store | None = None
+
     def aggregate_recorder(self, purpose: str = "events") -> AggregateRecorder:
         if purpose == "snapshots":
             return TidingsSnapshotRecorder(self._store)
@@ -46,16 +48,17 @@ class TidingsFactory(InfrastructureFactory[TidingsTrackingRecorder]):
         return cls(self._store)
 
     def close(self) -> None:
-        if "_client" in vars(self):
+        if self._client:
             self._client.close()
 
-    @cached_property
-    def _client(self) -> Client:
-        return Client(self.env.get("TIDINGS_URL"), self.env.get("TIDINGS_TOKEN"))
-
-    @cached_property
+    # In Python 3.11, `cached_property` holds one lock for all instances, which a fork can inherit.
+    @property
     def _store(self) -> Store:
-        return Store(self._client, self.env.name)
+        if self._client is None:
+            self._client = Client(self.env.get("TIDINGS_URL"), self.env.get("TIDINGS_TOKEN"))
+        if self._cached_store is None:
+            self._cached_store = Store(self._client, self.env.name)
+        return self._cached_store
 
     def _recorder_class(self, key: str, default: type[T]) -> type[T]:
         topic = self.env.get(key)

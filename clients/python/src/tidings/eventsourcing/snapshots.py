@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any
 from uuid import UUID
 
-from eventsourcing.persistence import AggregateRecorder, DataError, StoredEvent
+from eventsourcing.persistence import AggregateRecorder, DataError, OperationalError, StoredEvent
 
 from ..event_log import PAGE_LEN
 from ..messages import Append
@@ -59,6 +59,8 @@ class TidingsSnapshotRecorder(AggregateRecorder):
         while limit is None or len(names) < limit:
             with persistence_errors():
                 page = retry(partial(self.store.log.list_page, parent, after=after, limit=page_len))
+            if page.items and (first := page.items[0].name) <= after:
+                raise OperationalError(f"the list after `{after}` starts at `{first}`")
             names += [it.name for it in page.items if it.name <= last]
             if page.next is None or page.next >= last:
                 break
