@@ -9,8 +9,10 @@
 
 import { delayAfter, type Random } from "./backoff.js";
 import type { Clock } from "./clock.js";
+import { withDeadline } from "./deadline.js";
 import { DELAY_MAX_MS } from "./limits.js";
 import type { GapNotice, Notice } from "./notice.js";
+import { REQUEST_TIMEOUT_MS } from "./timeouts.js";
 
 /** Notices held while a read runs. */
 export const HELD_MAX = 1_000;
@@ -81,7 +83,14 @@ export class CatchUp<T, N = Notice> {
     this.#isReading = true;
     this.#again = false;
     try {
-      const data = await this.#config.read(gap, this.#closed.signal);
+      // The deadline grows, so that a read that is merely slow completes in the end.
+      const data = await withDeadline(
+        this.#config.clock,
+        REQUEST_TIMEOUT_MS * (this.#failures + 1),
+        "the catch-up read",
+        (signal) => this.#config.read(gap, signal),
+        this.#closed.signal,
+      );
       this.#isReading = false;
       if (!this.#closed.signal.aborted) this.#handleRead(data);
     } catch (error) {

@@ -14,7 +14,7 @@ export type ClientErrorCode =
   | "refused" // the server closed the connection for good without a reason of its own
   | "signed-out" // the token is no longer good and no other could be had
   | "timeout" // no connection or no answer came in time
-  | "token-renewal-failed"; // the token function threw; it is called again
+  | "token-renewal-failed"; // the token function failed; it is called again
 
 /** What is known of a failure besides its message. */
 export interface ErrorDetails {
@@ -59,7 +59,13 @@ export function userChanged(): TidingsError {
 }
 
 export function renewalFailed(cause: unknown): TidingsError {
-  return new TidingsError("token-renewal-failed", "token renewal failed", { cause, retry: true });
+  return temporary("token-renewal-failed", "token renewal failed", cause);
+}
+
+/** An error that is worth a retry. Its message ends with that of `cause`. */
+export function temporary(code: ClientErrorCode, message: string, cause: unknown): TidingsError {
+  const suffix = cause instanceof Error ? `: ${cause.message}` : "";
+  return new TidingsError(code, message + suffix, { cause, retry: true });
 }
 
 /**

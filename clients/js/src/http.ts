@@ -1,7 +1,9 @@
 /** JSON requests with a timeout and bounded retries. */
 
 import { delayAfter, directedDelay } from "./backoff.js";
-import { TidingsError } from "./errors.js";
+import { after, withDeadline } from "./deadline.js";
+import { TidingsError, temporary } from "./errors.js";
+import { fieldsOf } from "./frames.js";
 import type { Link } from "./link.js";
 import { readRefusal } from "./sse.js";
 import { errorOf } from "./subscription.js";
@@ -24,46 +26,31 @@ export async function request<T>(
     signal.throwIfAborted();
     let error: TidingsError;
     let delayMs = delayAfter(failures, link.random);
-    const attempt = new AbortController();
-    const cancel = after(link, REQUEST_TIMEOUT_MS, signal, () => attempt.abort());
-    try {
-      const response = await link.request(path, { ...init, signal: attempt.signal });
-      if (response.ok) return await response.json();
+    const attempt = async (attemptSignal: AbortSignal) => {
+      const response = await link.request(path, { ...init, signal: attemptSignal });
+      if (response.ok) return readResult<T>(response);
       const frame = await readRefusal(response);
       frame.retry ||= frame.code === "idempotency-key-in-progress";
       if (frame.retryAfterMs) delayMs = directedDelay(frame.retryAfterMs, link.random);
-      error = errorOf(frame);
+      throw errorOf(frame);
+    };
+    try {
+      return await withDeadline(link.clock, REQUEST_TIMEOUT_MS, "the request", attempt, signal);
     } catch (cause) {
-      if (cause instanceof TidingsError) throw cause;
-      error = new TidingsError("connection-lost", `no response from ${path}`, {
-        cause,
-        retry: true,
-      });
-    } finally {
-      cancel();
+      error =
+        cause instanceof TidingsError
+          ? cause
+          : temporary("connection-lost", `no response from ${path}`, cause);
     }
     signal.throwIfAborted();
     if (!error.retry || failures === retriesMax) throw error;
-    await new Promise<void>((resolve) => after(link, delayMs, signal, resolve));
+    await new Promise<void>((resolve) => after(link.clock, delayMs, signal, resolve));
   }
 }
 
-/** Calls `run` after the delay or when `signal` aborts. Returns a function that cancels both. */
-export function after(
-  link: Requester,
-  delayMs: number,
-  signal: AbortSignal,
-  run: () => void,
-): () => void {
-  const fire = () => {
-    cancel();
-    run();
-  };
-  const cancelTimer = link.clock.schedule(delayMs, fire);
-  const cancel = () => {
-    cancelTimer();
-    signal.removeEventListener("abort", fire);
-  };
-  signal.addEventListener("abort", fire);
-  return cancel;
+/** Every result has a position. A success without one is from a proxy or a captive portal. */
+async function readResult<T>(response: Response): Promise<T> {
+  const body = fieldsOf(await response.json());
+  if ("cursor" in body || "cursors" in body) return body as T;
+  throw new Error("unexpected response body");
 }

@@ -10,8 +10,9 @@ import type { Random } from "./backoff.js";
 import { systemClock, type Clock } from "./clock.js";
 import { Connection, type Action, type Phase } from "./connection.js";
 import { Endpoint, type EndpointOptions } from "./endpoint.js";
-import { callListener, TidingsError } from "./errors.js";
-import { PROTOCOL_VERSION, type ClientFrame, type ErrorFrame, type ServerFrame } from "./frames.js";
+import { callListener, temporary, TidingsError } from "./errors.js";
+import { POSITION_ID, PROTOCOL_VERSION } from "./frames.js";
+import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
 import { checked } from "./limits.js";
 import * as page from "./page.js";
 import { Publishes, type Published, type PublishOptions } from "./publishes.js";
@@ -20,6 +21,7 @@ import { channelPart, isChannel } from "./scope.js";
 import { Session } from "./session.js";
 import { errorOf, type Follower } from "./subscription.js";
 import { Subscriptions } from "./subscriptions.js";
+import { REPEAT_MS } from "./timeouts.js";
 import type { TokenSource } from "./token.js";
 import { CLOSE_ABNORMAL, connectionFailure } from "./transport.js";
 import type { Transport, TransportEvents, TransportKind } from "./transport.js";
@@ -81,12 +83,16 @@ export class Link {
   /** Of the last greeting: rosters are kept while the connection is away, and so is this. */
   #member: string | undefined;
   #toldPhase: Phase = "idle";
-  #toldBuild: string | undefined;
+  readonly #toldBuilds = new Set<string>();
   #lastError: TidingsError | undefined;
   #retryCause: TidingsError | undefined;
   #id: string | undefined;
   /** True from `setToken` until the new token is in use. */
   #isTokenReplaced = false;
+  /** The token of the live connection's last `token` frame, which the server never acknowledges. */
+  #sentToken: string | undefined;
+  /** When to repeat the frames that the server may have dropped. */
+  #repeatAt = Infinity;
   #isHidden = false;
   #isClosed = false;
   #idCount = 0;
@@ -258,8 +264,7 @@ export class Link {
       this.#transport = this.#endpoint.open(kind, this.#eventsOf(generation));
     } catch (cause) {
       if (cause instanceof TidingsError && cause.code === "bad-request") return this.#end(cause);
-      const details = { cause, retry: true };
-      this.#retryCause = new TidingsError("dial-failed", "could not start connecting", details);
+      this.#retryCause = temporary("dial-failed", "could not start connecting", cause);
       this.report(this.#retryCause);
       this.#act((now) => this.#connection.handleClosed(generation, CLOSE_ABNORMAL, now));
     }
@@ -301,7 +306,7 @@ export class Link {
         this.#connection.handleReconnect(generation, frame.delayMs, now);
         break;
       case "update-available":
-        this.#handleUpdate(frame.build);
+        this.handleUpdate(frame.build);
         break;
       case "ack":
         if (this.#subscriptions.handleFrame(frame, now)) break;
@@ -331,15 +336,21 @@ export class Link {
 
   #handleError(frame: ErrorFrame, now: number): void {
     if (this.#subscriptions.handleFrame(frame, now) || this.#publishes.handleError(frame)) return;
+    // A position request is the one frame with an id whose loss does no harm.
+    if (frame.code === "rate-limited" && frame.id !== POSITION_ID) {
+      this.#repeatAt = Math.min(this.#repeatAt, now + REPEAT_MS);
+      this.#subscriptions.handleDropped(frame, now);
+    }
     if (frame.id !== undefined || frame.scope !== undefined) return;
     this.#lastError = errorOf(frame);
     if (this.#connection.isLive && TOKEN_CODES.includes(frame.code)) this.#session.renew();
     this.report(this.#lastError);
   }
 
-  #handleUpdate(build: string): void {
-    if (build === this.#toldBuild || build === this.#options.build) return;
-    this.#toldBuild = build;
+  /** Passes a build to the application's `onUpdateAvailable`, unless it knows of it. */
+  protected handleUpdate(build: string): void {
+    if (this.#toldBuilds.has(build) || build === this.#options.build) return;
+    this.#toldBuilds.add(build);
     callListener(() => this.#options.onUpdateAvailable?.(build));
   }
 
@@ -374,12 +385,25 @@ export class Link {
   #handleRenewed(token: string | undefined): void {
     this.#act((now) => {
       const { phase } = this.#connection;
-      if (phase === "live" && token !== undefined) this.#transport?.send({ t: "token", token });
+      if (phase === "live" && token !== undefined) this.#sendToken(token);
       else if (["greeting", "live", "failed"].includes(phase)) this.#connection.reconnectNow(now);
       if (this.#isTokenReplaced) this.#subscriptions.retry(now);
       else this.#subscriptions.handleTokenRenewed(now);
       this.#isTokenReplaced = false;
     });
+  }
+
+  #sendToken(token: string): void {
+    this.#sentToken = token;
+    this.#transport?.send({ t: "token", token });
+  }
+
+  #repeatDropped(now: number): void {
+    this.#repeatAt = Infinity;
+    this.#subscriptions.repeatUnsubscribes();
+    if (this.#sentToken === undefined) return;
+    this.#sendToken(this.#sentToken);
+    this.#subscriptions.handleTokenRenewed(now);
   }
 
   /** The link that was live is not any more, for whichever reason. */
@@ -388,6 +412,8 @@ export class Link {
     if (this.#liveGeneration === undefined) return;
     if (isUp && this.#liveGeneration === this.#connection.generation) return;
     this.#liveGeneration = undefined;
+    this.#sentToken = undefined;
+    this.#repeatAt = Infinity;
     this.#session.handleLost();
     this.#subscriptions.handleLost();
     this.#publishes.handleLost();
@@ -407,7 +433,7 @@ export class Link {
     const now = this.clock.now();
     const timeoutAt = now + (this.#connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
     const nextAt = Math.min(timeoutAt, this.#subscriptions.nextAt(now), this.#publishes.nextAt());
-    const dueAt = Math.max(now, nextAt);
+    const dueAt = Math.max(now, Math.min(nextAt, this.#repeatAt));
     // A timer that runs out too early does no harm and costs less than a new one for every frame.
     if (this.#timer !== undefined && this.#timer.dueAt <= dueAt && dueAt < Infinity) return;
     this.#timer?.cancel();
@@ -421,6 +447,7 @@ export class Link {
     this.#timer = undefined;
     this.#act((now) => {
       this.#connection.handleTime(now, this.clock.wall());
+      if (now >= this.#repeatAt) this.#repeatDropped(now);
       this.#subscriptions.handleTime(now);
       this.#publishes.handleTime(now);
     });

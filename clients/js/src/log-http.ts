@@ -2,10 +2,11 @@
 
 import { delayAfter, directedDelay, type Random } from "./backoff.js";
 import { type Clock, systemClock } from "./clock.js";
+import { after } from "./deadline.js";
 import { Endpoint, type EndpointOptions } from "./endpoint.js";
 import type { TidingsError } from "./errors.js";
 import { isFields } from "./frames.js";
-import { after, type Requester } from "./http.js";
+import type { Requester } from "./http.js";
 import { EventLogError } from "./log-error.js";
 import { Session } from "./session.js";
 import { readRefusal } from "./sse.js";
@@ -21,7 +22,7 @@ export interface EventLogOptions extends Omit<EndpointOptions, "build"> {
   random?: Random;
 }
 
-/** The statuses that `request` in `http.ts` retries. */
+/** The statuses whose `Retry-After` is read by `request` in `http.ts`. */
 const OVERLOAD_STATUSES = [429, 502, 503, 504];
 
 export class LogHttp implements Requester {
@@ -73,10 +74,10 @@ export class LogHttp implements Requester {
       directedDelay(askedMs, this.random),
     );
     if (!signal.aborted)
-      await new Promise<void>((resolve) => after(this, delayMs, signal, resolve));
+      await new Promise<void>((resolve) => after(this.clock, delayMs, signal, resolve));
   }
 
-  /** Only its cache is used, so it sets no timers and there is nothing to close. */
+  /** Only its cache is used, so it plans no renewal and there is nothing to close. */
   #newSession(): Session {
     const ignore = () => {};
     const hooks = { onRenewed: ignore, onSignedOut: ignore, onUserChange: ignore, onError: ignore };
@@ -89,6 +90,6 @@ export async function readLogError(response: Response): Promise<EventLogError> {
   const copy = response.clone();
   const frame = await readRefusal(response);
   const body = await copy.json().catch(() => undefined);
-  const retry = frame.retry || (response.status === 500 && frame.code !== "log-damaged");
-  return new EventLogError({ ...frame, ...(isFields(body?.error) && body.error), retry });
+  const { code, retry } = frame;
+  return new EventLogError({ ...frame, ...(isFields(body?.error) && body.error), code, retry });
 }

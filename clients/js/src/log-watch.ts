@@ -1,10 +1,10 @@
 /** A watch of the event log, which merges the shards of a scope and resumes after failures. */
 
 import { type Cursor, parse as parseCursor } from "./cursor.js";
-import { TidingsError } from "./errors.js";
+import { TidingsError, temporary } from "./errors.js";
 import { checked } from "./limits.js";
 import { LogConnection } from "./log-connection.js";
-import { connectionLost, EventLogError, isTransient } from "./log-error.js";
+import { EventLogError, isTransient } from "./log-error.js";
 import type { LogHttp } from "./log-http.js";
 import type { LogNotice, Position } from "./log-types.js";
 import { TransportChoice, type TransportKind } from "./transport.js";
@@ -153,7 +153,8 @@ export class EventWatch implements AsyncIterable<LogNotice> {
       // While the transports alternate, each URL is tried with both.
       const isUnavailable = cause instanceof EventLogError ? cause.retry : !isAlternating;
       if (isUnavailable) endpoint.index = index + 1;
-      throw cause instanceof TidingsError ? cause : connectionLost("cannot open the watch", cause);
+      if (cause instanceof TidingsError) throw cause;
+      throw temporary("connection-lost", "cannot open the watch", cause);
     }
   }
 }

@@ -1,15 +1,17 @@
 /** Determines the user of a token source, and keeps other users' tokens from being used for it. */
 
+import type { Clock } from "./clock.js";
 import { renewalFailed, userChanged } from "./errors.js";
 import type { Link } from "./link.js";
 import { TOKEN_WAIT_MS } from "./persist-limits.js";
 import type { Storage } from "./persist-storage.js";
-import { obtain, principalOf, type TokenSource } from "./token.js";
+import { principalOf, type TokenGetter, type TokenSource, tokenGetter } from "./token.js";
 
 type Token = string | undefined;
 
 export class Identity {
   readonly source: TokenSource | undefined;
+  readonly #getToken: TokenGetter;
   readonly #userOf: (token: Token) => string;
   readonly #onChange: (identity: Identity) => void;
   /** Empty for an anonymous user, and otherwise a digest. It never changes once it is set. */
@@ -22,10 +24,12 @@ export class Identity {
   /** `onChange` is called when `userOf` names another user. */
   constructor(
     source: TokenSource | undefined,
+    clock: Clock,
     onChange: (identity: Identity) => void,
     userOf: (token: Token) => string = principalOf,
   ) {
     this.source = source;
+    this.#getToken = tokenGetter(source, clock);
     this.#hasToken = !!source;
     this.#userOf = userOf;
     this.#onChange = onChange;
@@ -44,7 +48,7 @@ export class Identity {
 
   /** Rejects if the user has changed. Without a token that can happen at any time, by a cookie. */
   async verify(): Promise<void> {
-    if (!this.#hasToken) await obtain(undefined).then((token) => this.#check(token));
+    if (!this.#hasToken) await Promise.resolve(undefined).then((token) => this.#check(token));
   }
 
   /** Returns the user. If the source fails or is slow, as when offline, `fallback` names one. */
@@ -63,7 +67,7 @@ export class Identity {
 
   /** Takes a token from the source. Rejects if it is another user's. */
   renew(onRenewed?: () => void): Promise<Token> {
-    const request = obtain(this.source).then(async (token) => {
+    const request = this.#getToken().then(async (token) => {
       await this.#check(token);
       this.#hasToken = !!token;
       onRenewed?.();

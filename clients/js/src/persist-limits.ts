@@ -5,7 +5,7 @@ export const FORMAT = 1;
 
 /** How long a transaction may take before the store continues without it. */
 export const STORAGE_WAIT_MS = 5_000;
-/** 30 days. Unused results and failed writes are deleted at this age. */
+/** 30 days. Unused results, failed writes and other users' writes are deleted at this age. */
 export const RETENTION_MS = 2_592_000_000;
 /** The delay between a change to a result and saving it. */
 export const SAVE_MS = 250;

@@ -5,6 +5,7 @@
  * Its own connection serves only `connect(store)`, and opens only if that is used.
  */
 
+import { systemClock } from "./clock.js";
 import type { Phase } from "./connection.js";
 import { callListener, TidingsError, userChanged } from "./errors.js";
 import { Link, type LinkOptions } from "./link.js";
@@ -42,7 +43,6 @@ export class OfflineLink extends Link {
   #session = new AbortController();
   #status: Status = { phase: "idle" };
   #error: TidingsError | undefined;
-  #update: string | undefined;
   /** False once this tab has offered its current token in place of a refused one. */
   #isTokenUntried = true;
   /** Announces each change of the storage's user to the tabs of all users. */
@@ -53,6 +53,7 @@ export class OfflineLink extends Link {
   constructor(options: OfflineOptions) {
     const identity = new Identity(
       options.token,
+      options.clock ?? systemClock,
       (old) => this.#handleUserChange(old),
       options.userOf,
     );
@@ -138,7 +139,7 @@ export class OfflineLink extends Link {
       !userOf &&
       principalOf(source) === principalOf(old);
     if (this.#session.signal.aborted) return;
-    this.identity = new Identity(source, (old) => this.#handleUserChange(old), userOf);
+    this.identity = new Identity(source, this.clock, (old) => this.#handleUserChange(old), userOf);
     this.#isTokenUntried = true;
     // This link's own session may not have seen the previous token, so it cannot compare users.
     const { observer } = this;
@@ -175,8 +176,7 @@ export class OfflineLink extends Link {
   /** Another tab has given the storage to `user`, or has signed out if that is null. */
   async #follow(user: string | null): Promise<void> {
     if (user === this.#relay?.user) return;
-    // As in storage, an anonymous tab leaves the writes of an expired session.
-    if (user !== "") this.outbox.forgetOthers(userChanged(), user ?? "");
+    if (user === null) this.outbox.forgetOthers(userChanged(), "");
     this.#isFollowing = true;
     await this.identity.renew().catch(() => {});
     this.#isFollowing = false;
@@ -212,7 +212,6 @@ export class OfflineLink extends Link {
     channel?.postMessage(user);
     this.#relay = relay;
     for (const follower of this.#followers) if (follower.takeRows) relay.join(follower);
-    if (user) this.outbox.forgetOthers(userChanged(), user);
     // A listener may have changed the user again.
     if (!signal.aborted) relay.tabs.start();
     return relay;
@@ -231,13 +230,13 @@ export class OfflineLink extends Link {
     if (equal(old, status)) return;
     // A socket has the cookies of the moment when it opened. No rows arrive before it is live.
     this.identity.verify().catch(() => {});
+    // The server has accepted this user, so the previous one's calls have nothing to wait for.
+    if (phase === "live") this.outbox.rejectOthers();
     this.#status = status;
     this.#error = error && fromPlain(error);
     const failure = phase === "failed" ? this.#error : undefined;
     this.observer?.onPhase(phase, failure);
     if (phase !== old.phase) callListener(this.options.onPhase, phase, failure);
-    if (!update || update === this.#update) return;
-    this.#update = update;
-    callListener(this.options.onUpdateAvailable, update);
+    if (update) this.handleUpdate(update);
   }
 }

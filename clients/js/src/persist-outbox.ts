@@ -118,7 +118,15 @@ export class Outbox extends Mutations {
   /** Rejects and forgets the writes of all users but `user`. */
   forgetOthers(error: TidingsError, user?: string): void {
     for (const [id, entry] of this.#entries) {
-      if (user === undefined || (entry.user ?? user) !== user) this.#finish(id, error);
+      if (user === undefined || entry.user !== user) this.#finish(id, error);
+    }
+  }
+
+  /** Rejects the calls of other users, unless this one is anonymous. Their writes stay hidden. */
+  rejectOthers(): void {
+    const user = this.#relay?.user;
+    for (const entry of this.#entries.values()) {
+      if (user && (entry.user ?? user) !== user) entry.reject?.(userChanged());
     }
   }
 
@@ -175,6 +183,7 @@ export class Outbox extends Mutations {
       this.#link.clock.schedule(RESULT_WAIT_MS, () => this.#finish(id));
     }
     if (hasChanged) this.#update();
+    await this.#saveLocalWrites();
   }
 
   /** Changes a write in storage and in all tabs, unless another tab has changed it first. */
@@ -225,7 +234,7 @@ export class Outbox extends Mutations {
     const { conflict } = entry.write as Write;
     const edits = storeEdits(entry.write as Write, this.#host.records);
     const relay = await this.#link.open();
-    if (relay !== this.#relay) throw userChanged();
+    if (!this.#entries.has(call.id)) throw userChanged();
     entry.user = relay.user;
     // Edits may contain values that cannot be cloned, such as the proxies of reactive stores.
     const write = copyJson<StoredWrite>("local", {
@@ -237,7 +246,21 @@ export class Outbox extends Mutations {
       conflict: typeof conflict === "object" ? conflict : undefined,
       queuedAt: this.#link.clock.wall(),
     });
-    return (await this.#link.storage.saveWrite(write)) ? write : { ...write, isLocal: true };
+    if (!(await this.#link.storage.saveWrite(write))) return { ...write, isLocal: true };
+    void this.#saveLocalWrites();
+    return write;
+  }
+
+  /** Stores the writes that could not be stored before, unless the database has been deleted. */
+  async #saveLocalWrites(): Promise<void> {
+    const { storage } = this.#link;
+    for (const entry of this.#entries.values()) {
+      const { stored } = entry;
+      if (!stored?.isLocal || storage.isLost) continue;
+      const write = { ...stored, isLocal: false };
+      if ((await storage.saveWrite(write, true)) === undefined) return;
+      if (entry.stored === stored) entry.stored = write;
+    }
   }
 
   /** The entry's write, marked as local if storage may have lost it. */

@@ -7,7 +7,7 @@
  */
 
 import { delayAfter, directedDelay } from "./backoff.js";
-import { TidingsError } from "./errors.js";
+import type { TidingsError } from "./errors.js";
 import type { Requester } from "./http.js";
 import type { Link } from "./link.js";
 import { postMutation } from "./mutations.js";
@@ -85,7 +85,6 @@ export class Sender {
     };
     try {
       const result = await postMutation(requester, name, body, id, signal, 0);
-      if (!result?.records) throw new TidingsError("refused", "invalid response");
       this.#failures = 0;
       this.#outbox.remove(id, result);
       return true;
@@ -101,8 +100,7 @@ export class Sender {
     response?: Response,
   ): Promise<boolean> {
     const isDenied = response?.status === 401;
-    // `refused` is a status without an error code, such as one from a proxy or a captive portal.
-    const isFailed = !!response && !isDenied && !error.retry && error.code !== "refused";
+    const isFailed = !!response && !isDenied && !error.retry;
     if (isFailed || error.code !== write.error?.code) {
       await this.#outbox.change(write.id, { failed: isFailed, error: toPlain(error) });
     }

@@ -3,8 +3,8 @@
  *
  * No method rejects or waits longer than `STORAGE_WAIT_MS`. If storage is missing, blocked, full or
  * corrupt, the method resolves with undefined, the first such failure is reported, and the caller
- * continues with what it has in memory. Later calls try again, because deletes succeed on a full
- * disk. Transactions start in the order of the calls, even after a timeout.
+ * continues with what it has in memory. A failed transaction is repeated once on a new connection,
+ * and later calls try again. First attempts start in the order of the calls, even after a timeout.
  */
 
 import { type DBSchema, type IDBPDatabase, type IDBPTransaction, openDB, unwrap } from "idb";
@@ -96,8 +96,8 @@ export class Storage {
   }
 
   /**
-   * Deletes the rows of other users, and expired data. Their writes are deleted too, unless `user`
-   * is anonymous without a sign-out: a session that has merely expired must not lose them.
+   * Deletes the rows of other users, and expired data. Their writes stay until they return, and
+   * only a sign-out deletes them: `user` may come from a token that the server will reject.
    */
   setUser(user: string, isSignOut?: boolean): Promise<void> {
     return this.#run(STORES, async (tx) => {
@@ -109,10 +109,9 @@ export class Storage {
         deleteResult(tx, key);
       }
       for (const write of await tx.objectStore("writes").getAll()) {
-        const isForeign = write.user !== user && (user || isSignOut);
-        if (isForeign || (write.failed && write.queuedAt < oldest)) {
-          raw(tx, "writes").delete(write.id);
-        }
+        const isOld = write.queuedAt < oldest;
+        const isObsolete = write.user === user ? isOld && write.failed : isOld || isSignOut;
+        if (isObsolete) raw(tx, "writes").delete(write.id);
       }
     });
   }
@@ -161,11 +160,14 @@ export class Storage {
     );
   }
 
-  /** Stores the next version of a write. Returns false if another tab has changed or removed it. */
-  saveWrite(write: StoredWrite): Promise<boolean | undefined> {
+  /**
+   * Stores the next version of a write. Returns false if another tab has changed it or, unless it
+   * `isNew` to the database, removed it.
+   */
+  saveWrite(write: StoredWrite, isNew?: boolean): Promise<boolean | undefined> {
     return this.#run(WRITES, async (tx) => {
-      const stored = write.version ? await tx.objectStore("writes").get(write.id) : { version: -1 };
-      const isNext = !!stored && stored.version < write.version;
+      const stored = write.version > 0 && (await tx.objectStore("writes").get(write.id));
+      const isNext = stored ? stored.version < write.version : isNew || !write.version;
       if (isNext) raw(tx, "writes").put(write, write.id);
       // An automatic commit would wait for this page, which may be closing.
       tx.commit();
@@ -206,16 +208,27 @@ export class Storage {
     this.#onFailure = undefined;
   }
 
-  #run<T>(names: Name[], body: (tx: Transaction) => Promise<T>): Promise<T | undefined> {
+  async #transact<T>(names: Name[], body: (tx: Transaction) => Promise<T>): Promise<T> {
     this.#database ??= this.#open();
-    const work = this.#database.then(async (database) => {
-      const tx = database.transaction(names, "readwrite");
+    const database = this.#database;
+    try {
+      // By default, a transaction completes before it is on disk. Only rows can be fetched again.
+      const durability = names === ROWS ? "default" : "strict";
+      const tx = (await database).transaction(names, "readwrite", { durability });
       const result = body(tx).catch((error) => {
         tx.abort();
         throw error;
       });
       return (await Promise.all([result, tx.done]))[0];
-    });
+    } catch (error) {
+      // WebKit fails opens, and loses connections without an event, after a page was suspended.
+      if (this.#database === database) this.close();
+      throw error;
+    }
+  }
+
+  #run<T>(names: Name[], body: (tx: Transaction) => Promise<T>): Promise<T | undefined> {
+    const work = this.#transact(names, body).catch(() => this.#transact(names, body));
     return new Promise((resolve) => {
       const fail = (cause: unknown) => {
         this.#report(cause);

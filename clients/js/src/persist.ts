@@ -29,7 +29,7 @@ class OfflineStore extends Store {
     return this.observe("queue", { ...read(), pending: [], failed: [] }, read);
   }
 
-  /** Counts the unconfirmed writes on this device, which a change of user would discard. */
+  /** Counts the unconfirmed writes on this device, which a sign-out would discard. */
   countPendingWrites(): Promise<number> {
     return this.#link.outbox.count();
   }

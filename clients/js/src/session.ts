@@ -2,15 +2,15 @@
  * The caller's token over the life of a client: got once, renewed before it expires, and once more
  * when the server refuses it.
  *
- * A source that throws is asked again with growing delay, and the old token is used meanwhile. A
- * source that has no token any more means that the user has signed out. A token that is refused
- * right after its renewal is not renewed again: that is an end, not a loop.
+ * A source that throws or hangs is asked again with growing delay, and the old token is used
+ * meanwhile. A source that has no token any more means that the user has signed out. A token that
+ * is refused right after its renewal is not renewed again: that is an end, not a loop.
  */
 
 import { delayAfter, type Random } from "./backoff.js";
 import type { Clock } from "./clock.js";
 import { renewalFailed, type TidingsError } from "./errors.js";
-import { obtain, principalOf, renewAfterMs, type TokenSource } from "./token.js";
+import { principalOf, renewAfterMs, tokenGetter, type TokenGetter, type TokenSource } from "./token.js";
 
 /** What a session calls. */
 export interface SessionHooks {
@@ -26,6 +26,7 @@ export interface SessionHooks {
 /** See the module. */
 export class Session {
   #source: TokenSource | undefined;
+  #getToken: TokenGetter;
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #hooks: SessionHooks;
@@ -45,6 +46,7 @@ export class Session {
 
   constructor(source: TokenSource | undefined, clock: Clock, random: Random, hooks: SessionHooks) {
     this.#source = source;
+    this.#getToken = tokenGetter(source, clock);
     this.#clock = clock;
     this.#random = random;
     this.#hooks = hooks;
@@ -72,18 +74,20 @@ export class Session {
   /** The server has taken the token: from here its renewal is planned. */
   handleAccepted(): void {
     this.#isOnTrial = false;
-    this.#plan();
+    if (!this.#isRenewing) this.#plan();
   }
 
   /** The connection is gone: the next dial looks whether the token's time is over. */
   handleLost(): void {
-    this.#cancelTimer?.();
+    // A refused connection waits for the renewal, so its retry must stay.
+    if (!this.#isRenewing) this.#cancelTimer?.();
   }
 
   /** Another source, after a sign-in or out. */
   replace(source: TokenSource | undefined): void {
     this.#generation += 1;
     this.#source = source;
+    this.#getToken = tokenGetter(source, this.#clock);
     this.#hasToken = false;
     this.#isOnTrial = false;
     this.#isRenewing = false;
@@ -116,7 +120,7 @@ export class Session {
 
   #callSource(): Promise<string | undefined> {
     const generation = this.#generation;
-    return (this.#request ??= obtain(this.#source).finally(() => {
+    return (this.#request ??= this.#getToken().finally(() => {
       if (generation === this.#generation) this.#request = undefined;
     }));
   }

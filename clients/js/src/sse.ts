@@ -17,7 +17,7 @@ import type { Clock } from "./clock.js";
 import { parse as parseCursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
 import { EventStreamParser, type StreamEvent } from "./event-stream.js";
-import { fieldsOf, isFields, known, parseJson, readError } from "./frames.js";
+import { decode, fieldsOf, isFields, known, parseJson, readError } from "./frames.js";
 import { OWN_STREAM, POSITION_ID, PROTOCOL_VERSION } from "./frames.js";
 import type { ClientFrame, ErrorFrame, Fields } from "./frames.js";
 import * as scopes from "./scope.js";
@@ -39,6 +39,9 @@ const CLOSE_REFUSED = 1008;
 /** Answers that another attempt would only repeat. */
 const FINAL_STATUSES = [204, 400, 403, 404, 405, 410, 422];
 
+/** Errors with a 5xx status that another attempt would only repeat. */
+const FINAL_CODES = ["log-damaged", "mutation-failed", "query-failed"];
+
 /** Temporary errors that concern one subscription, as they do on a WebSocket. */
 const SUBSCRIPTION_CODES = ["policy-undecided", "subscription-limit"];
 
@@ -50,6 +53,8 @@ export class StreamTransport implements Transport {
   readonly #ended = new AbortController();
   readonly #feeds = new Set<Feed>();
   #token: string | undefined;
+  /** The application's build, unless the server has rejected that parameter. */
+  #build: string | undefined;
   #isOver = false;
   /** False once the server has rejected channel options. Each channel then needs its own stream. */
   #sharesChannels = true;
@@ -67,6 +72,7 @@ export class StreamTransport implements Transport {
     switch (frame.t) {
       case "hello":
         this.#token = frame.token;
+        this.#build = frame.build;
         void this.#greet();
         break;
       case "token":
@@ -85,8 +91,9 @@ export class StreamTransport implements Transport {
         break;
       }
       case "unsubscribe":
-        // No acknowledgement: nothing awaits one, and it would re-enter the caller.
         this.#remove(frame.scope);
+        // Deferred, because it would re-enter the caller.
+        queueMicrotask(() => this.#emit({ ...frame, t: "ack", resumed: false }));
         break;
       case "publish":
         void this.#publish(frame);
@@ -140,8 +147,13 @@ export class StreamTransport implements Transport {
     });
     if (answer === undefined) return;
     if (!answer.ok) return this.#emit({ ...(await readRefusal(answer)), id: frame.id });
-    const cursor = parseCursor((await readFields(answer))["cursor"]);
-    this.#emit(known({ t: "ack", id: frame.id, resumed: false, cursor }));
+    const { id } = frame;
+    const body = await readBody(answer);
+    this.#emit(
+      isFields(body)
+        ? known({ t: "ack", id, resumed: false, cursor: parseCursor(body["cursor"]) })
+        : readError({ id, code: "connection-lost", message: "unexpected response body" }),
+    );
   }
 
   /** Sends a request; one that gets no answer ends the transport, unless that is over anyway. */
@@ -188,9 +200,12 @@ export class StreamTransport implements Transport {
     feed.heardAt = this.#config.clock.now();
     try {
       const headers = { Accept: "text/event-stream" };
-      const answer = await this.#fetch(feed.address(this.#config.base), { headers }, signal);
+      const url = feed.address(this.#config.base);
+      const build = this.#build;
+      if (build) url.searchParams.set("build", build);
+      const answer = await this.#fetch(url, { headers }, signal);
       if (signal.aborted) return;
-      if (!isStream(answer)) return await this.#handleRefusal(feed, answer, signal);
+      if (!isStream(answer)) return await this.#handleRefusal(feed, answer, signal, build);
       feed.handleOpened(answer.headers.get("Tidings-Cursor"));
       await this.#readBody(feed, answer, signal);
     } catch (cause) {
@@ -221,6 +236,11 @@ export class StreamTransport implements Transport {
 
   /** False if the stream is over by this event. */
   #dispatch(feed: Feed, event: StreamEvent, parser: EventStreamParser): boolean {
+    if (event.event === "update-available") {
+      const frame = decode(event.data ?? "");
+      if (frame) this.#emit(frame);
+      return true;
+    }
     if (!["closing", "ended", "error"].includes(event.event)) {
       feed.handleEvent(event);
       return true;
@@ -267,10 +287,19 @@ export class StreamTransport implements Transport {
     else this.#endWith({ ...error, ...known({ retryAfterMs: delayMs }) });
   }
 
-  async #handleRefusal(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
+  async #handleRefusal(
+    feed: Feed,
+    answer: Response,
+    signal: AbortSignal,
+    build: string | undefined,
+  ): Promise<void> {
     const error = await readRefusal(answer);
     if (signal.aborted) return;
     if (answer.status === 401) return this.#refuseAll(error);
+    if (build && error.code === "unknown-parameter") {
+      this.#build = undefined;
+      return feed.reopen();
+    }
     if (feed instanceof ChannelFeed && error.code === "unknown-parameter") {
       this.#sharesChannels = false;
       for (const [scope, place] of this.#drop(feed)) this.#addFeed(scope, true).add(scope, place);
@@ -334,21 +363,27 @@ function isStream(answer: Response): boolean {
   return answer.status === 200 && answer.body !== null && type.startsWith("text/event-stream");
 }
 
-/** Reads the error in an HTTP response. */
+/**
+ * Reads the error in an HTTP response. One without a code in the server's form is from something
+ * else, such as a proxy, so it says nothing about the request and is worth a retry.
+ */
 export async function readRefusal(answer: Response): Promise<ErrorFrame> {
-  const fields = fieldsOf((await readFields(answer))["error"]);
-  const code = answer.status === 401 ? "unauthorized" : "refused";
+  const { status } = answer;
+  const fields = fieldsOf(fieldsOf(await readBody(answer))["error"]);
+  const code = String(fields["code"] ?? "");
+  const isOwn = /^[a-z-]+$/.test(code);
+  const isTemporary = status === 408 || status === 429 || status >= 500;
   const seconds = Number(answer.headers.get("Retry-After") ?? NaN);
   return readError({
-    code,
-    message: `the server returned HTTP ${answer.status}`,
-    retry: [429, 502, 503, 504].includes(answer.status),
+    message: `the server returned HTTP ${status}`,
+    retry: !isOwn || (isTemporary && !FINAL_CODES.includes(code)),
     retry_after_ms: seconds * 1_000,
     ...fields,
+    code: isOwn ? code : status === 401 ? "unauthorized" : "refused",
   });
 }
 
-/** Reads a response's JSON object. Any other body counts as an empty one. */
-async function readFields(response: Response): Promise<Fields> {
-  return fieldsOf(await response.json().catch(() => undefined));
+/** Reads a response's JSON. Any other body gives undefined. */
+function readBody(response: Response): Promise<unknown> {
+  return response.json().catch(() => undefined);
 }

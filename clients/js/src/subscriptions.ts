@@ -26,6 +26,10 @@ export class Subscriptions {
   readonly #asked = new Map<string, Subscription>();
   /** Those that the server spells otherwise than we ask; few, if any. */
   readonly #renamed = new Set<Subscription>();
+  /** The id of each scope's latest unsubscribe, until it is acknowledged. */
+  readonly #unsubscribes = new Map<string, string>();
+  /** Scopes that the server may still hold. It would acknowledge a subscribe without a replay. */
+  readonly #leftOver = new Set<string>();
   readonly #keepMs: number;
   readonly #random: Random;
   readonly #nextId: () => string;
@@ -85,6 +89,29 @@ export class Subscriptions {
     this.#send?.({ t: "subscribe", id: POSITION_ID, scope });
   }
 
+  /**
+   * The server has dropped a frame, which may be any request that it has not answered. Those
+   * subscriptions are ended, and start again after their retry delay.
+   */
+  handleDropped(frame: ErrorFrame, now: number): void {
+    for (const scope of this.#unsubscribes.keys()) this.#leftOver.add(scope);
+    this.#unsubscribes.clear();
+    for (const subscription of [...this.#asked.values()]) {
+      if (subscription.phase !== "asked") continue;
+      this.#asked.delete(subscription.id as string);
+      this.#leftOver.add(subscription.answeredAs);
+      subscription.handleError({ ...frame, ended: true }, now, this.#random);
+    }
+  }
+
+  /** Unsubscribes from the scopes that `handleDropped` left in doubt. */
+  repeatUnsubscribes(): void {
+    for (const scope of this.#leftOver) {
+      this.#leftOver.delete(scope);
+      this.#unsubscribe({ answeredAs: scope });
+    }
+  }
+
   /** Everything is refused: the connection itself was. */
   refuseAll(error: TidingsError): void {
     this.#send = undefined;
@@ -107,6 +134,8 @@ export class Subscriptions {
       if (!subscription.isFollowed) this.#letGo(subscription);
     }
     this.#asked.clear();
+    this.#unsubscribes.clear();
+    this.#leftOver.clear();
   }
 
   /** Takes a frame; false if it is about no subscription of ours. */
@@ -166,7 +195,8 @@ export class Subscriptions {
   }
 
   #handleAck(frame: Extract<ServerFrame, { t: "ack" }>, now: number): boolean {
-    const { scope, cursor } = frame;
+    const { scope = "", cursor } = frame;
+    if (this.#unsubscribes.get(scope) === frame.id) return this.#unsubscribes.delete(scope);
     if (frame.id === POSITION_ID && scope && cursor) {
       this.#handlePosition(scope, cursor, now);
       return true;
@@ -240,6 +270,7 @@ export class Subscriptions {
       if (unanswered >= UNANSWERED_MAX) return;
       const isDue = subscription.phase === "waiting" && now >= subscription.askAt;
       if (!subscription.isFollowed || !(isDue || subscription.needsReask)) continue;
+      this.repeatUnsubscribes();
       if (subscription.needsReask) this.#unsubscribe(subscription);
       if (subscription.id !== undefined) this.#asked.delete(subscription.id);
       const id = this.#nextId();
@@ -267,9 +298,12 @@ export class Subscriptions {
   }
 
   /** The server knows one subscription a canonical scope: another of ours may still need it. */
-  #unsubscribe(subscription: Subscription): void {
-    const others = this.#answeredAs(subscription.answeredAs);
+  #unsubscribe(subscription: Pick<Subscription, "answeredAs">): void {
+    const scope = subscription.answeredAs;
+    const others = this.#answeredAs(scope);
     if (others.some((other) => other !== subscription && other.id !== undefined)) return;
-    this.#send?.({ t: "unsubscribe", id: this.#nextId(), scope: subscription.answeredAs });
+    const id = this.#nextId();
+    this.#unsubscribes.set(scope, id);
+    this.#send?.({ t: "unsubscribe", id, scope });
   }
 }

@@ -35,8 +35,13 @@ export const RETRY_CAP_MS = 4_000;
 /** Added to a delay the server chose, at most, so that clients given the same one come apart. */
 export const DIRECTED_SPREAD = 0.1;
 
+/** The delay before repeating the frames that the server may have dropped for its rate limit. */
+export const REPEAT_MS = 1_000;
+
 // Token renewal.
 
+/** For one call of the token function. It is below `DIAL_LIMIT_MS`, so that the error names it. */
+export const TOKEN_TIMEOUT_MS = 5_000;
 /** A token is renewed when this share of its life is left, but never later than the margin. */
 export const RENEW_SHARE = 0.1;
 /** Time for the renewal itself. */
@@ -50,7 +55,7 @@ export const TIMER_MAX_MS = 0x7fff_ffff;
 
 /** With the backoff, this covers an outage of 8 to 15 seconds. */
 export const RETRIES_MAX = 6;
-/** Above the server's 30 s for an action, so that one that hangs fails instead of being rerun. */
+/** Above the server's 30 s for an action, so that a retry does not overlap one that hangs. */
 export const REQUEST_TIMEOUT_MS = 40_000;
 
 // Queries.

@@ -1,7 +1,10 @@
 /** The caller's token: where it comes from, and how long it is good. */
 
+import type { Clock } from "./clock.js";
+import { withDeadline } from "./deadline.js";
 import { fieldsOf, type Fields } from "./frames.js";
 import { RENEW_AFTER_MIN_MS, RENEW_MARGIN_MS, RENEW_SHARE, TIMER_MAX_MS } from "./timeouts.js";
+import { TOKEN_TIMEOUT_MS } from "./timeouts.js";
 
 /** What a token function gives: a token, or nothing for a caller without one. */
 type Token = string | null | undefined;
@@ -9,10 +12,30 @@ type Token = string | null | undefined;
 /** A token, or a way to get one. */
 export type TokenSource = string | (() => Token | Promise<Token>);
 
-/** Gets a token from its source, without the line end of a file; undefined if there is none. */
-export async function obtain(source: TokenSource | undefined): Promise<string | undefined> {
-  const token = typeof source === "function" ? await source() : source;
-  return token?.trim() || undefined;
+/** Gets a token, without the line end of a file. Resolves with undefined if there is none. */
+export type TokenGetter = () => Promise<string | undefined>;
+
+/** HTML, JSON or a sentence: the body of an error response, and not a bearer token. */
+const ERROR_PAGE = /^[<{]|\s/;
+
+/**
+ * Returns the getter for `source`. It rejects if a function takes too long or returns an error
+ * page. A call that has timed out can still complete a later one, so a slow function works too.
+ */
+export function tokenGetter(source: TokenSource | undefined, clock: Clock): TokenGetter {
+  if (typeof source !== "function") return async () => source?.trim() || undefined;
+  const call: TokenGetter = async () => {
+    const token = (await source())?.trim() || undefined;
+    if (ERROR_PAGE.test(token ?? "")) throw new Error("the token function did not return a token");
+    return token;
+  };
+  let overdue: ReturnType<TokenGetter> | undefined;
+  return () =>
+    withDeadline(clock, TOKEN_TIMEOUT_MS, "the token function", (signal) => {
+      const result = overdue ? Promise.race([call(), overdue]) : call();
+      signal.onabort = () => (overdue = result);
+      return result.finally(() => (overdue = undefined));
+    });
 }
 
 /**

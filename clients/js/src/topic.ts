@@ -2,7 +2,7 @@
 
 import { CatchUp } from "./catch-up.js";
 import type { List } from "./draft.js";
-import { TidingsError } from "./errors.js";
+import { type TidingsError, temporary } from "./errors.js";
 import { isFields, type Member, type RowsFrame } from "./frames.js";
 import type { EventNotice, GapNotice, Notice, WatchState } from "./notice.js";
 import type { Host, Resource } from "./resource.js";
@@ -176,12 +176,7 @@ export class Topic implements Resource<ChannelState> {
         this.#take(held.filter((item, index) => index > gapIndex || item.kind === "event"));
       },
       onFailed: (cause) => {
-        const details = { cause, retry: true };
-        this.#state.error = new TidingsError(
-          "catch-up-failed",
-          "catch-up read failed; retrying",
-          details,
-        );
+        this.#state.error = temporary("catch-up-failed", "catch-up read failed", cause);
         this.#host.commit();
       },
     });

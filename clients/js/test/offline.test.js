@@ -285,7 +285,8 @@ describe("in Chromium", { skip }, () => {
     );
     await mutate(tab, ["vote", { id: other.id("z"), by: 1 }]);
     await expect(tab, () => outcomes, ["signed-out", "signed-out", "signed-out", "ok"]);
-    await expect(tab, async () => [await storedRows(), await stored("writes")], [["z"], []]);
+    await expect(tab, async () => [await storedRows(), queued()], [["z"], []]);
+    await expect(tab, async () => (await stored("writes")).length, 3);
     assert.doesNotMatch(await tab.evaluate(() => shown.join()), / [ac]\d/);
     assert.deepEqual(await tab.evaluate(() => sent.map(({ token }) => token.slice(7))), [
       user.token,
@@ -297,6 +298,65 @@ describe("in Chromium", { skip }, () => {
     await tab.evaluate(() => store.setToken(undefined));
     await expect(tab, async () => [await storedRows(), await stored("writes")], [[], []]);
     assert.equal(await tab.evaluate(() => outcomes.at(-1)), "signed-out");
+  });
+
+  for (const body of ["<html>\n<h1>502 Bad Gateway</h1>\n</html>", "Unauthorized", ""]) {
+    test(`writes outlast a token route that returns ${JSON.stringify(body)}`, async (t) => {
+      const { device, options, tab, vote } = await setUp(t);
+      await device.disconnect();
+      await mutate(tab, vote(1), vote(10), vote(100));
+      await tab.reload();
+      await device.connect();
+      await tab.evaluate((body) => start({ token: async () => body }), body);
+      assert.equal(await mutate(tab), 3);
+      await reload(tab, options);
+      await expect(tab, () => [view(), queued()], ["ready a111 c0", []]);
+    });
+  }
+
+  test("a token that the server rejects fails no write of the previous user", async (t) => {
+    const { user, device, tab, vote } = await setUp(t);
+    await device.disconnect();
+    await mutate(tab, vote(1));
+    await tab.evaluate((call) => {
+      mutate(...call);
+      store.setToken("Unauthorized");
+    }, vote(10));
+    await device.connect();
+    await expect(tab, () => [store.connection().get().phase, queued()], ["failed", []]);
+    await tab.evaluate((token) => store.setToken(token), user.token);
+    await expect(tab, () => [view(), outcomes], ["ready a11 c0", ["ok", "ok"]]);
+  });
+
+  test("writes stay hidden from another user until theirs returns, for 30 days", async (t) => {
+    const { device, options, tab, vote } = await setUp(t);
+    const other = { token: (await site.user("z")).token };
+    const queueAndLeave = async () => {
+      await device.disconnect();
+      await mutate(tab, vote(1));
+      await tab.reload();
+      await device.connect();
+    };
+    await queueAndLeave();
+    await reload(tab, other);
+    await expect(tab, () => [view(), queued(), sent], ["ready z0", [], []]);
+    await reload(tab, options);
+    await expect(tab, () => [view(), queued()], ["ready a1 c0", []]);
+
+    await queueAndLeave();
+    await tab.evaluate((aheadMs) => (clockAheadMs = aheadMs), 31 * DAY_MS);
+    await tab.evaluate((options) => start(options), other);
+    await expect(tab, () => stored("writes"), []);
+  });
+
+  test("a write that is made just before a sign-out is not stored", async (t) => {
+    const { tab, vote } = await setUp(t);
+    const count = await tab.evaluate((call) => {
+      mutate(...call);
+      store.setToken(undefined);
+      return store.countPendingWrites();
+    }, vote(1));
+    assert.deepEqual([count, await tab.evaluate(() => outcomes)], [0, ["signed-out"]]);
   });
 
   test("a token function that returns another user never sends the queue as them", async (t) => {
@@ -350,7 +410,9 @@ describe("in Chromium", { skip }, () => {
     ]) {
       await tab.reload();
       await tab.evaluate((token) => start({ token, userOf: () => "ada" }), token);
-      assert.equal(await mutate(tab, ["append", { tag: token }]), pending);
+      // The count includes the hidden write of the first user.
+      assert.equal(await mutate(tab, ["append", { tag: token }]), pending + 1);
+      assert.equal(await tab.evaluate(() => queued().length), pending);
     }
   });
 
@@ -565,6 +627,55 @@ describe("in Chromium", { skip }, () => {
       assert.deepEqual(await tab.evaluate(() => errors), ["storage-unavailable"]);
     });
   }
+
+  test("writes that could not be stored are stored once the database opens", async (t) => {
+    const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
+    const vote = (by) => ["vote", { id: user.id("a"), by }];
+    await device.disconnect();
+    const tab = await device.open();
+    await tab.evaluate((token) => {
+      indexedDB.open = () => {
+        throw new DOMException("the connection was lost", "UnknownError");
+      };
+      start({ token });
+    }, user.token);
+    await mutate(tab, vote(1), vote(10));
+    await tab.evaluate(() => delete indexedDB.open);
+    await mutate(tab, vote(100));
+    await expect(tab, async () => (await stored("writes")).length, 3);
+    await reload(tab, { token: user.token });
+    await device.connect();
+    await expect(tab, () => [view(), queued()], ["ready a111", []]);
+  });
+
+  test("a connection that closes without an event is replaced", async (t) => {
+    const { device, tab, vote } = await setUp(t);
+    await device.disconnect();
+    await tab.evaluate(() => {
+      const { transaction } = IDBDatabase.prototype;
+      IDBDatabase.prototype.transaction = function (...args) {
+        IDBDatabase.prototype.transaction = transaction;
+        this.close();
+        return this.transaction(...args);
+      };
+    });
+    await mutate(tab, vote(1), vote(10), vote(100));
+    await expect(tab, async () => [(await stored("writes")).length, errors], [3, []]);
+  });
+
+  test("a write is stored with strict durability", async (t) => {
+    const { tab, vote } = await setUp(t);
+    await tab.evaluate(() => {
+      globalThis.durabilities = new Set();
+      const { put } = IDBObjectStore.prototype;
+      IDBObjectStore.prototype.put = function (...args) {
+        if (this.name === "writes") durabilities.add(this.transaction.durability);
+        return put.apply(this, args);
+      };
+    });
+    await mutate(tab, vote(1));
+    assert.deepEqual(await tab.evaluate(() => [...durabilities]), ["strict"]);
+  });
 
   test("damaged records are skipped, and a newer build can upgrade the database", async (t) => {
     const { device, options, tab, vote } = await setUp(t);
