@@ -1,6 +1,6 @@
 /** What the React and Solid bindings share. */
 
-import { TidingsError } from "./errors.js";
+import { badRequest, type TidingsError } from "./errors.js";
 import type { MutationQueue, OfflineStore } from "./persist.js";
 import type { Observable, Store } from "./store.js";
 
@@ -14,16 +14,13 @@ export interface MutationState {
 /** Returns a context's value, or throws if there is no provider. */
 export function provided<T>(value: T | undefined): T {
   if (value) return value;
-  throw new TidingsError(
-    "bad-request",
-    "no store: wrap the component in <TidingsProvider store={store}>",
-  );
+  throw badRequest("no store: wrap the component in <TidingsProvider store={store}>");
 }
 
 /** Returns the outbox, or throws if the store has none. */
 export function queueOf(store: Store): Observable<MutationQueue> {
   if ("queue" in store) return (store as OfflineStore).queue();
-  throw new TidingsError("bad-request", "no queue: use createOfflineStore");
+  throw badRequest("no queue: use createOfflineStore");
 }
 
 /** Reports a call's progress. Its rejection counts as handled, since it appears in `error`. */

@@ -8,14 +8,11 @@
  */
 
 import { delayAfter, type Random } from "./backoff.js";
+import { HELD_MAX } from "./bounds.js";
 import type { Clock } from "./clock.js";
 import { withDeadline } from "./deadline.js";
-import { DELAY_MAX_MS } from "./limits.js";
 import type { GapNotice, Notice } from "./notice.js";
-import { REQUEST_TIMEOUT_MS } from "./timeouts.js";
-
-/** Notices held while a read runs. */
-export const HELD_MAX = 1_000;
+import { DELAY_MAX_MS, REQUEST_TIMEOUT_MS } from "./timeouts.js";
 
 /** Reads the application's state again. */
 export type Read<T> = (gap: GapNotice, signal: AbortSignal) => Promise<T>;
@@ -79,7 +76,7 @@ export class CatchUp<T, N = Notice> {
 
   async #run(): Promise<void> {
     const gap = this.#gap;
-    if (gap === undefined || this.#closed.signal.aborted) return;
+    if (!gap || this.#closed.signal.aborted) return;
     this.#isReading = true;
     this.#again = false;
     try {
@@ -95,23 +92,19 @@ export class CatchUp<T, N = Notice> {
       if (!this.#closed.signal.aborted) this.#handleRead(data);
     } catch (error) {
       this.#isReading = false;
-      if (!this.#closed.signal.aborted) this.#handleFailure(error);
+      if (this.#closed.signal.aborted) return;
+      this.#after(delayAfter(this.#failures++, this.#config.random));
+      this.#config.onFailed(error);
     }
   }
 
   #handleRead(data: T): void {
+    const gap = this.#gap;
     this.#failures = 0;
-    if (this.#gap === undefined) return;
-    if (this.#again) return this.#after(delayOf(this.#gap));
-    const [gap, held] = [this.#gap, this.#held];
+    if (!gap) return;
+    if (this.#again) return this.#after(delayOf(gap));
     this.#gap = undefined;
-    this.#held = [];
-    this.#config.onDone(data, gap, held);
-  }
-
-  #handleFailure(error: unknown): void {
-    this.#after(delayAfter(this.#failures++, this.#config.random));
-    this.#config.onFailed(error);
+    this.#config.onDone(data, gap, this.#held.splice(0));
   }
 }
 

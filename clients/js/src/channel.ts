@@ -11,7 +11,7 @@ import { CatchUp, type Read } from "./catch-up.js";
 import type { Clock } from "./clock.js";
 import type { Cursor } from "./cursor.js";
 import { Delivery } from "./delivery.js";
-import { TidingsError } from "./errors.js";
+import { closedError, TidingsError } from "./errors.js";
 import { checked, jsonOf } from "./limits.js";
 import type { GapNotice, Notice, WatchState } from "./notice.js";
 import type { Random } from "./backoff.js";
@@ -125,7 +125,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
     this.#signal = options.signal;
     this.#signal?.addEventListener("abort", this.#onAbort, { once: true });
     if (this.#signal?.aborted) this.close();
-    else if (listener !== undefined) this.#start();
+    else if (listener) this.#start();
   }
 
   /** Who is present; kept while the connection is away. */
@@ -152,7 +152,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
     this.#start();
     if (this.#state === "live") return Promise.resolve();
     const error = this.#ending();
-    if (error !== undefined) return Promise.reject(error);
+    if (error) return Promise.reject(error);
     return this.#opening.wait();
   }
 
@@ -197,12 +197,12 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #take(notices: readonly Notice[]): boolean {
     const told = notices.flatMap((notice) => this.#translate(notice));
     const gap = notices.find((notice) => notice.kind === "gap");
-    if (gap === undefined && this.#catchUp.isRunning) {
+    if (!gap && this.#catchUp.isRunning) {
       this.#catchUp.hold(notices.filter(isHeld));
       return this.#offer(told.filter((notice) => !isHeld(notice)));
     }
     if (!this.#offer(told)) return false;
-    if (gap !== undefined) this.#beginCatchUp(gap);
+    if (gap) this.#beginCatchUp(gap);
     return true;
   }
 
@@ -239,7 +239,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #rejoin(): void {
     const missed = this.#missed;
     this.#missed = undefined;
-    if (missed !== undefined) {
+    if (missed) {
       this.#follower.cursor = missed.cursor ?? this.#follower.cursor;
       this.#delivery.push([missed]);
       this.#beginCatchUp(missed);
@@ -248,7 +248,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   }
 
   #beginCatchUp(gap: GapNotice): void {
-    if (this.#read === undefined && gap.catchUp === undefined) return;
+    if (!this.#read && gap.catchUp === undefined) return;
     this.#catchUp.begin(gap);
     this.#tellState();
   }
@@ -287,18 +287,18 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #enter(state: WatchState): void {
     this.#state = state;
     const error = this.#ending();
-    if (error !== undefined) this.#opening.reject(error);
+    if (error) this.#opening.reject(error);
     else if (state === "live") this.#opening.resolve();
   }
 
   /** Why it can't become live by itself any more. */
   #ending(): TidingsError | undefined {
-    if (this.#state === "closed") return new TidingsError("closed", "the channel was closed");
+    if (this.#state === "closed") return closedError("channel");
     return this.#state === "refused" ? this.#error : undefined;
   }
 
   #handleTaken(notice: ChannelNotice<T>): void {
-    if ("cursor" in notice && notice.cursor !== undefined) this.#cursor = notice.cursor;
+    if ("cursor" in notice && notice.cursor) this.#cursor = notice.cursor;
   }
 }
 

@@ -8,7 +8,7 @@
 
 import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } from "./channel.js";
 import type { Phase } from "./connection.js";
-import { TidingsError } from "./errors.js";
+import { closedError, type TidingsError } from "./errors.js";
 import { Link, links, type LinkOptions } from "./link.js";
 import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
@@ -121,6 +121,6 @@ export class Client {
   }
 
   #checkOpen(): void {
-    if (this.#isClosed) throw new TidingsError("closed", "the client was closed");
+    if (this.#isClosed) throw closedError("client");
   }
 }

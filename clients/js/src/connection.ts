@@ -19,7 +19,7 @@
  */
 
 import { delayAfter, directedDelay, type Random } from "./backoff.js";
-import { PROTOCOL_VERSION } from "./frames.js";
+import { CLOSE_GIVEN_UP, CLOSE_NORMAL, CLOSE_REFUSED, PROTOCOL_VERSION } from "./protocol.js";
 import {
   DIAL_LIMIT_MS,
   HEARTBEAT_MIN_MS,
@@ -50,11 +50,6 @@ export type Action =
   | { do: "close"; code: number; reason: string }
   | { do: "fail"; cause: "refused" | "protocol-version" };
 
-/** The close code of a client that gives up a link. */
-export const CLOSE_GIVEN_UP = 4000;
-const CLOSE_NORMAL = 1000;
-const CLOSE_REFUSED = 1008;
-
 /** See the module. */
 export class Connection {
   #phase: Phase = "idle";
@@ -70,8 +65,8 @@ export class Connection {
   #liveSince = 0;
   #heardAt = 0;
   #beatAt = 0;
-  /** Set while a probe is unanswered. */
-  #probe: { sentAt: number; until: number } | undefined;
+  /** When the unanswered probe was sent; infinite if there is none. */
+  #probedAt = Infinity;
   /** Both clocks at the last look, and when the next one was due. */
   #look: { now: number; wall: number; dueAt: number } | undefined;
   readonly #actions: Action[] = [];
@@ -93,14 +88,9 @@ export class Connection {
     return this.#generation;
   }
 
-  /** True if frames may be sent. */
-  get isLive(): boolean {
-    return this.#phase === "live";
-  }
-
   /** True while a liveness probe awaits a response. */
   get isProbing(): boolean {
-    return this.#probe !== undefined;
+    return this.#probedAt < Infinity;
   }
 
   /** Somebody needs the connection. */
@@ -129,8 +119,8 @@ export class Connection {
    */
   probe(now: number): void {
     if (this.#phase === "waiting" && !this.#directed) this.#dial(now);
-    if (this.#phase !== "live" || this.#probe !== undefined) return;
-    this.#probe = { sentAt: now, until: now + PROBE_MS };
+    if (this.#phase !== "live" || this.isProbing) return;
+    this.#probedAt = now;
     this.#beat(now);
   }
 
@@ -151,7 +141,7 @@ export class Connection {
   handleHeard(generation: number, at: number): void {
     if (generation !== this.#generation) return;
     this.#heardAt = Math.max(this.#heardAt, at);
-    if (this.#probe !== undefined && at >= this.#probe.sentAt) this.#probe = undefined;
+    if (at >= this.#probedAt) this.#probedAt = Infinity;
   }
 
   /** The server greets. */
@@ -185,23 +175,12 @@ export class Connection {
     const sleptMs = this.#sleptMs(now, wall);
     this.#look = undefined;
     if (sleptMs > 0) this.#handleWake(now, sleptMs);
-    switch (this.#phase) {
-      case "waiting":
-        if (now >= this.#resumeAt) this.#dial(now);
-        break;
-      case "leaving":
-        if (now >= this.#resumeAt) {
-          this.#drop(CLOSE_GIVEN_UP, "reconnect delay elapsed");
-          this.#dial(now);
-        }
-        break;
-      case "dialling":
-      case "greeting":
-        if (now >= this.#dialLimitAt) this.#giveUp(now, "handshake timed out");
-        break;
-      case "live":
-        this.#attend(now);
-        break;
+    if (this.#phase === "live") this.#attend(now);
+    else if (this.#isOpening() && now >= this.#dialLimitAt) {
+      this.#giveUp(now, "handshake timed out");
+    } else if (this.#isDelayed() && now >= this.#resumeAt) {
+      this.#drop(CLOSE_GIVEN_UP, "reconnect delay elapsed");
+      this.#dial(now);
     }
   }
 
@@ -223,32 +202,25 @@ export class Connection {
   }
 
   #dueAt(now: number): number | undefined {
-    switch (this.#phase) {
-      case "waiting":
-      case "leaving":
-        return this.#resumeAt;
-      case "dialling":
-      case "greeting":
-        return this.#dialLimitAt;
-      case "live":
-        return Math.min(now + LOOK_MS, this.#beatAt, this.#probe?.until ?? this.#silentAt());
-      default:
-        return undefined;
-    }
+    if (this.#isDelayed()) return this.#resumeAt;
+    if (this.#isOpening()) return this.#dialLimitAt;
+    if (this.#phase !== "live") return undefined;
+    return Math.min(now + LOOK_MS, this.#beatAt, this.#deadAt());
   }
 
   /** A live link: is it silent, does it answer, is a beat due? */
   #attend(now: number): void {
-    if (this.#probe !== undefined) {
-      if (now >= this.#probe.until) return this.#giveUp(now, "liveness probe timed out");
-    } else if (now >= this.#silentAt()) {
-      return this.#giveUp(now, "missed two heartbeats");
+    if (now >= this.#deadAt()) {
+      const reason = this.isProbing ? "liveness probe timed out" : "missed two heartbeats";
+      return this.#giveUp(now, reason);
     }
     if (now >= this.#beatAt) this.#beat(now);
     if (now - this.#liveSince >= STABLE_MS) this.#failures = 0;
   }
 
-  #silentAt(): number {
+  /** When a live link that stays silent is given up. */
+  #deadAt(): number {
+    if (this.isProbing) return this.#probedAt + PROBE_MS;
     return this.#heardAt + SILENT_HEARTBEATS * this.#heartbeatMs;
   }
 
@@ -259,7 +231,7 @@ export class Connection {
 
   /** How long the machine slept since the last look; 0 if it did not. */
   #sleptMs(now: number, wall: number): number {
-    if (this.#look === undefined) return 0;
+    if (!this.#look) return 0;
     const late = now - this.#look.dueAt;
     const stoodStill = wall - this.#look.wall - (now - this.#look.now);
     const slept = Math.max(late, stoodStill);
@@ -269,9 +241,18 @@ export class Connection {
   #handleWake(now: number, sleptMs: number): void {
     // A clock that stood still has not counted the wait down. One that ran on has, and then the
     // wait is over anyway.
-    if (this.#phase === "waiting" || this.#phase === "leaving") this.#resumeAt -= sleptMs;
-    if (this.#phase === "dialling" || this.#phase === "greeting") this.#dialLimitAt = now;
+    if (this.#isDelayed()) this.#resumeAt -= sleptMs;
+    if (this.#isOpening()) this.#dialLimitAt = now;
     this.probe(now);
+  }
+
+  /** True until `#resumeAt`. */
+  #isDelayed(): boolean {
+    return this.#phase === "waiting" || this.#phase === "leaving";
+  }
+
+  #isOpening(): boolean {
+    return this.#phase === "dialling" || this.#phase === "greeting";
   }
 
   #isLinked(): boolean {
@@ -295,7 +276,7 @@ export class Connection {
   #lose(now: number): void {
     const wasLive = this.#phase === "live" || this.#phase === "leaving";
     if (wasLive && now - this.#liveSince >= STABLE_MS) this.#failures = 0;
-    if (this.#phase === "dialling" || this.#phase === "greeting") this.#choice.handleFailed();
+    if (this.#isOpening()) this.#choice.handleFailed();
     if (this.#phase !== "leaving") this.#resumeAt = now + this.#nextDelay(undefined);
     // What the lost link still reports is about a generation that no longer counts.
     this.#generation += 1;
@@ -320,7 +301,7 @@ export class Connection {
 
   #enter(phase: Phase): void {
     this.#phase = phase;
-    this.#probe = undefined;
+    this.#probedAt = Infinity;
     this.#look = undefined;
   }
 }

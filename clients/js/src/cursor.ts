@@ -37,17 +37,17 @@ export function epochOf(cursor: Cursor): string {
 export function compare(a: Cursor, b: Cursor): Order {
   if (a === b) return "same";
   if (epochOf(a) !== epochOf(b)) return "unrelated";
-  const [left, right] = [seqOf(a), seqOf(b)];
-  if (left.length !== right.length) return left.length < right.length ? "before" : "after";
-  return left < right ? "before" : "after";
+  // The epochs are equal and there are no leading zeros, so the shorter cursor is the earlier one.
+  const isEarlier = a.length === b.length ? a < b : a.length < b.length;
+  return isEarlier ? "before" : "after";
 }
 
-/** True if `a` is not later than `b` in the same epoch: what `a` names was already seen at `b`. */
-export function isCovered(a: Cursor, b: Cursor): boolean {
-  const order = compare(a, b);
-  return order === "before" || order === "same";
+/** True if both cursors exist, and `a` is earlier than `b` in the same epoch. */
+export function isBefore(a: Cursor | undefined, b: Cursor | undefined): boolean {
+  return !!a && !!b && compare(a, b) === "before";
 }
 
-function seqOf(cursor: Cursor): string {
-  return cursor.slice(cursor.lastIndexOf(":") + 1);
+/** Like `isBefore`, but also true for equal cursors: what `a` names was already seen at `b`. */
+export function isCovered(a: Cursor | undefined, b: Cursor | undefined): boolean {
+  return !!a && (a === b || isBefore(a, b));
 }

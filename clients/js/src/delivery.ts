@@ -9,11 +9,9 @@
  * queue.
  */
 
+import { QUEUE_LENGTH_MAX } from "./bounds.js";
 import { callListener } from "./errors.js";
 import { checked } from "./limits.js";
-
-/** Notices waiting for one consumer. */
-export const QUEUE_LENGTH_MAX = 1_024;
 
 /** What a delivery needs to know of what it carries. */
 export interface Deliverable {
@@ -65,7 +63,7 @@ export class Delivery<N extends Deliverable> {
     const isSnapshot =
       this.#isResuming && notices.every(({ kind }) => kind === "position" || kind === "presence");
     const isRefused = this.#needed !== undefined || !(hasRoom || isSnapshot);
-    if (this.#listener === undefined && !isOnlyState && isRefused) {
+    if (!this.#listener && !isOnlyState && isRefused) {
       this.#needed = Math.min(notices.length, this.#lengthMax);
       return false;
     }
@@ -77,7 +75,7 @@ export class Delivery<N extends Deliverable> {
   push(notices: readonly N[]): void {
     for (const notice of notices) {
       if (this.#isClosed) return;
-      if (this.#listener !== undefined) this.#call(this.#listener, notice);
+      if (this.#listener) this.#call(this.#listener, notice);
       else this.#enqueue(notice);
     }
   }
@@ -85,7 +83,7 @@ export class Delivery<N extends Deliverable> {
   /** The next notice; done once closed and empty. */
   next(): Promise<IteratorResult<N, undefined>> {
     const notice = this.#queue.shift();
-    if (notice !== undefined) {
+    if (notice) {
       if (notice.kind !== "state") this.#length -= 1;
       this.#hooks.onTaken(notice);
       this.#offerRoom();
@@ -122,7 +120,7 @@ export class Delivery<N extends Deliverable> {
 
   #enqueue(notice: N): void {
     const taker = this.#takers.shift();
-    if (taker !== undefined) {
+    if (taker) {
       this.#hooks.onTaken(notice);
       taker({ done: false, value: notice });
       return;

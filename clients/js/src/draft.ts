@@ -63,7 +63,7 @@ export interface Edit {
   readonly selects: Selector;
   readonly key: Key;
   /** The new values; absent in a removal. */
-  readonly row?: Row;
+  readonly row?: Row | undefined;
   /** In an update, the row that it was computed from. */
   readonly base?: Row;
   /** In an insertion, the position and the synced rows that the lists had before. */

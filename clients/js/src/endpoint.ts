@@ -3,7 +3,7 @@
 import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
 import { withCookies } from "./cookies.js";
-import { TidingsError } from "./errors.js";
+import { badRequest, TidingsError } from "./errors.js";
 import { StreamTransport } from "./sse.js";
 import type { Preference, Transport, TransportEvents, TransportKind } from "./transport.js";
 import { openSocket, type SocketConstructor } from "./ws.js";
@@ -60,28 +60,34 @@ export class Endpoint {
     const own = pageOrigin();
     const given = this.urls[this.index % this.urls.length] ?? own;
     if (given === undefined) {
-      throw new TidingsError("bad-request", "the url option is required outside a browser", {
+      throw badRequest("the url option is required outside a browser", {
         fix: 'pass the server URL: connect({ url: "http://localhost:8080" })',
       });
     }
-    const url = parseAddress(given, own);
-    url.pathname = `${url.pathname.replace(/\/+$/, "")}/v1/`;
-    return url;
+    try {
+      // A socket's address stands for the same server, whose streams are HTTP.
+      const url = new URL(given.replace(/^ws/i, "http"), own);
+      url.pathname = `${url.pathname.replace(/\/+$/, "")}/v1/`;
+      return url;
+    } catch {
+      throw notAnAddress(given);
+    }
   }
 
   /** Connects to the next URL. A fallback from a socket to SSE stays with the same one. */
   open(kind: TransportKind, events: TransportEvents): Transport {
     if (kind === "socket" || this.#lastKind !== "socket") this.index = this.#dials++;
     this.#lastKind = kind;
-    const [base, clock, Socket] = [this.base, this.#clock, this.#Socket];
+    const { base } = this;
+    const Socket = this.#Socket;
     const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
     this.#serverFetch = isCrossOrigin ? withCookies(this.#fetch) : this.#fetch;
     if (kind === "sse" || Socket === undefined) {
-      return new StreamTransport({ base, fetch: this.#serverFetch, clock }, events);
+      return new StreamTransport(base, this.#serverFetch, this.#clock, events);
     }
     const url = new URL("socket", base);
     if (this.#options.build !== undefined) url.searchParams.set("build", this.#options.build);
-    return openSocket({ url, Socket, clock }, events);
+    return openSocket(url, Socket, this.#clock, events);
   }
 
   /**
@@ -103,7 +109,7 @@ export class Endpoint {
       const fix = "correct the channel's `catch_up` setting, or pass a `catchUp` function";
       throw new TidingsError("bad-answer", message, { fix });
     }
-    return await answer.json();
+    return answer.json();
   }
 
   /** Sends a request to a path under `/v1/`. Moves to the next URL if the server is unavailable. */
@@ -128,17 +134,8 @@ function pageOrigin(): string | undefined {
   return globalThis.location?.origin;
 }
 
-/** Reads an address. That of a socket stands for the same server, whose streams are HTTP. */
-function parseAddress(text: string, own: string | undefined): URL {
-  try {
-    return new URL(text.replace(/^ws/i, "http"), own);
-  } catch {
-    throw notAnAddress(text);
-  }
-}
-
 function notAnAddress(text: string): TidingsError {
-  return new TidingsError("bad-request", `invalid server URL: ${JSON.stringify(text)}`, {
+  return badRequest(`invalid server URL: ${JSON.stringify(text)}`, {
     fix: "include the scheme, as in http://localhost:8080",
   });
 }

@@ -44,7 +44,7 @@ export class TidingsError extends Error {
   readonly scope: string | undefined;
 
   constructor(code: TidingsError["code"], message: string, details: ErrorDetails = {}) {
-    super(message, details.cause === undefined ? undefined : { cause: details.cause });
+    super(message, details.cause === undefined ? undefined : details);
     this.name = "TidingsError";
     this.code = code;
     this.fix = details.fix;
@@ -52,6 +52,26 @@ export class TidingsError extends Error {
     this.retry = details.retry ?? false;
     this.scope = details.scope;
   }
+}
+
+/** The caller's argument is not usable, and nothing was sent. */
+export function badRequest(message: string, details?: ErrorDetails): TidingsError {
+  return new TidingsError("bad-request", message, details);
+}
+
+export function closedError(subject: "client" | "watch" | "channel"): TidingsError {
+  return new TidingsError("closed", `the ${subject} was closed`);
+}
+
+/** `limit` items of one kind are pending in `queue`, and nothing was sent. */
+export function queueFull(
+  queue: string,
+  limit: number,
+  items: string,
+  details?: ErrorDetails,
+): TidingsError {
+  const message = `${queue} is full: ${limit} ${items} are awaiting a response`;
+  return new TidingsError("queue-full", message, details);
 }
 
 export function userChanged(): TidingsError {

@@ -23,12 +23,11 @@ export class EventStreamParser {
   /** The last reconnection time the server gave. */
   retryMs: number | undefined;
   #rest = "";
-  #skipLineFeed = false;
+  #endsInCarriageReturn = false;
   #event = "";
-  #data: string[] = [];
-  #length = 0;
+  #data: string | undefined;
   #id = "";
-  #blockId: string | undefined;
+  #blockHasId = false;
   readonly #lengthMax: number;
 
   constructor(lengthMax = EVENT_LENGTH_MAX) {
@@ -38,61 +37,45 @@ export class EventStreamParser {
   /** Takes text and returns the blocks it completes. Throws `RangeError` on one too long. */
   push(text: string): StreamEvent[] {
     const events: StreamEvent[] = [];
-    let start = 0;
-    if (this.#skipLineFeed && text !== "") {
-      if (text[0] === "\n") start = 1;
-      this.#skipLineFeed = false;
+    const start = this.#endsInCarriageReturn && text[0] === "\n" ? 1 : 0;
+    if (text) this.#endsInCarriageReturn = text.endsWith("\r");
+    const lines = text.slice(start).split(/\r\n?|\n/);
+    lines[0] = this.#rest + lines[0];
+    this.#rest = lines.pop() ?? "";
+    for (const line of lines) {
+      if (line) this.#readField(line);
+      else this.#endBlock(events);
     }
-    for (let at = start; at < text.length; at++) {
-      const char = text[at];
-      if (char !== "\n" && char !== "\r") continue;
-      this.#line(this.#rest + text.slice(start, at), events);
-      this.#rest = "";
-      if (char === "\r") {
-        if (at + 1 === text.length) this.#skipLineFeed = true;
-        else if (text[at + 1] === "\n") at += 1;
-      }
-      start = at + 1;
-    }
-    this.#rest += text.slice(start);
-    this.#checkLength();
+    this.#checkLength(this.#rest);
     return events;
   }
 
-  #line(line: string, events: StreamEvent[]): void {
-    if (line === "") return this.#blank(events);
-    const colon = line.indexOf(":");
-    if (colon === 0) return;
-    const name = colon < 0 ? line : line.slice(0, colon);
-    const raw = colon < 0 ? "" : line.slice(colon + 1);
-    this.#field(name, raw.startsWith(" ") ? raw.slice(1) : raw);
-  }
-
-  #field(name: string, value: string): void {
+  /** A comment is a field with an empty name, which is ignored like any unknown one. */
+  #readField(line: string): void {
+    const [, name, value = ""] = /([^:]*):? ?(.*)/s.exec(line) ?? [];
     if (name === "event") this.#event = value;
-    else if (name === "id" && !value.includes("\0")) this.#blockId = value;
     else if (name === "retry" && /^[0-9]+$/.test(value)) this.retryMs = Number(value);
-    else if (name === "data") {
-      this.#data.push(value);
-      this.#length += value.length + 1;
-      this.#checkLength();
+    else if (name === "id" && !value.includes("\0")) {
+      this.#id = value;
+      this.#blockHasId = true;
+    } else if (name === "data") {
+      this.#data = this.#data === undefined ? value : `${this.#data}\n${value}`;
+      this.#checkLength("\n");
     }
   }
 
-  #blank(events: StreamEvent[]): void {
-    if (this.#blockId !== undefined) this.#id = this.#blockId;
-    const data = this.#data.length > 0 ? this.#data.join("\n") : undefined;
-    if (data !== undefined || this.#blockId !== undefined) {
-      events.push({ event: this.#event || "message", data, id: this.#id });
+  #endBlock(events: StreamEvent[]): void {
+    if (this.#data !== undefined || this.#blockHasId) {
+      events.push({ event: this.#event || "message", data: this.#data, id: this.#id });
     }
     this.#event = "";
-    this.#data = [];
-    this.#length = 0;
-    this.#blockId = undefined;
+    this.#data = undefined;
+    this.#blockHasId = false;
   }
 
-  #checkLength(): void {
-    if (this.#length + this.#rest.length > this.#lengthMax) {
+  /** Throws if the block's data and the `next` characters together exceed the limit. */
+  #checkLength(next: string): void {
+    if ((this.#data ?? "").length + next.length > this.#lengthMax) {
       throw new RangeError(`server-sent event exceeds ${this.#lengthMax} characters`);
     }
   }

@@ -8,9 +8,6 @@
 
 import { parse as parseCursor, type Cursor } from "./cursor.js";
 
-/** The version of the protocol this client speaks. */
-export const PROTOCOL_VERSION = 1;
-
 /** The ID of a repeated `subscribe`, which only requests the current position. */
 export const POSITION_ID = "position";
 
@@ -183,7 +180,8 @@ export function readFrame(value: unknown, fallback?: ServerFrame): ServerFrame |
   const type = string(fields["t"]);
   if (type === undefined) return fallback;
   if (!Object.hasOwn(READERS, type)) return undefined;
-  return READERS[type]?.(fields) ?? fallback;
+  const cursor = parseCursor(fields["cursor"]);
+  return READERS[type]?.(fields, string(fields["scope"]), cursor) ?? fallback;
 }
 
 /** The gap that replaces an unreadable item of `scope`. */
@@ -191,7 +189,9 @@ export function malformedGap(scope: string): GapFrame {
   return { t: "gap", scope, reason: "malformed" };
 }
 
-const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
+type Reader = (fields: Fields, scope?: string, cursor?: Cursor) => ServerFrame | undefined;
+
+const READERS: Record<string, Reader> = {
   hello(fields) {
     const v = number(fields["v"]);
     if (v === undefined) return undefined;
@@ -203,35 +203,30 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
       build: string(fields["build"]),
     });
   },
-  ack(fields) {
+  ack(fields, scope, cursor) {
     const id = string(fields["id"]);
     if (id === undefined) return undefined;
     return known({
       t: "ack",
       id,
       resumed: fields["resumed"] === true,
-      scope: string(fields["scope"]),
-      cursor: parseCursor(fields["cursor"]),
+      scope,
+      cursor,
     });
   },
-  changes(fields) {
-    const scope = string(fields["scope"]);
+  changes(fields, scope, cursor) {
     if (scope === undefined) return undefined;
-    const cursor = parseCursor(fields["cursor"]);
     const changes = list(fields["changes"], readChange);
     if (!changes) return known({ ...malformedGap(scope), cursor });
     return known({ t: "changes", scope, changes, cursor });
   },
-  events(fields) {
-    const scope = string(fields["scope"]);
+  events(fields, scope, cursor) {
     if (scope === undefined) return undefined;
-    const cursor = parseCursor(fields["cursor"]);
     const events = list(fields["events"], readEvent);
     if (!events) return known({ ...malformedGap(scope), cursor });
     return known({ t: "events", scope, events, cursor });
   },
-  presence(fields) {
-    const scope = string(fields["scope"]);
+  presence(fields, scope) {
     if (scope === undefined) return undefined;
     const kind = PRESENCE_KINDS.find((each) => each === fields["kind"]);
     const members = list(fields["members"], readMember);
@@ -245,14 +240,13 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
       self: string(fields["self"]),
     });
   },
-  gap(fields) {
-    const scope = string(fields["scope"]);
+  gap(fields, scope, cursor) {
     if (scope === undefined) return undefined;
     return known({
       t: "gap",
       scope,
       reason: string(fields["reason"]) ?? "hole",
-      cursor: parseCursor(fields["cursor"]),
+      cursor,
       delayMs: number(fields["delay_ms"]),
       catchUp: string(fields["catch_up"]),
     });
@@ -277,10 +271,8 @@ const READERS: Record<string, (fields: Fields) => ServerFrame | undefined> = {
 
 const PRESENCE_KINDS: readonly PresenceKind[] = ["sync", "join", "leave", "update"];
 
-function readRows(fields: Fields): RowsFrame | undefined {
-  const scope = string(fields["scope"]);
+function readRows(fields: Fields, scope?: string, cursor?: Cursor): RowsFrame | undefined {
   if (scope === undefined) return undefined;
-  const cursor = parseCursor(fields["cursor"]);
   const kind = fields["t"] as RowsFrame["kind"];
   if (!cursor && kind !== "records") return undefined;
   return known({ t: "rows", scope, kind, body: fields, cursor });

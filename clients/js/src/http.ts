@@ -28,7 +28,12 @@ export async function request<T>(
     let delayMs = delayAfter(failures, link.random);
     const attempt = async (attemptSignal: AbortSignal) => {
       const response = await link.request(path, { ...init, signal: attemptSignal });
-      if (response.ok) return readResult<T>(response);
+      if (response.ok) {
+        // Every result has a position. A success without one is from a proxy or a captive portal.
+        const body = fieldsOf(await response.json());
+        if ("cursor" in body || "cursors" in body) return body as T;
+        throw new Error("unexpected response body");
+      }
       const frame = await readRefusal(response);
       frame.retry ||= frame.code === "idempotency-key-in-progress";
       if (frame.retryAfterMs) delayMs = directedDelay(frame.retryAfterMs, link.random);
@@ -46,11 +51,4 @@ export async function request<T>(
     if (!error.retry || failures === retriesMax) throw error;
     await new Promise<void>((resolve) => after(link.clock, delayMs, signal, resolve));
   }
-}
-
-/** Every result has a position. A success without one is from a proxy or a captive portal. */
-async function readResult<T>(response: Response): Promise<T> {
-  const body = fieldsOf(await response.json());
-  if ("cursor" in body || "cursors" in body) return body as T;
-  throw new Error("unexpected response body");
 }

@@ -1,15 +1,12 @@
 /** Numbers that come from an application or a server, checked before they are used. */
 
-import { TidingsError } from "./errors.js";
-
-/** A delay from a server is not believed beyond 10 minutes; longer ones would also overflow a timer. */
-export const DELAY_MAX_MS = 600_000;
+import { badRequest } from "./errors.js";
 
 /** Returns an option that counts something, or refuses it by its name. */
 export function checked(name: string, value: number, least = 0): number {
   if (Number.isFinite(value) && value >= least) return Math.round(value);
   const message = `${name} must be a number >= ${least}, got ${String(value)}`;
-  throw new TidingsError("bad-request", message);
+  throw badRequest(message);
 }
 
 /** Returns an option as JSON text, undefined if it is absent, or refuses it by its name. */
@@ -17,6 +14,6 @@ export function jsonOf(name: string, value: unknown): string | undefined {
   try {
     return JSON.stringify(value);
   } catch (cause) {
-    throw new TidingsError("bad-request", `${name} must be JSON-serialisable`, { cause });
+    throw badRequest(`${name} must be JSON-serialisable`, { cause });
   }
 }

@@ -10,20 +10,21 @@ import type { Random } from "./backoff.js";
 import { systemClock, type Clock } from "./clock.js";
 import { Connection, type Action, type Phase } from "./connection.js";
 import { Endpoint, type EndpointOptions } from "./endpoint.js";
-import { callListener, temporary, TidingsError } from "./errors.js";
-import { POSITION_ID, PROTOCOL_VERSION } from "./frames.js";
+import { badRequest, callListener, closedError, temporary, TidingsError } from "./errors.js";
+import { known, POSITION_ID } from "./frames.js";
 import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
 import { checked } from "./limits.js";
 import * as page from "./page.js";
+import { CLOSE_ABNORMAL, PROTOCOL_VERSION } from "./protocol.js";
 import { Publishes, type Published, type PublishOptions } from "./publishes.js";
 import { randomId } from "./random-id.js";
 import { channelPart, isChannel } from "./scope.js";
 import { Session } from "./session.js";
 import { errorOf, type Follower } from "./subscription.js";
 import { Subscriptions } from "./subscriptions.js";
-import { REPEAT_MS } from "./timeouts.js";
+import { KEEP_MS, REPEAT_MS } from "./timeouts.js";
 import type { TokenSource } from "./token.js";
-import { CLOSE_ABNORMAL, connectionFailure } from "./transport.js";
+import { connectionFailure } from "./transport.js";
 import type { Transport, TransportEvents, TransportKind } from "./transport.js";
 
 /** How to be connected. */
@@ -43,9 +44,6 @@ export interface LinkOptions extends EndpointOptions {
   /** Replaced in tests. */
   random?: Random;
 }
-
-/** A part of a page that is replaced by its successor finds the scope still live. */
-const KEEP_MS = 500;
 
 /** Errors of the connection that a fresh token may mend. */
 const TOKEN_CODES = ["unauthorized", "token-expired", "token-invalid"];
@@ -78,7 +76,9 @@ export class Link {
   #transport: Transport | undefined;
   /** The link whose frames and sends count; undefined while there is none. */
   #liveGeneration: number | undefined;
-  #timer: { dueAt: number; cancel: () => void } | undefined;
+  /** When the timer fires; infinite if none is set. */
+  #timerAt = Infinity;
+  #cancelTimer: (() => void) | undefined;
   #unlisten: (() => void) | undefined;
   /** Of the last greeting: rosters are kept while the connection is away, and so is this. */
   #member: string | undefined;
@@ -139,7 +139,7 @@ export class Link {
   }
 
   retry(scope: string): void {
-    this.#act((now) => this.#subscriptions.retry(now, scope));
+    this.#act((now) => this.#subscriptions.retry(now, { scope }));
   }
 
   async publish(
@@ -148,19 +148,26 @@ export class Link {
     data: unknown,
     options?: PublishOptions,
   ): Promise<Published> {
-    if (event === "") throw new TidingsError("bad-request", "event name must not be empty");
+    if (event === "") throw badRequest("event name must not be empty");
     if (this.#isOver) throw this.#failure();
     const channel = channelPart(scope);
-    const frame = { t: "publish", id: this.#nextId(), channel, event, data: data ?? null } as const;
-    const sender = { client: this.id, ...(options?.echo === false && { exclude: this.id }) };
-    const answer = this.#publishes.add({ ...frame, ...sender }, this.clock.now());
+    const frame = known({
+      t: "publish",
+      id: this.#nextId(),
+      channel,
+      event,
+      data: data ?? null,
+      client: this.id,
+      exclude: options?.echo === false ? this.id : undefined,
+    });
+    const answer = this.#publishes.add(frame, this.clock.now());
     this.#act(() => {});
     return answer;
   }
 
   /** Sends an authenticated request, unless it is aborted while the token is being obtained. */
   async request(path: string, init: RequestInit): Promise<Response> {
-    if (this.#isClosed) throw new TidingsError("closed", "the client was closed");
+    if (this.#isClosed) throw closedError("client");
     await this.#session.obtain();
     init.signal?.throwIfAborted();
     return this.#endpoint.request(path, init, this.#session.token);
@@ -191,7 +198,7 @@ export class Link {
 
   close(): void {
     this.#isClosed = true;
-    this.#publishes.rejectAll(new TidingsError("closed", "the client was closed"));
+    this.#publishes.rejectAll(closedError("client"));
     this.#session.close();
     this.observer?.onClose();
     this.#unlisten?.();
@@ -202,14 +209,16 @@ export class Link {
   #act(input: (now: number) => void): void {
     input(this.clock.now());
     this.#wantOrRelease();
-    for (;;) {
-      const action = this.#connection.pollAction();
-      if (action === undefined) break;
-      this.#perform(action);
-    }
+    let action: Action | undefined;
+    while ((action = this.#connection.pollAction())) this.#perform(action);
     this.#noticeLoss();
     // Also for what was asked for after the failure.
-    if (this.#isOver) this.#refuseAll();
+    if (this.#isOver) {
+      const error = this.#failure();
+      this.#liveGeneration = undefined;
+      this.#subscriptions.refuseAll(error);
+      this.#publishes.rejectAll(error);
+    }
     this.#tellPhase();
     this.#schedule();
   }
@@ -299,7 +308,7 @@ export class Link {
       case "hello":
         this.#member = frame.session;
         this.#connection.handleHello(generation, frame, now);
-        if (this.#connection.isLive) this.#handleLive(generation, now);
+        if (this.#connection.phase === "live") this.#handleLive(generation, now);
         break;
       case "reconnect":
         this.#subscriptions.handleFrame(frame, now);
@@ -343,7 +352,9 @@ export class Link {
     }
     if (frame.id !== undefined || frame.scope !== undefined) return;
     this.#lastError = errorOf(frame);
-    if (this.#connection.isLive && TOKEN_CODES.includes(frame.code)) this.#session.renew();
+    if (this.#connection.phase === "live" && TOKEN_CODES.includes(frame.code)) {
+      this.#session.renew();
+    }
     this.report(this.#lastError);
   }
 
@@ -371,13 +382,6 @@ export class Link {
     return new TidingsError("signed-out", "the token is invalid or expired", details);
   }
 
-  #refuseAll(): void {
-    const error = this.#failure();
-    this.#liveGeneration = undefined;
-    this.#subscriptions.refuseAll(error);
-    this.#publishes.rejectAll(error);
-  }
-
   #failure(): TidingsError {
     return this.#lastError ?? new TidingsError("refused", "the server refused the connection");
   }
@@ -387,8 +391,7 @@ export class Link {
       const { phase } = this.#connection;
       if (phase === "live" && token !== undefined) this.#sendToken(token);
       else if (["greeting", "live", "failed"].includes(phase)) this.#connection.reconnectNow(now);
-      if (this.#isTokenReplaced) this.#subscriptions.retry(now);
-      else this.#subscriptions.handleTokenRenewed(now);
+      this.#subscriptions.retry(now, { isAutomatic: !this.#isTokenReplaced });
       this.#isTokenReplaced = false;
     });
   }
@@ -403,7 +406,7 @@ export class Link {
     this.#subscriptions.repeatUnsubscribes();
     if (this.#sentToken === undefined) return;
     this.#sendToken(this.#sentToken);
-    this.#subscriptions.handleTokenRenewed(now);
+    this.#subscriptions.retry(now, { isAutomatic: true });
   }
 
   /** The link that was live is not any more, for whichever reason. */
@@ -432,19 +435,23 @@ export class Link {
   #schedule(): void {
     const now = this.clock.now();
     const timeoutAt = now + (this.#connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
-    const nextAt = Math.min(timeoutAt, this.#subscriptions.nextAt(now), this.#publishes.nextAt());
-    const dueAt = Math.max(now, Math.min(nextAt, this.#repeatAt));
+    const nextAt = Math.min(
+      timeoutAt,
+      this.#repeatAt,
+      this.#subscriptions.nextAt(now),
+      this.#publishes.nextAt(),
+    );
+    const dueAt = Math.max(now, nextAt);
     // A timer that runs out too early does no harm and costs less than a new one for every frame.
-    if (this.#timer !== undefined && this.#timer.dueAt <= dueAt && dueAt < Infinity) return;
-    this.#timer?.cancel();
-    this.#timer = undefined;
+    if (this.#timerAt <= dueAt && dueAt < Infinity) return;
+    if (this.#timerAt < Infinity) this.#cancelTimer?.();
+    this.#timerAt = dueAt;
     if (dueAt === Infinity) return;
-    const cancel = this.clock.schedule(dueAt - now, () => this.#handleTimer());
-    this.#timer = { dueAt, cancel };
+    this.#cancelTimer = this.clock.schedule(dueAt - now, () => this.#handleTimer());
   }
 
   #handleTimer(): void {
-    this.#timer = undefined;
+    this.#timerAt = Infinity;
     this.#act((now) => {
       this.#connection.handleTime(now, this.clock.wall());
       if (now >= this.#repeatAt) this.#repeatDropped(now);
@@ -454,17 +461,15 @@ export class Link {
   }
 
   #listenToPage(): () => void {
-    return page.listen({
-      onDoubt: () => this.#act((now) => this.#connection.probe(now)),
-      onHide: () => {
-        this.#isHidden = true;
-        this.#act(() => {});
+    return page.listen(
+      () => this.#act((now) => this.#connection.probe(now)),
+      (isCached) => {
+        this.#isHidden = isCached;
+        this.#act((now) => {
+          if (!isCached) this.#connection.reconnectNow(now);
+        });
       },
-      onShow: () => {
-        this.#isHidden = false;
-        this.#act((now) => this.#connection.reconnectNow(now));
-      },
-    });
+    );
   }
 
   #nextId(): string {

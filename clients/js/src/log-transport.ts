@@ -6,10 +6,10 @@
 import type { Cursor } from "./cursor.js";
 import { TidingsError } from "./errors.js";
 import { EventStreamParser } from "./event-stream.js";
-import { PROTOCOL_VERSION } from "./frames.js";
 import { type Fields, parseMessage, withQuery } from "./log-codec.js";
 import { connectionLost, EventLogError } from "./log-error.js";
 import { type LogHttp, readLogError } from "./log-http.js";
+import { PROTOCOL_VERSION } from "./protocol.js";
 import type { SocketConstructor } from "./ws.js";
 
 export interface ShardRequest {

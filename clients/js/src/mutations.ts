@@ -2,7 +2,7 @@
 
 import type { Cursor } from "./cursor.js";
 import type { Conflict, Transaction } from "./draft.js";
-import { TidingsError } from "./errors.js";
+import { badRequest, TidingsError } from "./errors.js";
 import { type Requester, request } from "./http.js";
 import { jsonOf } from "./limits.js";
 import { randomId } from "./random-id.js";
@@ -44,7 +44,7 @@ export class Mutations {
   ): Promise<MutationResult> {
     if (typeof conflict === "string" && conflict !== "server-wins") {
       const message = 'conflict must be "server-wins", { lastWriteWins: COLUMN } or a function';
-      throw new TidingsError("bad-request", message);
+      throw badRequest(message);
     }
     const body = jsonOf("params", params) ?? "{}";
     const write: Write = { local: (tx) => local?.(tx, params), conflict, edits: [] };

@@ -1,17 +1,11 @@
 /** What a browser page tells about its network and its life; nothing where there is no page. */
 
-/** What the page calls. */
-export interface PageHooks {
-  /** The network may have changed, or the page is looked at again. */
-  onDoubt(): void;
-  /** The page goes to the back/forward cache: an open connection would keep it out. */
-  onHide(): void;
-  /** The page is back from the cache. */
-  onShow(): void;
-}
-
-/** Listens to the page; the returned function ends that. */
-export function listen({ onDoubt, onHide, onShow }: PageHooks): () => void {
+/**
+ * Listens to the page; the returned function ends that. `onDoubt` means that the network may have
+ * changed, or that the page is visible again. `onCached` reports entering and leaving the
+ * back/forward cache, which an open connection would keep the page out of.
+ */
+export function listen(onDoubt: () => void, onCached: (isCached: boolean) => void): () => void {
   if (typeof document === "undefined" || typeof addEventListener !== "function") {
     return () => {};
   }
@@ -22,7 +16,7 @@ export function listen({ onDoubt, onHide, onShow }: PageHooks): () => void {
   // An offline event may be wrong, for example with a server on this machine: ask, don't believe.
   addEventListener("offline", onDoubt, { signal });
   document.addEventListener("visibilitychange", onVisible, { signal });
-  addEventListener("pagehide", (event) => event.persisted && onHide(), { signal });
-  addEventListener("pageshow", (event) => event.persisted && onShow(), { signal });
+  addEventListener("pagehide", (event) => event.persisted && onCached(true), { signal });
+  addEventListener("pageshow", (event) => event.persisted && onCached(false), { signal });
   return () => ended.abort();
 }

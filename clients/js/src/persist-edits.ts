@@ -38,7 +38,7 @@ export function restoreEdits(edits: readonly StoredEdit[], known: Rows[]): Edit[
     // A list that is still being restored must not show an inserted row alone.
     selects: (list) => list.synced !== NO_ROWS && select(type, scope)(list),
     key,
-    ...(row && { row }),
+    row,
     ...(at === undefined ? { base: {} } : { insert: { at, known } }),
   }));
 }

@@ -48,7 +48,7 @@ export class Identity {
 
   /** Rejects if the user has changed. Without a token that can happen at any time, by a cookie. */
   async verify(): Promise<void> {
-    if (!this.#hasToken) await Promise.resolve(undefined).then((token) => this.#check(token));
+    if (!this.#hasToken) await Promise.resolve().then(() => this.#check());
   }
 
   /** Returns the user. If the source fails or is slow, as when offline, `fallback` names one. */
@@ -80,7 +80,7 @@ export class Identity {
     return request;
   }
 
-  async #check(token: Token): Promise<void> {
+  async #check(token?: Token): Promise<void> {
     const name = this.#userOf(token);
     this.#name ??= name;
     // Another user's rows could arrive while a digest is computed, so names are compared first.

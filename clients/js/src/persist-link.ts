@@ -7,7 +7,7 @@
 
 import { systemClock } from "./clock.js";
 import type { Phase } from "./connection.js";
-import { callListener, TidingsError, userChanged } from "./errors.js";
+import { callListener, closedError, TidingsError, userChanged } from "./errors.js";
 import { Link, type LinkOptions } from "./link.js";
 import { Identity } from "./persist-identity.js";
 import { copyJson, fromPlain, type Status } from "./persist-messages.js";
@@ -113,8 +113,10 @@ export class OfflineLink extends Link {
     data: unknown,
     options?: PublishOptions,
   ): Promise<Published> {
-    const isDirect = [...this.#followers].some((each) => !each.takeRows && each.scope === scope);
-    if (isDirect) return super.publish(scope, event, data, options);
+    for (const follower of this.#followers) {
+      const isDirect = !follower.takeRows && follower.scope === scope;
+      if (isDirect) return super.publish(scope, event, data, options);
+    }
     const relay = await this.open();
     if (relay !== this.#relay) throw userChanged();
     return relay.publish(scope, event, copyJson("data", data), options);
@@ -164,7 +166,7 @@ export class OfflineLink extends Link {
   }
 
   override close(): void {
-    const error = new TidingsError("closed", "the client was closed");
+    const error = closedError("client");
     this.#stop(error);
     this.#start();
     this.outbox.forgetOthers(error);

@@ -6,7 +6,7 @@
  * works; where it does not, the copies are all there is. {@link Sender} empties the queue.
  */
 
-import { TidingsError, userChanged } from "./errors.js";
+import { queueFull, TidingsError, userChanged } from "./errors.js";
 import { parseJson } from "./frames.js";
 import { type MutationResult, Mutations } from "./mutations.js";
 import { restoreEdits, storeEdits } from "./persist-edits.js";
@@ -57,6 +57,8 @@ interface Entry {
   /** True if another tab has deleted it from storage. */
   isGone?: boolean;
 }
+
+type SavedEntry = Entry & { stored: StoredWrite; view: QueuedWrite };
 
 export class Outbox extends Mutations {
   /** Replaced after each change. */
@@ -207,12 +209,7 @@ export class Outbox extends Mutations {
   }
 
   protected override enqueue(name: string, body: string, write: Write): Promise<MutationResult> {
-    if (this.pending >= PENDING_MAX) {
-      throw new TidingsError(
-        "queue-full",
-        `outbox is full: ${PENDING_MAX} writes are awaiting a response`,
-      );
-    }
+    if (this.pending >= PENDING_MAX) throw queueFull("outbox", PENDING_MAX, "writes");
     const id = randomId();
     return new Promise((resolve, reject) => {
       const entry = { write, resolve, reject };
@@ -221,25 +218,28 @@ export class Outbox extends Mutations {
       this.#update();
       const saving = this.#save(entry, { id, name, body });
       // Announcing in order keeps a write from overtaking one that is slower to store.
-      this.#saved = Promise.allSettled([saving, this.#saved]).then(([outcome]) => {
-        if (outcome.status === "rejected") return this.#finish(id, outcome.reason);
-        const write = outcome.value;
-        if (write.user === this.#relay?.user) this.#relay.broadcast({ t: "write", write });
-        else this.#accept(write);
-      });
+      this.#saved = Promise.allSettled([saving, this.#saved]).then(() =>
+        saving.then(
+          (write) => {
+            if (write.user === this.#relay?.user) this.#relay.broadcast({ t: "write", write });
+            else this.#accept(write);
+          },
+          (error) => this.#finish(id, error),
+        ),
+      );
     });
   }
 
   async #save(entry: Entry, call: Pick<StoredWrite, "id" | "name" | "body">): Promise<StoredWrite> {
     const { conflict } = entry.write as Write;
     const edits = storeEdits(entry.write as Write, this.#host.records);
-    const relay = await this.#link.open();
+    const { user } = await this.#link.open();
     if (!this.#entries.has(call.id)) throw userChanged();
-    entry.user = relay.user;
+    entry.user = user;
     // Edits may contain values that cannot be cloned, such as the proxies of reactive stores.
     const write = copyJson<StoredWrite>("local", {
       ...call,
-      user: relay.user,
+      user,
       order: this.#nextOrder(),
       version: 0,
       edits,
@@ -253,12 +253,11 @@ export class Outbox extends Mutations {
 
   /** Stores the writes that could not be stored before, unless the database has been deleted. */
   async #saveLocalWrites(): Promise<void> {
-    const { storage } = this.#link;
     for (const entry of this.#entries.values()) {
       const { stored } = entry;
-      if (!stored?.isLocal || storage.isLost) continue;
+      if (!stored?.isLocal || this.#link.storage.isLost) continue;
       const write = { ...stored, isLocal: false };
-      if ((await storage.saveWrite(write, true)) === undefined) return;
+      if ((await this.#link.storage.saveWrite(write, true)) === undefined) return;
       if (entry.stored === stored) entry.stored = write;
     }
   }
@@ -277,9 +276,8 @@ export class Outbox extends Mutations {
     const entry = this.#entries.get(id) ?? { user };
     const { write } = entry;
     if (entry.stored && entry.stored.version >= stored.version) return false;
-    const view = { id, name, params: parseJson(body), queuedAt, error: error && fromPlain(error) };
     entry.stored = stored;
-    entry.view = view;
+    entry.view = { id, name, params: parseJson(body), queuedAt, error: error && fromPlain(error) };
     this.#entries.set(id, entry);
     this.#lastOrder = Math.max(this.#lastOrder, stored.order);
     // From now on any frame may include this write, and running `local` again would double it.
@@ -287,19 +285,18 @@ export class Outbox extends Mutations {
     if (stored.failed) {
       if (write) this.#host.records.writes.delete(write);
       entry.write = undefined;
-      entry.reject?.(view.error as TidingsError);
+      entry.reject?.(entry.view.error as TidingsError);
     } else if (!write && isOwn) this.#show(entry);
     return true;
   }
 
   #show(entry: Entry): void {
-    const { records } = this.#host;
     const { stored } = entry;
     if (stored && !stored.failed && !entry.write) {
-      const known = [...records.lists].map((list) => list.synced);
+      const known = [...this.#host.records.lists].map((list) => list.synced);
       entry.write = { edits: restoreEdits(stored.edits, known), conflict: stored.conflict };
     }
-    if (entry.write) records.writes.add(entry.write);
+    if (entry.write) this.#host.records.writes.add(entry.write);
   }
 
   /** Without a result or an error, the write was discarded. */
@@ -327,19 +324,20 @@ export class Outbox extends Mutations {
     const entries = [...this.#entries.values()];
     const unsaved = entries.filter((entry) => !entry.stored);
     const queue = entries
-      .filter(({ stored, user, isGone }) => stored && user === this.#relay?.user && !isGone)
-      .sort((a, b) => compare(a.stored as StoredWrite, b.stored as StoredWrite));
+      .filter((entry): entry is SavedEntry => !!entry.stored)
+      .filter(({ user, isGone }) => user === this.#relay?.user && !isGone)
+      .sort(({ stored: a }, { stored: b }) => a.order - b.order || (a.id < b.id ? -1 : 1));
     for (const { write } of [...queue, ...unsaved]) {
       if (write && writes.delete(write)) writes.add(write);
     }
-    const pending = queue.filter((entry) => !entry.stored?.failed);
-    const failed = queue.filter((entry) => entry.stored?.failed);
+    const pending = queue.filter((entry) => !entry.stored.failed);
+    const failed = queue.filter((entry) => entry.stored.failed);
     this.head = pending[0]?.stored;
     this.pending = pending.length + unsaved.length;
     this.state = reuse(this.state, {
       ...this.state,
-      pending: pending.map((entry) => entry.view as QueuedWrite),
-      failed: failed.map((entry) => entry.view as QueuedWrite),
+      pending: pending.map((entry) => entry.view),
+      failed: failed.map((entry) => entry.view),
     });
     this.#host.commit();
   }
@@ -349,8 +347,4 @@ export class Outbox extends Mutations {
     this.#lastOrder = Math.max(this.#lastOrder + 1, this.#link.clock.wall());
     return this.#lastOrder;
   }
-}
-
-function compare(a: StoredWrite, b: StoredWrite): number {
-  return a.order - b.order || (a.id < b.id ? -1 : 1);
 }

@@ -53,19 +53,10 @@ export class Relay {
     signal.addEventListener("abort", () => {
       for (const replica of this.#replicas.values()) replica.close();
       this.#own.clear();
+      this.tabs.close();
     });
     const name = [owner.name, FORMAT, user].join();
-    this.tabs = new Tabs(name, owner.options.build ?? "", owner.clock, signal, {
-      onLeader: () => this.#handleLeader(),
-      onMessage: (message, from) => this.#receive(message, from),
-      onClosed: (tab) => {
-        for (const [id, { from }] of this.#served) if (from === tab) this.#stopServing(id);
-        // It may have stored a write without announcing it.
-        this.resume();
-      },
-      onRetry: () => this.resume(),
-      onHide: () => this.flush(),
-    });
+    this.tabs = new Tabs(name, owner.options.build ?? "", owner.clock, signal, this);
   }
 
   join(follower: Follower, seed?: Result): void {
@@ -74,10 +65,12 @@ export class Relay {
       this.subscribe(follower);
       return;
     }
-    const existing = this.#replicas.get(scope);
-    const replica = existing ?? new Replica(scope, this, this.#owner);
-    this.#replicas.set(scope, replica);
-    if (!existing) void replica.open(seed);
+    let replica = this.#replicas.get(scope);
+    if (!replica) {
+      replica = new Replica(scope, this, this.#owner);
+      this.#replicas.set(scope, replica);
+      void replica.open(seed);
+    }
     replica.add(follower);
   }
 
@@ -85,7 +78,7 @@ export class Relay {
     const replica = this.#replicas.get(follower.scope);
     this.#unsubscribe(follower);
     replica?.remove(follower, () => {
-      this.#replicas.delete(replica.scope);
+      this.#replicas.delete(follower.scope);
       this.#unsubscribe(replica);
       replica.close();
     });
@@ -98,8 +91,7 @@ export class Relay {
     this.#own.set(id, follower);
     const result = follower instanceof Replica ? follower.resume() : undefined;
     if (!this.#own.has(id)) return;
-    const { scope, cursor, minGapMs, meta, last } = follower;
-    const request = { scope, cursor, minGapMs, meta, last };
+    const { take: _take, takeRows: _takeRows, ...request } = follower;
     const { term } = this.tabs;
     if (this.link) this.link.join(follower);
     else if (term) this.tabs.post({ t: "join", term, id, request, result });
@@ -127,7 +119,7 @@ export class Relay {
   /** Handles a message here and in all other tabs. */
   broadcast(message: Message): void {
     this.tabs.post(message);
-    this.#receive(message);
+    this.handleMessage(message);
   }
 
   /** Makes the leader try the outbox now. */
@@ -147,8 +139,8 @@ export class Relay {
 
   /** A source for the connection. Each new token resumes the outbox, once the link has it. */
   #token(isFresh?: boolean): TokenSource | undefined {
-    const { identity, clock } = this.#owner;
-    return identity.token(isFresh, () => clock.schedule(0, () => this.resume()));
+    const onRenewed = () => this.#owner.clock.schedule(0, () => this.resume());
+    return this.#owner.identity.token(isFresh, onRenewed);
   }
 
   #unsubscribe(follower: Follower): void {
@@ -160,7 +152,15 @@ export class Relay {
     }
   }
 
-  #handleLeader(): void {
+  /** In the leader, another tab has closed, crashed or frozen. */
+  handleClosed(tab: string): void {
+    for (const [id, { from }] of this.#served) if (from === tab) this.#stopServing(id);
+    // It may have stored a write without announcing it.
+    this.resume();
+  }
+
+  /** `tabs.term` and `tabs.isLeader` have changed. */
+  handleLeader(): void {
     const { link } = this;
     this.link = undefined;
     this.leadership.abort();
@@ -203,7 +203,7 @@ export class Relay {
   }
 
   /** `from` is the sending tab, or undefined for this one. */
-  #receive(message: Message, from?: string): void {
+  handleMessage(message: Message, from?: string): void {
     if (message.t === "ping") this.#announce();
     else if (message.t === "leader") this.#owner.handleStatus(message.status);
     else if (message.t === "join") this.#serve(message, from as string);
@@ -264,7 +264,7 @@ export class Relay {
       if ("body" in item) follower.takeRows?.(item);
       else if (item.kind !== "state") follower.take([item]);
       else {
-        follower.take([{ ...item, ...(item.error && { error: fromPlain(item.error) }) }]);
+        follower.take([item.error ? { ...item, error: fromPlain(item.error) } : item]);
         // Joining a subscription that is already live gives no gap, so records must be read again.
         if (item.state === "live" && this.#interrupted.delete(follower)) {
           follower.take([{ kind: "gap", scope: item.scope, reason: "hole" }]);
@@ -280,6 +280,6 @@ function cloneable(item: Item): Item {
     const { members, total, self } = item.roster;
     return { ...item, roster: { members, total, self } } as Notice;
   }
-  if (item.kind !== "state" || !item.error) return item;
-  return { ...item, error: toPlain(item.error) as TidingsError };
+  if (item.kind !== "state") return item;
+  return item.error ? { ...item, error: toPlain(item.error) as TidingsError } : item;
 }

@@ -14,7 +14,7 @@ import { LIVE_WAIT_MS, SAVE_MS } from "./persist-limits.js";
 import type { OfflineLink } from "./persist-link.js";
 import type { Relay } from "./persist-relay.js";
 import type { Result } from "./persist-storage.js";
-import { equal, NO_ROWS, patch, type Rows } from "./rows.js";
+import { equal, patch, snapshotRows } from "./rows.js";
 import type { Follower } from "./subscription.js";
 import { RELOAD_MS } from "./timeouts.js";
 
@@ -111,8 +111,7 @@ export class Replica implements Follower {
     const old = this.#result;
     try {
       if (kind === "snapshot") {
-        const cached = (body.cached as Rows | undefined) ?? patch(NO_ROWS, body.rows);
-        this.#result = { cursor, type, plan, persist, cached };
+        this.#result = { cursor, type, plan, persist, cached: snapshotRows(body) };
       } else if (old && !this.#needsSnapshot && !equal(frame, this.#lastFrame)) {
         this.#result = { ...old, cursor, cached: patch(old.cached, body.set, body.drop) };
       } else return;

@@ -16,6 +16,7 @@ import { toPlain } from "./persist-messages.js";
 import type { Outbox } from "./persist-outbox.js";
 import type { Relay } from "./persist-relay.js";
 import type { StoredWrite } from "./persist-storage.js";
+import { retryAfterMs } from "./sse.js";
 
 export class Sender {
   readonly #outbox: Outbox;
@@ -61,19 +62,20 @@ export class Sender {
 
   /** Returns false if the pass must stop. */
   async #send(write: StoredWrite, link: Link, signal: AbortSignal): Promise<boolean> {
-    const { id, name, body, queuedAt, sentAt } = write;
+    const { id, queuedAt, sentAt } = write;
     const now = link.clock.wall();
     if ([queuedAt, sentAt ?? now].some((time) => Math.abs(now - time) > WRITE_AGE_MAX_MS)) {
       await this.#outbox.change(id, {
         failed: true,
         error: { code: "write-expired", message: "the write is over 6 days old" },
       });
-      return true;
-    }
-    if (sentAt === undefined) {
-      await this.#outbox.change(id, { sentAt: now });
-      return true;
-    }
+    } else if (sentAt === undefined) await this.#outbox.change(id, { sentAt: now });
+    else return this.#post(write, link, signal);
+    return true;
+  }
+
+  async #post(write: StoredWrite, link: Link, signal: AbortSignal): Promise<boolean> {
+    const { id, name, body } = write;
     let response: Response | undefined;
     const requester: Requester = {
       ...link,
@@ -111,7 +113,7 @@ export class Sender {
       this.#renewAt = link.clock.now() + RENEW_INTERVAL_MS;
       this.#relay.renew();
     }
-    const givenMs = Number(response?.headers.get("Retry-After")) * 1_000;
+    const givenMs = retryAfterMs(response);
     this.#isDirected = givenMs > 0;
     const delayMs = this.#isDirected
       ? directedDelay(givenMs, link.random)

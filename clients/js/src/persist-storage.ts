@@ -69,7 +69,7 @@ type Transaction = IDBPTransaction<Schema, Name[], "readwrite">;
 /** Separate, so that storing a write never waits for a large result. */
 const ROWS: Name[] = ["meta", "queries", "rows"];
 const WRITES: Name[] = ["writes"];
-const STORES = [...ROWS, ...WRITES];
+const STORES: Name[] = ["meta", "queries", "rows", "writes"];
 
 export class Storage {
   /**

@@ -10,30 +10,19 @@
 import type { Clock } from "./clock.js";
 import { PING_MS, UNANSWERED_PINGS_MAX } from "./persist-limits.js";
 import type { Message } from "./persist-messages.js";
+import type { Relay } from "./persist-relay.js";
 import { randomId } from "./random-id.js";
 
-export interface TabsHooks {
-  /** `term` and `isLeader` have changed. */
-  onLeader(): void;
-  onMessage(message: Message, from: string): void;
-  /** In the leader, another tab has closed, crashed or frozen. */
-  onClosed(tab: string): void;
-  /** The network may be back. */
-  onRetry(): void;
-  /** The page is hidden, and may never run again. */
-  onHide(): void;
-}
-
 export class Tabs {
-  /** Changes when the tab resumes. */
-  id = "";
   /** Identifies the current period of leadership, or is empty if no leader is known. */
   term = "";
   isLeader = false;
   readonly build: string;
+  /** Changes when the tab resumes. */
+  #id = "";
   readonly #lock: string;
   readonly #clock: Clock;
-  readonly #hooks: TabsHooks;
+  readonly #relay: Relay;
   #channel: BroadcastChannel | undefined;
   readonly #watched = new Set<string>();
   /** Aborting these releases, or stops waiting for, the tab's own lock and the leader's. */
@@ -43,24 +32,20 @@ export class Tabs {
   #cancelTimer: (() => void) | undefined;
 
   /** All tabs with one `name` exchange messages. Each `build` has its own leader. */
-  constructor(name: string, build: string, clock: Clock, signal: AbortSignal, hooks: TabsHooks) {
+  constructor(name: string, build: string, clock: Clock, signal: AbortSignal, relay: Relay) {
     this.#lock = `${name} ${build}`;
     this.build = build;
     this.#clock = clock;
-    this.#hooks = hooks;
-    signal.addEventListener("abort", () => {
-      this.#suspend();
-      this.#channel?.close();
-      this.#channel = undefined;
-    });
+    this.#relay = relay;
     if (typeof document === "undefined") return;
     const listen = (type: string, run: () => void) =>
       addEventListener(type, run, { signal, capture: true });
-    listen("visibilitychange", () => document.hidden && hooks.onHide());
-    listen("online", hooks.onRetry);
+    // A hidden page may never run again.
+    listen("visibilitychange", () => document.hidden && relay.flush());
+    listen("online", () => relay.resume());
     navigator.serviceWorker?.addEventListener(
       "message",
-      ({ data }) => data === "tidings:resume" && hooks.onRetry(),
+      ({ data }) => data === "tidings:resume" && relay.resume(),
       { signal },
     );
     if (!navigator.locks) return;
@@ -69,7 +54,7 @@ export class Tabs {
     listen("resume", () => this.start());
     listen("pageshow", () => this.start());
     this.#channel = new BroadcastChannel(name);
-    this.#channel.onmessage = ({ data }) => this.#receive(data, data.from);
+    this.#channel.onmessage = ({ data }) => this.#receive(data);
   }
 
   /** Joins the election. */
@@ -77,13 +62,28 @@ export class Tabs {
     if (this.#active) return;
     this.#active = new AbortController();
     const { signal } = this.#active;
-    this.id = randomId();
-    if (this.#channel) this.#enter(signal);
-    else this.#setLeader(this.id, true);
+    this.#id = randomId();
+    if (!this.#channel) {
+      this.#setLeader(this.#id, true);
+      return;
+    }
+    // The tab takes its own lock, and then waits for the leader's.
+    holdLock(this.#id, signal, () => {
+      this.#stand();
+      this.#ping();
+    })
+      // A browser that blocks storage also denies locks.
+      .catch(() => signal.aborted || this.#setLeader(this.#id, true));
+  }
+
+  close(): void {
+    this.#suspend();
+    this.#channel?.close();
+    this.#channel = undefined;
   }
 
   post(message: Message): void {
-    this.#channel?.postMessage({ ...message, from: this.id });
+    this.#channel?.postMessage({ ...message, from: this.#id });
   }
 
   /** Takes the leadership from another tab. */
@@ -92,35 +92,18 @@ export class Tabs {
     this.#stand(true);
   }
 
-  /** Takes the tab's own lock, and then waits for the leader's. */
-  #enter(signal: AbortSignal): void {
-    navigator.locks
-      .request(this.id, { signal }, () => {
-        if (signal.aborted) return;
-        this.#stand();
-        this.#ping();
-        return whenAborted(signal);
-      })
-      // A browser that blocks storage also denies locks.
-      .catch(() => signal.aborted || this.#setLeader(this.id, true));
-  }
-
   #stand(steal?: boolean): void {
     this.#candidacy?.abort();
     this.#candidacy = new AbortController();
     const { signal } = this.#candidacy;
-    navigator.locks
-      .request(this.#lock, steal ? { steal } : { signal }, () => {
-        if (signal.aborted) return;
-        this.#setLeader(randomId(), true);
-        return whenAborted(signal);
-      })
-      .catch((error: Error) => {
+    holdLock(this.#lock, signal, () => this.#setLeader(randomId(), true), steal).catch(
+      (error: Error) => {
         if (signal.aborted || error.name !== "AbortError") return;
         this.#setLeader("");
         this.#stand();
         this.#ping();
-      });
+      },
+    );
   }
 
   #ping(): void {
@@ -131,7 +114,7 @@ export class Tabs {
     this.#cancelTimer = this.#clock.schedule(PING_MS, () => this.#ping());
   }
 
-  #receive(message: Message, from: string): void {
+  #receive(message: Message & { from: string }): void {
     if ("build" in message && message.build !== this.build) return;
     if (message.t === "leader") {
       if (this.isLeader || !this.#candidacy) return;
@@ -140,8 +123,8 @@ export class Tabs {
     } else if ("term" in message && !(this.isLeader && message.term === this.term)) {
       return;
     }
-    if (this.isLeader) this.#watch(from);
-    this.#hooks.onMessage(message, from);
+    if (this.isLeader) this.#watch(message.from);
+    this.#relay.handleMessage(message, message.from);
   }
 
   /** A tab's own lock becomes available when it is gone. */
@@ -150,12 +133,12 @@ export class Tabs {
     if (!signal || this.#watched.has(tab)) return;
     this.#watched.add(tab);
     navigator.locks
-      .request(tab, { signal }, () => this.#watched.delete(tab) && this.#hooks.onClosed(tab))
+      .request(tab, { signal }, () => this.#watched.delete(tab) && this.#relay.handleClosed(tab))
       .catch(() => {});
   }
 
   #suspend(): void {
-    this.#hooks.onHide();
+    this.#relay.flush();
     this.#setLeader("");
     this.#cancelTimer?.();
     this.#candidacy?.abort();
@@ -170,10 +153,20 @@ export class Tabs {
     this.isLeader = isLeader;
     this.#unanswered = 0;
     this.#watched.clear();
-    this.#hooks.onLeader();
+    this.#relay.handleLeader();
   }
 }
 
-function whenAborted(signal: AbortSignal): Promise<unknown> {
-  return new Promise((resolve) => signal.addEventListener("abort", resolve));
+/** Requests a lock, calls `onGranted`, and holds the lock until `signal` aborts. */
+function holdLock(
+  name: string,
+  signal: AbortSignal,
+  onGranted: () => void,
+  steal?: boolean,
+): Promise<unknown> {
+  return navigator.locks.request(name, steal ? { steal } : { signal }, () => {
+    if (signal.aborted) return;
+    onGranted();
+    return new Promise((resolve) => signal.addEventListener("abort", resolve));
+  });
 }

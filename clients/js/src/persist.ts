@@ -16,21 +16,21 @@ export function createOfflineStore(options: OfflineOptions = {}): OfflineStore {
 }
 
 class OfflineStore extends Store {
-  readonly #link: OfflineLink;
+  readonly #outbox: Outbox;
 
   constructor(link: OfflineLink) {
     super(link, (host) => (link.outbox = new Outbox(host, link)));
-    this.#link = link;
+    this.#outbox = link.outbox;
   }
 
   /** The current user's pending and failed writes, from all tabs. */
   queue(): Observable<MutationQueue> {
-    const read = () => this.#link.outbox.state;
+    const read = () => this.#outbox.state;
     return this.observe("queue", { ...read(), pending: [], failed: [] }, read);
   }
 
   /** Counts the unconfirmed writes on this device, which a sign-out would discard. */
   countPendingWrites(): Promise<number> {
-    return this.#link.outbox.count();
+    return this.#outbox.count();
   }
 }

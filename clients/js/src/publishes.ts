@@ -8,20 +8,13 @@
  * answered or has timed out. The queue is here, so that an expired event is never sent.
  */
 
+import { FRAME_BYTES_MAX, PUBLISHES_MAX } from "./bounds.js";
 import type { Cursor } from "./cursor.js";
-import { TidingsError } from "./errors.js";
+import { badRequest, queueFull, TidingsError } from "./errors.js";
 import type { ClientFrame, ErrorFrame } from "./frames.js";
 import { jsonOf } from "./limits.js";
 import { errorOf } from "./subscription.js";
-
-/** Events without an answer; one more is refused. */
-export const UNANSWERED_MAX = 1_000;
-
-/** How long an event waits for a connection and its answer together. */
-export const ANSWER_LIMIT_MS = 10_000;
-
-/** The server ends a connection for a longer frame. */
-export const FRAME_BYTES_MAX = 256 * 1024;
+import { ANSWER_LIMIT_MS } from "./timeouts.js";
 
 /** What the server says of an event it has taken; with history, where it stands there. */
 export interface Published {
@@ -55,8 +48,13 @@ export class Publishes {
   /** Sends an event as soon as there is a connection. */
   add(frame: ClientFrame & { t: "publish" }, now: number): Promise<Published> {
     return new Promise((resolve, reject) => {
-      const error = this.#whyNot(frame);
-      if (error) throw error;
+      if (this.#pending.size >= PUBLISHES_MAX) {
+        throw queueFull("publish queue", PUBLISHES_MAX, "events", { retry: true });
+      }
+      const bytes = new TextEncoder().encode(jsonOf("event data", frame)).length;
+      if (bytes > FRAME_BYTES_MAX) {
+        throw badRequest(`event is ${bytes} bytes as JSON; the frame limit is ${FRAME_BYTES_MAX}`);
+      }
       const publish = { frame, dueAt: now + ANSWER_LIMIT_MS, resolve, reject, isSent: false };
       this.#pending.set(frame.id, publish);
       this.#flush();
@@ -113,19 +111,8 @@ export class Publishes {
     this.#pending.clear();
   }
 
-  #whyNot(frame: ClientFrame): TidingsError | undefined {
-    if (this.#pending.size >= UNANSWERED_MAX) {
-      const message = `publish queue is full: ${UNANSWERED_MAX} events are awaiting a response`;
-      return new TidingsError("queue-full", message, { retry: true });
-    }
-    const bytes = new TextEncoder().encode(jsonOf("event data", frame)).length;
-    if (bytes <= FRAME_BYTES_MAX) return undefined;
-    const message = `event is ${bytes} bytes as JSON; the frame limit is ${FRAME_BYTES_MAX}`;
-    return new TidingsError("bad-request", message);
-  }
-
   #flush(): void {
-    if (this.#send === undefined) return;
+    if (!this.#send) return;
     for (const publish of this.#pending.values()) {
       if (!publish.isSent) {
         publish.isSent = true;

@@ -7,7 +7,7 @@ import type { RowsFrame } from "./frames.js";
 import { request } from "./http.js";
 import type { Notice } from "./notice.js";
 import type { Host, Resource } from "./resource.js";
-import { equal, NO_ROWS, patch, type Row, type Rows } from "./rows.js";
+import { equal, NO_ROWS, patch, type Row, type Rows, snapshotRows } from "./rows.js";
 import { isQuery } from "./scope.js";
 import type { Follower } from "./subscription.js";
 import { GROUP_WAIT_MS, RELOAD_MS } from "./timeouts.js";
@@ -174,8 +174,7 @@ export class Query implements Resource<QueryState> {
   }
 
   #replace(body: Row, cursor: Cursor): void {
-    // An offline store passes its copy of the rows as `cached`.
-    this.#receive((body.cached as Rows | undefined) ?? patch(NO_ROWS, body.rows), cursor);
+    this.#receive(snapshotRows(body), cursor);
     // Computed rows are private to their list, even among results of the same query.
     const type = String(body.type);
     this.list.type = isQuery(type) ? this.list.scope : type;

@@ -60,24 +60,17 @@ export class Roster {
 
   #applyOne(kind: PresenceKind, member: Member): boolean {
     const known = this.#members.get(member.id);
-    if (kind === "leave") return this.#leave(member, known);
-    if (known !== undefined) {
-      if (member.at <= known.at) return false;
-      this.#members.set(member.id, member);
+    if (kind === "leave") {
+      const isPresent = known ? member.at >= known.at : this.#total > this.#members.size;
+      if (!isPresent) return false;
+      this.#members.delete(member.id);
+      this.#total -= 1;
       return true;
     }
+    if (known && member.at <= known.at) return false;
     // An update of somebody unnamed: present before, counted already.
-    if (kind === "join") this.#total += 1;
-    if (this.#members.size < MEMBERS_MAX) this.#members.set(member.id, member);
-    return true;
-  }
-
-  #leave(member: Member, known: Member | undefined): boolean {
-    const isUnnamed = known === undefined && this.#total > this.#members.size;
-    if (known === undefined && !isUnnamed) return false;
-    if (known !== undefined && member.at < known.at) return false;
-    this.#members.delete(member.id);
-    this.#total -= 1;
+    if (!known && kind === "join") this.#total += 1;
+    if (known || this.#members.size < MEMBERS_MAX) this.#members.set(member.id, member);
     return true;
   }
 }

@@ -53,6 +53,11 @@ export function assign(row: Row, changes: Row): Row {
   return reuse(row, { ...row, ...Object.fromEntries(known) });
 }
 
+/** The rows of a snapshot. An offline store passes its copy of them as `cached`. */
+export function snapshotRows(body: Row): Rows {
+  return (body.cached as Rows | undefined) ?? patch(NO_ROWS, body.rows);
+}
+
 /** Removes the keys in `drop`, then merges and places `set` in order. Throws on invalid input. */
 export function patch(rows: Rows, set: unknown = [], drop: unknown = []): Rows {
   const next = new Map(rows);

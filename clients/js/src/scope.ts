@@ -1,39 +1,33 @@
 /** Scopes as text: the one spelling this client asks with, and which scopes share a feed. */
 
-import { TidingsError } from "./errors.js";
+import { PARAMS_MAX, SCOPE_LENGTH_MAX } from "./bounds.js";
+import { badRequest } from "./errors.js";
 import { jsonOf } from "./limits.js";
 
 /** Parameters of a channel; numbers and booleans are sent as their text. */
 export type Params = Readonly<Record<string, string | number | boolean>>;
 
-/** A scope longer than this is refused here, since the server would end the connection for it. */
-export const SCOPE_LENGTH_MAX = 4_096;
-
-/** Parameters of one channel; the server refuses more. */
-export const PARAMS_MAX = 16;
-
-const KINDS = ["doc", "events", "query", "channel", "hold"];
+const KINDS = ["doc:", "events:", "query:", "channel:", "hold:"];
 
 /** Returns the full spelling of `text`; a bare path is a document or a prefix. */
 export function canonical(text: string): string {
   const scope = text.startsWith("/") ? `doc:${text}` : text;
-  const kind = scope.slice(0, Math.max(scope.indexOf(":"), 0));
-  if (!KINDS.includes(kind)) {
-    throw new TidingsError("bad-request", `invalid scope: ${JSON.stringify(text.slice(0, 80))}`, {
-      fix: `start it with / or one of ${KINDS.map((name) => `${name}:`).join(", ")}`,
+  if (!KINDS.some((prefix) => scope.startsWith(prefix))) {
+    throw badRequest(`invalid scope: ${JSON.stringify(text.slice(0, 80))}`, {
+      fix: `start it with / or one of ${KINDS.join(", ")}`,
     });
   }
   if (scope.length > SCOPE_LENGTH_MAX) {
-    throw new TidingsError("bad-request", `scope exceeds ${SCOPE_LENGTH_MAX} characters`);
+    throw badRequest(`scope exceeds ${SCOPE_LENGTH_MAX} characters`);
   }
-  return kind === "channel" || kind === "query" ? sortedParams(scope) : scope;
+  return isChannel(scope) || isQuery(scope) ? sortedParams(scope) : scope;
 }
 
 /** The scope of a declared channel with its parameters, in the order of their names. */
 export function ofChannel(name: string, params: Params = {}): string {
   const entries = Object.entries(params);
   if (entries.length > PARAMS_MAX) {
-    throw new TidingsError("bad-request", `a channel accepts at most ${PARAMS_MAX} parameters`);
+    throw badRequest(`a channel accepts at most ${PARAMS_MAX} parameters`);
   }
   return named("channel", name, entries);
 }
@@ -69,14 +63,14 @@ export function isSameTopic(requested: string, named: string): boolean {
 }
 
 function splitScope(scope: string): [name: string, params: URLSearchParams] {
-  const name = scope.split("?", 1)[0] ?? scope;
+  const name = prefixOf(scope, "?");
   // In a scope, `+` is not a space.
   return [name, new URLSearchParams(scope.slice(name.length).replaceAll("+", "%2B"))];
 }
 
 function named(kind: string, name: string, entries: [string, unknown][]): string {
   if (name === "" || /[?#/:\s]/.test(name)) {
-    throw new TidingsError("bad-request", `invalid ${kind} name: ${JSON.stringify(name)}`);
+    throw badRequest(`invalid ${kind} name: ${JSON.stringify(name)}`);
   }
   const query = entries.map(([key, value]) => `${encode(key)}=${encode(String(value))}`).join("&");
   return canonical(`${kind}:${name}?${query}`);
@@ -93,10 +87,9 @@ export function channelPart(scope: string): string {
  * channels, on a server that predates shared channel streams.
  */
 export function feedOf(scope: string): string {
-  const kind = scope.slice(0, scope.indexOf(":"));
+  const kind = prefixOf(scope, ":");
   if (kind === "channel" || kind === "events" || kind === "query") return scope;
-  if (kind !== "doc" || !scope.startsWith("doc://")) return kind;
-  return scope.slice(0, scope.indexOf("/", "doc://".length) + 1) || scope;
+  return /^doc:\/\/[^/]*\/?/.exec(scope)?.[0] ?? kind;
 }
 
 /** True if a change of the document `name` lies in `scope`. */
@@ -111,24 +104,25 @@ export function covers(scope: string, name: unknown): boolean {
 }
 
 function sortedParams(scope: string): string {
-  const at = scope.indexOf("?");
-  if (at < 0) return scope;
+  const name = prefixOf(scope, "?");
   const pairs = scope
-    .slice(at + 1)
+    .slice(name.length + 1)
     .split("&")
     .filter((pair) => pair !== "");
-  pairs.sort((a, b) => (nameOf(a) < nameOf(b) ? -1 : nameOf(a) > nameOf(b) ? 1 : 0));
-  return pairs.length === 0 ? scope.slice(0, at) : `${scope.slice(0, at)}?${pairs.join("&")}`;
+  const keyOf = (pair: string) => prefixOf(pair, "=");
+  pairs.sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : keyOf(a) > keyOf(b) ? 1 : 0));
+  return pairs.length === 0 ? name : `${name}?${pairs.join("&")}`;
 }
 
-function nameOf(pair: string): string {
-  return pair.split("=", 1)[0] ?? pair;
+/** The text before the first `separator`, or all of it if there is none. */
+function prefixOf(text: string, separator: string): string {
+  return text.split(separator)[0] as string;
 }
 
 export function encode(text: string): string {
   try {
     return encodeURIComponent(text);
   } catch (cause) {
-    throw new TidingsError("bad-request", "a parameter contains a lone surrogate", { cause });
+    throw badRequest("a parameter contains a lone surrogate", { cause });
   }
 }

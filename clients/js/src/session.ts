@@ -133,25 +133,18 @@ export class Session {
       const token = await this.#callSource();
       if (generation !== this.#generation) return;
       this.#isRenewing = false;
-      this.#handleFetched(before, token);
+      this.#failures = 0;
+      this.#keep(token);
+      const isSpent = token === undefined || (this.#isOnTrial && token === before);
+      if (isSpent && typeof this.#source === "function") return this.#hooks.onSignedOut();
+      this.#hooks.onRenewed(token);
+      // Until the server accepts this token, fetching it again would be taken for a sign-out.
+      if (!this.#isOnTrial) this.#plan();
     } catch (cause) {
-      if (generation === this.#generation) this.#handleFetchError(cause);
+      if (generation !== this.#generation) return;
+      this.#hooks.onError(renewalFailed(cause));
+      this.#after(delayAfter(this.#failures++, this.#random));
     }
-  }
-
-  #handleFetched(before: string | undefined, token: string | undefined): void {
-    this.#failures = 0;
-    this.#keep(token);
-    const isSpent = token === undefined || (this.#isOnTrial && token === before);
-    if (isSpent && typeof this.#source === "function") return this.#hooks.onSignedOut();
-    this.#hooks.onRenewed(token);
-    // Until the server accepts this token, fetching it again would be taken for a sign-out.
-    if (!this.#isOnTrial) this.#plan();
-  }
-
-  #handleFetchError(cause: unknown): void {
-    this.#hooks.onError(renewalFailed(cause));
-    this.#after(delayAfter(this.#failures++, this.#random));
   }
 
   #keep(token: string | undefined): void {

@@ -8,21 +8,13 @@
  * A stream is established by its first event, so the server has validated every merged position.
  */
 
+import { SCOPES_LENGTH_MAX, SCOPES_MAX, STREAMS_MAX } from "./bounds.js";
 import { type Cursor, compare, isCovered, parse as parseCursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
 import type { Fields, ServerFrame, SubscribeFrame } from "./frames.js";
 import { fieldsOf, known } from "./frames.js";
 import { isSameTopic } from "./scope.js";
 import { Feed, type Place } from "./sse-feed.js";
-
-/** Above this, channel streams are merged. Two connections remain for publishing and reads. */
-const STREAMS_MAX = 4;
-
-/** The server's limit per stream. */
-const SCOPES_MAX = 64;
-
-/** With `meta`, this keeps the request line within the 8 KB that proxies usually allow. */
-const SCOPES_LENGTH_MAX = 4_000;
 
 /** Returns the feed name of a channel subscription: `channel:` and its options as a query. */
 export function channelFeedName(frame: SubscribeFrame): string {
@@ -109,18 +101,11 @@ export class ChannelFeed extends Feed {
   override handleEvent(event: StreamEvent): void {
     super.handleEvent(event);
     const cursor = parseCursor(event.id);
-    if (cursor === undefined) return;
+    if (!cursor) return;
     this.#position = cursor;
     this.#isStartingFresh = false;
     this.isMerging = false;
     this.advance(cursor);
-  }
-
-  /** Returns each channel's position. They differ only until a merged stream has caught up. */
-  positions(): [string, Cursor][] {
-    return [...this.places].flatMap(([scope, { cursor }]) =>
-      cursor && this.isEstablished ? [[scope, cursor]] : [],
-    );
   }
 
   override concerned({ scope: named }: Fields): string[] {
@@ -142,7 +127,7 @@ export class ChannelFeed extends Feed {
       if (!place) this.reopen();
     }
     const seen = place?.cursor;
-    const isSeen = "cursor" in frame && frame.cursor && seen && isCovered(frame.cursor, seen);
+    const isSeen = "cursor" in frame && seen && isCovered(frame.cursor, seen);
     if (frame.t !== "gap") {
       if (isSeen) return;
     } else if (this.requested.size > 1) {

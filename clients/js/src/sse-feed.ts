@@ -1,6 +1,6 @@
 /** One feed's stream: the scopes on it, where each stands, and its events as protocol frames. */
 
-import { compare, epochOf, isCovered, parse as parseCursor, type Cursor } from "./cursor.js";
+import { epochOf, isBefore, isCovered, parse as parseCursor, type Cursor } from "./cursor.js";
 import type { StreamEvent } from "./event-stream.js";
 import {
   fieldsOf,
@@ -56,10 +56,6 @@ export class Feed {
     this.#emit = emit;
   }
 
-  get isEmpty(): boolean {
-    return this.places.size === 0;
-  }
-
   /** True if a scope of feed `name` that stands at `since` can share this stream's one position. */
   admits(name: string, { cursor: since }: Place, _scope: string): boolean {
     if (this.isAlone || name !== this.name) return false;
@@ -79,7 +75,7 @@ export class Feed {
     this.#isOpening = true;
     queueMicrotask(() => {
       this.#isOpening = false;
-      if (!this.isEmpty) this.#open();
+      if (this.places.size > 0) this.#open();
     });
   }
 
@@ -106,7 +102,7 @@ export class Feed {
     const url = new URL("watch", base);
     for (const scope of this.places.keys()) url.searchParams.append("scope", scope);
     const since = this.oldest();
-    if (since !== undefined) url.searchParams.set("since", since);
+    if (since) url.searchParams.set("since", since);
     const minGapMs = Math.min(...[...this.places.values()].map((place) => place.minGapMs ?? 0));
     if (minGapMs > 0) url.searchParams.set("min_gap_ms", String(minGapMs));
     return url;
@@ -116,7 +112,7 @@ export class Feed {
   handleOpened(position: string | null): void {
     const cursor = parseCursor(position);
     for (const [scope, place] of this.#active()) {
-      if (place.cursor !== undefined || cursor !== undefined) this.#answer(scope, place, cursor);
+      if (place.cursor || cursor) this.#answer(scope, place, cursor);
     }
   }
 
@@ -137,7 +133,7 @@ export class Feed {
 
   protected deliver(frame: ServerFrame, scope: string, _fields: Fields): void {
     const place = this.activePlace(scope);
-    if (place === undefined) return;
+    if (!place) return;
     this.#emit(frame);
     if ("cursor" in frame && frame.cursor) place.cursor = frame.cursor;
   }
@@ -170,7 +166,7 @@ export class Feed {
   protected advance(cursor: Cursor): Map<string, Cursor> {
     const cursors = new Map<string, Cursor>();
     for (const [scope, place] of this.#active()) {
-      if (!place.cursor || !isCovered(cursor, place.cursor)) place.cursor = cursor;
+      if (!isCovered(cursor, place.cursor)) place.cursor = cursor;
       cursors.set(scope, cursor);
     }
     return cursors;
@@ -189,8 +185,7 @@ export class Feed {
   protected oldest(): Cursor | undefined {
     let oldest: Cursor | undefined;
     for (const { cursor } of this.places.values()) {
-      if (cursor === undefined) continue;
-      if (oldest === undefined || compare(cursor, oldest) === "before") oldest = cursor;
+      if (!oldest || isBefore(cursor, oldest)) oldest = cursor;
     }
     return oldest;
   }
@@ -204,7 +199,7 @@ function frameOf(
 ): ServerFrame | undefined {
   if (event === "event") {
     const one = readEvent(fields);
-    if (one === undefined) return malformedGap(scope);
+    if (!one) return malformedGap(scope);
     return known({ t: "events", scope, events: [one], cursor: one.cursor });
   }
   if (["gap", "presence", "snapshot", "patch", "records"].includes(event)) {

@@ -14,27 +14,18 @@
 
 import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
-import { parse as parseCursor } from "./cursor.js";
+import { parse as parseCursor, type Cursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
 import { EventStreamParser, type StreamEvent } from "./event-stream.js";
 import { decode, fieldsOf, isFields, known, parseJson, readError } from "./frames.js";
-import { OWN_STREAM, POSITION_ID, PROTOCOL_VERSION } from "./frames.js";
+import { OWN_STREAM, POSITION_ID } from "./frames.js";
 import type { ClientFrame, ErrorFrame, Fields } from "./frames.js";
+import { CLOSE_ABNORMAL, CLOSE_REFUSED, PROTOCOL_VERSION } from "./protocol.js";
 import * as scopes from "./scope.js";
 import { ChannelFeed, channelFeedName, mergeChannelFeeds } from "./sse-channels.js";
 import { Feed, type Place } from "./sse-feed.js";
-import { CLOSE_ABNORMAL, connectionFailure, UNREACHABLE_FIX } from "./transport.js";
+import { connectionFailure, UNREACHABLE_FIX } from "./transport.js";
 import type { Transport, TransportEvents } from "./transport.js";
-
-/** What streams are opened with. */
-export interface StreamConfig {
-  /** The address that ends in `/v1/`. */
-  base: URL;
-  fetch: typeof fetch;
-  clock: Clock;
-}
-
-const CLOSE_REFUSED = 1008;
 
 /** Answers that another attempt would only repeat. */
 const FINAL_STATUSES = [204, 400, 403, 404, 405, 410, 422];
@@ -48,7 +39,10 @@ const SUBSCRIPTION_CODES = ["policy-undecided", "subscription-limit"];
 /** Opens in a microtask. No request is made before the first frame. */
 export class StreamTransport implements Transport {
   readonly mayReorder = true;
-  readonly #config: StreamConfig;
+  /** The address that ends in `/v1/`. */
+  readonly #base: URL;
+  readonly #fetch: typeof fetch;
+  readonly #clock: Clock;
   readonly #events: TransportEvents;
   readonly #ended = new AbortController();
   readonly #feeds = new Set<Feed>();
@@ -59,8 +53,10 @@ export class StreamTransport implements Transport {
   /** False once the server has rejected channel options. Each channel then needs its own stream. */
   #sharesChannels = true;
 
-  constructor(config: StreamConfig, events: TransportEvents) {
-    this.#config = config;
+  constructor(base: URL, send: typeof fetch, clock: Clock, events: TransportEvents) {
+    this.#base = base;
+    this.#fetch = send;
+    this.#clock = clock;
     this.#events = events;
     queueMicrotask(() => {
       if (!this.#isOver) events.onOpened();
@@ -91,7 +87,9 @@ export class StreamTransport implements Transport {
         break;
       }
       case "unsubscribe":
-        this.#remove(frame.scope);
+        for (const feed of this.#feeds) {
+          if (feed.remove(frame.scope) && feed.places.size === 0) this.#drop(feed);
+        }
         // Deferred, because it would re-enter the caller.
         queueMicrotask(() => this.#emit({ ...frame, t: "ack", resumed: false }));
         break;
@@ -101,7 +99,7 @@ export class StreamTransport implements Transport {
       case "beat":
         // A stream can't be asked for a sign of life; the server's own heartbeat is one. Where
         // there is no stream, because every scope was refused, there is nothing to be dead.
-        if (this.#feeds.size === 0) this.#events.onHeard(this.#config.clock.now());
+        if (this.#feeds.size === 0) this.#events.onHeard(this.#clock.now());
         break;
     }
   }
@@ -116,8 +114,12 @@ export class StreamTransport implements Transport {
   #end(error: TidingsError, delayMs?: number, code = CLOSE_ABNORMAL): void {
     if (this.#isOver) return;
     // With its current position, a shared stream's channels resume on one stream again.
-    const channels = [...this.#feeds].filter((feed) => feed instanceof ChannelFeed);
-    this.#emit({ t: "beat", cursors: new Map(channels.flatMap((feed) => feed.positions())) });
+    const cursors = new Map<string, Cursor>();
+    for (const feed of this.#feeds) {
+      if (!(feed instanceof ChannelFeed && feed.isEstablished)) continue;
+      for (const [scope, { cursor }] of feed.places) if (cursor) cursors.set(scope, cursor);
+    }
+    this.#emit({ t: "beat", cursors });
     if (delayMs !== undefined) this.#emit({ t: "reconnect", delayMs, cursors: new Map() });
     this.close();
     this.#events.onClosed(code, error);
@@ -129,7 +131,7 @@ export class StreamTransport implements Transport {
 
   async #greet(): Promise<void> {
     const answer = await this.#request("whoami", {});
-    if (answer === undefined) return;
+    if (!answer) return;
     if (answer.status === 401) return this.#refuseAll(await readRefusal(answer));
     if (answer.status === 429 || answer.status >= 500) {
       return this.#endWith(await readRefusal(answer), answer.status);
@@ -139,15 +141,14 @@ export class StreamTransport implements Transport {
   }
 
   async #publish(frame: Extract<ClientFrame, { t: "publish" }>): Promise<void> {
-    const { event, data, client, exclude } = frame;
+    const { id, event, data, client, exclude } = frame;
     const answer = await this.#request(`channels/${frame.channel}`, {
       method: "POST",
       headers: { "Content-Type": "application/json" },
       body: JSON.stringify({ event, data, client, exclude }),
     });
-    if (answer === undefined) return;
-    if (!answer.ok) return this.#emit({ ...(await readRefusal(answer)), id: frame.id });
-    const { id } = frame;
+    if (!answer) return;
+    if (!answer.ok) return this.#emit({ ...(await readRefusal(answer)), id });
     const body = await readBody(answer);
     this.#emit(
       isFields(body)
@@ -159,19 +160,17 @@ export class StreamTransport implements Transport {
   /** Sends a request; one that gets no answer ends the transport, unless that is over anyway. */
   async #request(path: string, init: RequestInit): Promise<Response | undefined> {
     try {
-      const answer = await this.#fetch(new URL(path, this.#config.base), init, this.#ended.signal);
+      const url = new URL(path, this.#base);
+      const { signal } = this.#ended;
+      const answer = await fetchWithToken(this.#fetch, url, { ...init, signal }, this.#token);
       if (this.#isOver) return undefined;
-      this.#events.onHeard(this.#config.clock.now());
+      this.#events.onHeard(this.#clock.now());
       return answer;
     } catch (cause) {
-      const message = `no response from ${this.#config.base.origin}`;
+      const message = `no response from ${this.#base.origin}`;
       this.#end(connectionFailure(message, { cause, fix: UNREACHABLE_FIX }));
       return undefined;
     }
-  }
-
-  #fetch(url: URL, init: RequestInit, signal: AbortSignal): Promise<Response> {
-    return fetchWithToken(this.#config.fetch, url, { ...init, signal }, this.#token);
   }
 
   #isShared(scope: string): boolean {
@@ -188,22 +187,16 @@ export class StreamTransport implements Transport {
     return feed;
   }
 
-  #remove(scope: string): void {
-    for (const feed of this.#feeds) {
-      if (feed.remove(scope) && feed.isEmpty) this.#drop(feed);
-    }
-  }
-
   /** Opens the stream of a feed and reads it to its end. */
   async #read(feed: Feed): Promise<void> {
     const signal = feed.restart();
-    feed.heardAt = this.#config.clock.now();
+    feed.heardAt = this.#clock.now();
     try {
       const headers = { Accept: "text/event-stream" };
-      const url = feed.address(this.#config.base);
+      const url = feed.address(this.#base);
       const build = this.#build;
       if (build) url.searchParams.set("build", build);
-      const answer = await this.#fetch(url, { headers }, signal);
+      const answer = await fetchWithToken(this.#fetch, url, { headers, signal }, this.#token);
       if (signal.aborted) return;
       if (!isStream(answer)) return await this.#handleRefusal(feed, answer, signal, build);
       feed.handleOpened(answer.headers.get("Tidings-Cursor"));
@@ -223,7 +216,7 @@ export class StreamTransport implements Transport {
       const { done, value } = await reader.read();
       if (signal.aborted) return;
       if (done) break;
-      feed.heardAt = this.#config.clock.now();
+      feed.heardAt = this.#clock.now();
       this.#events.onHeard(Math.min(...[...this.#feeds].map((each) => each.heardAt)));
       const isNew = feed instanceof ChannelFeed && !feed.isEstablished;
       for (const event of parser.push(decoder.decode(value, { stream: true }))) {
@@ -266,7 +259,7 @@ export class StreamTransport implements Transport {
       feed.places.delete(scope);
       this.#emit({ ...readError(fields), id, scope, ended: true });
     }
-    if (feed.isEmpty) this.#drop(feed);
+    if (feed.places.size === 0) this.#drop(feed);
   }
 
   #handleClosing(feed: Feed, fields: Fields, delayMs: number | undefined): void {
@@ -373,14 +366,18 @@ export async function readRefusal(answer: Response): Promise<ErrorFrame> {
   const code = String(fields["code"] ?? "");
   const isOwn = /^[a-z-]+$/.test(code);
   const isTemporary = status === 408 || status === 429 || status >= 500;
-  const seconds = Number(answer.headers.get("Retry-After") ?? NaN);
   return readError({
     message: `the server returned HTTP ${status}`,
     retry: !isOwn || (isTemporary && !FINAL_CODES.includes(code)),
-    retry_after_ms: seconds * 1_000,
+    retry_after_ms: retryAfterMs(answer),
     ...fields,
     code: isOwn ? code : status === 401 ? "unauthorized" : "refused",
   });
+}
+
+/** The delay that a response asks for, or NaN. */
+export function retryAfterMs(response: Response | undefined): number {
+  return Number(response?.headers.get("Retry-After") ?? NaN) * 1_000;
 }
 
 /** Reads a response's JSON. Any other body gives undefined. */

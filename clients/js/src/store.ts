@@ -2,7 +2,7 @@
 
 import type { ConnectOptions } from "./client.js";
 import type { Phase } from "./connection.js";
-import { callListener, TidingsError, userChanged } from "./errors.js";
+import { callListener, closedError, type TidingsError, userChanged } from "./errors.js";
 import { checked, jsonOf } from "./limits.js";
 import { Link, links } from "./link.js";
 import { type MutationOptions, type MutationResult, Mutations } from "./mutations.js";
@@ -109,7 +109,7 @@ export class Store {
         this.#commit();
       },
       onUserChange: () => this.#reset(),
-      onClose: () => this.#clear(new TidingsError("closed", "the client was closed")),
+      onClose: () => this.#clear(closedError("client")),
     };
   }
 

@@ -15,11 +15,9 @@
  */
 
 import { delayAfter, directedDelay, type Random } from "./backoff.js";
-import { compare, epochOf, isCovered, type Cursor } from "./cursor.js";
+import { compare, epochOf, isBefore, isCovered, type Cursor } from "./cursor.js";
 import { TidingsError } from "./errors.js";
 import type {
-  Change,
-  ChannelEvent,
   ClientFrame,
   ErrorFrame,
   GapFrame,
@@ -29,6 +27,7 @@ import type {
   ServerFrame,
 } from "./frames.js";
 import { known, malformedGap, OWN_STREAM } from "./frames.js";
+import type { ChangeNotice, EventNotice, GapNotice } from "./notice.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
 import { Roster } from "./roster.js";
 import { isQuery } from "./scope.js";
@@ -51,6 +50,9 @@ export interface Follower {
   /** Receives database rows. Without a cursor, such a follower first gets a snapshot or a gap. */
   takeRows?(frame: RowsFrame): void;
 }
+
+type BatchFrame = Extract<ServerFrame, { t: "changes" | "events" }>;
+type ScopeFrame = BatchFrame | GapFrame | RowsFrame | Extract<ServerFrame, { t: "presence" }>;
 
 /** No feed has this epoch, so subscribing from it gives a gap if the channel reports any. */
 const PROBE_CURSOR = "probe:1";
@@ -114,34 +116,27 @@ export class Subscription {
     return this.#followers.size > 0;
   }
 
-  /** True if a backend has ended it by disconnecting the user. */
-  get isDisconnected(): boolean {
-    return this.#error?.code === "disconnected";
-  }
-
   /** Adds a follower and tells it how things stand. */
   add(follower: Follower): void {
     this.lingerUntil = undefined;
     this.#followers.add(follower);
-    if (follower.cursor !== undefined) this.#needsResume ||= this.#isBeforeLast;
-    if (!follower.last || follower.cursor !== undefined) return this.#admit(follower);
+    if (follower.cursor) this.#needsResume ||= this.#isBeforeLast;
+    if (!follower.last || follower.cursor) return this.#admit(follower);
     this.#awaitingLast.add(follower);
     this.#tell(follower, [this.#state(this.#phase === "refused" ? "refused" : "connecting")]);
   }
 
   #admit(follower: Follower): void {
-    if (follower.takeRows && follower.cursor === undefined) {
+    if (follower.takeRows && !follower.cursor) {
       this.#needsSnapshot = isQuery(this.scope);
       this.#startCatchUp(follower);
     }
     this.#tell(follower, [this.#state()]);
     if (this.#phase !== "live") return;
     // A position beyond the feed's is vouched for by nobody: rather some changes twice than none.
-    if (follower.cursor && this.cursor && compare(follower.cursor, this.cursor) === "after") {
-      follower.cursor = this.cursor;
-    }
+    if (isBefore(this.cursor, follower.cursor)) follower.cursor = this.cursor;
     this.#settle(follower);
-    if (this.#roster !== undefined) {
+    if (this.#roster) {
       const members = [...this.#roster.members.values()];
       this.#tell(follower, [this.#presence(this.#roster, "sync", members)]);
     }
@@ -156,9 +151,9 @@ export class Subscription {
    * to be told of to others in other words.
    */
   get needsReask(): boolean {
-    if (this.#phase === "live" && this.#needsSnapshot) return true;
-    if (this.#phase === "asked") return this.#probe !== undefined && this.#isCatchUpKnown;
+    if (this.#phase === "asked") return !!this.#probe && this.#isCatchUpKnown;
     if (this.#phase !== "live") return false;
+    if (this.#needsSnapshot) return true;
     // This cannot wait for a gap, because some channels never report one.
     if (this.isFollowed && this.#meta() !== this.#askedMeta) return true;
     if (this.isFollowed && this.#isObserved() !== this.#askedObserve) return true;
@@ -166,8 +161,7 @@ export class Subscription {
     if (this.#isGapDue) return false;
     if (this.#needsResume || this.#needsProbe()) return true;
     for (const { cursor, minGapMs } of this.#followers) {
-      if (minGapMs < this.#askedGapMs) return true;
-      if (cursor && this.cursor && compare(cursor, this.cursor) === "before") return true;
+      if (minGapMs < this.#askedGapMs || isBefore(cursor, this.cursor)) return true;
     }
     return false;
   }
@@ -189,7 +183,7 @@ export class Subscription {
     this.#needsResume = false;
     this.#probe = this.#needsProbe() ? "sent" : undefined;
     if (this.#probe) this.#askedSince = PROBE_CURSOR;
-    this.#askedGapMs = this.#smallestGapMs();
+    this.#askedGapMs = Math.min(...[...this.#followers].map((follower) => follower.minGapMs));
     this.#askedMeta = this.#meta();
     // The roster names this client's member ID, which an observer does not have.
     if (this.#isObserved() && !this.#askedObserve) this.#roster = undefined;
@@ -221,9 +215,9 @@ export class Subscription {
     if (wasLive) this.#tellAll(() => [this.#state("stale")]);
   }
 
-  /** Asks again after a refusal: something has changed that may change the answer. */
-  retry(): void {
-    if (this.#phase !== "refused") return;
+  /** Asks again after a refusal. An automatic retry does not undo a disconnect by a backend. */
+  retry(isAutomatic?: boolean): void {
+    if (this.#phase !== "refused" || (isAutomatic && this.#error?.code === "disconnected")) return;
     this.#phase = "waiting";
     this.#error = undefined;
     this.askAt = 0;
@@ -251,22 +245,22 @@ export class Subscription {
     }
   }
 
-  handleChanges(frame: { cursor?: Cursor; changes: readonly Change[] }): void {
-    const { scope } = this;
-    const last = frame.cursor ?? frame.changes.at(-1)?.cursor;
-    this.#deliver(frame.changes, last, (change) => ({ kind: "change", scope, ...change }));
-  }
-
-  handleEvents(frame: { cursor?: Cursor; events: readonly ChannelEvent[] }): void {
-    const { scope } = this;
-    const last = frame.cursor ?? frame.events.at(-1)?.cursor;
-    this.#deliver(frame.events, last, (event) => ({ kind: "event", scope, ...event }));
+  /** Handles a frame that names this scope. */
+  handleFrame(frame: ScopeFrame): void {
+    if (frame.t === "gap") this.#recordGap(frame);
+    if (frame.t === "gap" || frame.t === "events") this.#handleSuperseded(frame);
+    // What precedes the response to the latest request is sent again, from the followers' cursors.
+    if (this.#phase !== "live") return;
+    if (frame.t === "gap") this.handleGap(frame);
+    else if (frame.t === "rows") this.#handleRows(frame);
+    else if (frame.t === "presence") this.#handlePresence(frame);
+    else this.#deliver(frame);
   }
 
   /** Rows are not deduplicated by cursor: a snapshot or patch may repeat the current position. */
-  handleRows(frame: RowsFrame): void {
+  #handleRows(frame: RowsFrame): void {
     if (frame.kind === "records") {
-      if (frame.cursor !== undefined) this.handlePosition(frame.cursor);
+      if (frame.cursor) this.handlePosition(frame.cursor);
     } else {
       this.#failures = 0;
       this.#isGapDue = false;
@@ -278,35 +272,26 @@ export class Subscription {
   }
 
   /** Takes the catch-up URL from the first gap, even if it belongs to a probe or an old request. */
-  recordGap({ catchUp }: GapFrame): void {
+  #recordGap({ catchUp }: GapFrame): void {
     if (this.#isCatchUpKnown) return;
     this.#isCatchUpKnown = true;
     this.#catchUp = catchUp;
     if (this.#phase !== "live") for (const each of this.#followers) this.#startCatchUp(each);
   }
 
-  /** A position that follows a probe's ack with no gap shows that there is no catch-up URL. */
-  endProbe(): void {
-    this.#isCatchUpKnown ||= this.#phase === "asked" && this.#probe === "acknowledged";
-  }
-
   /** While resubscribing, delivers what the previous subscription sent and no replay repeats. */
-  handleSuperseded(frame: Extract<ServerFrame, { t: "events" | "gap" }>): void {
+  #handleSuperseded(frame: Extract<ServerFrame, { t: "events" | "gap" }>): void {
     if (this.#phase !== "asked" || !this.#isReasking) return;
-    const { scope } = this;
-    const notices =
-      frame.t === "gap"
-        ? [{ ...withoutKind(frame), kind: "gap", scope } as const]
-        : frame.events.map((event) => ({ kind: "event", scope, ...event }) as const);
+    const notices = frame.t === "gap" ? [gapOf(frame, this.scope)] : noticesOf(frame, this.scope);
     const isReplayed = this.#askedSince !== undefined || this.#askedLast > 0;
     const transient = notices.filter(({ cursor }) => !cursor || !isReplayed);
     if (transient.length > 0) this.#tellAll(() => transient);
   }
 
-  handlePresence(frame: Extract<ServerFrame, { t: "presence" }>): void {
+  #handlePresence(frame: Extract<ServerFrame, { t: "presence" }>): void {
     const roster = this.#roster ?? new Roster();
     const members = roster.apply(frame);
-    if (members === undefined) return this.handleGap(malformedGap(this.scope));
+    if (!members) return this.handleGap(malformedGap(this.scope));
     this.#roster = roster;
     if (members.length === 0 && frame.kind !== "sync") return;
     this.#tellAll(() => [this.#presence(roster, frame.kind, members)]);
@@ -315,7 +300,7 @@ export class Subscription {
   handleGap(gap: GapFrame): void {
     const cursor = gap.cursor ?? this.cursor;
     this.#catchUp = gap.catchUp ?? this.#catchUp;
-    const notice = { ...withoutKind(gap), kind: "gap", scope: this.scope } as const;
+    const notice = gapOf(gap, this.scope);
     // Only a replay that failed for lack of history leaves up-to-date followers unaffected.
     const isExpired = gap.cursor !== undefined && ["too-old", "lapped"].includes(gap.reason);
     const isForAll = !(this.#isReasking && isExpired) || this.#askedLast > 0;
@@ -323,7 +308,7 @@ export class Subscription {
     this.#isGapDue = false;
     this.cursor = cursor;
     for (const follower of this.#followers) {
-      const isPast = follower.cursor && cursor && isCovered(cursor, follower.cursor);
+      const isPast = isCovered(cursor, follower.cursor);
       if (isPast && !isForAll && !follower.takeRows) continue;
       // With `last`, the gap's cursor can precede events that the follower already has.
       const own = isPast && isExpired && this.#askedLast > 0 ? follower.cursor : undefined;
@@ -334,13 +319,16 @@ export class Subscription {
 
   /** The server stands at `cursor` with everything before it sent. */
   handlePosition(cursor: Cursor): void {
-    if (this.cursor !== undefined && isCovered(cursor, this.cursor)) return;
+    // A position that follows a probe's ack with no gap shows that there is no catch-up URL.
+    this.#isCatchUpKnown ||= this.#phase === "asked" && this.#probe === "acknowledged";
+    if (this.#phase !== "live") return;
+    if (isCovered(cursor, this.cursor)) return;
     this.#noticeEpoch(cursor);
     const previous = this.cursor;
     this.cursor = cursor;
     for (const follower of this.#followers) {
       if (this.#awaitsReplay(follower, previous)) continue;
-      if (follower.cursor !== undefined && isCovered(cursor, follower.cursor)) continue;
+      if (isCovered(cursor, follower.cursor)) continue;
       const notice = { kind: "position", scope: this.scope, cursor } as const;
       if (this.#tell(follower, [notice])) follower.cursor = cursor;
     }
@@ -380,39 +368,35 @@ export class Subscription {
   }
 
   #startCatchUp(follower: Follower): void {
-    const [scope, catchUp] = [this.scope, this.#catchUp];
+    const catchUp = this.#catchUp;
     if (!catchUp || !follower.takeRows) return;
-    this.#tell(follower, [{ kind: "gap", scope, reason: "hole", catchUp }]);
+    this.#tell(follower, [{ kind: "gap", scope: this.scope, reason: "hole", catchUp }]);
   }
 
-  #deliver<T extends { cursor?: Cursor }>(
-    items: readonly T[],
-    last: Cursor | undefined,
-    notice: (item: T) => Notice,
-  ): void {
-    if (last !== undefined) this.#noticeEpoch(last);
+  #deliver(frame: BatchFrame): void {
+    const last = frame.cursor ?? noticesOf(frame, this.scope).at(-1)?.cursor;
+    if (last) this.#noticeEpoch(last);
     this.#isReasking = false;
     this.#isBeforeLast = false;
     for (const follower of this.#followers) {
       const seen = follower.cursor;
       const awaitsReplay = this.#awaitsReplay(follower, this.cursor);
-      const isDue = (cursor: Cursor) => !awaitsReplay && !(seen && isCovered(cursor, seen));
-      const fresh = items.filter(({ cursor }) => !cursor || isDue(cursor));
-      if (fresh.length > 0 && !this.#tell(follower, fresh.map(notice))) continue;
+      const isDue = (cursor: Cursor) => !awaitsReplay && !isCovered(cursor, seen);
+      const fresh = noticesOf(frame, this.scope).filter(({ cursor }) => !cursor || isDue(cursor));
+      if (fresh.length > 0 && !this.#tell(follower, fresh)) continue;
       if (last && isDue(last)) follower.cursor = last;
     }
-    if (last && !(this.cursor && isCovered(last, this.cursor))) this.cursor = last;
+    if (last && !isCovered(last, this.cursor)) this.cursor = last;
   }
 
   /** True if the follower joined behind `position`: advancing its cursor would skip its replay. */
   #awaitsReplay({ cursor }: Follower, position: Cursor | undefined): boolean {
-    if (this.#isGapDue || cursor === undefined || position === undefined) return false;
-    return compare(cursor, position) === "before";
+    return !this.#isGapDue && isBefore(cursor, position);
   }
 
   /** A sequence that began anew without a word: who followed the old one has missed something. */
   #noticeEpoch(cursor: Cursor): void {
-    if (this.cursor === undefined || epochOf(this.cursor) === epochOf(cursor)) return;
+    if (!this.cursor || epochOf(this.cursor) === epochOf(cursor)) return;
     this.handleGap({ t: "gap", scope: this.scope, reason: "epoch" });
     this.#moveTo(undefined);
   }
@@ -425,9 +409,9 @@ export class Subscription {
   /** Brings a follower's own position in line with a live subscription. */
   #settle(follower: Follower): void {
     const { cursor } = this;
-    if (cursor === undefined) return;
+    if (!cursor) return;
     const isNew = follower.cursor === undefined;
-    if (follower.cursor !== undefined && compare(follower.cursor, cursor) !== "unrelated") return;
+    if (follower.cursor && compare(follower.cursor, cursor) !== "unrelated") return;
     const notice: Notice = isNew
       ? { kind: "position", scope: this.scope, cursor }
       : { kind: "gap", scope: this.scope, reason: "epoch", cursor };
@@ -439,11 +423,10 @@ export class Subscription {
    * the server can detect that it is ahead of the feed; the others then get a replay.
    */
   #since(): Cursor | undefined {
-    const order = this.cursor === undefined ? "after" : "before";
     let since: Cursor | undefined;
     for (const { cursor } of this.#followers) {
-      if (cursor === undefined) continue;
-      if (since === undefined || compare(cursor, since) === order) since = cursor;
+      const isBetter = this.cursor ? isBefore(cursor, since) : isBefore(since, cursor);
+      if (!since || isBetter) since = cursor;
     }
     return since ?? this.cursor;
   }
@@ -473,10 +456,6 @@ export class Subscription {
     return this.#awaiting().filter(({ last }) => !this.#askedSince && last === this.#askedLast);
   }
 
-  #smallestGapMs(): number {
-    return Math.min(...[...this.#followers].map((follower) => follower.minGapMs));
-  }
-
   #tellAll(notices: () => Notice[]): void {
     for (const follower of this.#followers) this.#tell(follower, notices());
   }
@@ -489,7 +468,8 @@ export class Subscription {
     return isTaken && this.#followers.has(follower);
   }
 
-  #state(state: WatchState = STATES[this.#phase], error = this.#error): StateNotice {
+  #state(state?: WatchState, error = this.#error): StateNotice {
+    state ??= this.#phase === "waiting" || this.#phase === "asked" ? "connecting" : this.#phase;
     return known({ kind: "state", scope: this.scope, state, error });
   }
 
@@ -498,15 +478,14 @@ export class Subscription {
   }
 }
 
-const STATES = {
-  waiting: "connecting",
-  asked: "connecting",
-  live: "live",
-  refused: "refused",
-} as const satisfies Record<Phase, WatchState>;
+function gapOf({ t: kind, ...rest }: GapFrame, scope: string): GapNotice {
+  return { ...rest, kind, scope };
+}
 
-function withoutKind({ t: _, ...rest }: GapFrame): Omit<GapFrame, "t"> {
-  return rest;
+function noticesOf(frame: BatchFrame, scope: string): (ChangeNotice | EventNotice)[] {
+  return frame.t === "changes"
+    ? frame.changes.map((change) => ({ kind: "change", scope, ...change }))
+    : frame.events.map((event) => ({ kind: "event", scope, ...event }));
 }
 
 /** What a server's error frame is to a caller. */

@@ -9,15 +9,13 @@
  */
 
 import type { Random } from "./backoff.js";
+import { SUBSCRIBES_MAX } from "./bounds.js";
 import type { Cursor } from "./cursor.js";
 import type { TidingsError } from "./errors.js";
 import { malformedGap, POSITION_ID } from "./frames.js";
 import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
 import { isQuery } from "./scope.js";
 import { Subscription, type Follower } from "./subscription.js";
-
-/** Subscribes without an answer yet; the server's budget is a burst of 256 frames. */
-const UNANSWERED_MAX = 128;
 
 /** See the module. */
 export class Subscriptions {
@@ -49,7 +47,7 @@ export class Subscriptions {
   /** Follows `follower.scope` from `follower.cursor`, or from now on if it has none. */
   join(follower: Follower, now: number): void {
     let subscription = this.#byScope.get(follower.scope);
-    if (subscription === undefined) {
+    if (!subscription) {
       subscription = new Subscription(follower.scope);
       this.#byScope.set(follower.scope, subscription);
     }
@@ -60,25 +58,24 @@ export class Subscriptions {
   /** Stops following. What nobody follows is let go after the keep time, if it is live at all. */
   leave(follower: Follower, now: number): void {
     const subscription = this.#byScope.get(follower.scope);
-    if (subscription === undefined) return;
+    if (!subscription) return;
     subscription.remove(follower);
-    this.#letGoIfIdle(subscription, now);
+    if (!subscription.isFollowed) {
+      const lingers = subscription.phase === "live" && this.#keepMs > 0;
+      if (lingers) subscription.lingerUntil = now + this.#keepMs;
+      else this.#letGo(subscription);
+    }
     // Another follower's presence metadata may apply now.
     if (follower.takeRows) this.#flush(now);
   }
 
-  /** Asks again for what was refused; all, or one scope. */
-  retry(now: number, scope?: string): void {
+  /**
+   * Asks again for what was refused; all, or one scope. An automatic retry, which follows a token
+   * renewal, does not undo a backend's disconnect.
+   */
+  retry(now: number, { scope, isAutomatic }: { scope?: string; isAutomatic?: boolean } = {}): void {
     for (const subscription of this.#byScope.values()) {
-      if (scope === undefined || subscription.scope === scope) subscription.retry();
-    }
-    this.#flush(now);
-  }
-
-  /** Retries after an automatic token renewal, which must not undo a backend's disconnect. */
-  handleTokenRenewed(now: number): void {
-    for (const subscription of this.#byScope.values()) {
-      if (!subscription.isDisconnected) subscription.retry();
+      if (scope === undefined || subscription.scope === scope) subscription.retry(isAutomatic);
     }
     this.#flush(now);
   }
@@ -127,7 +124,7 @@ export class Subscriptions {
   }
 
   handleLost(): void {
-    if (this.#send === undefined) return;
+    if (!this.#send) return;
     this.#send = undefined;
     for (const subscription of [...this.#byScope.values()]) {
       subscription.handleLost();
@@ -143,26 +140,20 @@ export class Subscriptions {
     switch (frame.t) {
       case "ack":
         return this.#handleAck(frame, now);
-      case "changes":
-        return this.#eachLive(frame.scope, (subscription) => subscription.handleChanges(frame));
-      case "events":
-        for (const each of this.#answeredAs(frame.scope)) each.handleSuperseded(frame);
-        return this.#eachLive(frame.scope, (subscription) => subscription.handleEvents(frame));
-      case "presence":
-        return this.#eachLive(frame.scope, (subscription) => subscription.handlePresence(frame));
-      case "rows":
-        return this.#eachLive(frame.scope, (subscription) => subscription.handleRows(frame));
       case "malformed":
         for (const each of [...this.#byScope.values()]) {
           if (each.phase === "live") each.handleGap(malformedGap(each.scope));
         }
         return true;
+      case "changes":
+      case "events":
+      case "presence":
+      case "rows":
       case "gap":
         for (const each of this.#answeredAs(frame.scope)) {
-          each.recordGap(frame);
-          each.handleSuperseded(frame);
-          if (each.phase === "live") each.handleGap(frame);
-          else if (each.needsReask) this.#flush(now);
+          const wasLive = each.phase === "live";
+          each.handleFrame(frame);
+          if (frame.t === "gap" && !wasLive && each.needsReask) this.#flush(now);
         }
         return true;
       case "beat":
@@ -202,7 +193,7 @@ export class Subscriptions {
       return true;
     }
     const subscription = this.#byId(frame.id);
-    if (subscription === undefined) return false;
+    if (!subscription) return false;
     subscription.handleAck(frame);
     if (subscription.answeredAs !== subscription.scope) this.#renamed.add(subscription);
     // Only a probe stays in this phase. The position ends it if the channel reports no gaps.
@@ -215,15 +206,15 @@ export class Subscriptions {
 
   #handlePosition(scope: string, cursor: Cursor, now: number): void {
     for (const each of this.#answeredAs(scope)) {
-      each.endProbe();
-      if (each.phase === "live") each.handlePosition(cursor);
-      else if (each.needsReask) this.#flush(now);
+      const wasLive = each.phase === "live";
+      each.handlePosition(cursor);
+      if (!wasLive && each.needsReask) this.#flush(now);
     }
   }
 
   #handleError(frame: ErrorFrame, now: number): boolean {
     const named = frame.id === undefined ? undefined : this.#byId(frame.id);
-    if (frame.id !== undefined && named === undefined) return false;
+    if (frame.id !== undefined && !named) return false;
     const concerned = named ? [named] : this.#answeredAs(frame.scope);
     if (frame.id !== undefined) this.#asked.delete(frame.id);
     for (const subscription of concerned) {
@@ -251,23 +242,12 @@ export class Subscriptions {
     return concerned;
   }
 
-  /**
-   * What is sent before the answer to our latest request belongs to an earlier one: its followers
-   * get it again, from their positions.
-   */
-  #eachLive(scope: string, apply: (subscription: Subscription) => void): boolean {
-    for (const subscription of this.#answeredAs(scope)) {
-      if (subscription.phase === "live") apply(subscription);
-    }
-    return true;
-  }
-
   #flush(now: number): void {
-    if (this.#send === undefined) return;
+    if (!this.#send) return;
     let unanswered = 0;
     for (const { phase } of this.#byScope.values()) if (phase === "asked") unanswered += 1;
     for (const subscription of this.#byScope.values()) {
-      if (unanswered >= UNANSWERED_MAX) return;
+      if (unanswered >= SUBSCRIBES_MAX) return;
       const isDue = subscription.phase === "waiting" && now >= subscription.askAt;
       if (!subscription.isFollowed || !(isDue || subscription.needsReask)) continue;
       this.repeatUnsubscribes();
@@ -277,15 +257,6 @@ export class Subscriptions {
       this.#asked.set(id, subscription);
       this.#send(subscription.ask(id));
       unanswered += 1;
-    }
-  }
-
-  #letGoIfIdle(subscription: Subscription, now: number): void {
-    if (subscription.isFollowed) return;
-    if (subscription.phase === "live" && this.#keepMs > 0) {
-      subscription.lingerUntil = now + this.#keepMs;
-    } else {
-      this.#letGo(subscription);
     }
   }
 

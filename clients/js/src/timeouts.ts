@@ -26,12 +26,20 @@ export const LATE_MS = 2_000;
 /** A link that lived so long was a success: the next failure starts from the shortest delay. */
 export const STABLE_MS = 5_000;
 
+/** A part of a page that is replaced by its successor finds the scope still live. */
+export const KEEP_MS = 500;
+
+/** How long an event waits for a connection and its answer together. */
+export const ANSWER_LIMIT_MS = 10_000;
+
 // Retries.
 
 /** The first wait. */
 export const RETRY_BASE_MS = 500;
 /** The longest wait: a page that comes back from an outage is live within seconds. */
 export const RETRY_CAP_MS = 4_000;
+/** Caps a delay from the server at 10 minutes, which also keeps it from overflowing a timer. */
+export const DELAY_MAX_MS = 600_000;
 /** Added to a delay the server chose, at most, so that clients given the same one come apart. */
 export const DIRECTED_SPREAD = 0.1;
 

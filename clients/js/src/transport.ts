@@ -1,5 +1,6 @@
 /** What a transport is to the rest of the client, and which one to try next. */
 
+import { PROVEN_SOCKET_TRIES, SOCKET_TRIES } from "./bounds.js";
 import { TidingsError, type ErrorDetails } from "./errors.js";
 import type { ClientFrame, ServerFrame } from "./frames.js";
 
@@ -37,18 +38,6 @@ export const UNREACHABLE_FIX =
 export function connectionFailure(message: string, details?: ErrorDetails): TidingsError {
   return new TidingsError("connection-failed", message, { ...details, retry: true });
 }
-
-/** The close code that stands for "no close frame came". */
-export const CLOSE_ABNORMAL = 1006;
-
-/** Sockets that fail in a row before a stream is tried: one may fail as the server restarts. */
-const SOCKET_TRIES = 2;
-
-/**
- * The same where sockets have worked: a server that comes back refuses many at first, and they must
- * not all turn to streams for that. It is about half a minute.
- */
-const PROVEN_SOCKET_TRIES = 8;
 
 /** Picks the transport of the next dial. */
 export class TransportChoice {

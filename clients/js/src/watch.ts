@@ -8,7 +8,7 @@
 
 import { Cursors, parse as parseCursor, type Cursor } from "./cursor.js";
 import { Delivery } from "./delivery.js";
-import { TidingsError } from "./errors.js";
+import { badRequest, closedError } from "./errors.js";
 import { checked } from "./limits.js";
 import type { GapNotice, Notice, StateNotice, WatchState } from "./notice.js";
 import { Opening } from "./opening.js";
@@ -63,15 +63,15 @@ export class Watch implements AsyncIterable<Notice> {
   ) {
     this.#host = host;
     const list = [...new Set((typeof scopes === "string" ? [scopes] : scopes).map(canonical))];
-    if (list.length === 0) throw new TidingsError("bad-request", "the scope list is empty");
+    if (list.length === 0) throw badRequest("the scope list is empty");
     if (list.some((scope) => scope.startsWith("events:"))) {
-      throw new TidingsError("bad-request", "watch events: scopes with @tidings/client/events");
+      throw badRequest("watch events: scopes with @tidings/client/events");
     }
     const minGapMs = checked("minGapMs", options.minGapMs ?? 0);
     this.#followers = list.map((scope) => {
       const since = sinceOf(options, scope);
       // Who stores the cursors before anything has come must not lose their place.
-      if (since !== undefined) this.#cursors.set(scope, since);
+      if (since) this.#cursors.set(scope, since);
       const follower: WatchFollower = {
         scope,
         cursor: since,
@@ -92,7 +92,7 @@ export class Watch implements AsyncIterable<Notice> {
     options.signal?.addEventListener("abort", this.#onAbort, { once: true });
     this.#signal = options.signal;
     if (options.signal?.aborted) this.close();
-    else if (listener !== undefined) this.#start();
+    else if (listener) this.#start();
   }
 
   /** The scopes, in the spelling they are asked with. */
@@ -118,10 +118,10 @@ export class Watch implements AsyncIterable<Notice> {
    */
   open(): Promise<void> {
     this.#start();
-    if (this.#isClosed) return Promise.reject(new TidingsError("closed", "the watch was closed"));
+    if (this.#isClosed) return Promise.reject(closedError("watch"));
     const states = this.scopes.map((scope) => this.#states.get(scope));
     const error = states.find((notice) => notice?.state === "refused")?.error;
-    if (error !== undefined) return Promise.reject(error);
+    if (error) return Promise.reject(error);
     const isLive = states.every((notice) => notice?.state === "live");
     return isLive ? Promise.resolve() : this.#opening.wait();
   }
@@ -145,7 +145,7 @@ export class Watch implements AsyncIterable<Notice> {
     this.#signal?.removeEventListener("abort", this.#onAbort);
     for (const follower of this.#followers) this.#host.leave(follower);
     this.#host.forget(this);
-    this.#opening.reject(new TidingsError("closed", "the watch was closed"));
+    this.#opening.reject(closedError("watch"));
   }
 
   #start(): void {
@@ -167,7 +167,7 @@ export class Watch implements AsyncIterable<Notice> {
   #catchUp(): void {
     for (const follower of [...this.#behind]) {
       this.#behind.delete(follower);
-      if (follower.missed !== undefined) {
+      if (follower.missed) {
         this.#delivery.push([follower.missed]);
         follower.cursor = follower.missed.cursor ?? follower.cursor;
         follower.missed = undefined;
@@ -189,7 +189,7 @@ export class Watch implements AsyncIterable<Notice> {
   }
 
   #handleTaken(notice: Notice): void {
-    if (!("cursor" in notice) || notice.cursor === undefined) return;
+    if (!("cursor" in notice) || !notice.cursor) return;
     this.#cursors.set(notice.scope, notice.cursor);
   }
 }
@@ -208,7 +208,7 @@ export function missedIn(
   notices: readonly (Notice | { kind: "caught-up" })[],
 ): GapNotice | undefined {
   const gap = notices.find((notice) => notice.kind === "gap");
-  if (gap !== undefined) return gap;
+  if (gap) return gap;
   const isLost = !cursor || notices.some((notice) => notice.kind === "event" && !notice.cursor);
   return isLost ? { kind: "gap", scope, reason: "overflow" } : undefined;
 }
@@ -222,8 +222,8 @@ function sinceOf({ since }: WatchOptions, scope: string): Cursor | undefined {
 export function checkedCursor(since: unknown): Cursor | undefined {
   if (since === undefined || since === null) return undefined;
   const cursor = parseCursor(since);
-  if (cursor !== undefined) return cursor;
-  throw new TidingsError("bad-request", `invalid cursor in since: ${JSON.stringify(since)}`);
+  if (cursor) return cursor;
+  throw badRequest(`invalid cursor in since: ${JSON.stringify(since)}`);
 }
 
 function lookUp(since: Exclude<Since, string>, scope: string): unknown {

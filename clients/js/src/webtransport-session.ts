@@ -1,13 +1,12 @@
 /** Opens a WebTransport session, and presents its stream as a socket. */
 
-import { CLOSE_ABNORMAL, connectionFailure } from "./transport.js";
+import { CLOSE_ABNORMAL, CLOSE_NORMAL } from "./protocol.js";
+import { connectionFailure } from "./transport.js";
 import { CLOSE, encodeFrame, FrameDecoder, PING, PONG, TEXT } from "./webtransport-frames.js";
 import type { SocketLike } from "./ws.js";
 
 /** How long a closing session waits for the server to confirm that it has read everything. */
 const LINGER_MS = 2_000;
-
-const CLOSE_NORMAL = 1000;
 
 /** The response of `GET /v1/webtransport`. */
 export interface Discovery {

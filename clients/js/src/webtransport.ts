@@ -5,10 +5,10 @@
  * keeps its cursors and falls back to server-sent events as usual.
  */
 
-import { CLOSE_GIVEN_UP } from "./connection.js";
 import { callListener, TidingsError } from "./errors.js";
 import { checked } from "./limits.js";
-import { CLOSE_ABNORMAL, connectionFailure } from "./transport.js";
+import { CLOSE_ABNORMAL, CLOSE_GIVEN_UP } from "./protocol.js";
+import { connectionFailure } from "./transport.js";
 import { discover, openSession, SessionSocket } from "./webtransport-session.js";
 import type { SocketConstructor, SocketLike } from "./ws.js";
 

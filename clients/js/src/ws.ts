@@ -1,8 +1,9 @@
 /** The socket transport: sync protocol frames as text messages of one WebSocket. */
 
 import type { Clock } from "./clock.js";
-import { decode, PROTOCOL_VERSION, type ClientFrame } from "./frames.js";
-import { CLOSE_ABNORMAL, connectionFailure, UNREACHABLE_FIX } from "./transport.js";
+import { decode, type ClientFrame } from "./frames.js";
+import { CLOSE_ABNORMAL, PROTOCOL_VERSION } from "./protocol.js";
+import { connectionFailure, UNREACHABLE_FIX } from "./transport.js";
 import type { Transport, TransportEvents } from "./transport.js";
 
 /** The part of a WebSocket that is used here; browsers, Node 22 and npm `ws` all have it. */
@@ -18,76 +19,63 @@ export interface SocketLike {
 /** A constructor of sockets. */
 export type SocketConstructor = new (url: string) => SocketLike;
 
-/** What a socket is opened with. */
-export interface SocketConfig {
-  /** The `http` or `https` address of `/v1/socket`, with its query. */
-  url: URL;
-  Socket: SocketConstructor;
-  clock: Clock;
-}
-
-/** Dials; a constructor that throws is reported as a close, like any other failed dial. */
-export function openSocket(config: SocketConfig, events: TransportEvents): Transport {
-  const url = new URL(config.url);
-  url.protocol = url.protocol === "https:" ? "wss:" : "ws:";
+/**
+ * Connects to `url`, the `http` or `https` address of `/v1/socket`. A constructor that throws is
+ * reported as a close, like any other failed dial.
+ */
+export function openSocket(
+  url: URL,
+  Socket: SocketConstructor,
+  clock: Clock,
+  events: TransportEvents,
+): Transport {
   let socket: SocketLike;
   try {
-    socket = new config.Socket(url.href);
+    socket = new Socket(url.href.replace(/^http/, "ws"));
   } catch (cause) {
     const error = connectionFailure(`could not create a WebSocket: ${cause}`, { cause });
     queueMicrotask(() => events.onClosed(CLOSE_ABNORMAL, error));
     return { send: () => {}, close: () => {} };
   }
-  return new SocketTransport(socket, config.clock, events);
-}
 
-class SocketTransport implements Transport {
-  readonly #socket: SocketLike;
-  #isOpen = false;
-
-  constructor(socket: SocketLike, clock: Clock, events: TransportEvents) {
-    this.#socket = socket;
-    socket.onopen = () => {
-      this.#isOpen = true;
-      events.onOpened();
-    };
-    socket.onmessage = ({ data }: { data: unknown }) => {
-      events.onHeard(clock.now());
-      const malformed = { t: "malformed" } as const;
-      const frame = typeof data === "string" ? decode(data, malformed) : malformed;
-      if (frame !== undefined) events.onFrame(frame);
-    };
-    let detail: string | undefined;
-    socket.onclose = ({ code = CLOSE_ABNORMAL, reason }: { code?: number; reason?: string }) => {
-      const fix = this.#isOpen ? undefined : UNREACHABLE_FIX;
-      const message = `WebSocket ${fix ? "handshake failed" : "closed"} with code ${code}`;
-      this.#silence();
-      events.onClosed(code, connectionFailure(message, { fix, detail: reason || detail }));
-    };
-    // A close event always follows. Outside browsers, the error names the cause.
-    socket.onerror = (event?: { message?: string }) => {
-      detail = event?.message;
-    };
-  }
-
-  send(frame: ClientFrame): void {
-    if (this.#isOpen) this.#socket.send(JSON.stringify(frame));
-  }
-
-  probe(): void {
-    this.send({ t: "hello", v: PROTOCOL_VERSION });
-  }
-
-  close(code: number, reason: string): void {
-    this.#silence();
-    this.#socket.close(code, reason);
-  }
-
-  /** From here on nothing of this socket is heard. `onerror` stays: npm `ws` throws without it. */
-  #silence(): void {
-    this.#isOpen = false;
-    this.#socket.onopen = null;
-    this.#socket.onmessage = null;
-    this.#socket.onclose = null;
-  }
+  let isOpen = false;
+  let detail: string | undefined;
+  const send = (frame: ClientFrame) => {
+    if (isOpen) socket.send(JSON.stringify(frame));
+  };
+  // `onerror` stays, because npm `ws` throws without it.
+  const removeListeners = () => {
+    isOpen = false;
+    socket.onopen = null;
+    socket.onmessage = null;
+    socket.onclose = null;
+  };
+  socket.onopen = () => {
+    isOpen = true;
+    events.onOpened();
+  };
+  socket.onmessage = ({ data }: { data: unknown }) => {
+    events.onHeard(clock.now());
+    const malformed = { t: "malformed" } as const;
+    const frame = typeof data === "string" ? decode(data, malformed) : malformed;
+    if (frame) events.onFrame(frame);
+  };
+  socket.onclose = ({ code = CLOSE_ABNORMAL, reason }: { code?: number; reason?: string }) => {
+    const fix = isOpen ? undefined : UNREACHABLE_FIX;
+    const message = `WebSocket ${isOpen ? "closed" : "handshake failed"} with code ${code}`;
+    removeListeners();
+    events.onClosed(code, connectionFailure(message, { fix, detail: reason || detail }));
+  };
+  // A close event always follows. Outside browsers, the error names the cause.
+  socket.onerror = (event?: { message?: string }) => {
+    detail = event?.message;
+  };
+  return {
+    send,
+    probe: () => send({ t: "hello", v: PROTOCOL_VERSION }),
+    close(code, reason) {
+      removeListeners();
+      socket.close(code, reason);
+    },
+  };
 }
