@@ -173,18 +173,16 @@ export class Outbox extends Mutations {
     const missing = new Map([...this.#entries].filter(([, entry]) => entry.stored));
     const writes = await this.#link.storage.readWrites();
     if (!writes || relay !== this.#relay) return;
-    let hasChanged = false;
     for (const write of writes) {
       missing.delete(write.id);
-      hasChanged = this.#accept(write) || hasChanged;
+      this.#accept(write);
     }
     for (const [id, entry] of missing) {
       if (this.#copyOf(entry)?.isLocal || entry.isGone) continue;
       entry.isGone = true;
-      hasChanged = true;
       this.#link.clock.schedule(RESULT_WAIT_MS, () => this.#finish(id));
     }
-    if (hasChanged) this.#update();
+    this.#update();
     await this.#saveLocalWrites();
   }
 

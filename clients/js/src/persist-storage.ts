@@ -14,6 +14,7 @@ import { isFields } from "./frames.js";
 import type { StoredEdit } from "./persist-edits.js";
 import { FORMAT, RETENTION_MS, STORAGE_WAIT_MS } from "./persist-limits.js";
 import type { PlainError } from "./persist-messages.js";
+import { randomId } from "./random-id.js";
 import { equal, type Row, type Rows } from "./rows.js";
 
 /** A query's synced rows at one cursor, with the members of their snapshot. */
@@ -73,14 +74,19 @@ const STORES: Name[] = ["meta", "queries", "rows", "writes"];
 
 export class Storage {
   /**
-   * True once the database has been closed from outside, which every deletion does. From then on, a
-   * write that is missing from it may never have been sent.
+   * True once the database has been closed from outside, or replaced between two connections. From
+   * then on, a write that is missing from it may never have been sent.
    */
   isLost = false;
   readonly #name: string;
   readonly #clock: Clock;
   #onFailure: ((cause: unknown) => void) | undefined;
   #database: Promise<IDBPDatabase<Schema>> | undefined;
+  /**
+   * Identifies the database that was last opened. It is the random name of an empty object store,
+   * so reading it needs no transaction. Its digits sort before the names of the other stores.
+   */
+  #generation: string | undefined;
   /** The transactions that have timed out and not ended. */
   readonly #overdue = new Set<unknown>();
 
@@ -193,14 +199,19 @@ export class Storage {
       this.close();
       this.#report("the database was deleted or closed");
     };
-    return openDB<Schema>(this.#name, FORMAT, {
-      upgrade(database, _old, _new, tx) {
-        for (const name of STORES) database.createObjectStore(name);
+    const database = await openDB<Schema>(this.#name, FORMAT, {
+      upgrade(created, _old, _new, tx) {
+        for (const name of [...STORES, randomId()]) created.createObjectStore(name as Name);
         tx.objectStore("queries").createIndex("at", "at");
       },
       blocking: lose,
       terminated: lose,
     });
+    // A deletion fires no event on a connection that was closed after a failed transaction.
+    const generation = database.objectStoreNames[0];
+    if (this.#generation && this.#generation !== generation) lose();
+    this.#generation = generation;
+    return database;
   }
 
   #report(cause: unknown): void {

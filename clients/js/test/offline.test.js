@@ -596,6 +596,62 @@ describe("in Chromium", { skip }, () => {
     });
   }
 
+  test("writes outlive a database that the browser deletes during a transaction", async (t) => {
+    const { device, tab, vote } = await setUp(t);
+    await device.disconnect();
+    await mutate(tab, vote(1), vote(10));
+    await tab.evaluate(
+      () =>
+        new Promise((resolve) => {
+          // The next read of the queue lasts until the deletion aborts it.
+          const { getAll } = IDBObjectStore.prototype;
+          IDBObjectStore.prototype.getAll = function () {
+            IDBObjectStore.prototype.getAll = getAll;
+            const keepAlive = () => (this.count().onsuccess = keepAlive);
+            keepAlive();
+            resolve();
+            return this.getAll();
+          };
+          store.countPendingWrites();
+        }),
+    );
+    await DELETIONS["the browser"](tab);
+    await device.connect();
+    await expect(tab, () => [outcomes, view()], [["ok", "ok"], "ready a11 c0"]);
+    assert.deepEqual(await tab.evaluate(() => errors), ["storage-unavailable"]);
+  });
+
+  for (const creator of ["this tab", "another tab"]) {
+    test(`writes outlive a deletion without an event, if ${creator} opens first`, async (t) => {
+      const { device, options, tab, vote } = await setUp(t);
+      await device.disconnect();
+      await mutate(tab, vote(1), vote(10));
+      await expect(tab, () => queued(), ["vote:connection-lost", "vote"]);
+      await tab.evaluate(async () => {
+        // A closed connection gets no event. The tab cannot open another until `allowOpen`.
+        const { transaction } = IDBDatabase.prototype;
+        IDBDatabase.prototype.transaction = function (...args) {
+          this.close();
+          return transaction.apply(this, args);
+        };
+        indexedDB.open = () => {
+          throw new DOMException("the connection was lost", "UnknownError");
+        };
+        globalThis.allowOpen = () => {
+          IDBDatabase.prototype.transaction = transaction;
+          delete indexedDB.open;
+        };
+        await store.countPendingWrites();
+      });
+      await DELETIONS["the browser"](tab);
+      if (creator === "another tab") await mutate(await device.open(options));
+      await tab.evaluate(() => allowOpen());
+      await device.connect();
+      await expect(tab, () => [outcomes, view()], [["ok", "ok"], "ready a11 c0"]);
+      assert.deepEqual(await tab.evaluate(() => errors), ["storage-unavailable"]);
+    });
+  }
+
   const FAILURES = {
     missing: () => delete globalThis.indexedDB,
     "from a newer build": async () => (await openDB("tidings:test", 2)).close(),
