@@ -9,7 +9,8 @@ use serde_json::{Map, Value};
 fuzz_target!(|input: &str| {
     let (text, json) = input.split_once('\n').unwrap_or((input, ""));
     let values: Map<String, Value> = serde_json::from_str(json).unwrap_or_default();
-    let allows = |text: &str| Expression::parse(text).map(|it| it.allows(&values, &values));
+    let claims = auth::Claims::new(values.clone(), None);
+    let allows = |text: &str| Expression::parse(text).map(|it| it.allows(&claims, &values));
     let is_allowed = match allows(text) {
         Ok(is_allowed) => is_allowed,
         Err(error) => return assert!(text.is_char_boundary(error.at)),

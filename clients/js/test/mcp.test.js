@@ -302,12 +302,15 @@ test("the listener's limits apply, and a drain ends the streams", options, async
   }
   const subscription = await (await Host.connect(t, server.url)).subscribe(PLAN);
   await until(async () => (await post(server.url, "ping")).status === 429);
-  // On other routes, a client that accepts an event stream receives the error as one.
+  // A watch receives the error as an event.
+  const headers = { Accept: "text/event-stream" };
   await until(async () => {
-    const request = { method: "POST", headers: { Accept: "text/event-stream" } };
-    const response = await fetch(`${server.url}/v1/mutations/reset`, request);
+    const response = await fetch(`${server.url}/v1/watch`, { headers });
     return /^event: ?error\ndata:.*rate-limited/m.test(await response.text());
   });
+  // A refused write never has status 200.
+  const write = { method: "POST", headers };
+  await until(async () => (await fetch(`${server.url}/v1/mutations/reset`, write)).status === 429);
   await server.kill("SIGTERM");
   assert.equal(await subscription.closed, "graceful");
 });
@@ -346,4 +349,21 @@ test("the bridge explains a URL that already ends in /mcp", options, async (t) =
   const request = { jsonrpc: "2.0", id: 1, method: "initialize", params: INITIALIZE };
   running.child.stdin.end(JSON.stringify(request));
   assert.match(JSON.parse((await running).stdout).error.message, /without \/mcp/);
+});
+
+test("an edit keeps the title, tags and metadata that it omits", options, async (t) => {
+  const server = await startServer(t);
+  const host = await Host.connect(t, server.url);
+  const kept = async () => {
+    const { headers } = await fetch(`${server.url}/v1/documents/trip.md`);
+    return ["title", "tags", "owner"].map((key) => headers.get(`tidings-meta-${key}`));
+  };
+  const all = { title: "A trip", tags: ["travel", "2026"], metadata: { owner: "ada" } };
+  await publish(host, "/trip.md", "one", 0, all);
+  await publish(host, "/trip.md", "two", 1);
+  assert.deepEqual(await kept(), ["A%20trip", "travel,2026", "ada"]);
+  await publish(host, "/trip.md", "three", 2, { tags: [] });
+  assert.deepEqual(await kept(), ["A%20trip", null, "ada"]);
+  await publish(host, "/trip.md", "four", 3, { title: "", metadata: {} });
+  assert.deepEqual(await kept(), [null, null, null]);
 });

@@ -1,7 +1,12 @@
 //! What is known of a caller: the claims that policies read.
 
+use std::sync::Once;
+
 use jiff::Timestamp;
 use serde_json::{Map, Value};
+
+/// The claims that OAuth defines as words with spaces between them.
+const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
 /// What is known of a caller: an object whose members policies read as `claims.NAME`.
 ///
@@ -10,6 +15,7 @@ use serde_json::{Map, Value};
 pub struct Claims {
     members: Map<String, Value>,
     expires: Option<Timestamp>,
+    splits_only_scopes: bool,
 }
 
 impl Claims {
@@ -20,7 +26,41 @@ impl Claims {
 
     /// Claims that end at `expires`, if they do.
     pub const fn new(members: Map<String, Value>, expires: Option<Timestamp>) -> Self {
-        Self { members, expires }
+        Self {
+            members,
+            expires,
+            splits_only_scopes: false,
+        }
+    }
+
+    /// Makes every string claim except `scope` and `scp` a list of one element.
+    #[must_use]
+    pub const fn splitting_only_scopes(mut self, is_enabled: bool) -> Self {
+        self.splits_only_scopes = is_enabled;
+        self
+    }
+
+    /// The elements of `text`, the value of the claim at `path`, where a list is expected.
+    pub fn elements<'a>(&self, path: &[String], text: &'a str) -> Vec<&'a str> {
+        static WARNING: Once = Once::new();
+
+        let is_scope = path
+            .last()
+            .is_some_and(|name| SCOPE_CLAIMS.contains(&&**name));
+        if self.splits_only_scopes && !is_scope {
+            return vec![text];
+        }
+        let words: Vec<_> = text.split_whitespace().collect();
+        if words.len() > 1 && !is_scope {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    claim = path.join("."),
+                    "a string claim was split at its spaces, so each word grants access; if it is \
+                     one name, set `auth.split_claims = false`"
+                );
+            });
+        }
+        words
     }
 
     /// The claims of whoever showed a capability token with this label: `claims.token`.

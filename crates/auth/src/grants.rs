@@ -7,7 +7,7 @@
 //! Paths are those of documents: a face takes `/notes/tea.md/v3` apart before it asks, and looks
 //! up the path behind a content hash.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,7 +16,7 @@ use thiserror::Error;
 use wire::{ContentHash, DocPath, DocumentScope};
 
 use crate::caller::{Caller, TokenDigest};
-use crate::pattern::Pattern;
+use crate::pattern::{Pattern, event_log_warning};
 use crate::snapshot::Snapshot;
 
 /// Paths that anyone may read, whatever is closed: what a client needs before it has a token.
@@ -157,6 +157,22 @@ impl Grants {
             );
         }
         lists
+    }
+
+    /// Warnings about tokens that a wildcard admits to the event log.
+    pub fn event_log_warnings(&self) -> BTreeSet<String> {
+        let Access::Tokens(tokens) = &self.access else {
+            return BTreeSet::new();
+        };
+        let warning = |token: &Token| event_log_warning(&token.label, &token.read, &token.publish);
+        tokens.values().filter_map(warning).collect()
+    }
+
+    /// True if the caller sent a token that is unknown, revoked or expired.
+    pub fn rejects(&self, caller: &Caller, now: Timestamp) -> bool {
+        matches!(self.access, Access::Tokens(_))
+            && !caller.is_anonymous()
+            && !self.knows(caller, now)
     }
 
     /// Tokens of the file, those that ran out included.

@@ -70,6 +70,7 @@ pub struct Verifier {
     fetched: ArcSwap<Keys>,
     fetches: Mutex<Fetches>,
     expected: Expected,
+    splits_only_scopes: bool,
 }
 
 impl Verifier {
@@ -81,7 +82,15 @@ impl Verifier {
             fetched: ArcSwap::default(),
             fetches: Mutex::default(),
             expected,
+            splits_only_scopes: false,
         }
+    }
+
+    /// Applies [`Claims::splitting_only_scopes`] to the claims of every token.
+    #[must_use]
+    pub const fn splitting_only_scopes(mut self, is_enabled: bool) -> Self {
+        self.splits_only_scopes = is_enabled;
+        self
     }
 
     /// Takes the keys of a document that was fetched, in place of those of the last one.
@@ -158,7 +167,7 @@ impl Verifier {
         {
             return Err(TokenError::Issuer);
         }
-        Ok(Claims::new(members, Some(expires)))
+        Ok(Claims::new(members, Some(expires)).splitting_only_scopes(self.splits_only_scopes))
     }
 }
 

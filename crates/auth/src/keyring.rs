@@ -17,7 +17,7 @@ use crate::caller::TokenDigest;
 use crate::closed;
 use crate::file;
 use crate::grants::Token;
-use crate::pattern::{Pattern, pattern_warnings};
+use crate::pattern::{Pattern, event_log_warning, pattern_warnings};
 use crate::tokens;
 
 /// A token's label names it in the log and in commands; longer ones don't fit a line.
@@ -120,6 +120,12 @@ pub struct Listing {
 }
 
 impl Listing {
+    /// Warnings about tokens that a wildcard admits to the event log.
+    pub fn event_log_warnings(&self) -> impl Iterator<Item = String> {
+        let tokens = self.tokens.iter();
+        tokens.filter_map(|token| event_log_warning(&token.label, &token.read, &token.publish))
+    }
+
     /// Warnings about patterns that match less than they appear to.
     pub fn pattern_warnings(&self) -> Vec<String> {
         let protected: Vec<_> = self

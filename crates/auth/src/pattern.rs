@@ -137,6 +137,38 @@ impl Pattern {
     }
 }
 
+/// A warning if a token has access to the event log through a wildcard, such as `/**`.
+pub(crate) fn event_log_warning(
+    label: &str,
+    read: &[Pattern],
+    publish: &[Pattern],
+) -> Option<String> {
+    let operations = [
+        ("read", ".events", read),
+        ("append", ".events", publish),
+        ("trim", ".events-trim", publish),
+        ("delete", ".events-delete", publish),
+    ];
+    let mut granted = Vec::new();
+    for (operation, root, patterns) in operations {
+        let is_implicit = |pattern: &Pattern| !pattern.text.starts_with("/.events");
+        let covers_all = |pattern: &Pattern| pattern.covers(&[Some(root), None, None, None]);
+        if patterns
+            .iter()
+            .any(|pattern| is_implicit(pattern) && covers_all(pattern))
+        {
+            granted.push(operation);
+        }
+    }
+    (!granted.is_empty()).then(|| {
+        format!(
+            "a wildcard gives the token {label:?} access to the whole event log ({}); if it is \
+             only for documents, replace it with one that names their directories",
+            granted.join(", ")
+        )
+    })
+}
+
 /// A warning for each pattern that matches less than it appears to: one with braces, or one that
 /// names only a directory whose contents its list does not cover.
 pub(crate) fn pattern_warnings<'a>(

@@ -13,14 +13,21 @@
 //! | `a contains b` | a list has the element `b`, an object the member `b`, a text the word `b` |
 //! | `not a` `a and b` `a or b` `( … )` | in this order of strength |
 //!
-//! Only what is certainly true allows. A question that makes no sense (is a list below 7? is the
-//! text `yes` true?) is neither true nor false, and its negation neither, so that a claim of an
-//! unforeseen shape opens nothing. Null counts as false and contains nothing, since a claim that
-//! is absent is the usual way to say no.
+//! As in SQL, a condition is true, false or unknown, its negation keeps it unknown, and only true
+//! grants access. An operation on the wrong type, such as `<` on a list, is unknown. For a value
+//! `x` that is missing or null:
+//!
+//! | condition | `x` is a claim, without a token | a claim, with a token | a param |
+//! |---|---|---|---|
+//! | `x == null` | true | true | true |
+//! | `x`, `x contains 1` | unknown | false | false |
+//! | `x == 1` | unknown | false | unknown |
+//! | `x == params.y`, `x < 1` | unknown | unknown | unknown |
 //!
 //! A general scripting language was rejected: it has to be bounded at run time, and its programs
 //! can't be read at a glance in a configuration.
 
+mod evaluate;
 mod lexer;
 mod parser;
 mod value;
@@ -28,7 +35,9 @@ mod value;
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use parser::{Node, Params};
+use crate::Claims;
+use evaluate::Context;
+use parser::Node;
 use value::Term;
 
 /// Bytes of an expression: several screens of conditions, more than anybody can review.
@@ -50,16 +59,29 @@ impl Expression {
         parser::parse(text).map(Self)
     }
 
+    /// True, false or unknown.
+    pub fn truth(&self, claims: &Claims, params: &Map<String, Value>) -> Option<bool> {
+        let context = Context {
+            claims,
+            params,
+            absent_param: Term::NULL,
+        };
+        context.truth(&self.0)
+    }
+
     /// True if the expression certainly holds.
-    pub fn allows(&self, claims: &Map<String, Value>, params: &Map<String, Value>) -> bool {
-        let (values, absent) = (params, Term::NULL);
-        self.0.truth(claims, Params { values, absent }) == Some(true)
+    pub fn allows(&self, claims: &Claims, params: &Map<String, Value>) -> bool {
+        self.truth(claims, params) == Some(true)
     }
 
     /// True if the expression holds for every value of the params that `params` lacks.
-    pub fn allows_all(&self, claims: &Map<String, Value>, params: &Map<String, Value>) -> bool {
-        let (values, absent) = (params, Term::Senseless);
-        self.0.truth(claims, Params { values, absent }) == Some(true)
+    pub fn allows_all(&self, claims: &Claims, params: &Map<String, Value>) -> bool {
+        let context = Context {
+            claims,
+            params,
+            absent_param: Term::Senseless,
+        };
+        context.truth(&self.0) == Some(true)
     }
 
     /// The params that the expression reads.

@@ -31,6 +31,8 @@ const FORMAT: &str = "1";
 const FORMAT_KEY: &str = "tidings.format";
 const EPOCH_KEY: &str = "tidings.epoch";
 const EPOCH_START_KEY: &str = "tidings.epoch-start";
+/// The last epoch that an operator started, and so accepted the loss of what preceded it.
+const ACCEPTED_EPOCH_KEY: &str = "tidings.accepted-epoch";
 
 /// NATS's default limit for an atomic batch.
 const PARTS_MAX: usize = 1000;
@@ -65,6 +67,8 @@ pub struct Head {
     pub cursor: Cursor,
     /// Messages up to this sequence number have been dropped.
     pub floor: Seq,
+    /// True if [`Bus::start_epochs`] started the epoch.
+    pub is_accepted: bool,
     /// Messages up to this sequence number were stored before the epoch began.
     pub(crate) epoch_start: Seq,
     /// The subject that the stream stores.
@@ -118,11 +122,15 @@ impl Bus {
     pub async fn start_epochs(&self) -> Result<Vec<String>, Error> {
         let (mut streams, prefix) = (self.jetstream().streams(), format!("{}_", self.name()));
         let mut names = Vec::new();
-        while let Some(info) = streams.try_next().await.map_err(Error::unavailable)? {
+        while let Some(mut info) = streams.try_next().await.map_err(Error::unavailable)? {
             let stream::Config { name, metadata, .. } = &info.config;
             if name.starts_with(&prefix) && metadata.contains_key(EPOCH_KEY) {
                 names.push(name.clone());
-                set_epoch(self, info, random_id().to_string()).await?;
+                let epoch = random_id().to_string();
+                info.config
+                    .metadata
+                    .insert(ACCEPTED_EPOCH_KEY.into(), epoch.clone());
+                set_epoch(self, info, epoch).await?;
             }
         }
         Ok(names)
@@ -290,6 +298,7 @@ impl Log {
         };
         let start = metadata.get(EPOCH_START_KEY).and_then(|it| it.parse().ok());
         Ok(Head {
+            is_accepted: metadata.get(ACCEPTED_EPOCH_KEY) == metadata.get(EPOCH_KEY),
             epoch_start: Seq::new(start.unwrap_or_default()),
             cursor: Cursor::new(epoch, Seq::new(state.last_sequence)),
             floor: Seq::new(state.first_sequence.saturating_sub(1)),

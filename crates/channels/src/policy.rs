@@ -79,9 +79,7 @@ impl Policy {
     ) -> Decision {
         let is_heard = topic.declaration().admits_anonymous() || !claims.is_anonymous();
         let verdict = match self {
-            Self::Expression(expression) => {
-                Verdict::of(expression.allows(claims.members(), topic.params()))
-            }
+            Self::Expression(expression) => Verdict::of(expression.allows(claims, topic.params())),
             _ if !is_heard => Verdict::Denied,
             Self::Check(check) => {
                 check(claims, topic.params()).map_or(Verdict::Undecided, Verdict::of)

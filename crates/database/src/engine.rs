@@ -7,12 +7,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::catalog::Catalog;
-use crate::error::Error;
+use crate::error::{Error, ScriptError};
 use crate::stream::{Capture, Sink, Visibility};
 use crate::value::{Row, Type, Value};
 
 /// How long an idempotency key prevents a second write.
 pub const RECEIPT_RETENTION: Duration = Duration::from_hours(7 * 24);
+
+/// How long an entry stays in the outbox if no server removes it. Receipts and entries share a
+/// table, whose index on the expiry finds the entries.
+pub const OUTBOX_RETENTION: Duration = Duration::from_hours(365 * 24);
 
 /// A SQL database. Every future can be dropped, and all but `follow` complete in bounded time.
 #[async_trait]
@@ -25,6 +29,11 @@ pub trait Database: Debug + Send + Sync {
 
     /// Lists what would prevent [`follow`](Self::follow), each with its fix. Changes nothing.
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error>;
+
+    /// Lists what does not prevent capture, but can surprise the application. Changes nothing.
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
 
     /// Installs what `capture` needs and streams changes until an error occurs. It never
     /// reconnects or skips a change: the caller starts a new stream and reads its results again.
@@ -66,11 +75,35 @@ pub trait Database: Debug + Send + Sync {
         Ok(())
     }
 
-    /// Runs an operator's SQL script and returns the number of rows that it changed.
-    async fn execute(&self, script: &str) -> Result<u64, Error>;
+    /// The payloads of some entries of the outbox, oldest first.
+    async fn outbox(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Removes entries from the outbox.
+    async fn clear_outbox(&self, _ids: Vec<String>) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Runs an operator's SQL script, in one transaction unless it has its own, and returns the
+    /// number of rows that it changed.
+    async fn execute(&self, script: &str) -> Result<u64, ScriptError>;
 
     /// Removes everything that Tidings installed, and returns a description of each object.
     async fn uninstall(&self) -> Result<Vec<String>, Error>;
+
+    /// The tables whose changes are recorded although `capture` does not need them.
+    async fn unused_tables(&self, _capture: &Capture) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Stops recording the changes of one of the [`unused_tables`](Self::unused_tables).
+    async fn uninstall_table(&self, _table: &str) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Called when the server stops. No stream runs afterwards.
+    async fn close(&self) {}
 
     /// The state of the stream when it was last sampled.
     fn health(&self) -> Health;
@@ -111,6 +144,8 @@ impl Default for Options {
 pub struct Description {
     /// The type of each parameter.
     pub params: Vec<Type>,
+    /// In Postgres, the name of each parameter's type in SQL.
+    pub param_type_names: Vec<String>,
     /// The name and type of each column.
     pub columns: Vec<(String, Type)>,
 }
@@ -144,6 +179,8 @@ pub struct Write {
     pub guard: Option<Statement>,
     /// The statements, possibly none.
     pub statements: Vec<Statement>,
+    /// The ID and payload of an entry to add to the outbox: work that must follow the commit.
+    pub outbox: Option<(String, String)>,
     /// Called before the commit.
     pub render: Render,
 }

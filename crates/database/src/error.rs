@@ -39,3 +39,28 @@ pub enum Error {
     #[error("the database schema changed")]
     SchemaChanged,
 }
+
+/// A failed script.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{error}")]
+pub struct ScriptError {
+    /// The cause.
+    pub error: Error,
+    /// The statement that failed, if one did.
+    pub place: Option<ScriptPlace>,
+}
+
+/// A place in a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScriptPlace {
+    /// An offset in bytes.
+    Offset(usize),
+    /// The index of a statement, from zero.
+    Statement(usize),
+}
+
+impl From<Error> for ScriptError {
+    fn from(error: Error) -> Self {
+        Self { error, place: None }
+    }
+}

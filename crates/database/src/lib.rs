@@ -14,10 +14,10 @@ mod value;
 
 pub use catalog::{Catalog, Column, Comparison, Dialect, Table, TableId, quote};
 pub use engine::{
-    Database, Description, Health, Options, RECEIPT_RETENTION, Receipt, Render, Snapshot,
-    Statement, Write, Written,
+    Database, Description, Health, OUTBOX_RETENTION, Options, RECEIPT_RETENTION, Receipt, Render,
+    Snapshot, Statement, Write, Written,
 };
-pub use error::Error;
+pub use error::{Error, ScriptError, ScriptPlace};
 pub use resume::{ResumeId, ResumeStore, Saved};
 pub use stream::{Capture, Change, Commit, Sink, Visibility};
 pub use value::{Row, Type, Value};

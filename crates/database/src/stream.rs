@@ -35,7 +35,7 @@ pub trait Sink: Send + Sync {
     /// the earlier ones.
     ///
     /// `history` identifies the database and its timeline. Within one history, `seq` is positive
-    /// and greater than every position of an earlier stream.
+    /// and not less than any position of an earlier stream.
     fn start(&self, history: &str, seq: u64);
 
     /// Delivers the next commit. An empty one only advances the position.

@@ -116,8 +116,7 @@ impl Policies {
                 };
                 patterns.iter().any(|pattern| pattern.covers(&path))
             });
-        let allows =
-            |policy: &Expression| policy.allows_all(principal.claims.members(), &params(names));
+        let allows = |policy: &Expression| policy.allows_all(&principal.claims, &params(names));
         if is_granted || self.0[action as usize].as_ref().is_some_and(allows) {
             return Ok(());
         }

@@ -30,6 +30,8 @@ pub struct Stream {
     pub credential: Option<Credential>,
     /// The stream ends at this time at the latest.
     pub deadline: Option<Instant>,
+    /// The application build that the client runs, if it wants to learn of others.
+    pub build: Option<Arc<str>>,
 }
 
 impl Stream {
@@ -42,6 +44,7 @@ impl Stream {
             last_event_id: None,
             credential: None,
             deadline: None,
+            build: None,
         }
     }
 }

@@ -11,6 +11,7 @@ use sync::frames::millis;
 use crate::arrival::{Stream, WebSocket};
 use crate::connection::Sent;
 use crate::format::Gap;
+use crate::large_frames::{CURSOR_BYTES_MAX, LARGE_FRAME_BYTES};
 use crate::lifetime::Disconnect;
 use crate::metrics::{End, FrameKind};
 use crate::subscriber::Subscriber;
@@ -48,6 +49,24 @@ impl<'a> Client<'a> {
         io.connection
             .queue(|out| format.opening(&start, retry, out));
         io.send_start(watch, &start, stream.last_event_id.as_deref());
+        io.connection.state_mut().builds = stream.build.map(|own| Box::new([own.clone(), own]));
+        self.announce_build();
+    }
+
+    /// Announces the application's current build, once, if the client runs another.
+    pub(crate) fn announce_build(&mut self) {
+        self.with_websocket(|socket, io| socket.session.handle_build(io));
+        let peer = self.0.connection.state_mut();
+        if let (Some([own, announced]), &[watch]) = (peer.builds.as_deref_mut(), &peer.watches[..])
+            && let Some(current) = self.0.shared.build.borrow().clone()
+            && current != *own
+            && current != std::mem::replace(announced, current.clone())
+        {
+            let format = &self.0.watches.encoder(watch).format;
+            self.0
+                .connection
+                .queue(|out| format.update_available(&current, out));
+        }
     }
 
     /// Writes, reads and catches up as far as the socket allows. Returns true if work remains.
@@ -268,7 +287,12 @@ impl<'a> Client<'a> {
             let cohort_position = cohort.reader.position();
             reader.stop_at(&cohort_position);
             let mut status = ReadStatus::Idle;
+            let start = connection.queued_bytes();
             connection.queue(|out| status = cohort.encoder.read(&mut **reader, shared, batch, out));
+            if connection.queued_bytes() - start > LARGE_FRAME_BYTES {
+                let share = |tail: &[u8]| watches.large_frames.share(tail, &shared.context.memory);
+                connection.share_tail(start + CURSOR_BYTES_MAX, share);
+            }
             let (transport, copies) = (connection.state().transport, batch.span().is_some().into());
             shared.metrics.sent(transport, FrameKind::Changes, copies);
             if status == ReadStatus::Idle {

@@ -4,6 +4,7 @@
 //! first. Only control frames queue behind it, while changes stay in their ring. A client that does
 //! not read therefore costs one frame, which it shares with its cohort.
 
+use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::os::fd::BorrowedFd;
@@ -66,7 +67,10 @@ struct Cold<T> {
     waker: KeyWaker,
     /// The rest of the frame that is being written, or a postponed frame.
     pending: Bytes,
-    /// Bytes for this connection alone, which follow `pending`.
+    /// A large frame in parts, which follows `pending`.
+    #[expect(clippy::box_collection, reason = "it keeps a connection small")]
+    parts: Option<Box<VecDeque<Bytes>>>,
+    /// Bytes for this connection alone, which come last.
     outbox: Vec<u8>,
     /// When a blocked socket last made progress.
     blocked: Option<Instant>,
@@ -81,6 +85,7 @@ impl<T> Connection<T> {
         let cold = Box::new(Cold {
             waker,
             pending: Bytes::new(),
+            parts: None,
             outbox: Vec::new(),
             blocked: None,
             is_closing: false,
@@ -217,6 +222,15 @@ impl<T> Connection<T> {
         }
     }
 
+    /// Replaces the outbox from `start` on with the equal bytes that `share` returns. It must be
+    /// followed by a flush.
+    pub(crate) fn share_tail(&mut self, start: usize, share: impl FnOnce(&[u8]) -> Bytes) {
+        let outbox = std::mem::take(&mut self.cold.outbox);
+        let (head, tail) = outbox.split_at(start);
+        let parts = self.cold.parts.get_or_insert_default();
+        parts.extend([Bytes::copy_from_slice(head), share(tail)]);
+    }
+
     /// Closes the connection once everything is flushed.
     pub(crate) fn close(&mut self) {
         self.cold.is_closing = true;
@@ -263,7 +277,7 @@ impl<T> Connection<T> {
 
     fn update_is_free(&mut self) {
         let cold = &self.cold;
-        let is_empty = cold.pending.is_empty() && cold.outbox.is_empty();
+        let is_empty = cold.pending.is_empty() && cold.parts.is_none() && cold.outbox.is_empty();
         self.is_free = is_empty && cold.blocked.is_none() && !cold.is_closing;
     }
 
@@ -284,6 +298,14 @@ impl<T> Connection<T> {
     fn write(&mut self, now: Instant) -> Sent {
         loop {
             let cold = &mut *self.cold;
+            if cold.pending.is_empty()
+                && let Some(parts) = &mut cold.parts
+            {
+                match parts.pop_front() {
+                    Some(part) => cold.pending = part,
+                    None => cold.parts = None,
+                }
+            }
             if cold.pending.is_empty() {
                 if cold.outbox.is_empty() {
                     // An unfinished flush is no progress, so the stall timeout keeps running.

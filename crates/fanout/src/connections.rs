@@ -18,6 +18,8 @@ pub(crate) struct Peer {
     /// Taken out while the session runs.
     pub(crate) websocket: Option<Box<WebSocket>>,
     pub(crate) credential: Option<Box<Credential>>,
+    /// The builds that a stream's client runs and was last notified of.
+    pub(crate) builds: Option<Box<[Arc<str>; 2]>>,
     /// Permission checks in progress, by watch.
     pub(crate) revalidations: Vec<(Key, BoxFuture<()>)>,
     pub(crate) lifetime: Lifetime,

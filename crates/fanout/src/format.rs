@@ -37,6 +37,9 @@ pub trait Format: Debug + Send + Sync {
     /// Encodes why a scope has ended, before the stream closes.
     fn ended(&self, _scope: &str, _code: Code, _out: &mut Vec<u8>) {}
 
+    /// Encodes that the application has a new build.
+    fn update_available(&self, _build: &str, _out: &mut Vec<u8>) {}
+
     /// Encodes the last bytes of a stream.
     fn closing(&self, _cursor: &Cursor, _disconnect: Disconnect, _out: &mut Vec<u8>) {}
 
@@ -160,6 +163,11 @@ impl Format for Records {
             "op": "ended", "scope": scope, "code": code.as_str(), "message": message, "fix": fix,
         });
         self.record("ended", None, json.to_string().as_bytes(), out);
+    }
+
+    fn update_available(&self, build: &str, out: &mut Vec<u8>) {
+        let json = json!({ "op": "update-available", "t": "update-available", "build": build });
+        self.record("update-available", None, json.to_string().as_bytes(), out);
     }
 
     fn opening(&self, start: &Start, retry: Duration, out: &mut Vec<u8>) {

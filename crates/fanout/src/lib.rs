@@ -23,6 +23,7 @@ mod connections;
 mod fanout;
 mod format;
 mod io;
+mod large_frames;
 mod lifetime;
 mod metrics;
 mod shared;

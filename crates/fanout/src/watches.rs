@@ -13,6 +13,7 @@ use source::{Batch, ReadStatus, Reader, ShareKey, Subscription};
 use wire::{Cursor, Seq};
 
 use crate::format::Format;
+use crate::large_frames::LargeFrames;
 use crate::shared::Shared;
 
 /// One subscription of one connection.
@@ -118,6 +119,7 @@ pub(crate) struct Watches {
     /// Cohorts with more to read, to be served after the others.
     pub(crate) deferred: Vec<Key>,
     pub(crate) owners: HashMap<Token, Owner>,
+    pub(crate) large_frames: LargeFrames,
     by_key: HashMap<(&'static str, ShareKey), Key>,
 }
 
@@ -130,6 +132,7 @@ impl Watches {
             timers: Schedule::default(),
             deferred: Vec::new(),
             owners: HashMap::new(),
+            large_frames: LargeFrames::default(),
             by_key: HashMap::new(),
         }
     }

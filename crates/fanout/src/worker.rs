@@ -90,9 +90,7 @@ impl Worker {
                     let previous = std::mem::replace(&mut seen, *signal.borrow_and_update());
                     self.handle_signal(seen, previous);
                 }
-                _ = build.changed() => self.drive_all(|client| {
-                    client.with_websocket(|socket, io| socket.session.handle_build(io));
-                }),
+                _ = build.changed() => self.drive_all(|client| client.announce_build()),
                 () = &mut timer, if deadline.is_some() => self.handle_timers().await,
                 () = wakes.named(&outlet, &mut tokens, &mut woken) => {}
                 arrival = arrivals.recv() => match arrival {
@@ -176,6 +174,7 @@ impl Worker {
             next_check: Instant::now(),
             websocket,
             credential: credential.map(Box::new),
+            builds: None,
             revalidations: Vec::new(),
             lifetime,
             unvalidated_ms: 0,

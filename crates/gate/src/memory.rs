@@ -21,6 +21,8 @@ struct State {
     /// 0 is no budget.
     budget: u64,
     resident: AtomicU64,
+    /// What was allocated in large pieces since the last sample.
+    charged: AtomicU64,
     over: AtomicBool,
 }
 
@@ -49,9 +51,11 @@ impl Memory {
         let State {
             budget,
             resident,
+            charged,
             over,
         } = &*self.0;
         resident.store(resident_bytes, Ordering::Relaxed);
+        charged.store(0, Ordering::Relaxed);
         if *budget == 0 {
             return Crossing::None;
         }
@@ -72,7 +76,13 @@ impl Memory {
 
     /// True while nothing new that costs memory should be taken.
     pub fn is_over(&self) -> bool {
-        self.0.over.load(Ordering::Relaxed)
+        let estimate = self.resident_bytes() + self.0.charged.load(Ordering::Relaxed);
+        self.0.over.load(Ordering::Relaxed) || self.0.budget > 0 && estimate > self.0.budget
+    }
+
+    /// Counts a large allocation until the next sample, before which many more could follow.
+    pub fn charge(&self, bytes: usize) {
+        self.0.charged.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// The budget in bytes; 0 is none.

@@ -37,7 +37,7 @@ pub async fn serve(
     link: Arc<Link>,
     mut request: Request<Incoming>,
 ) -> Response<Body> {
-    let (front, wants_sse) = (&state.front, wants_sse(request.headers()));
+    let (front, wants_sse) = (&state.front, wants_sse(request.method(), request.headers()));
     let has_it = |urls: &&SignedUrls| urls.has(request.uri().path());
     let signed = front.signed_urls.as_ref().filter(has_it);
     let cors = state.context.origins.fields(request.headers());

@@ -143,6 +143,7 @@ async fn take(
     }
     let body = read(context, body).await?;
     *is_read = true;
+    tidings_http::upload::admit_json(context, &body)?;
     let items =
         parse_items(&body).map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
     let outcomes = execute(context, hub, Command::Publish(items)).await?;

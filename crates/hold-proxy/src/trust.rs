@@ -5,7 +5,7 @@
 
 use hyper::header::{ACCEPT_ENCODING, CONNECTION, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use jiff::Timestamp;
-use tidings_http::router::wants_sse;
+use tidings_http::router::accepts_sse;
 
 use crate::config::Front;
 
@@ -44,7 +44,7 @@ pub(super) fn vouch(front: &Front, headers: &mut HeaderMap, now: Timestamp) {
         headers.insert(HeaderName::from_static("grip-sig"), signature);
         headers.insert(HeaderName::from_static("grip-feature"), FEATURES);
     }
-    if wants_sse(headers) {
+    if accepts_sse(headers) {
         // What is held goes on with words of ours, which nobody compresses.
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
     }

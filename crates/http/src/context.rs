@@ -16,7 +16,7 @@ use hyper::body::Body as _;
 use jiff::Timestamp;
 use prometheus_client::registry::Registry;
 use source::{Access, Client, Code, Fault, Principal, RETRY_SOON};
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -97,7 +97,8 @@ pub struct Context {
     pub started: Instant,
     /// Cancelled at [`Phase::Stopping`]. Idle connections wait on this alone.
     pub stopping: CancellationToken,
-    pub(crate) memory: Memory,
+    /// The memory budget of the process.
+    pub memory: Memory,
     pub(crate) requests: Arc<Semaphore>,
     pub(crate) tokens: TokenSettings,
     pub(crate) uploads: Arc<Semaphore>,
@@ -193,20 +194,47 @@ impl Context {
     ///
     /// Cancel-safe.
     pub async fn reserve(&self, response: Response<Body>) -> Result<Response<Body>, Fault> {
-        let len = response.body().size_hint().lower();
+        let permit = self
+            .answer_permit(response.body().size_hint().lower())
+            .await?;
+        self.hold_until_sent(response, permit).await
+    }
+
+    /// Like [`reserve`](Self::reserve), but builds the response only when its expected length fits.
+    ///
+    /// Cancel-safe.
+    pub async fn reserve_then(
+        &self,
+        expected_len: u64,
+        build: impl FnOnce() -> Response<Body>,
+    ) -> Result<Response<Body>, Fault> {
+        let permit = self.answer_permit(expected_len).await?;
+        let response = build();
+        if response.body().size_hint().lower() > 2 * expected_len {
+            drop(permit);
+            return self.reserve(response).await;
+        }
+        self.hold_until_sent(response, permit).await
+    }
+
+    async fn answer_permit(&self, len: u64) -> Result<OwnedSemaphorePermit, Fault> {
         let bytes = len.min(self.limits.answer_bytes as u64);
         let permit = self.answers.clone().acquire_many_owned(bytes as u32);
-        match timeout(self.limits.request_timeout, permit).await {
-            Ok(Ok(permit)) => {
-                let (head, body) = response.into_parts();
-                let body = reserved::body(body, permit, self.limits.write_stall).await?;
-                Ok(Response::from_parts(head, body))
-            }
-            _ => {
-                self.metrics.refused(Limit::AnswerBytes);
-                Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
-            }
+        if let Ok(Ok(permit)) = timeout(self.limits.request_timeout, permit).await {
+            return Ok(permit);
         }
+        self.metrics.refused(Limit::AnswerBytes);
+        Err(Fault::new(Code::Busy).retry_after(RETRY_SOON))
+    }
+
+    async fn hold_until_sent(
+        &self,
+        response: Response<Body>,
+        permit: OwnedSemaphorePermit,
+    ) -> Result<Response<Body>, Fault> {
+        let (head, body) = response.into_parts();
+        let body = reserved::body(body, permit, self.limits.write_stall).await?;
+        Ok(Response::from_parts(head, body))
     }
 
     /// A client with a new id.

@@ -54,12 +54,13 @@ pub async fn serve<S: Routed>(
     let mut route = None;
     let (head, body) = request.into_parts();
     let body = RequestBody::new(body, &head, context.limits.request_timeout);
-    let wants_sse = wants_sse(&head.headers);
+    let wants_sse = wants_sse(&head.method, &head.headers);
     if context.origins.blocks(&head) {
         context.refused_origins.warn(&head, &context.origins);
     }
     let result = answer(&app, peer, head, body, &common, &mut route).await;
-    let wants_sse = wants_sse && route.is_none_or(|it| !it.has_plain_errors);
+    let wants_sse =
+        wants_sse && route.is_none_or(|route| route.admit.is_some() && !route.has_plain_errors);
     let answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
     if let Answer::Reply(response) = &answer {
         origin::expose_metadata(response.headers(), &mut common);
@@ -95,8 +96,13 @@ pub async fn subrequest<S: Routed>(
     (route.handler)(call).await
 }
 
+/// True if the request can be from an EventSource. Some libraries send its `Accept` with writes.
+pub fn wants_sse(method: &Method, headers: &HeaderMap) -> bool {
+    method == Method::GET && accepts_sse(headers)
+}
+
 /// True if the client accepts server-sent events.
-pub fn wants_sse(headers: &HeaderMap) -> bool {
+pub fn accepts_sse(headers: &HeaderMap) -> bool {
     let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok());
     accept.is_some_and(|accept| accept.contains("text/event-stream"))
 }

@@ -14,10 +14,16 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 
 use crate::call::Call;
+use crate::context::Context;
 use crate::limits::Limit;
 
 /// A body that needs more than this counts as an upload: most documents and every event fit.
 const SMALL_BODY_BYTES: usize = 8 << 10;
+
+/// Parsed JSON may take this many times its length, or [`TREE_BYTES_ALLOWED`]. A list of records
+/// takes about ten times, and `[{"a":0},{"a":0},…]` ninety.
+const TREE_FACTOR_MAX: usize = 16;
+const TREE_BYTES_ALLOWED: usize = 16 << 20;
 
 /// A body, and the place of a large one until this is dropped.
 #[derive(Debug)]
@@ -35,6 +41,25 @@ pub async fn receive<S>(call: &mut Call<S>, len_max: usize) -> Result<Upload, Fa
     let received = read(call, len_max).await;
     // What was not read would be taken for the next request.
     received.map_err(|fault| closing(call.head.version, fault))
+}
+
+/// Checks that there is memory for all values of `json`. Call it before parsing them.
+pub fn admit_json(context: &Context, json: &[u8]) -> Result<(), Fault> {
+    if json.len() <= SMALL_BODY_BYTES {
+        return Ok(());
+    }
+    let tree_bytes = wire::sync::tree_bytes(json);
+    if tree_bytes > TREE_BYTES_ALLOWED.max(TREE_FACTOR_MAX * json.len()) {
+        context.metrics.refused(Limit::BodyBytes);
+        let detail = "it has too many JSON values for its size; split it, or send them as a string";
+        return Err(Fault::detailed(Code::TooLarge, detail));
+    }
+    if context.memory.is_over() {
+        context.metrics.refused(Limit::Memory);
+        return Err(Fault::new(Code::Busy).retry_after(RETRY_SOON));
+    }
+    context.memory.charge(tree_bytes);
+    Ok(())
 }
 
 async fn read<S>(call: &mut Call<S>, len_max: usize) -> Result<Upload, Fault> {

@@ -100,6 +100,7 @@ impl Endpoint {
         let mut response = match call.head.method {
             Method::POST => {
                 let upload = upload::receive(&mut call, MESSAGE_BYTES_MAX).await?;
+                upload::admit_json(context, &upload.bytes)?;
                 self.post_boxed(api, call.head, upload.bytes).await?
             }
             _ => self.manage_session(api, &call.head, call.admitted)?,

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Debug};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
@@ -19,6 +21,8 @@ const PARAMETERS: &[(&str, &str)] = &[
     ("application_name", "PGAPPNAME"),
     ("connect_timeout", "PGCONNECT_TIMEOUT"),
     ("keepalives_idle", ""),
+    // Prisma's name for the first schema of the search path.
+    ("schema", ""),
     ("channel_binding", "PGCHANNELBINDING"),
     ("gssencmode", "PGGSSENCMODE"),
     ("sslmode", "PGSSLMODE"),
@@ -31,7 +35,7 @@ const PARAMETERS: &[(&str, &str)] = &[
 /// Parameters of libpq, other drivers and hosting providers that are safe to ignore.
 const IGNORED: &str = "client_encoding connection_limit fallback_application_name keepalives \
     keepalives_count keepalives_interval keepalives_retries load_balance_hosts pgbouncer \
-    pool_timeout replication schema sslcompression sslsni supa target_session_attrs \
+    pool_timeout replication sslcompression sslsni supa target_session_attrs \
     tcp_user_timeout";
 
 const CHOICES: &[(&str, &str)] = &[
@@ -55,6 +59,10 @@ pub(crate) struct Address {
     pub(crate) hosts: Vec<Host>,
     /// If true, a request for a clear-text password without TLS is a warning instead of an error.
     pub(crate) allows_cleartext: bool,
+    /// The time zone in which SQL is evaluated.
+    pub(crate) time_zone: String,
+    /// True once a pool has connected, which shows that the settings are right. Clones share it.
+    pub(crate) has_connected: Arc<AtomicBool>,
     parameters: Parameters,
 }
 
@@ -101,6 +109,8 @@ impl Address {
         let address = Self {
             hosts: hosts(&parameters)?,
             allows_cleartext: false,
+            time_zone: "UTC".to_owned(),
+            has_connected: Arc::default(),
             parameters,
         };
         for (key, choices) in CHOICES {
@@ -136,6 +146,11 @@ impl Address {
 
     pub(crate) fn connect_timeout(&self) -> Duration {
         self.seconds("connect_timeout", CONNECT_SECONDS)
+    }
+
+    /// The value for `search_path`, if the URL selects a schema. Extensions are in `public`.
+    pub(crate) fn search_path(&self) -> Option<String> {
+        Some(format!("{}, public", database::quote(self.get("schema")?)))
     }
 
     pub(crate) fn user(&self) -> &str {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Row, Sink, Snapshot,
-    Statement, Write, Written,
+    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Row, ScriptError,
+    Sink, Snapshot, Statement, Write, Written,
 };
 use tokio::sync::watch;
 
@@ -20,7 +20,7 @@ use crate::connection::Connection;
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
 use crate::pool::{Pool, lock};
-use crate::publication::Coverage;
+use crate::publication::{self, Coverage};
 use crate::replication::{Replication, Stream};
 use crate::schema::{self, Schema};
 use crate::snapshot::{Progress, flush, not_running};
@@ -64,7 +64,13 @@ impl Debug for Postgres {
 impl Postgres {
     /// Parses a libpq connection string. Connections are opened when they are needed.
     pub fn new(url: &str, options: Options) -> Result<Self, Error> {
-        let address = parse("database.url", url)?;
+        Self::in_time_zone(url, options, "UTC")
+    }
+
+    /// Like [`new`](Self::new), but evaluates SQL in `time_zone`.
+    pub fn in_time_zone(url: &str, options: Options, time_zone: &str) -> Result<Self, Error> {
+        let mut address = parse("database.url", url)?;
+        time_zone.clone_into(&mut address.time_zone);
         let timeout = options.timeout.max(Options::default().timeout);
         let control = Options {
             connections: 2,
@@ -87,6 +93,9 @@ impl Postgres {
     /// Sets a direct address for the change stream, for use when the main one is a pooler.
     pub fn with_replication_url(mut self, url: &str) -> Result<Self, Error> {
         self.replication = parse("database.replication_url", url)?;
+        self.replication
+            .time_zone
+            .clone_from(&self.reads.address.time_zone);
         Ok(self)
     }
 
@@ -260,6 +269,13 @@ impl Database for Postgres {
         Ok(problems)
     }
 
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        Ok(setup::time_zone_warning(&self.control)
+            .await?
+            .into_iter()
+            .collect())
+    }
+
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {
         let Err(error) = self.stream(&capture, &*sink).await;
         if error != Error::SchemaChanged {
@@ -320,12 +336,29 @@ impl Database for Postgres {
         }
     }
 
-    async fn execute(&self, script: &str) -> Result<u64, Error> {
+    async fn outbox(&self) -> Result<Vec<String>, Error> {
+        receipts::outbox(&self.writes).await
+    }
+
+    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
+        receipts::clear_outbox(&self.writes, &ids).await
+    }
+
+    async fn execute(&self, script: &str) -> Result<u64, ScriptError> {
         write::execute(&self.writes, script).await
     }
 
     async fn uninstall(&self) -> Result<Vec<String>, Error> {
         setup::uninstall(&self.control).await
+    }
+
+    async fn unused_tables(&self, capture: &Capture) -> Result<Vec<String>, Error> {
+        let schema = Schema::load(&self.control, Some(&capture.names)).await?;
+        publication::unused(&self.control, &Coverage::new(capture, &schema)?).await
+    }
+
+    async fn uninstall_table(&self, table: &str) -> Result<(), Error> {
+        publication::remove(&self.control, table).await
     }
 
     fn health(&self) -> Health {

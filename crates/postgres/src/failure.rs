@@ -14,6 +14,8 @@ pub(crate) struct Failure {
     pub(crate) code: String,
     /// The number of statements in the same round trip that succeeded.
     pub(crate) completed: usize,
+    /// Where the error is in the SQL, in characters from 1.
+    pub(crate) position: Option<usize>,
 }
 
 impl Failure {
@@ -24,11 +26,15 @@ impl Failure {
             let mut fields = std::iter::from_fn(|| reader.u8().ok().zip(reader.string().ok()));
             fields.find(|it| it.0 == wanted).unwrap_or_default().1
         };
-        let [code, message, context, routine] = b"CMWR".map(field);
+        let [code, message, context, routine, severity, position] = b"CMWRVP".map(field);
         let parameter = parameter_index(&context).filter(|_| is_binding);
         let error = match (code.get(..2).unwrap_or_default(), &*code, parameter) {
             (_, "57014", _) => Error::Timeout,
             ("08" | "40" | "53" | "57" | "58", ..) | (_, "55P03" | "55006" | "25006", _) => {
+                Error::Unavailable(format!("Postgres: {message}"))
+            }
+            // Proxies report their own errors like this. Postgres itself names the routine.
+            ("XX", ..) if routine.is_empty() || severity == "FATAL" => {
                 Error::Unavailable(format!("Postgres: {message}"))
             }
             (.., Some(index)) => Error::Parameter {
@@ -51,6 +57,7 @@ impl Failure {
             error,
             code,
             completed,
+            position: position.parse().ok(),
         }
     }
 
@@ -93,6 +100,7 @@ impl From<Error> for Failure {
             error,
             code: String::new(),
             completed: 0,
+            position: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A bounded pool of SQL connections, and the settings of every transaction.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -26,10 +27,10 @@ const GRACE: Duration = Duration::from_secs(5);
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
 /// Returns a statement that fixes the text form of values and applies `more` settings.
-pub(crate) fn settings(is_local: bool, more: &[(&str, &str)]) -> String {
+pub(crate) fn settings(address: &Address, is_local: bool, more: &[(&str, &str)]) -> String {
     let fixed = [
         ("DateStyle", "ISO, MDY"),
-        ("TimeZone", "UTC"),
+        ("TimeZone", &address.time_zone),
         ("IntervalStyle", "postgres"),
         ("extra_float_digits", "3"),
         ("bytea_output", "hex"),
@@ -37,9 +38,17 @@ pub(crate) fn settings(is_local: bool, more: &[(&str, &str)]) -> String {
         ("log_parameter_max_length_on_error", "0"),
         ("jit", "off"),
     ];
-    let call =
-        |(name, value): &(&str, &str)| format!("set_config('{name}', '{value}', {is_local}), ");
-    let calls: String = fixed.iter().chain(more).map(call).collect();
+    let search_path = address.search_path();
+    let search_path = search_path.as_deref().map(|path| ("search_path", path));
+    let call = |(name, value): &(&str, &str)| {
+        format!("set_config('{name}', {}, {is_local}), ", literal(value))
+    };
+    let calls: String = fixed
+        .iter()
+        .chain(more)
+        .chain(&search_path)
+        .map(call)
+        .collect();
     // The last one stops abandoned statements, on the systems that support it.
     format!(
         "select from (select {calls} case when version() ~ 'linux|darwin|bsd' then \
@@ -47,12 +56,17 @@ pub(crate) fn settings(is_local: bool, more: &[(&str, &str)]) -> String {
     )
 }
 
+/// Quotes a string, whatever the value of `standard_conforming_strings`.
+pub(crate) fn literal(text: &str) -> String {
+    format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}
+
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) struct Pool {
-    address: Address,
+    pub(crate) address: Address,
     pub(crate) options: Options,
     settings: Statement,
     permits: Semaphore,
@@ -61,15 +75,15 @@ pub(crate) struct Pool {
 
 impl Pool {
     pub(crate) fn new(address: &Address, options: Options, more: &[(&str, &str)]) -> Self {
-        let millis = options
-            .timeout
-            .as_millis()
-            .clamp(1, i32::MAX as u128)
-            .to_string();
+        let millis = |limit: Duration| limit.as_millis().clamp(1, i32::MAX as u128).to_string();
+        let statement_limit = millis(options.timeout);
+        // Shorter, so that waiting for a migration is not taken for a slow statement.
+        let lock_limit = millis(options.timeout / 2);
         let more = [
             more,
             &[
-                ("statement_timeout", &millis),
+                ("statement_timeout", &statement_limit),
+                ("lock_timeout", &lock_limit),
                 ("idle_in_transaction_session_timeout", "30s"),
             ],
         ]
@@ -77,7 +91,7 @@ impl Pool {
         Self {
             address: address.clone(),
             options,
-            settings: statement(&settings(true, &more), &[]),
+            settings: statement(&settings(address, true, &more), &[]),
             permits: Semaphore::new(options.connections.clamp(1, Semaphore::MAX_PERMITS)),
             idle: Mutex::default(),
         }
@@ -90,7 +104,15 @@ impl Pool {
 
     /// Opens a connection that is not part of the pool.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
-        let mut connection = connect(&self.address, &[]).await?;
+        let has_connected = &self.address.has_connected;
+        let mut connection = match connect(&self.address, &[]).await {
+            // A password is being rotated, or a proxy reports an outage as an internal error.
+            Err(failure) if has_connected.load(Ordering::Relaxed) => {
+                return Err(Error::Unavailable(failure.error.to_string()).into());
+            }
+            connected => connected?,
+        };
+        has_connected.store(true, Ordering::Relaxed);
         connection.timeout = self.wait_limit();
         Ok(connection)
     }

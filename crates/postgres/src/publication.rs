@@ -137,6 +137,29 @@ pub(crate) fn unpublish_statements() -> Statement {
     statement(&sql, &[])
 }
 
+/// The entries of the publication that `coverage` does not need, as quoted names.
+pub(crate) async fn unused(pool: &Pool, coverage: &Coverage) -> Result<Vec<String>, Error> {
+    let sql = "select prrelid::regclass::text from pg_publication_rel
+        where prpubid = (select oid from pg_publication where pubname = 'tidings')
+            and prrelid <> all($1::oid[])
+            and prrelid not in
+                (select pg_partition_ancestors(leaf)::oid from unnest($1::oid[]) leaf)
+        order by 1";
+    let rows = pool
+        .query(sql, &[text::array(coverage.targets.keys())])
+        .await?;
+    Ok(rows.iter().map(|row| row.text(0).to_owned()).collect())
+}
+
+/// Removes the entry with the quoted name `table`.
+pub(crate) async fn remove(pool: &Pool, table: &str) -> Result<(), Error> {
+    let mut connection = pool.begin_ddl().await?;
+    let sql = format!("ALTER PUBLICATION tidings DROP TABLE ONLY {table}");
+    connection.query(&sql, &[]).await?;
+    connection.query("commit", &[]).await?;
+    Ok(())
+}
+
 /// Removes the tables that lost their replica identity.
 pub(crate) async fn unpublish(pool: &Pool) -> Result<(), Error> {
     let mut connection = pool.begin_ddl().await?;

@@ -3,13 +3,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use database::{Error, RECEIPT_RETENTION, Receipt, Row, Statement, Value};
+use database::{Error, OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Row, Statement, Value};
 
 use crate::connection::{Connection, statement};
 use crate::failure::Failure;
 use crate::pool::Pool;
 use crate::publication::Step;
-use crate::text::Fields;
+use crate::text::{self, Fields};
 
 const CREATE: [&str; 3] = [
     "CREATE SCHEMA IF NOT EXISTS _tidings",
@@ -47,6 +47,16 @@ const UNLOCK: &str =
 const EXPIRE: &str = "delete from _tidings.receipts_v1 where key_sha256 = any(array(
     select key_sha256 from _tidings.receipts_v1 where expires_at <= now()
     limit 1000 for update skip locked)) returning true";
+
+const ADD_TO_OUTBOX: &str = "insert into _tidings.receipts_v1
+    values (sha256(convert_to($1, 'UTF8')), 'outbox', $2, now() + make_interval(secs => $3))";
+
+const OUTBOX: &str = "select response from _tidings.receipts_v1
+    where expires_at > now() + make_interval(secs => $1) and digest = 'outbox'
+    order by expires_at limit 256";
+
+const CLEAR_OUTBOX: &str = "delete from _tidings.receipts_v1 where digest = 'outbox'
+    and key_sha256 = any(array(select sha256(convert_to(id, 'UTF8')) from unnest($1::text[]) id))";
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -97,6 +107,24 @@ pub(crate) async fn find(pool: &Pool, key: &str) -> Result<Option<Receipt>, Erro
         Err(failure) if is_missing(&failure) => Ok(None),
         rows => Ok(rows?.first().map(receipt)),
     }
+}
+
+pub(crate) fn add_to_outbox(id: &str, payload: &str) -> Statement {
+    let retention = Value::Float(OUTBOX_RETENTION.as_secs_f64());
+    statement(ADD_TO_OUTBOX, &[id.into(), payload.into(), retention])
+}
+
+pub(crate) async fn outbox(pool: &Pool) -> Result<Vec<String>, Error> {
+    let retention = Value::Float(RECEIPT_RETENTION.as_secs_f64());
+    match pool.query(OUTBOX, &[retention]).await {
+        Err(failure) if is_missing(&failure) => Ok(Vec::new()),
+        rows => Ok(rows?.iter().map(|row| row.text(0).to_owned()).collect()),
+    }
+}
+
+pub(crate) async fn clear_outbox(pool: &Pool, ids: &[String]) -> Result<(), Error> {
+    pool.query(CLEAR_OUTBOX, &[text::array(ids)]).await?;
+    Ok(())
 }
 
 /// Takes a lock that expires by the database's clock.

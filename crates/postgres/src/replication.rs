@@ -26,6 +26,7 @@ const EPOCH_OFFSET: Duration = Duration::from_secs(946_684_800);
 
 pub(crate) struct Replication {
     connection: Connection,
+    address: Address,
     /// The system identifier, the timeline and the database's OID.
     pub(crate) history: String,
     /// When the server started. A restore from a backup can reuse positions within one history.
@@ -66,6 +67,7 @@ impl Replication {
         let history = format!("{}-{}-{}", system.text(0), system.int(1), database.oid(0));
         Ok(Self {
             connection,
+            address: address.clone(),
             history,
             started_at: database.text(1).to_owned(),
             database_oid: database.oid(0),
@@ -82,7 +84,7 @@ impl Replication {
             ("idle_session_timeout", "0"),
         ];
         // The second statement starts the connection check, which frees an abandoned slot.
-        let sql = settings(false, &timeouts) + "; select";
+        let sql = settings(&self.address, false, &timeouts) + "; select";
         self.connection.script(&sql, usize::MAX).await?;
         Ok(())
     }

@@ -302,7 +302,7 @@ fn classify(output: &str) -> (Type, Comparison) {
 }
 
 pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Error> {
-    const OUTPUTS: &str = "select t.oid, proname
+    const OUTPUTS: &str = "select t.oid, proname, format_type(t.oid, -1)
         from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)";
     let mut connection = pool.begin(READ).await?;
     connection.queue(&[statement("set local row_security = on", &[])])?;
@@ -317,16 +317,17 @@ pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Erro
     );
     let outputs = connection.query(OUTPUTS, &[oids]).await?;
     connection.rollback().await?;
-    let kind = |oid| {
-        classify(
-            outputs
-                .iter()
-                .find(|it| it.oid(0) == oid)
-                .map_or("", |it| it.text(1)),
-        )
-        .0
+    let field = |oid: u32, index: usize| {
+        let output = outputs.iter().find(|row| row.oid(0) == oid);
+        output.map_or("", |row| row.text(index))
     };
+    let kind = |oid| classify(field(oid, 1)).0;
     Ok(Description {
+        param_type_names: response
+            .params
+            .iter()
+            .map(|oid| field(*oid, 2).to_owned())
+            .collect(),
         params: response.params.into_iter().map(kind).collect(),
         columns: response
             .columns

@@ -55,6 +55,21 @@ pub(crate) async fn server_problems(pool: &Pool) -> Result<Vec<String>, Error> {
     Ok(problems)
 }
 
+/// Warns if the database's own time zone has other offsets than ours, in winter or in summer.
+pub(crate) async fn time_zone_warning(pool: &Pool) -> Result<Option<String>, Error> {
+    let sql = "select reset_val, setting from pg_settings, generate_series(0, 6, 6) months,
+            lateral (select now() + make_interval(months => months) as instant) sample
+        where name = 'TimeZone' and instant at time zone reset_val <> instant at time zone setting";
+    let [rows] = pool.read([statement(sql, &[])]).await?;
+    Ok(rows.first().map(|row| {
+        let [own, ours] = [row.text(0), row.text(1)];
+        format!(
+            "the database's time zone is {own}, but Tidings evaluates SQL in {ours}, so dates and \
+             defaults can differ from the application's; set `database.time_zone = \"{own}\"`"
+        )
+    }))
+}
+
 /// Fails as [`install`] would, but changes nothing.
 pub(crate) async fn check(
     pool: &Pool,

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use database::{Type, Value};
+use jiff::Timestamp;
 
 use crate::reader::Malformed;
 
@@ -12,8 +13,16 @@ pub(crate) fn decode(kind: Type, bytes: &[u8]) -> Result<Value, Malformed> {
         Type::Bool => Value::Int((text == "t").into()),
         Type::Int => Value::Int(text.parse().map_err(|_| Malformed)?),
         Type::Float => Value::Float(text.parse().map_err(|_| Malformed)?),
+        Type::Time => in_utc(text).as_deref().unwrap_or(text).into(),
         _ => text.into(),
     })
+}
+
+/// Converts a timestamp with another offset to what Postgres prints in UTC.
+fn in_utc(text: &str) -> Option<String> {
+    let has_other_offset = text.get(19..)?.contains(['+', '-']) && !text.ends_with("+00");
+    let timestamp: Timestamp = has_other_offset.then(|| text.parse().ok())??;
+    Some(timestamp.strftime("%Y-%m-%d %H:%M:%S%.f+00").to_string())
 }
 
 /// Returns `None` for NULL. Postgres accepts 0 and 1 as booleans.
@@ -44,6 +53,7 @@ pub(crate) const fn result_type(oid: u32) -> Type {
         16 => Type::Bool,
         20 | 21 | 23 => Type::Int,
         700 | 701 => Type::Float,
+        1184 => Type::Time,
         _ => Type::Other,
     }
 }

@@ -2,24 +2,25 @@
 
 use std::time::Duration;
 
-use database::{Error, Write, Written};
+use database::{Error, ScriptError, ScriptPlace, Write, Written};
 
 use crate::connection::statement;
 use crate::failure::Failure;
-use crate::pool::{PREAMBLE, Pool};
+use crate::pool::{PREAMBLE, Pool, literal};
 use crate::text::Fields;
 use crate::{receipts, setup};
 
 const RETRIES: u32 = 4;
 
 pub(crate) async fn write(pool: &Pool, write: &Write) -> Result<Written, Error> {
+    let needs_receipts = write.key.is_some() || write.outbox.is_some();
     for retry in 0..RETRIES {
         match attempt(pool, write).await {
             Err(failure) if failure.is_conflict() => {
                 let millis = getrandom::u64().unwrap_or(0) % (10 << retry);
                 tokio::time::sleep(Duration::from_millis(millis)).await;
             }
-            Err(failure) if retry == 0 && write.key.is_some() && receipts::is_missing(&failure) => {
+            Err(failure) if retry == 0 && needs_receipts && receipts::is_missing(&failure) => {
                 setup::install_receipts(pool).await?;
             }
             result => return result.map_err(|it| it.error),
@@ -66,27 +67,60 @@ async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
     if let Some((key, _)) = &write.key {
         connection.queue(&[receipts::complete(key, &rendered)])?;
     }
+    if let Some((id, payload)) = &write.outbox {
+        connection.queue(&[receipts::add_to_outbox(id, payload)])?;
+    }
     connection.query("commit", &[]).await?;
     Ok(Written::Applied(rendered))
 }
 
 /// Uses a connection of its own, because a script can change the session's state.
-pub(crate) async fn execute(pool: &Pool, script: &str) -> Result<u64, Error> {
+pub(crate) async fn execute(pool: &Pool, script: &str) -> Result<u64, ScriptError> {
     let limit = pool.options.result_bytes;
-    let mut connection = pool.connect().await?;
-    let millis = pool.options.timeout.as_millis();
-    let limited = format!("set local statement_timeout = {millis}; {script}");
-    let response = match connection.script(&limited, limit).await {
+    let mut connection = pool.connect().await.map_err(Error::from)?;
+    if let Some(path) = pool.address.search_path() {
+        let sql = format!(
+            "select set_config('search_path', {}, false)",
+            literal(&path)
+        );
+        connection
+            .script(&sql, usize::MAX)
+            .await
+            .map_err(Error::from)?;
+    }
+    let mut prefix = format!(
+        "set local statement_timeout = {}; ",
+        pool.options.timeout.as_millis()
+    );
+    let response = match connection.script(&format!("{prefix}{script}"), limit).await {
         // A statement such as VACUUM must be sent alone.
         Err(failure) if failure.code == "25001" && failure.completed == 1 => {
+            prefix.clear();
             connection.script(script, limit).await
         }
         response => response,
     };
-    let response = response.map_err(|it| it.error)?;
+    let response = response.map_err(|failure| ScriptError {
+        place: place(&failure, &prefix, script),
+        error: failure.error,
+    })?;
     if !connection.is_idle {
         let message = "the script left a transaction open, which was rolled back; add COMMIT";
-        return Err(Error::Sql(message.into()));
+        return Err(Error::Sql(message.into()).into());
     }
     Ok(response.changed_rows)
+}
+
+/// Where `script` failed, which was sent after `prefix`, a statement of ours.
+fn place(failure: &Failure, prefix: &str, script: &str) -> Option<ScriptPlace> {
+    let Some(position) = failure.position else {
+        let index = failure.completed.checked_sub((!prefix.is_empty()).into())?;
+        return Some(ScriptPlace::Statement(index));
+    };
+    let character = position.checked_sub(prefix.chars().count() + 1)?;
+    let found = script.char_indices().nth(character);
+    Some(ScriptPlace::Offset(found.map_or_else(
+        || script.trim_end().len(),
+        |(offset, _)| offset,
+    )))
 }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
+use crate::record::KeySecret;
+
 /// Everything that is declared, by name.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -17,6 +19,9 @@ pub struct Config {
     pub mutations: BTreeMap<String, MutationSpec>,
     /// Every channel.
     pub channels: BTreeMap<String, ChannelSpec>,
+    /// Hides the primary keys that are not among a row's columns.
+    #[serde(skip)]
+    pub key_secret: Option<KeySecret>,
 }
 
 /// Names the records of a table.
@@ -135,6 +140,9 @@ impl Default for Limits {
 pub trait MemoryBudget: std::fmt::Debug + Send {
     /// True while no further result should be read.
     fn is_full(&self) -> bool;
+
+    /// Reports that a read has allocated about `bytes`.
+    fn charge(&self, _bytes: usize) {}
 }
 
 fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {

@@ -122,7 +122,7 @@ impl Instance {
             return Err(Error::TooLarge);
         }
         self.bytes = rows.iter().map(|it| Value::bytes(it)).sum();
-        let mut records = Record::list(rows, plan);
+        let mut records = Record::list(rows, &self.query);
         if let Ok(window) = &plan.window {
             let subqueries = results.by_ref().take(window.subqueries.len());
             let subqueries = subqueries
@@ -152,7 +152,7 @@ impl Instance {
         if let (Some(window), Ok(plan)) = (&mut self.window, &self.query.plan.window)
             && plan.table == change.table
         {
-            match window.apply(change, (&self.query.plan, plan), &self.inputs, index) {
+            match window.apply(change, (&self.query, plan), &self.inputs, index) {
                 Ok(false) => {}
                 Ok(true) if count < CHANGES_MAX => self.effect = Effect::Changed(count + 1),
                 Ok(true) | Err(_) => self.effect = Effect::Stale,

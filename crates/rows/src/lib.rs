@@ -26,6 +26,7 @@ mod manifest;
 mod matcher;
 mod metrics;
 mod mutation;
+mod outbox;
 mod output;
 mod publish;
 mod quota;
@@ -46,10 +47,10 @@ pub use config::{
 };
 pub use manifest::{ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo};
 pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
-pub use record::{Record, text};
+pub use record::{KeySecret, Record, text};
 pub use record_channels::{RecordChannels, TopicRecords};
 pub use schema::{Problem, Schema};
-pub use service::Rows;
+pub use service::{QueryResult, Rows};
 pub use shape::{LiveRows, Select, ShapeTable};
 
 /// Locks a mutex, even after a panic elsewhere.

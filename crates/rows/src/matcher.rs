@@ -24,6 +24,9 @@ use crate::schema::{Query, Schema};
 /// Larger results are not kept without subscribers.
 const LINGER_BYTES_MAX: usize = 256 << 10;
 
+/// A result is in memory as rows, with their keys and index, and as a snapshot.
+const COPIES_PER_RESULT: usize = 3;
+
 /// A running stream.
 #[derive(Debug)]
 pub(crate) struct Stream {
@@ -194,20 +197,22 @@ impl Matcher {
             return Ok(None);
         };
         let stream = self.stream.as_ref().ok_or_else(interrupted)?;
+        // Clients can queue any number of large results while there is still memory.
+        let is_first = self.stale.get(&id) == Some(&0) && instance.bytes == 0;
+        let refusal = if is_first && self.memory.as_ref().is_some_and(|memory| memory.is_full()) {
+            Some(Fault::new(Code::Busy).retry_after(RETRY_SOON))
+        } else {
+            // The next request plans it again.
+            let is_outdated =
+                instance.query.is_shape() && !stream.schema.fits_shape(&instance.query);
+            is_outdated.then(fault::unavailable)
+        };
+        if let Some(fault) = refusal {
+            instance.output.fail(fault);
+            self.remove(id);
+            return Ok(None);
+        }
         let query = if instance.query.is_shape() {
-            // Clients can queue any number of large shapes while there is still memory.
-            let is_first = self.stale.get(&id) == Some(&0) && instance.bytes == 0;
-            let refusal = if is_first && self.memory.as_ref().is_some_and(|it| it.is_full()) {
-                Some(Fault::new(Code::Busy).retry_after(RETRY_SOON))
-            } else {
-                // The next request plans it again.
-                (!stream.schema.fits_shape(&instance.query)).then(fault::unavailable)
-            };
-            if let Some(fault) = refusal {
-                instance.output.fail(fault);
-                self.remove(id);
-                return Ok(None);
-            }
             Some(&instance.query)
         } else {
             stream.schema.queries.get(&instance.query.name)
@@ -310,7 +315,9 @@ impl Matcher {
         let (Some(instance), Some(stream)) = (self.instances.get_mut(&id), &self.stream) else {
             return Ok(false);
         };
+        let previous_bytes = instance.bytes;
         let records = instance.load(snapshot.results, &self.limits, &mut self.index)?;
+        charge_growth(self.memory.as_deref(), previous_bytes, instance.bytes);
         let (mut valid_at, mut is_stale) = (None, false);
         let later = self
             .recent
@@ -415,6 +422,12 @@ fn is_used(instance: &Instance, unsaved: &Unsaved) -> bool {
     match Arc::strong_count(&instance.output) {
         2 => !is_unsaved(),
         count => count > 2,
+    }
+}
+
+fn charge_growth(memory: Option<&dyn MemoryBudget>, previous_bytes: usize, bytes: usize) {
+    if let Some(memory) = memory {
+        memory.charge(COPIES_PER_RESULT * bytes.saturating_sub(previous_bytes));
     }
 }
 

@@ -17,7 +17,7 @@ use sql::Params;
 use wire::{ChannelScope, ContentHash};
 
 use crate::fault;
-use crate::publish::{Attempt, publish};
+use crate::publish::{Events, Tracking, publish, reports_gaps};
 use crate::record::{key_parts, write_row};
 use crate::schema::{Mutation, Schema, placeholder};
 use crate::service::Rows;
@@ -91,6 +91,16 @@ pub struct KeyedRow {
 }
 
 impl Rows {
+    /// Fails if no parameters would let the caller run the mutation `name`.
+    pub fn check_mutation(
+        &self,
+        name: &str,
+        claims: &Claims,
+        access: &Access,
+    ) -> Result<(), Fault> {
+        find(&self.0.stream()?.schema, name, claims, access).map(drop)
+    }
+
     /// Authorises and runs a mutation. Dropping the future may lose its events.
     pub async fn mutate(
         &self,
@@ -102,9 +112,9 @@ impl Rows {
         let bound = mutation
             .plan
             .inputs
-            .bind(request.claims.members(), &request.params)
+            .bind(&request.claims, &request.params)
             .map_err(fault::unbound)?;
-        let body = json!(request.params).to_string();
+        let body = serde_json::to_string(&request.params).map_err(|_| Code::Internal)?;
         let events = events(&mutation, &request, &body)?;
         let mut identity = json!([request.name, body]);
         if request.claims.subject().is_none() && !request.claims.is_anonymous() {
@@ -113,18 +123,35 @@ impl Rows {
         }
         let digest = ContentHash::of(identity.to_string().as_bytes()).to_string();
         let tenant = json!(request.claims.members().get(&self.0.limits.tenant_claim));
+        let key = request.key.map(|key| format!("{key} {tenant}"));
+        let is_tracked = request
+            .channels
+            .iter()
+            .any(|channels| reports_gaps(channels, &events));
+        let data = mutation.action.is_none().then_some(&*body);
+        let tracking = is_tracked.then(|| self.track(&events, key.clone(), data));
         let call = Call {
             shared: &self.0,
             name: &request.name,
             mutation: &mutation,
             bound,
-            key: request
-                .key
-                .map(|key| (format!("{key} {tenant}"), digest.clone())),
+            key: key.map(|key| (key, digest.clone())),
+            outbox: tracking.as_ref().map(|tracking| tracking.claim.entry()),
         };
         let written = match mutation.action.clone() {
-            Some(url) => call.run_action(action(url, body)).await?,
-            None => call.run_sql(schema).await?,
+            Some(url) => call.run_action(action(url, body)).await,
+            None => call.run_sql(schema).await,
+        };
+        let written = match written {
+            Ok(written) => written,
+            Err(fault) => {
+                // After any other error, the write may have been made.
+                let refused = tracking.filter(|_| !fault.is_temporary());
+                refused
+                    .into_iter()
+                    .for_each(|tracking| tracking.claim.finish());
+                return Err(fault);
+            }
         };
         let (response, is_repeated) = match written {
             Written::Applied(response) => (response, false),
@@ -134,11 +161,8 @@ impl Rows {
         };
         self.0.metrics.mutations.inc_by((!is_repeated).into());
         if let Some(channels) = request.channels.filter(|_| !events.is_empty()) {
-            let attempt = Attempt {
-                key: call.key.as_ref().map(|(key, _)| &**key),
-                repeated_after: is_repeated.then(|| age(&response)),
-            };
-            publish(&channels, events, attempt, &self.0.quota).await;
+            let repeated_after = is_repeated.then(|| age(&response));
+            publish(&channels, events, tracking, repeated_after, &self.0.quota).await;
         }
         let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
         let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
@@ -149,6 +173,17 @@ impl Rows {
             ..stored
         })
     }
+
+    fn track(&self, events: &Events<'_>, key: Option<String>, data: Option<&str>) -> Tracking {
+        let random = || {
+            getrandom::u64()
+                .expect("the system provides random numbers")
+                .to_string()
+        };
+        let key = format!("mutation {}", key.unwrap_or_else(random));
+        let claim = self.0.outbox.claim(events, &key, data);
+        Tracking { key, claim }
+    }
 }
 
 struct Call<'a> {
@@ -158,6 +193,8 @@ struct Call<'a> {
     bound: Vec<Row>,
     /// The idempotency key and the digest of the request.
     key: Option<(String, String)>,
+    /// The ID and payload of its entry in the outbox.
+    outbox: Option<(String, String)>,
 }
 
 impl Call<'_> {
@@ -188,6 +225,7 @@ impl Call<'_> {
                 .iter()
                 .map(|it| plan.inputs.statement(&it.template, &self.bound))
                 .collect(),
+            outbox: self.outbox.clone(),
             render: Box::new(render),
         };
         self.shared
@@ -244,6 +282,16 @@ impl Call<'_> {
         {
             return Ok(Written::Denied);
         }
+        if self.outbox.is_some() {
+            let write = Write {
+                key: None,
+                guard: None,
+                statements: Vec::new(),
+                outbox: self.outbox.clone(),
+                render: Box::new(|_, _| String::new()),
+            };
+            database.write(write).await.map_err(failed)?;
+        }
         let result = action.await?;
         let reported = result
             .as_ref()
@@ -259,6 +307,7 @@ impl Call<'_> {
                 key: self.key.clone(),
                 guard: None,
                 statements: Vec::new(),
+                outbox: None,
                 render,
             };
             // The action has succeeded, and an error would make the caller repeat it.
@@ -291,15 +340,24 @@ impl Call<'_> {
     }
 }
 
+fn find(
+    schema: &Schema,
+    name: &str,
+    claims: &Claims,
+    access: &Access,
+) -> Result<Arc<Mutation>, Fault> {
+    match schema.mutations.get(name) {
+        Some(mutation) if mutation.plan.callers.admits(claims, None) => Ok(mutation.clone()),
+        None if schema.is_broken("mutations", name) => Err(Code::MutationFailed.into()),
+        None if access.grants.is_dev() => Err(fault::undeclared("mutations", name)),
+        _ => Err(Code::NotPermitted.into()),
+    }
+}
+
 /// Finds the mutation, converts the parameters and applies the caller policy.
 fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutation>, Fault> {
-    let (name, claims) = (&request.name, request.claims.members());
-    let mutation = match schema.mutations.get(name) {
-        Some(mutation) if mutation.plan.callers.admits(claims, None) => mutation,
-        None if schema.is_broken("mutations", name) => return Err(Code::MutationFailed.into()),
-        None if request.access.grants.is_dev() => return Err(fault::undeclared("mutations", name)),
-        _ => return Err(Code::NotPermitted.into()),
-    };
+    let claims = &request.claims;
+    let mutation = find(schema, &request.name, claims, &request.access)?;
     if mutation.action.is_none() {
         mutation
             .plan
@@ -313,7 +371,7 @@ fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutat
         .normalize(&mut request.params)
         .map_err(fault::unbound)?;
     match mutation.plan.callers.admits(claims, Some(&request.params)) {
-        true => Ok(mutation.clone()),
+        true => Ok(mutation),
         false => Err(Code::NotPermitted.into()),
     }
 }
@@ -323,7 +381,7 @@ fn events<'a>(
     mutation: &'a Mutation,
     request: &MutationRequest,
     body: &str,
-) -> Result<Vec<(ChannelScope, &'a str, Payload)>, Fault> {
+) -> Result<Events<'a>, Fault> {
     let fill = |value: &str| match placeholder(value).map(|name| request.params.get(name)) {
         None => value.to_owned(),
         Some(Some(Json::String(text))) => text.clone(),
@@ -376,15 +434,23 @@ fn records(
         };
         let width =
             returning.columns.len() + schema.capture.catalog.tables[returning.table].key.len();
+        let entity = schema.entity(returning.table);
+        let key_secret = schema
+            .key_secret
+            .as_ref()
+            .filter(|_| returning.is_key_hidden);
         // The width differs if `RETURNING *` meets a schema change that is not yet planned for.
         for row in rows.iter().filter(|it| it.len() == width) {
             let (mut json, key) = (Vec::new(), key_parts(&row[returning.columns.len()..]));
+            let key = key_secret
+                .map(|secret| secret.hide(&entity, &key))
+                .unwrap_or(key);
             write_row(&returning.columns, row, &[], &mut json);
             let row = serde_json::from_slice(&json)
                 .ok()
                 .filter(|_| !returning.is_delete);
             records
-                .entry(schema.entity(returning.table))
+                .entry(entity.clone())
                 .or_default()
                 .push(KeyedRow { key, version, row });
         }

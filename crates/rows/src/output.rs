@@ -43,6 +43,8 @@ struct State {
     /// Where a stale result has stopped: at 0 before its first read.
     stale_at: Option<u64>,
     failure: Option<Box<Fault>>,
+    /// The length of the last [`Output::snapshot`].
+    snapshot_len: u32,
     readers: BTreeMap<u32, Box<Slot>>,
 }
 
@@ -89,6 +91,7 @@ impl Output {
             history: History::default(),
             stale_at: Some(0),
             failure: None,
+            snapshot_len: 0,
             readers: BTreeMap::new(),
         };
         Self {
@@ -213,8 +216,14 @@ impl Output {
     }
 
     pub(crate) fn snapshot(&self) -> Bytes {
-        let state = lock(&self.state);
-        frame::snapshot(&state.query, &state.history, state.position())
+        let mut state = lock(&self.state);
+        let json = frame::snapshot(&state.query, &state.history, state.position());
+        state.snapshot_len = json.len().try_into().unwrap_or(u32::MAX);
+        json
+    }
+
+    pub(crate) fn snapshot_len(&self) -> u64 {
+        lock(&self.state).snapshot_len.into()
     }
 
     pub(crate) fn saved(&self, is_open: bool) -> Saved {

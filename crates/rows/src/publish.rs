@@ -6,6 +6,7 @@ use channels::{ChannelSource, Hub, NewEvent, Payload, Sender};
 use tokio::time::{Instant, sleep};
 use wire::ChannelScope;
 
+use crate::outbox::Claim;
 use crate::quota::Quota;
 
 /// How long events are retried. It is well within the lifetime of their idempotency key.
@@ -13,59 +14,80 @@ const PUBLISH_RETRY_TIME: Duration = Duration::from_secs(60);
 
 /// For how long after a write its retry publishes the events again, in case the first server died
 /// before it could. With [`PUBLISH_RETRY_TIME`], it is within the lifetime of their key.
-const REPUBLISH_TIME: Duration = Duration::from_secs(180);
+pub(crate) const REPUBLISH_TIME: Duration = Duration::from_secs(180);
 
 /// The mutations whose events are being retried.
 const PUBLISH_RETRIES_MAX: usize = 1_024;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The request that a mutation's events belong to.
-pub(crate) struct Attempt<'a> {
-    /// The mutation's idempotency key.
-    pub(crate) key: Option<&'a str>,
-    /// If an earlier request made the write, how long ago.
-    pub(crate) repeated_after: Option<Duration>,
+/// The topic, name and data of each event of a mutation.
+pub(crate) type Events<'a> = Vec<(ChannelScope, &'a str, Payload)>;
+
+/// How a mutation's events are published, if one of their channels reports gaps.
+pub(crate) struct Tracking {
+    /// Makes the channels discard a repeat. It also sends the events through their log, which those
+    /// delivered at most once must not wait for.
+    pub(crate) key: String,
+    pub(crate) claim: Claim,
+}
+
+pub(crate) fn reports_gaps(channels: &ChannelSource, events: &Events<'_>) -> bool {
+    let mut topics = events
+        .iter()
+        .filter_map(|(scope, ..)| channels.hub.topic(scope).ok());
+    topics.any(|topic| topic.declaration().tells_gaps())
+}
+
+/// Omits the events that their channel no longer declares.
+pub(crate) fn prepare(channels: &ChannelSource, events: Events<'_>) -> Vec<NewEvent> {
+    let now = channels.environment.now();
+    let prepare = |(scope, name, data)| {
+        let topic = channels.hub.topic(&scope).ok()?;
+        channels
+            .hub
+            .prepare(topic, name, data, Sender::default(), now)
+            .ok()
+    };
+    events.into_iter().filter_map(prepare).collect()
 }
 
 /// Waits for the first attempt. It reports no error, which would only make the caller repeat the
 /// write. Dropping the future after its first poll does not cancel it.
+///
+/// `repeated_after` is the age of the write, if an earlier request made it.
 pub(crate) async fn publish(
     channels: &ChannelSource,
-    events: Vec<(ChannelScope, &str, Payload)>,
-    attempt: Attempt<'_>,
+    events: Events<'_>,
+    tracking: Option<Tracking>,
+    repeated_after: Option<Duration>,
     quota: &Quota,
 ) {
-    let (hub, now) = (channels.hub.clone(), channels.environment.now());
-    let (mut prepared, mut reports_gaps) = (Vec::new(), false);
-    for (scope, event, data) in events {
-        // The topic and the event name were validated before the write.
-        let Ok(topic) = hub.topic(&scope) else {
-            continue;
-        };
-        reports_gaps |= topic.declaration().tells_gaps();
-        prepared.extend(hub.prepare(topic, event, data, Sender::default(), now));
+    if repeated_after.is_some_and(|age| tracking.is_none() || age > REPUBLISH_TIME) {
+        return tracking
+            .into_iter()
+            .for_each(|tracking| tracking.claim.finish());
     }
-    if (attempt.repeated_after).is_some_and(|it| !reports_gaps || it > REPUBLISH_TIME) {
-        return;
-    }
-    // A key sends events through the log, which those delivered at most once must not wait for.
-    let random = || getrandom::u64().ok().map(|it| it.to_string());
-    let key = attempt.key.map(str::to_owned).or_else(random);
-    let key = key
-        .filter(|_| reports_gaps)
-        .map(|it| format!("mutation {it}"));
+    let hub = channels.hub.clone();
+    let prepared = prepare(channels, events);
     let quota = quota.clone();
     let first_attempt = tokio::spawn(async move {
-        let Err(fault) = hub.publish_all(prepared.clone(), key.as_deref()).await else {
-            return;
-        };
-        match key.zip(quota.acquire("publish retries".into(), PUBLISH_RETRIES_MAX)) {
-            Some((key, permit)) => drop(tokio::spawn(async move {
-                retry(&hub, &prepared, &key).await;
-                drop(permit);
-            })),
-            None => give_up(&hub, &prepared, fault.code.as_str()),
+        let key = tracking.as_ref().map(|tracking| &*tracking.key);
+        let published = hub.publish_all(prepared.clone(), key).await;
+        match (published, tracking) {
+            (Ok(_), None) => {}
+            (Ok(_), Some(tracking)) => tracking.claim.finish(),
+            (Err(fault), None) => give_up(&hub, &prepared, fault.code.as_str()),
+            // Without a permit, the outbox retries later.
+            (Err(_), Some(tracking)) => {
+                if let Some(permit) = quota.acquire("publish retries".into(), PUBLISH_RETRIES_MAX) {
+                    tokio::spawn(async move {
+                        retry(&hub, &prepared, &tracking.key).await;
+                        tracking.claim.finish();
+                        drop(permit);
+                    });
+                }
+            }
         }
     });
     let _ = first_attempt.await;

@@ -1,6 +1,7 @@
 //! One row of a result, and its JSON form.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
 
@@ -8,10 +9,42 @@ use database::identity::Digest;
 use database::{Row, Type, Value};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use sql::{OutputColumn, QueryPlan};
+use sql::OutputColumn;
+use wire::ContentHash;
+
+use crate::schema::Query;
 
 /// JavaScript represents every integer up to here.
 const SAFE_INTEGER_MAX: u64 = 1 << 53;
+
+/// Turns a primary key into a digest that reveals nothing about it.
+#[derive(Clone)]
+pub struct KeySecret(Arc<str>);
+
+impl KeySecret {
+    /// Servers with the same `secret` send the same keys.
+    pub fn new(secret: &str) -> Self {
+        Self(secret.into())
+    }
+
+    /// The key to send in place of `parts`, for a record of the type `kind`.
+    pub(crate) fn hide(&self, kind: &str, parts: &[String]) -> Vec<String> {
+        let text = serde_json::json!([&*self.0, kind, parts]).to_string();
+        let hash = ContentHash::of(text.as_bytes());
+        vec![
+            hash.as_bytes()[..16]
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect(),
+        ]
+    }
+}
+
+impl fmt::Debug for KeySecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeySecret")
+    }
+}
 
 /// One row of a result.
 #[derive(Debug, Serialize, Deserialize)]
@@ -31,31 +64,29 @@ impl Record {
         &self.values
     }
 
-    pub(crate) fn new(values: Row, plan: &QueryPlan) -> Self {
+    pub(crate) fn new(values: Row, query: &Query) -> Self {
         Self {
-            key: key_json(plan.key.iter().map(|it| &values[*it])),
-            digest: Digest::new().row(&values[..plan.columns.len()]).finish(),
+            key: key_json(visible_key(&values, query)),
+            digest: Digest::new()
+                .row(&values[..query.plan.columns.len()])
+                .finish(),
             values,
         }
     }
 
     /// The records of a read. Repeated keys get a further part: `#2`, `#3` and so on.
-    pub(crate) fn list(rows: Vec<Row>, plan: &QueryPlan) -> Vec<Arc<Self>> {
+    pub(crate) fn list(rows: Vec<Row>, query: &Query) -> Vec<Arc<Self>> {
         let mut counts = HashMap::with_capacity(rows.len());
         let record = |values| {
-            let mut record = Self::new(values, plan);
+            let mut record = Self::new(values, query);
             let count = counts
                 .entry(record.key.clone())
                 .and_modify(|it| *it += 1)
                 .or_insert(1);
             if *count > 1 {
-                let number = Value::Text(format!("#{count}").into());
-                record.key = key_json(
-                    plan.key
-                        .iter()
-                        .map(|it| &record.values[*it])
-                        .chain([&number]),
-                );
+                let mut parts = visible_key(&record.values, query);
+                parts.push(format!("#{count}"));
+                record.key = key_json(parts);
             }
             Arc::new(record)
         };
@@ -67,10 +98,16 @@ pub(crate) fn key_parts<'a>(values: impl IntoIterator<Item = &'a Value>) -> Vec<
     values.into_iter().map(text).collect()
 }
 
-fn key_json<'a>(values: impl Iterator<Item = &'a Value>) -> Box<str> {
-    serde_json::Value::from(key_parts(values))
-        .to_string()
-        .into()
+fn visible_key(values: &[Value], query: &Query) -> Vec<String> {
+    let parts = key_parts(query.plan.key.iter().map(|index| &values[*index]));
+    match &query.key_secret {
+        Some(secret) => secret.hide(&query.kind, &parts),
+        None => parts,
+    }
+}
+
+fn key_json(parts: Vec<String>) -> Box<str> {
+    serde_json::Value::from(parts).to_string().into()
 }
 
 /// Appends an object with the columns whose values differ from `old`, which may be empty.

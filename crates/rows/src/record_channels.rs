@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use auth::Claims;
 use channels::{ChannelSource, Topic};
 use feed::Outlet;
 use schemars::JsonSchema;
@@ -19,7 +20,6 @@ use source::{
     ReadStatus, Reader, Recheck, Replacement, ShareKey, Since, Snapshot, Source, SourceStatus,
     SubscribeOptions, Subscription,
 };
-use sql::Params;
 use tokio::time::interval;
 use wire::{Cursor, GapReason, Scope};
 
@@ -52,8 +52,22 @@ struct Forwarder {
 }
 
 impl RecordChannels {
-    /// Adds records to the channels that declare them.
+    /// Adds records to the channels that declare them, and starts to recover the events of
+    /// interrupted mutations. Needs a tokio runtime.
     pub fn new(rows: Rows, channels: ChannelSource) -> Self {
+        if rows
+            .0
+            .config
+            .borrow()
+            .mutations
+            .values()
+            .any(|spec| !spec.publish.is_empty())
+        {
+            tokio::spawn(crate::outbox::run(
+                Arc::downgrade(&rows.0),
+                channels.clone(),
+            ));
+        }
         Self {
             rows,
             channels,
@@ -100,7 +114,7 @@ impl RecordChannels {
             let bound = query
                 .plan
                 .inputs
-                .bind(&Params::new(), topic.params())
+                .bind(&Claims::anonymous(), topic.params())
                 .map_err(fault::unbound)?;
             let acquired = self.rows.0.acquire(query, bound)?;
             outputs.push(self.rows.current(acquired).await?);

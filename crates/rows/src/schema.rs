@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use auth::Claims;
 use database::identity::Digest;
 use database::{Capture, Catalog, Database, Error, TableId, quote};
 use source::Access;
-use sql::{MutationPlan, Params, PlanError, Planner, QueryPlan};
+use sql::{MutationPlan, PlanError, Planner, QueryPlan};
 use tokio::sync::Semaphore;
 use wire::{ChannelScope, is_channel_name};
 
 use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
+use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
 
 /// Every declaration that could be planned, and what is wrong with the others.
@@ -19,6 +21,8 @@ use crate::shape::ShapeEntity;
 pub struct Schema {
     /// The declarations that cannot be used.
     pub problems: Vec<Problem>,
+    /// Declarations that work, but may disclose more than their author meant to.
+    pub warnings: Vec<String>,
     /// What the change stream must cover.
     pub capture: Capture,
     /// A channel's records are the query `CHANNEL/ENTITY`, which no scope can name.
@@ -26,6 +30,7 @@ pub struct Schema {
     pub(crate) mutations: BTreeMap<String, Arc<Mutation>>,
     /// The entities that declare `shape`.
     pub(crate) shapes: Vec<Arc<ShapeEntity>>,
+    pub(crate) key_secret: Option<KeySecret>,
     entities: BTreeMap<TableId, String>,
     /// The columns of each declared entity.
     exposed: BTreeMap<TableId, Vec<usize>>,
@@ -67,6 +72,8 @@ pub(crate) struct Query {
     /// True if browsers may store the result.
     pub(crate) is_persistent: bool,
     pub(crate) is_ad_hoc: bool,
+    /// Set if the key is not selected, and must not be disclosed.
+    pub(crate) key_secret: Option<KeySecret>,
     /// Only for a shape, which keeps a change log in place of a history: its own limits.
     pub(crate) shape_limits: Option<Arc<Limits>>,
     /// Keeps one slow query from taking every connection.
@@ -75,7 +82,7 @@ pub(crate) struct Query {
 
 impl Query {
     /// False if no parameters give this caller access.
-    pub(crate) fn is_usable(&self, claims: &Params, access: &Access) -> bool {
+    pub(crate) fn is_usable(&self, claims: &Claims, access: &Access) -> bool {
         let is_exposed = !self.is_channel && (!self.is_ad_hoc || access.grants.is_dev());
         is_exposed && self.plan.callers.admits(claims, None)
     }
@@ -122,6 +129,8 @@ impl Schema {
         let (problems, queries, mutations, entities, exposed) = Default::default();
         let schema = Self {
             problems,
+            warnings: Vec::new(),
+            key_secret: config.key_secret.clone(),
             capture,
             queries,
             mutations,
@@ -324,7 +333,12 @@ impl Loader<'_> {
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
         self.schema.capture.tables.extend(plan.tables());
         let is_persistent = self.is_persistent(&plan);
-        let definition = definition_digest(spec, &kind, &plan);
+        let is_key_hidden = plan.key.iter().any(|index| *index >= plan.columns.len());
+        let key_secret = self.config.key_secret.clone().filter(|_| is_key_hidden);
+        if is_key_hidden && !spec.is_ad_hoc {
+            self.warn_of_key(&format!("the query `{name}`"));
+        }
+        let definition = definition_digest(spec, &kind, &plan, key_secret.as_ref());
         let query = Query {
             name: name.to_owned(),
             // Only a snapshot carries the flag, so changing it must prevent a resume.
@@ -335,11 +349,21 @@ impl Loader<'_> {
             catalog,
             is_channel,
             is_ad_hoc: spec.is_ad_hoc,
+            key_secret,
             shape_limits: None,
             reads: Semaphore::new(self.limits.database.connections.div_ceil(2)).into(),
         };
         self.schema.queries.insert(name.to_owned(), Arc::new(query));
         Ok(())
+    }
+
+    fn warn_of_key(&mut self, subject: &str) {
+        if self.config.key_secret.is_none() {
+            self.schema.warnings.push(format!(
+                "{subject} sends each row's primary key, although it is not among the columns; add \
+                 it to them or, if it is confidential, set `database.key_secret`"
+            ));
+        }
     }
 
     /// True if every table that supplies the result's values is an entity with `persist`.
@@ -426,6 +450,10 @@ impl Loader<'_> {
                 &self.schema.exposed,
             )
             .await?;
+        let mut returned = plan.steps.iter().flat_map(|step| &step.returning);
+        if returned.any(|returning| returning.is_key_hidden) {
+            self.warn_of_key(&format!("the mutation `{name}`"));
+        }
         let mut publish = Vec::new();
         for spec in &spec.publish {
             let scope = self
@@ -483,7 +511,12 @@ fn check_name(name: &str) -> Result<(), PlanError> {
         .ok_or_else(|| rule.into())
 }
 
-fn definition_digest(spec: &QuerySpec, kind: &str, plan: &QueryPlan) -> u64 {
+fn definition_digest(
+    spec: &QuerySpec,
+    kind: &str,
+    plan: &QueryPlan,
+    key_secret: Option<&KeySecret>,
+) -> u64 {
     let mut digest = Digest::new();
     digest.string(&spec.sql);
     match &spec.policy {
@@ -497,6 +530,9 @@ fn definition_digest(spec: &QuerySpec, kind: &str, plan: &QueryPlan) -> u64 {
     digest.integer(plan.key.len() as u64);
     for index in &plan.key {
         digest.integer(*index as u64);
+    }
+    if let Some(secret) = key_secret {
+        digest.string(&secret.hide(kind, &[])[0]);
     }
     digest.finish()
 }

@@ -33,6 +33,22 @@ const RECONNECT_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 pub struct Rows(pub(crate) Arc<Shared>);
 
+/// The rows of a query, which are not encoded yet.
+#[derive(Debug)]
+pub struct QueryResult(Arc<Output>);
+
+impl QueryResult {
+    /// The length of its last encoding, or 0.
+    pub fn expected_len(&self) -> u64 {
+        self.0.snapshot_len()
+    }
+
+    /// Encodes a snapshot of the current rows.
+    pub fn to_json(&self) -> Bytes {
+        self.0.snapshot()
+    }
+}
+
 impl Rows {
     /// Does nothing until [`run`](Self::run) is called.
     pub fn new(
@@ -104,10 +120,17 @@ impl Rows {
         let _ = tokio::task::spawn_blocking(move || refresh::save(&shared)).await;
     }
 
+    /// Saves, and leaves the database as it should be while no server runs.
+    pub async fn close(&self) {
+        self.save().await;
+        self.0.outbox.clear_finished(&*self.0.database).await;
+        self.0.database.close().await;
+    }
+
     /// The queries that a caller with `claims` may be able to use.
     pub fn list(&self, claims: &Claims, access: &Access) -> Result<Vec<QueryInfo>, Fault> {
         let stream = self.0.stream()?;
-        let is_usable = |it: &&Arc<Query>| it.is_usable(claims.members(), access);
+        let is_usable = |it: &&Arc<Query>| it.is_usable(claims, access);
         Ok(stream
             .schema
             .queries
@@ -121,7 +144,7 @@ impl Rows {
     pub fn mutations(&self, claims: &Claims) -> Result<Vec<MutationInfo>, Fault> {
         let stream = self.0.stream()?;
         let all = stream.schema.mutations.iter();
-        let usable = all.filter(|(_, it)| it.plan.callers.admits(claims.members(), None));
+        let usable = all.filter(|(_, it)| it.plan.callers.admits(claims, None));
         Ok(usable
             .map(|(name, it)| MutationInfo::of(name, it))
             .collect())
@@ -139,20 +162,20 @@ impl Rows {
         }
     }
 
-    /// Returns a snapshot, as JSON, that includes every earlier commit.
+    /// Returns a result that includes every earlier commit.
     pub async fn get(
         &self,
         name: &str,
         params: &[(&str, &str)],
         claims: &Claims,
         access: &Access,
-    ) -> Result<Bytes, Fault> {
+    ) -> Result<QueryResult, Fault> {
         let acquired = self.acquire(
             &QueryScope::new(name, params.iter().copied())?,
             claims,
             access,
         )?;
-        Ok(self.current(acquired).await?.snapshot())
+        Ok(QueryResult(self.current(acquired).await?))
     }
 
     /// Declares a query without a policy, for as long as the server is in development mode.
@@ -204,7 +227,7 @@ impl Rows {
         claims: &Claims,
         access: &Access,
     ) -> Result<(Arc<Output>, bool), Fault> {
-        let (schema, claims) = (&self.0.stream()?.schema, claims.members());
+        let schema = &self.0.stream()?.schema;
         let query = match schema.queries.get(&scope.name) {
             Some(query) if query.is_usable(claims, access) => query,
             None if schema.is_broken("queries", &scope.name) => {

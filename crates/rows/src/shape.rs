@@ -187,14 +187,7 @@ impl Rows {
         let found = shapes.iter().find(|it| it.has_table(&name));
         let found = found.or_else(|| shapes.iter().find(|it| it.name == name));
         let entity = match found {
-            Some(it)
-                if it
-                    .plan
-                    .callers
-                    .admits(claims.members(), Some(&Params::new())) =>
-            {
-                it.clone()
-            }
+            Some(it) if it.plan.callers.admits(claims, Some(&Params::new())) => it.clone(),
             None if self.is_broken_shape(&stream.schema, &name) => {
                 return Err(Code::QueryFailed.into());
             }
@@ -207,7 +200,7 @@ impl Rows {
                 return Err(Fault::detailed(Code::NotPermitted, detail));
             }
         };
-        let inputs = entity.plan.inputs.bind(claims.members(), &Params::new());
+        let inputs = entity.plan.inputs.bind(claims, &Params::new());
         let inputs = inputs.map_err(fault::unbound)?;
         let identity = format!(
             "{} {} {}",
@@ -250,6 +243,7 @@ impl Rows {
             is_channel: false,
             is_persistent: false,
             is_ad_hoc: false,
+            key_secret: None,
             shape_limits: Some(entity.limits.clone()),
             reads: entity.reads.clone(),
         };
@@ -328,7 +322,7 @@ impl Rows {
         };
         let texts = select.params.iter().map(|(name, text)| (&**name, &**text));
         let params = plan.inputs.parse_url(texts);
-        let inputs = plan.inputs.bind(claims.members(), &params);
+        let inputs = plan.inputs.bind(claims, &params);
         Ok((plan, inputs.map_err(fault::unbound)?))
     }
 

@@ -14,6 +14,7 @@ use wire::ContentHash;
 use crate::config::{Config, Limits};
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
+use crate::outbox::Outbox;
 use crate::output::Output;
 use crate::quota::Quota;
 use crate::schema::Query;
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) reads: Semaphore,
     /// Subscriptions by user and tenant, and running actions by idempotency key.
     pub(crate) quota: Quota,
+    pub(crate) outbox: Outbox,
     pub(crate) has_jobs: Notify,
     pub(crate) has_unsaved: Notify,
     /// The stored watermark, and the entries that a failed save left outdated. Locked while saving.
@@ -70,6 +72,7 @@ impl Shared {
             status: watch::Sender::default(),
             head: matcher.head.clone(),
             quota: Quota::default(),
+            outbox: Outbox::default(),
             has_jobs: Notify::new(),
             has_unsaved: Notify::new(),
             saved: Mutex::default(),

@@ -14,6 +14,7 @@ use crate::change_log::Edit;
 use crate::config::Limits;
 use crate::index::{Id, Index};
 use crate::record::Record;
+use crate::schema::Query;
 
 #[derive(Debug)]
 pub(crate) struct Window {
@@ -96,7 +97,7 @@ impl Window {
     pub(crate) fn apply(
         &mut self,
         change: &Change,
-        plans @ (query, plan): (&QueryPlan, &WindowPlan),
+        (query, plan): (&Query, &WindowPlan),
         inputs: &[Row],
         index: &mut Index,
     ) -> Result<bool, Undecidable> {
@@ -141,7 +142,12 @@ impl Window {
             Some(_) => self.records.len(),
             None => stayed.unwrap_or_else(|| self.records.partition_point(precedes)),
         };
-        self.insert(at, Arc::new(Record::new(values, query)), plans, index);
+        self.insert(
+            at,
+            Arc::new(Record::new(values, query)),
+            (&query.plan, plan),
+            index,
+        );
         Ok(true)
     }
 

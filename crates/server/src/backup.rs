@@ -23,6 +23,7 @@ use crate::config::{ConfigError, DatabaseUrl, FileFlags, Flag, Settings};
 use crate::stderr::{self, say};
 use archive::Writer;
 pub(crate) use restore::{RestoreArgs, check_no_restore, restore};
+pub(crate) use staging::restart_histories;
 
 const PRIVATE_DIR: &str = ".tidings";
 const TOKENS_FILE: &str = ".tidings/tokens.toml";
@@ -31,7 +32,7 @@ const IDEMPOTENCY_DIR: &str = ".tidings/idempotency";
 const HOLDS_DIR: &str = ".tidings/holds";
 
 /// The journals whose sequence numbers are cursors, and which need a new epoch after a restore.
-const HISTORY_DIRS: [&str; 2] = [HOLDS_DIR, ".tidings/channels"];
+pub(crate) const HISTORY_DIRS: [&str; 2] = [HOLDS_DIR, ".tidings/channels"];
 
 /// Arguments of `tidings backup`.
 #[derive(Args, Debug)]

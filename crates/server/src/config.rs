@@ -98,6 +98,9 @@ pub(crate) struct Settings {
     /// The file of protected paths, if it is not in the data directory.
     pub(crate) protected: Option<PathBuf>,
     pub(crate) jwt: Jwt,
+    pub(crate) split_claims: bool,
+    pub(crate) time_zone: String,
+    pub(crate) key_secret: Option<Secret>,
     /// The cookie that pages have their token in.
     pub(crate) token_cookie: Option<String>,
     pub(crate) ring_len: usize,
@@ -172,6 +175,9 @@ impl Default for Settings {
             tokens: None,
             protected: None,
             jwt: Jwt::default(),
+            split_claims: true,
+            time_zone: "UTC".to_owned(),
+            key_secret: None,
             token_cookie: None,
             ring_len: documents::Config::default().ring_len,
             documents_required: true,
@@ -300,6 +306,10 @@ impl Settings {
     pub(crate) fn rows(&self) -> Result<rows::Config, ConfigError> {
         Ok(rows::Config {
             channels: self.channels.specs()?,
+            key_secret: self
+                .key_secret
+                .as_ref()
+                .map(|secret| rows::KeySecret::new(secret.as_str())),
             ..self.queries.config.clone()
         })
     }

@@ -154,20 +154,8 @@ fn begin_epoch(settings: &Settings) -> anyhow::Result<()> {
         settings.data.is_dir(),
         "data directory {data} does not exist"
     );
-    let config = documents::Config {
-        ring_len: settings.ring_len,
-        new_epoch: true,
-        ..documents::Config::default()
-    };
-    let store = documents::FileStore::open(&settings.data, config, &mut |_| {})?;
+    let (documents, head) = crate::rollback::start_epochs(settings)?;
     crate::owner::warn_if_different(&settings.data);
-    let documents = store.health().documents;
-    let head = store.feed().head();
-    if crate::event_log::exists(settings) {
-        let config = settings.events.config()?;
-        crate::event_log::open(&settings.data, &config, events::Recovery::NewEpoch)?.close();
-    }
-    store.close()?;
     say!("{data} contains {documents} documents; the current cursor is {head}.");
     say!("Started a new epoch: reconnecting watchers will receive a gap.");
     Ok(())

@@ -54,7 +54,8 @@ pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
             read a file on this one; set `database.url` to Postgres, or remove [bus]";
         return Err(ConfigError::Problems(vec![problem.to_owned()]).into());
     };
-    let postgres = Postgres::new(url, settings.query_limits.database)?;
+    let postgres =
+        Postgres::in_time_zone(url, settings.query_limits.database, &settings.time_zone)?;
     Ok(match &settings.replication_url {
         Some(url) => postgres.with_replication_url(url.as_str())?,
         None => postgres,
@@ -91,6 +92,15 @@ impl Checked {
         let schema = Schema::load(&*database, &settings.rows()?, &settings.query_limits).await?;
         settings.queries.check(&schema.problems)?;
         Ok(Some(Self { database, schema }))
+    }
+
+    /// What does not prevent a start, but should be corrected.
+    pub(crate) async fn warnings(&self) -> anyhow::Result<Vec<String>> {
+        Ok([
+            self.database.warnings().await?,
+            self.schema.warnings.clone(),
+        ]
+        .concat())
     }
 
     /// Fails with every missing setting or permission that prevents capturing changes.

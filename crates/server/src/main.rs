@@ -22,6 +22,7 @@ mod new_epoch;
 mod open_files;
 mod outcome;
 mod owner;
+mod rollback;
 mod serve;
 mod stderr;
 mod terminal;

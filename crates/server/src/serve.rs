@@ -48,6 +48,7 @@ use crate::event_log;
 use crate::log;
 use crate::metrics::Sources;
 use crate::open_files;
+use crate::rollback;
 use crate::stderr::say;
 use crate::validity;
 use access::Access;
@@ -282,7 +283,7 @@ fn check(settings: &Settings, access: &Access) -> anyhow::Result<()> {
         };
         keyring.list()?;
     }
-    Issuer::open(&settings.jwt)?;
+    Issuer::open(&settings.jwt, settings.split_claims)?;
     engine::block_on(async {
         match Checked::open(settings).await? {
             Some(checked) => checked.diagnose().await,
@@ -331,7 +332,7 @@ async fn serve(
     let authority = open_authority(settings, access)?;
     let certificate = open_certificate(settings)?;
     validity::warn(&certificate, Timestamp::now());
-    let issuer = Issuer::open(&settings.jwt)?;
+    let issuer = Issuer::open(&settings.jwt, settings.split_claims)?;
     let opening = open_sources(
         settings,
         checked,
@@ -358,6 +359,9 @@ async fn serve(
     }
     status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
     banner::warn(&authority);
+    for notice in authority.current().event_log_warnings() {
+        tracing::info!("{notice}");
+    }
     announce(faces.addresses(admin));
     let reloaded = Reloaded {
         authority,
@@ -368,7 +372,9 @@ async fn serve(
     };
     beside.spawn(reload::run(reloaded, hangup));
     beside.spawn(memory::sample(sources.memory.clone()));
+    beside.spawn(rollback::keep_renewing(settings.data.clone(), &sources));
     let served = drain::serve_until(&signals, faces, sources, &status).await;
+    rollback::renew(&settings.data);
     if let Some(bus) = bus {
         bus.close().await;
     }
@@ -408,6 +414,7 @@ async fn prepare(settings: &Settings, take_over: bool) -> anyhow::Result<Option<
     if take_over {
         make_free(settings).await?;
     }
+    tokio::task::block_in_place(|| rollback::detect(settings))?;
     Ok(checked)
 }
 

@@ -202,7 +202,11 @@ fn with_contents(pattern: &Pattern) -> Pattern {
 }
 
 fn warn(listing: &Listing, path: &Path) {
-    for warning in listing.pattern_warnings() {
+    for warning in listing
+        .pattern_warnings()
+        .into_iter()
+        .chain(listing.event_log_warnings())
+    {
         say!("warning: {warning}");
     }
     if listing.exposed {

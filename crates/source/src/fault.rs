@@ -3,6 +3,7 @@
 //! Sources and transports share the codes, and `docs/errors.md` lists them. `detail` adds what is
 //! specific to one request, and never anything internal.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use auth::Denied;
@@ -50,6 +51,9 @@ macro_rules! codes {
 }
 
 codes! {
+    ActionUnavailable "action-unavailable" SERVICE_UNAVAILABLE
+        "the application's action is unavailable"
+        "retry with the same Idempotency-Key; if it persists, check the server log";
     AggregateDeleted "aggregate-deleted" GONE
         "the aggregate was deleted"
         "use another id, or append to it if it was deleted with `recreate`";
@@ -232,8 +236,7 @@ codes! {
         "retry, with the same Idempotency-Key for a write; if it persists, check /readyz/documents";
     SubscriptionLimit "subscription-limit" TOO_MANY_REQUESTS
         "subscription limit reached"
-        "unsubscribe from unused scopes; the limits per connection are \
-         `limits.web.watches_per_socket` and `limits.channels.topics_per_socket`";
+        "unsubscribe from unused scopes, or raise the limit that `detail` names";
     SubscriptionTaken "subscription-taken" CONFLICT
         "a subscription to this scope is already pending"
         "wait for the response to the first request";
@@ -348,6 +351,17 @@ impl Fault {
         }
     }
 
+    /// What to do about it. For a limit, it names the setting that the detail does.
+    pub fn fix(&self) -> Cow<'static, str> {
+        let mut quoted = self.detail.iter().flat_map(|detail| detail.split('`'));
+        match quoted.find(|text| text.starts_with("limits.")) {
+            Some(setting) if self.code == Code::SubscriptionLimit => {
+                format!("unsubscribe from unused scopes, or raise `{setting}`").into()
+            }
+            _ => self.code.fix().into(),
+        }
+    }
+
     /// The same with a time to come back. It is rounded up to whole seconds in the header; the
     /// body has the milliseconds.
     pub fn retry_after(mut self, after: Duration) -> Self {
@@ -399,7 +413,7 @@ impl Fault {
         let error = ErrorObject {
             code: self.code.as_str(),
             message: self.code.message(),
-            fix: self.code.fix(),
+            fix: &self.fix(),
             detail: self.detail.as_deref(),
             retry_after_ms: self.retry_after.map(millis),
             members: &self.members,

@@ -56,6 +56,58 @@ pub(crate) fn to_value(json: &Json, kind: Type, dialect: Dialect) -> Result<Valu
     }
 }
 
+/// Like [`to_value`], but only `"7"` is the integer 7. `"07"` and `"true"` are other identities.
+pub(crate) fn claim_to_value(
+    json: &Json,
+    kind: Type,
+    dialect: Dialect,
+) -> Result<Value, &'static str> {
+    match (json, to_value(json, kind, dialect)?) {
+        (Json::String(text), Value::Int(int)) if kind == Type::Int && int.to_string() != *text => {
+            Err("an integer")
+        }
+        (_, value) => Ok(value),
+    }
+}
+
+/// Rejects a string that a policy would order differently from the value that the database reads.
+pub(crate) fn check_spelling(
+    json: &Json,
+    kind: Type,
+    dialect: Dialect,
+) -> Result<(), &'static str> {
+    let Json::String(text) = json else {
+        return Ok(());
+    };
+    let shape = text
+        .bytes()
+        .map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });
+    let is_iso_date = shape.take(10).eq(*b"0000-00-00");
+    // A column with numeric affinity reads ` 7`, `+7` and `7e0` as 7.
+    let is_number = text.trim().parse().is_ok_and(f64::is_finite);
+    let is_integer = text
+        .parse::<i64>()
+        .is_ok_and(|int| int.to_string() == *text);
+    match kind {
+        Type::Time if !is_iso_date => Err("a date or time that starts with YYYY-MM-DD"),
+        Type::Any if dialect == Dialect::Sqlite && is_number && !is_integer => {
+            Err("a number in its shortest form")
+        }
+        _ => Ok(()),
+    }
+}
+
+/// True if Postgres, rather than [`to_value`], decides what a parameter of this type means.
+pub(crate) fn is_parsed_by_postgres(type_name: &str, kind: Type, is_list: bool) -> bool {
+    const CONVERTED: &str =
+        "bigint,boolean,character varying,double precision,integer,smallint,text,uuid";
+    let element = type_name.strip_suffix("[]").filter(|_| is_list);
+    let is_converted = CONVERTED
+        .split(',')
+        .any(|name| name == element.unwrap_or(type_name));
+    !is_converted && !matches!(kind, Type::Enum | Type::Json)
+}
+
 /// The converted value, as policies see it.
 pub(crate) fn to_json(value: &Value, kind: Type) -> Json {
     match value {

@@ -4,6 +4,7 @@
 
 use std::ops::ControlFlow;
 
+use auth::policy::Expression;
 use database::{Catalog, Dialect, Type};
 use sqlparser::ast::{
     Assignment, AssignmentTarget, BinaryOperator as Op, Expr, InTarget, Insert, LimitClause,
@@ -11,7 +12,7 @@ use sqlparser::ast::{
     TableObject, Value, Visit, Visitor, VisitorMut,
 };
 
-use crate::input::{Check, Inputs, Source, index_of};
+use crate::input::{Inputs, Source, index_of};
 use crate::relation::{Relation, arguments, factors, last, lower, selected};
 
 const TEXT_FUNCTIONS: &[&str] = &[
@@ -274,7 +275,7 @@ impl Inference<'_> {
                 } else {
                     "!="
                 };
-                let check = Check::parse(&format!("{} {op} null", input.path()?)).ok()?;
+                let check = Expression::parse(&format!("{} {op} null", input.path()?)).ok()?;
                 Some(self.inputs.add_check(check))
             }
             Expr::AnyOp {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use auth::policy::{Expression, ExpressionError};
+use auth::Claims;
+use auth::policy::Expression;
 use database::{Dialect, Row, Statement, Type, Value};
 use serde_json::{Map, Value as Json};
 use sqlparser::ast::{self, Expr};
@@ -34,6 +35,10 @@ pub(crate) struct Input {
     pub(crate) max: Option<i64>,
     /// False if only policy checks read it. It then does not distinguish results.
     pub(crate) is_bound: bool,
+    /// Its type in SQL, if Postgres parses it from text, and so knows spellings that we do not.
+    pub(crate) parsed_as: Option<String>,
+    /// True if a policy's verdict could depend on its spelling.
+    pub(crate) is_compared: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -42,28 +47,8 @@ pub(crate) enum Source {
     /// A parameter of unknown type, as the text that it was in the URL.
     ParamText(String),
     Claim(Vec<String>),
-    Check(Check),
-}
-
-/// A condition on claims and parameters alone, which is true, false or unknown.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Check {
-    pub(crate) holds: Expression,
-    fails: Expression,
-}
-
-impl Check {
-    pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
-        Ok(Self {
-            holds: Expression::parse(text)?,
-            fails: Expression::parse(&format!("not ({text})"))?,
-        })
-    }
-
-    pub(crate) fn truth(&self, claims: &Params, params: &Params) -> Option<bool> {
-        let holds = self.holds.allows(claims, params);
-        (holds || self.fails.allows(claims, params)).then_some(holds)
-    }
+    /// A condition on claims and parameters alone, which is true, false or unknown.
+    Check(Expression),
 }
 
 /// A parameter that callers pass.
@@ -156,6 +141,10 @@ impl Inputs {
                 Some(json) => json,
             };
             let values = input.convert(json, self.dialect)?;
+            if input.is_compared && input.is_bound {
+                let checked = convert::check_spelling(json, input.kind, self.dialect);
+                checked.map_err(|expected| input.error(&format!("must be {expected}")))?;
+            }
             let mut converted = values.iter().map(|it| convert::to_json(it, input.kind));
             match input.kind {
                 Type::Json | Type::Array | Type::Other | Type::Any => {}
@@ -167,7 +156,7 @@ impl Inputs {
     }
 
     /// Returns the values of each input: one, or the elements of a list.
-    pub fn bind(&self, claims: &Params, params: &Params) -> Result<Vec<Row>, BindError> {
+    pub fn bind(&self, claims: &Claims, params: &Params) -> Result<Vec<Row>, BindError> {
         let bind = |input: &Input| {
             let json = match &input.source {
                 _ if !input.is_bound => return Ok(Row::default()),
@@ -178,9 +167,7 @@ impl Inputs {
                     }
                     other => other,
                 },
-                Source::Claim(path) => claims
-                    .get(&path[0])
-                    .and_then(|root| path[1..].iter().try_fold(root, |json, name| json.get(name))),
+                Source::Claim(path) => Some(&input.claim(claims, path)),
                 Source::Check(check) => Some(&check.truth(claims, params).into()),
             };
             input.convert(json.unwrap_or(&Json::Null), self.dialect)
@@ -219,6 +206,8 @@ impl Inputs {
                 is_nullable: false,
                 max: None,
                 is_bound: false,
+                parsed_as: None,
+                is_compared: false,
             });
             self.all.len() - 1
         });
@@ -226,7 +215,7 @@ impl Inputs {
     }
 
     /// Adds a check and returns the expression that stands for it.
-    pub(crate) fn add_check(&mut self, check: Check) -> Expr {
+    pub(crate) fn add_check(&mut self, check: Expression) -> Expr {
         Expr::value(ast::Value::Placeholder(self.add(Source::Check(check))))
     }
 
@@ -275,9 +264,32 @@ impl Input {
         Some(path.iter().fold(root.to_owned(), step))
     }
 
+    /// The claim at `path`. A list has the elements that `contains` finds in a policy.
+    fn claim(&self, claims: &Claims, path: &[String]) -> Json {
+        let root = claims.members().get(&path[0]);
+        let json =
+            root.and_then(|root| path[1..].iter().try_fold(root, |json, name| json.get(name)));
+        match json.unwrap_or(&Json::Null) {
+            json if !self.is_list => json.clone(),
+            // Membership in this list is unknown, so its negation grants nothing either.
+            _ if claims.is_anonymous() => Json::Array(vec![Json::Null]),
+            Json::Array(items) => items
+                .iter()
+                .filter(|item| !item.is_null())
+                .cloned()
+                .collect(),
+            Json::Object(members) => members.keys().map(String::as_str).collect(),
+            Json::String(text) => claims.elements(path, text).into(),
+            json => json.clone(),
+        }
+    }
+
     fn convert(&self, json: &Json, dialect: Dialect) -> Result<Row, BindError> {
         let one = |json: &Json| {
-            let value = convert::to_value(json, self.kind, dialect);
+            let value = match self.source {
+                Source::Claim(_) => convert::claim_to_value(json, self.kind, dialect),
+                _ => convert::to_value(json, self.kind, dialect),
+            };
             let value = value.map_err(|expected| self.error(&format!("must be {expected}")))?;
             match self.max {
                 Some(max) if !(Value::Int(0)..=Value::Int(max)).contains(&value) => {
@@ -286,16 +298,10 @@ impl Input {
                 _ => Ok(value),
             }
         };
-        let is_claim = matches!(self.source, Source::Claim(_));
         match json {
             _ if !self.is_list => Ok([one(json)?].into()),
             Json::Null => Ok(Row::default()),
             Json::Array(items) => items.iter().map(one).collect(),
-            // As `contains` does in a policy.
-            Json::Object(map) if is_claim => map.keys().map(|it| one(&it.clone().into())).collect(),
-            Json::String(text) if is_claim => {
-                text.split_whitespace().map(|it| one(&it.into())).collect()
-            }
             _ => Err(self.error("must be a list")),
         }
     }

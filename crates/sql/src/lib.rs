@@ -25,7 +25,7 @@ pub use dependency::{Dependency, Filter, TRACKED_KEYS_MAX};
 pub use error::PlanError;
 pub use input::{BindError, Inputs, Param, Params, Template};
 pub use mutation::{MutationPlan, Returning, Step};
-pub use parse::{find_table, names};
+pub use parse::{find_table, names, statement_line};
 pub use planner::Planner;
 pub use policy::CallerPolicy;
 pub use predicate::{Bindings, Predicate, Undecidable};

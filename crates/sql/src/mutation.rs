@@ -45,6 +45,8 @@ pub struct Returning {
     pub columns: Vec<OutputColumn>,
     /// True if the rows were deleted.
     pub is_delete: bool,
+    /// True if RETURNING or the entity's columns leave out a part of the key.
+    pub is_key_hidden: bool,
 }
 
 impl Planner<'_> {
@@ -65,8 +67,15 @@ impl Planner<'_> {
             let (template, mut columns) = self.prepare(&mut statement).await?;
             let returning = target.map(|(table, is_delete)| {
                 columns.truncate(columns.len() - self.catalog.tables[table].key.len());
-                let columns = columns.into_iter().map(Into::into).collect();
+                let columns: Vec<OutputColumn> = columns.into_iter().map(Into::into).collect();
+                let stored = &self.catalog.tables[table];
+                let is_visible = |key: &usize| {
+                    let is_exposed = exposed.get(&table).is_none_or(|all| all.contains(key));
+                    let name = &stored.columns[*key].name;
+                    columns.iter().any(|column| column.name == *name) && (is_exposed || !is_delete)
+                };
                 Returning {
+                    is_key_hidden: !stored.key.iter().all(is_visible),
                     table,
                     columns,
                     is_delete,

@@ -35,6 +35,17 @@ pub fn names(catalog: &Catalog, text: &str, names: &mut BTreeSet<String>) {
     }
 }
 
+/// The line on which the statement with `index` starts in a Postgres script.
+pub fn statement_line(script: &str, index: usize) -> Option<usize> {
+    let mut tokens = Tokenizer::new(&PostgreSqlDialect {}, script)
+        .tokenize_with_location()
+        .ok()?;
+    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
+    let statements = tokens.split(|token| token.token == Token::SemiColon);
+    let first = statements.filter_map(<[_]>::first).nth(index)?;
+    first.span.start.line.try_into().ok()
+}
+
 /// Finds a table by its exact name, or by its name in SQL.
 pub fn find_table(catalog: &Catalog, name: &str) -> Result<TableId, String> {
     let exact = catalog

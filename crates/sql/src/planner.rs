@@ -3,6 +3,7 @@
 use database::{Catalog, Database, Dialect, Error, Type};
 use sqlparser::ast::{Expr, Statement, VisitMut};
 
+use crate::convert::is_parsed_by_postgres;
 use crate::error::{PlanError, suggest};
 use crate::infer::{Inference, Relations};
 use crate::input::{Inputs, Template};
@@ -55,8 +56,14 @@ impl<'a> Planner<'a> {
             }
             Err(error) => return Err(PlanError::Database(error)),
         };
+        let mut type_names = description.param_type_names.into_iter();
         for (index, kind) in template.inputs.iter().zip(description.params) {
             let input = &mut self.inputs.all[*index];
+            let type_name = type_names.next();
+            if input.parsed_as.is_none() {
+                input.parsed_as =
+                    type_name.filter(|name| is_parsed_by_postgres(name, kind, input.is_list));
+            }
             if kind != Type::Any && !input.is_list {
                 input.kind = kind;
             }

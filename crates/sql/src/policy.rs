@@ -2,18 +2,30 @@
 //!
 //! Conditions on claims and parameters alone keep the meaning that they have in a channel's
 //! policy, and reach the database as bound booleans. All other conditions are SQL.
+//!
+//! Two kinds of condition get a second one, which must also grant access:
+//!
+//! - `params.t >= '2026-01-02'` holds for the text `2026-01-02 01:00+14`, which is an earlier time.
+//!   Postgres therefore also evaluates `CAST($1 AS timestamptz) >= '2026-01-02'`.
+//! - `NOT EXISTS (SELECT … WHERE name = claims.sub)` is true if the claim is NULL. The caller must
+//!   therefore also have a token.
 
 use std::ops::ControlFlow;
 
+use auth::Claims;
+use auth::policy::Expression;
 use database::Catalog;
 use sqlparser::ast::{
     BinaryOperator as Op, Expr, InTarget, UnaryOperator, Value, visit_expressions_mut,
 };
 
 use crate::convert::quoted;
-use crate::input::{Check, Inputs, Params, index_of};
+use crate::input::{Inputs, Params, Source, index_of};
 use crate::parse;
-use crate::relation::{and, conjuncts, string};
+use crate::relation::{and, conjuncts, for_each_expr, string, verbatim};
+
+/// No token has this claim, so it is false for a caller with a token and unknown for one without.
+const UNKNOWN_IF_ANONYMOUS: &str = "claims['']";
 
 /// The part of a policy that can be decided without the database.
 #[derive(Clone, Debug)]
@@ -24,19 +36,19 @@ enum Node {
     All(Vec<Self>),
     Any(Vec<Self>),
     Not(Box<Self>),
-    Check(Check),
+    Check(Expression),
     Sql,
 }
 
 impl CallerPolicy {
     /// False if the policy denies every row. Without `params`: whatever they are.
-    pub fn admits(&self, claims: &Params, params: Option<&Params>) -> bool {
+    pub fn admits(&self, claims: &Claims, params: Option<&Params>) -> bool {
         self.0.can_be(true, claims, params)
     }
 }
 
 impl Node {
-    fn can_be(&self, wanted: bool, claims: &Params, params: Option<&Params>) -> bool {
+    fn can_be(&self, wanted: bool, claims: &Claims, params: Option<&Params>) -> bool {
         let can_be = |node: &Self| node.can_be(wanted, claims, params);
         match (self, wanted) {
             (Self::All(nodes), true) | (Self::Any(nodes), false) => nodes.iter().all(can_be),
@@ -45,7 +57,7 @@ impl Node {
             (Self::Check(check), _) => match params {
                 Some(params) => check.truth(claims, params) == Some(wanted),
                 None => {
-                    check.holds.params().next().is_some()
+                    check.params().next().is_some()
                         || check.truth(claims, &Params::new()) == Some(wanted)
                 }
             },
@@ -73,14 +85,14 @@ pub(crate) fn compile(
     let parsed = parse::policy(text, catalog, inputs);
     // Escapes and nested parameters exist only in the policy language.
     if (parsed.is_err() || text.contains('\\'))
-        && let Ok(check) = Check::parse(text)
+        && let Ok(check) = Expression::parse(text)
     {
-        check.holds.params().for_each(|name| inputs.require(name));
+        check.params().for_each(|name| inputs.require(name));
         return Ok((CallerPolicy(Node::Check(check)), None));
     }
     let (mut nodes, mut conditions) = (Vec::new(), Vec::new());
     for mut expr in conjuncts(&parsed?).into_iter().cloned() {
-        let node = split(&mut expr, inputs)?;
+        let node = split(&mut expr, true, inputs)?;
         conditions.extend(node.has_sql().then_some(expr));
         nodes.push(node);
     }
@@ -90,20 +102,23 @@ pub(crate) fn compile(
     ))
 }
 
-/// Replaces each check in `expr` with an input.
-fn split(expr: &mut Expr, inputs: &mut Inputs) -> Result<Node, String> {
+/// Replaces each check in `expr` with an input. `expr` grants access if it equals `grants_if`.
+fn split(expr: &mut Expr, grants_if: bool, inputs: &mut Inputs) -> Result<Node, String> {
     Ok(match expr {
-        Expr::Nested(inner) => split(inner, inputs)?,
+        Expr::Nested(inner) => split(inner, grants_if, inputs)?,
         Expr::UnaryOp {
             op: UnaryOperator::Not,
             expr,
-        } => Node::Not(split(expr, inputs)?.into()),
+        } => Node::Not(split(expr, !grants_if, inputs)?.into()),
         Expr::BinaryOp {
             left,
             op: op @ (Op::And | Op::Or),
             right,
         } => {
-            let nodes = vec![split(left, inputs)?, split(right, inputs)?];
+            let nodes = vec![
+                split(left, grants_if, inputs)?,
+                split(right, grants_if, inputs)?,
+            ];
             if *op == Op::And {
                 Node::All(nodes)
             } else {
@@ -111,18 +126,109 @@ fn split(expr: &mut Expr, inputs: &mut Inputs) -> Result<Node, String> {
             }
         }
         _ => match print(expr, inputs) {
-            Some(text) => {
-                let check =
-                    Check::parse(&text).map_err(|error| format!("`{text}`: {}", error.fault))?;
-                *expr = inputs.add_check(check.clone());
-                Node::Check(check)
-            }
-            None => match visit_expressions_mut(expr, to_sql) {
-                ControlFlow::Break(message) => return Err(message.to_owned()),
-                ControlFlow::Continue(()) => Node::Sql,
-            },
+            Some(text) => split_check(expr, &text, grants_if, inputs)?,
+            None => split_sql(expr, grants_if, inputs)?,
         },
     })
+}
+
+/// Handles a comparison of claims, parameters and literals, which `text` has in policy syntax.
+fn split_check(
+    expr: &mut Expr,
+    text: &str,
+    grants_if: bool,
+    inputs: &mut Inputs,
+) -> Result<Node, String> {
+    let (input, check) = add_check(text, inputs)?;
+    let mut comparison = std::mem::replace(expr, input);
+    if !depends_on_spelling(&comparison, grants_if) || !cast_params(&mut comparison, inputs) {
+        return Ok(check);
+    }
+    translate(&mut comparison)?;
+    Ok(require(expr, comparison, grants_if, [check, Node::Sql]))
+}
+
+/// Handles a condition that needs the database.
+fn split_sql(expr: &mut Expr, grants_if: bool, inputs: &mut Inputs) -> Result<Node, String> {
+    translate(expr)?;
+    let is_negated = match expr {
+        Expr::Exists { negated, .. }
+        | Expr::In {
+            target: InTarget::Subquery(_),
+            negated,
+            ..
+        } => *negated,
+        _ => return Ok(Node::Sql),
+    };
+    let mut reads_claim = false;
+    for_each_expr(expr, |part| {
+        let source = index_of(part).map(|index| &inputs.all[index].source);
+        reads_claim |= matches!(source, Some(Source::Claim(_)));
+    });
+    let grants_if_no_row = is_negated == grants_if;
+    if !(reads_claim && grants_if_no_row) {
+        return Ok(Node::Sql);
+    }
+    let not = if grants_if { "not " } else { "" };
+    let (input, check) = add_check(&format!("{not}{UNKNOWN_IF_ANONYMOUS}"), inputs)?;
+    Ok(require(expr, input, grants_if, [Node::Sql, check]))
+}
+
+fn add_check(text: &str, inputs: &mut Inputs) -> Result<(Expr, Node), String> {
+    let check = Expression::parse(text).map_err(|error| format!("`{text}`: {}", error.fault))?;
+    Ok((inputs.add_check(check.clone()), Node::Check(check)))
+}
+
+/// Makes `expr` grant access only if `other` does too. `nodes` describe the two.
+fn require(expr: &mut Expr, other: Expr, grants_if: bool, nodes: [Node; 2]) -> Node {
+    let (op, node) = if grants_if {
+        (Op::And, Node::All(nodes.into()))
+    } else {
+        (Op::Or, Node::Any(nodes.into()))
+    };
+    let [left, right] = [expr.clone(), other].map(|side| Box::new(Expr::Nested(side.into())));
+    *expr = Expr::Nested(Expr::BinaryOp { left, op, right }.into());
+    node
+}
+
+/// False if `comparison` tests for null, or grants only for equal text, which is an equal value.
+fn depends_on_spelling(comparison: &Expr, grants_if: bool) -> bool {
+    let is_value = |expr: &Expr| matches!(expr, Expr::Value(_));
+    let is_null = |expr: &Expr| *expr == Expr::value(Value::Null);
+    match comparison {
+        Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::Value(_) => false,
+        Expr::In { .. } => !grants_if,
+        Expr::BinaryOp { left, right, .. } if is_null(left) || is_null(right) => false,
+        Expr::BinaryOp { left, op, right } if is_value(left) && is_value(right) => match op {
+            Op::Eq | Op::Spaceship => !grants_if,
+            Op::NotEq => grants_if,
+            _ => true,
+        },
+        _ => true,
+    }
+}
+
+/// Gives the parameters that Postgres parses their types. Returns true if there are any.
+fn cast_params(comparison: &mut Expr, inputs: &mut Inputs) -> bool {
+    let mut has_cast = false;
+    let _: ControlFlow<()> = visit_expressions_mut(comparison, |expr| {
+        if let Some(input) = inputs.get_mut(expr) {
+            input.is_compared = true;
+            if let Some(type_name) = &input.parsed_as {
+                *expr = verbatim(format!("CAST({expr} AS {type_name})"));
+                has_cast = true;
+            }
+        }
+        ControlFlow::Continue(())
+    });
+    has_cast
+}
+
+fn translate(expr: &mut Expr) -> Result<(), String> {
+    let visited = visit_expressions_mut(expr, to_sql);
+    visited
+        .break_value()
+        .map_or(Ok(()), |message| Err(message.to_owned()))
 }
 
 /// Prints `expr` in the policy language, unless it needs the database.

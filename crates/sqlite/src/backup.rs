@@ -7,15 +7,17 @@ use database::Error;
 use rusqlite::Connection;
 use rusqlite::backup::{Backup, StepResult};
 
-use crate::connection::{cannot_open, connect, file_id};
+use crate::connection::{cannot_open, connect};
 use crate::error::Result;
+use crate::file::{Connector, require_one_name};
 use crate::statement::has_table;
 
 /// Copies the database at `source` into the empty file `target`, in one read transaction. In WAL
 /// mode, writers do not wait for it. `timeout` limits the wait for a lock.
 pub fn backup(source: &Path, target: &Path, timeout: Duration) -> Result<(), Error> {
-    file_id(source)?;
-    let db = connect(source, timeout).map_err(|error| cannot_open(source, error.0))?;
+    require_one_name(source)?;
+    let connected = Connector::new(source.to_owned(), timeout).connect();
+    let db = connected.map_err(|error| cannot_open(source, error.0))?;
     let copy = || -> Result<StepResult> {
         let mut copy = Connection::open(target)?;
         copy.execute_batch("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")?;

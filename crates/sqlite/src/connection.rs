@@ -1,8 +1,7 @@
 //! Opening and pooling connections.
 
 use std::fmt::Display;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -12,16 +11,8 @@ use rusqlite::{Connection, OpenFlags};
 use tokio::sync::Semaphore;
 
 use crate::error::Result;
+use crate::file::{Connector, Handle};
 use crate::math;
-
-/// The device and inode, which change when a file is replaced.
-pub(crate) type FileId = (u64, u64);
-
-/// Never opens the file: closing any descriptor would release SQLite's POSIX locks.
-pub(crate) fn file_id(path: &Path) -> Result<FileId, Error> {
-    let metadata = path.metadata().map_err(|error| cannot_open(path, error))?;
-    Ok((metadata.dev(), metadata.ino()))
-}
 
 pub(crate) fn cannot_open(path: &Path, cause: impl Display) -> Error {
     let path = path.display();
@@ -57,17 +48,22 @@ pub(crate) enum Access {
 /// A bounded set of connections that are opened on demand.
 #[derive(Debug)]
 pub(crate) struct Pool {
-    path: PathBuf,
+    connector: Arc<Connector>,
     access: Access,
     timeout: Duration,
     permits: Arc<Semaphore>,
-    idle: Mutex<Vec<(FileId, Connection)>>,
+    idle: Mutex<Vec<Handle>>,
 }
 
 impl Pool {
-    pub(crate) fn new(path: &Path, access: Access, size: usize, timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(
+        connector: &Arc<Connector>,
+        access: Access,
+        size: usize,
+        timeout: Duration,
+    ) -> Arc<Self> {
         Arc::new(Self {
-            path: path.to_owned(),
+            connector: Arc::clone(connector),
             access,
             timeout,
             permits: Arc::new(Semaphore::new(size.max(1))),
@@ -78,7 +74,7 @@ impl Pool {
     /// Runs `job` on a blocking thread, and interrupts it after the timeout.
     pub(crate) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
-        job: impl FnOnce(&mut Connection) -> Result<T> + Send + 'static,
+        job: impl FnOnce(&mut Handle) -> Result<T> + Send + 'static,
     ) -> Result<T, Error> {
         let acquire = Arc::clone(&self.permits).acquire_owned();
         let Ok(Ok(permit)) = tokio::time::timeout(self.timeout, acquire).await else {
@@ -88,10 +84,10 @@ impl Pool {
         let pool = Arc::clone(self);
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            let (id, mut db) = pool.check_out()?;
+            let mut db = pool.check_out()?;
             let result = job(&mut db);
-            if db.is_autocommit() && pool.access != Access::Script {
-                lock(&pool.idle).push((id, db));
+            if db.is_autocommit() && pool.access != Access::Script && db.files.check().is_ok() {
+                lock(&pool.idle).push(db);
             }
             result
         });
@@ -100,23 +96,22 @@ impl Pool {
             .map_err(|error| Error::Unavailable(format!("SQLite: {error}")))??)
     }
 
-    pub(crate) fn close_idle(&self) {
+    pub(crate) async fn close_idle(&self) {
         let idle = std::mem::take(&mut *lock(&self.idle));
-        tokio::task::spawn_blocking(move || drop(idle));
+        let _ = tokio::task::spawn_blocking(move || drop(idle)).await;
     }
 
-    fn check_out(&self) -> Result<(FileId, Connection)> {
-        let id = file_id(&self.path)?;
-        let idle = lock(&self.idle).pop();
-        let mut db = if let Some((_, db)) = idle.filter(|(opened, _)| *opened == id) {
+    fn check_out(&self) -> Result<Handle> {
+        let mut idle = std::iter::from_fn(|| lock(&self.idle).pop());
+        let mut db = if let Some(db) = idle.find(|db| db.files.check().is_ok()) {
             db
         } else {
-            let db = connect(&self.path, self.timeout)?;
+            let db = self.connector.connect()?;
             db.pragma_update(None, "query_only", self.access == Access::Read)?;
             db
         };
         let (started, timeout) = (Instant::now(), self.timeout);
         db.progress_handler(1000, Some(move || started.elapsed() > timeout))?;
-        Ok((id, db))
+        Ok(db)
     }
 }

@@ -1,47 +1,60 @@
 //! The implementation of [`Database`].
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Sink, Snapshot,
-    Statement, Visibility, Write, Written,
+    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, ScriptError, Sink,
+    Snapshot, Statement, Visibility, Write, Written,
 };
 use rusqlite::Connection;
 
-use crate::connection::{Access, Pool, cannot_open, connect, file_id};
+use crate::connection::{Access, Pool, cannot_open};
 use crate::error::Result;
+use crate::file::{Connector, Handle, require_one_name};
 use crate::follower::Follower;
 use crate::log::{self, Position};
+use crate::quiet::Quiet;
 use crate::stream::Streams;
-use crate::{catalog, install, statement, write};
+use crate::{catalog, install, script, statement, tools, write};
+
+/// How long a stopping server waits for a quiet moment to remove its triggers.
+const CLOSE_WAIT: Duration = Duration::from_secs(1);
 
 /// A SQLite database file, which other processes may also write.
 #[derive(Debug)]
 pub struct Sqlite {
-    path: PathBuf,
+    connector: Arc<Connector>,
     options: Options,
     readers: Arc<Pool>,
     /// SQLite allows one writer, and a queue is faster and fairer than retrying its lock.
     writer: Arc<Pool>,
     scripts: Arc<Pool>,
     streams: Arc<Streams>,
+    is_closed: Arc<AtomicBool>,
 }
 
 impl Sqlite {
     /// Opens an existing database without changing it.
     pub fn open(path: &Path, options: Options) -> Result<Self, Error> {
         let path = std::path::absolute(path).map_err(|error| cannot_open(path, error))?;
-        file_id(&path)?;
-        connect(&path, options.timeout).map_err(|error| cannot_open(&path, error.0))?;
-        let pool = |access, size| Pool::new(&path, access, size, options.timeout);
+        require_one_name(&path)?;
+        let connector = Arc::new(Connector::new(path.clone(), options.timeout));
+        connector
+            .connect()
+            .map_err(|error| cannot_open(&path, error.0))?;
+        let pool = |access, size| Pool::new(&connector, access, size, options.timeout);
         Ok(Self {
             readers: pool(Access::Read, options.connections),
             writer: pool(Access::Write, 1),
             scripts: pool(Access::Script, 1),
             streams: Arc::default(),
-            path,
+            is_closed: Arc::default(),
+            connector,
             options,
         })
     }
@@ -72,13 +85,24 @@ impl Database for Sqlite {
         self.readers.run(|db| install::diagnose(db)).await
     }
 
+    async fn warnings(&self) -> Result<Vec<String>, Error> {
+        self.readers.run(|db| tools::warnings(db)).await
+    }
+
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {
-        let (path, options) = (self.path.clone(), self.options);
-        let start = move |previous: &Position| Follower::start(path, options, capture, previous);
+        let connector = Arc::clone(&self.connector);
+        let is_closed = Arc::clone(&self.is_closed);
+        let options = self.options;
+        let start = move |previous: &Position| {
+            Follower::start(connector.connect()?, options, capture, previous, is_closed)
+        };
         let error = Arc::clone(&self.streams).follow(start, sink).await;
         // If the file was replaced, these would keep its old WAL index in use.
-        self.readers.close_idle();
-        self.writer.close_idle();
+        self.readers.close_idle().await;
+        self.writer.close_idle().await;
+        if self.is_closed.load(Ordering::Acquire) {
+            return std::future::pending().await;
+        }
         error
     }
 
@@ -96,13 +120,14 @@ impl Database for Sqlite {
         bytes_max: usize,
     ) -> Result<Snapshot, Error> {
         let stream = self.streams.current()?;
-        let read = move |db: &mut Connection| {
+        let unlogged = stream.unlogged_position();
+        let read = move |db: &mut Handle| {
             let db = db.transaction()?;
             let results = statements
                 .iter()
                 .map(|it| statement::run(&db, it, bytes_max));
             Ok(Snapshot {
-                visibility: Visibility::UpTo(log::last_id(&db)?),
+                visibility: Visibility::UpTo(unlogged.map_or_else(|| log::last_id(&db), Ok)?),
                 results: results.collect::<Result<_>>()?,
             })
         };
@@ -129,15 +154,63 @@ impl Database for Sqlite {
         self.readers.run(move |db| write::receipt(db, &key)).await
     }
 
-    async fn execute(&self, script: &str) -> Result<u64, Error> {
-        let script = script.to_owned();
-        self.scripts
-            .run(move |db| statement::execute(db, &script))
+    async fn outbox(&self) -> Result<Vec<String>, Error> {
+        self.readers.run(|db| write::outbox(db)).await
+    }
+
+    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error> {
+        self.writer
+            .run(move |db| write::clear_outbox(db, &ids))
             .await
     }
 
+    async fn execute(&self, script: &str) -> Result<u64, ScriptError> {
+        let script = script.to_owned();
+        self.scripts
+            .run(move |db| Ok(script::execute(db, &script)))
+            .await?
+    }
+
     async fn uninstall(&self) -> Result<Vec<String>, Error> {
-        self.writer.run(install::uninstall).await
+        self.writer.run(|db| install::uninstall(db)).await
+    }
+
+    async fn unused_tables(&self, capture: &Capture) -> Result<Vec<String>, Error> {
+        let triggers = self
+            .readers
+            .run(|db| install::installed_triggers(db))
+            .await?;
+        let mut tables: BTreeSet<_> = triggers.into_iter().map(|(_, table, _)| table).collect();
+        for id in &capture.tables {
+            tables.remove(&capture.catalog.tables[*id].name);
+        }
+        Ok(tables.into_iter().collect())
+    }
+
+    async fn uninstall_table(&self, table: &str) -> Result<(), Error> {
+        let table = table.to_owned();
+        let uninstall = move |db: &mut Handle| install::drop_triggers(db, |name| name == table);
+        self.writer.run(uninstall).await
+    }
+
+    /// Removes the triggers. No tool can then break the application's writes by dropping the log.
+    async fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        let removed = self.writer.run(|db| {
+            if install::installed_triggers(db)?.is_empty() {
+                return Ok(true);
+            }
+            let is_quiet = Quiet::new().wait(db, CLOSE_WAIT)?;
+            if is_quiet {
+                install::drop_triggers(db, |_| true)?;
+            }
+            Ok(is_quiet)
+        });
+        match removed.await {
+            Ok(true) => {}
+            Ok(false) => tracing::info!("the SQLite database is busy, so its triggers stay"),
+            Err(error) => tracing::warn!(%error, "cannot remove the SQLite triggers"),
+        }
     }
 
     fn health(&self) -> Health {

@@ -1,94 +1,185 @@
-//! Polling one database file for commits. Only the start takes the write lock.
+//! Polling one database file for commits.
+//!
+//! A stream whose log and triggers are in place writes nothing. Otherwise it installs them at a
+//! [quiet](crate::quiet) moment. Until then it is *unlogged*: it reports each commit as a change to
+//! every table, at a position that it takes from the clock.
 
-use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use database::{Capture, Commit, Error, Options};
 use rusqlite::{Connection, TransactionBehavior};
 
 use crate::catalog::{self, Schema};
 use crate::changes::ChangeReader;
-use crate::connection::{FileId, connect, file_id};
 use crate::error::Result;
+use crate::file::Handle;
 use crate::install;
-use crate::log::{Continuity, Position};
+use crate::log::{self, Continuity, Position};
+use crate::quiet::Quiet;
 use crate::statement::integer;
 
+/// How long a stream delays its start for a quiet moment, so that it need not be unlogged.
+const START_WAIT: Duration = Duration::from_secs(1);
+
+/// After this time without commits, the `-wal` file is copied into the main file.
+const CHECKPOINT_DELAY: Duration = Duration::from_millis(500);
+
 pub(crate) struct Follower {
-    db: Connection,
-    path: PathBuf,
-    file: FileId,
+    db: Handle,
     capture: Capture,
+    options: Options,
+    /// True once the server is stopping, and has removed the triggers for good.
+    is_closed: Arc<AtomicBool>,
     schema: Schema,
-    changes: ChangeReader,
+    state: State,
     data_version: Option<i64>,
+    checkpoint_at: Option<Instant>,
     pub position: Position,
+}
+
+enum State {
+    Unlogged(Quiet),
+    Logged(ChangeReader),
 }
 
 impl Follower {
     pub(crate) fn start(
-        path: PathBuf,
+        mut db: Handle,
         options: Options,
         capture: Capture,
         previous: &Position,
+        is_closed: Arc<AtomicBool>,
     ) -> Result<Self> {
-        let file = file_id(&path)?;
-        let mut db = connect(&path, options.timeout)?;
         if let Some(problem) = install::diagnose(&db)?.pop() {
             return Err(Error::Setup(problem).into());
         }
         install::enable_wal(&db)?;
-
-        let transaction = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
-        if !capture.is_current(&catalog::read(&transaction)?) {
+        // A shorter write lock. A power cut can undo an installation only with all later commits.
+        db.execute_batch("PRAGMA synchronous = NORMAL")?;
+        let snapshot = db.transaction()?;
+        if !capture.is_current(&catalog::read(&snapshot)?) {
             return Err(Error::SchemaChanged.into());
         }
-        install::install(&transaction, &capture, previous)?;
-        let mut schema = Schema::read(&transaction)?;
-        transaction.commit()?;
-
-        // Counting rows can be slow, so it happens after the write lock is released.
-        let snapshot = db.transaction()?;
-        accept_schema(&snapshot, &capture, &mut schema)?;
-        let position = Position::last(&snapshot)?;
-        let changes = ChangeReader::new(&snapshot, &capture, options.transaction_bytes)?;
+        let schema = Schema::read(&snapshot)?;
+        let mut position = previous.successor(&snapshot)?;
+        let state = if position.is_logged() && install::is_complete(&snapshot, &capture)? {
+            State::Logged(ChangeReader::new(
+                &snapshot,
+                &capture,
+                options.transaction_bytes,
+            )?)
+        } else {
+            position.advance_unlogged();
+            State::Unlogged(Quiet::new())
+        };
+        let is_urgent = install::blocks_writes(&snapshot)?;
         snapshot.commit()?;
-        Ok(Self {
+        db.files.share_with_group()?;
+        let mut follower = Self {
             db,
-            path,
-            file,
             capture,
+            options,
+            is_closed,
             schema,
-            changes,
+            state,
             data_version: None,
+            checkpoint_at: None,
             position,
-        })
+        };
+        if let State::Unlogged(quiet) = &mut follower.state
+            && (is_urgent || quiet.wait(&follower.db, START_WAIT)?)
+        {
+            follower.install()?;
+        }
+        Ok(follower)
     }
 
     /// Returns everything that was committed since the last call.
     pub(crate) fn poll(&mut self) -> Result<Option<Commit>> {
-        let replaced = || {
-            let path = self.path.display();
-            Error::Unavailable(format!("{path} was replaced or restored from a backup")).into()
-        };
-        if file_id(&self.path)? != self.file {
-            return Err(replaced());
+        let files = Arc::clone(&self.db.files);
+        files.check()?;
+        if let State::Unlogged(quiet) = &mut self.state
+            && quiet.has_come(&self.db)?
+        {
+            self.install()?;
+            return Ok(Some(self.invalidation()));
         }
         let version = integer(&self.db, "PRAGMA data_version")?;
         if self.data_version.replace(version) == Some(version) {
+            self.checkpoint_if_due();
             return Ok(None);
         }
-        let db = self.db.transaction()?;
+        self.checkpoint_at = Some(Instant::now() + CHECKPOINT_DELAY);
+        let db = self.db.unchecked_transaction()?;
         accept_schema(&db, &self.capture, &mut self.schema)?;
+        let State::Logged(changes) = &mut self.state else {
+            self.position.advance_unlogged();
+            return Ok(Some(self.invalidation()));
+        };
         let last = Position::last(&db)?;
         let commit = match self.position.continuity(&db)? {
-            _ if last.history != self.position.history => return Err(replaced()),
-            Continuity::Diverged => return Err(replaced()),
+            _ if last.history != self.position.history => return Err(files.replaced().into()),
+            Continuity::Diverged => return Err(files.replaced().into()),
             Continuity::Complete if last.id == self.position.id => return Ok(None),
-            Continuity::Complete => self.changes.read(&db, self.position.id, last.id)?,
-            Continuity::Pruned => self.changes.skip(&db, last.id)?,
+            Continuity::Complete => changes.read(&db, self.position.id, last.id)?,
+            Continuity::Pruned => changes.skip(&db, last.id)?,
         };
         self.position = last;
         Ok(Some(commit))
+    }
+
+    /// Installs the log and the triggers, and continues at the end of the log.
+    fn install(&mut self) -> Result<()> {
+        self.db.files.check()?;
+        let transaction = self
+            .db
+            .transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let is_closed = self.is_closed.load(Ordering::Acquire);
+        if is_closed || !self.capture.is_current(&catalog::read(&transaction)?) {
+            return Err(Error::SchemaChanged.into());
+        }
+        install::install(&transaction, &self.capture, &self.position.history)?;
+        log::append_marker(&transaction, self.position.id)?;
+        self.schema = Schema::read(&transaction)?;
+        transaction.commit()?;
+
+        // Counting rows can be slow, so it happens after the write lock is released.
+        let snapshot = self.db.unchecked_transaction()?;
+        accept_schema(&snapshot, &self.capture, &mut self.schema)?;
+        let last = Position::last(&snapshot)?;
+        if last.history != self.position.history {
+            return Err(Error::SchemaChanged.into());
+        }
+        let changes = ChangeReader::new(&snapshot, &self.capture, self.options.transaction_bytes)?;
+        self.state = State::Logged(changes);
+        self.position = last;
+        self.checkpoint_at = Some(Instant::now() + CHECKPOINT_DELAY);
+        Ok(())
+    }
+
+    fn invalidation(&self) -> Commit {
+        Commit {
+            seq: self.position.id,
+            invalidated: self.capture.tables.clone(),
+            ..Commit::default()
+        }
+    }
+
+    /// Our connection prevents the checkpoint that the application's last one would make when it
+    /// closes. Without this one, a copy of the main file would lack commits.
+    fn checkpoint_if_due(&mut self) {
+        if self.checkpoint_at.is_some_and(|at| at <= Instant::now()) {
+            let is_complete = self
+                .db
+                .query_row("PRAGMA wal_checkpoint(PASSIVE)", [], |row| {
+                    Ok(row.get::<_, i64>(0)? == 0
+                        && row.get::<_, i64>(1)? == row.get::<_, i64>(2)?)
+                });
+            let needs_another = !is_complete.unwrap_or(false);
+            self.checkpoint_at = needs_another.then(|| Instant::now() + CHECKPOINT_DELAY);
+        }
     }
 }
 

@@ -8,8 +8,8 @@ use database::{Capture, Error, Table, quote};
 use rusqlite::{Connection, TransactionBehavior};
 
 use crate::error::Result;
-use crate::log::{self, Continuity, Position};
-use crate::statement::{has_table, select};
+use crate::log;
+use crate::statement::{has_table, integer, select};
 use crate::{catalog, write};
 
 const FORMAT_VERSION: i64 = 1;
@@ -53,45 +53,71 @@ pub(crate) fn enable_wal(db: &Connection) -> Result<()> {
     Ok(())
 }
 
-/// Installs or repairs what `capture` needs, in the caller's transaction. `previous` is the last
-/// position that this server has read.
-pub(crate) fn install(db: &Connection, capture: &Capture, previous: &Position) -> Result<()> {
+/// Installs or repairs what `capture` needs, in the caller's transaction.
+pub(crate) fn install(db: &Connection, capture: &Capture, history: &str) -> Result<()> {
     log::create(db)?;
     db.execute_batch("CREATE TABLE IF NOT EXISTS _tidings_meta (version INTEGER, history TEXT)")?;
-    if previous.continuity(db)? == Continuity::Diverged {
-        db.execute(
-            "DELETE FROM _tidings_meta WHERE history = ?1",
-            [&previous.history],
-        )?;
-    }
-    let sql = "INSERT INTO _tidings_meta SELECT ?1, lower(hex(randomblob(8)))
-        WHERE NOT EXISTS (SELECT 1 FROM _tidings_meta)";
-    db.execute(sql, [FORMAT_VERSION])?;
+    db.execute("DELETE FROM _tidings_meta", [])?;
+    db.execute(
+        "INSERT INTO _tidings_meta VALUES (?1, ?2)",
+        (FORMAT_VERSION, history),
+    )?;
     if capture.needs_receipts {
         write::create_receipts(db)?;
     }
-    repair_triggers(db, capture)?;
-    log::append_marker(db)
+    Ok(repairs(db, capture)?
+        .iter()
+        .try_for_each(|sql| db.execute_batch(sql))?)
 }
 
-/// Leaves correct triggers alone, including those on tables that only another server captures.
-fn repair_triggers(db: &Connection, capture: &Capture) -> Result<()> {
+/// True if the triggers are as [`install`] leaves them.
+pub(crate) fn is_complete(db: &Connection, capture: &Capture) -> Result<bool> {
+    let sql = "SELECT count(*) FROM sqlite_schema WHERE name = '_tidings_prune'";
+    Ok(integer(db, sql)? == 1 && repairs(db, capture)?.is_empty())
+}
+
+/// True if a tool has dropped the log but not the triggers that write to it.
+pub(crate) fn blocks_writes(db: &Connection) -> Result<bool> {
+    Ok(!has_table(db, "_tidings_changes")? && !installed_triggers(db)?.is_empty())
+}
+
+/// The name, table and definition of each of our triggers on the application's tables.
+pub(crate) fn installed_triggers(db: &Connection) -> Result<Vec<(String, String, String)>> {
+    let sql = "SELECT name, tbl_name, sql FROM sqlite_schema
+        WHERE type = 'trigger' AND name GLOB '_tidings_*_*'";
+    select(db, sql, [])
+}
+
+/// Drops our triggers on the tables that `is_selected`.
+pub(crate) fn drop_triggers(db: &mut Connection, is_selected: impl Fn(&str) -> bool) -> Result<()> {
+    let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    for (name, table, _) in installed_triggers(&db)? {
+        if is_selected(&table) {
+            db.execute_batch(&format!("DROP TRIGGER {}", quote(&name)))?;
+        }
+    }
+    Ok(db.commit()?)
+}
+
+/// The statements that correct the triggers. Those on tables that only another server captures
+/// stay.
+fn repairs(db: &Connection, capture: &Capture) -> Result<Vec<String>> {
     let (mut missing, mut captured) = (BTreeMap::new(), BTreeSet::new());
     for table in capture.tables.iter().map(|id| &capture.catalog.tables[*id]) {
         missing.extend(triggers(table, &catalog::conflict_columns(db, table)?));
         captured.insert(&table.name);
     }
-    let sql = "SELECT name, tbl_name, sql FROM sqlite_schema
-        WHERE type = 'trigger' AND name GLOB '_tidings_*_*'";
-    for (name, table, definition) in select::<(String, String, String)>(db, sql, [])? {
+    let mut statements = Vec::new();
+    for (name, table, definition) in installed_triggers(db)? {
         let was_renamed = name.splitn(4, '_').last() != Some(&table);
         if missing.get(&name) == Some(&definition) {
             missing.remove(&name);
         } else if was_renamed || captured.contains(&table) {
-            db.execute_batch(&format!("DROP TRIGGER {}", quote(&name)))?;
+            statements.push(format!("DROP TRIGGER {}", quote(&name)));
         }
     }
-    Ok(missing.values().try_for_each(|sql| db.execute_batch(sql))?)
+    statements.extend(missing.into_values());
+    Ok(statements)
 }
 
 /// The names and definitions of a table's triggers.

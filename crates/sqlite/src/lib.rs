@@ -12,13 +12,17 @@ mod changes;
 mod connection;
 mod engine;
 mod error;
+mod file;
 mod follower;
 mod install;
 mod log;
 mod math;
+mod quiet;
 mod resume;
+mod script;
 mod statement;
 mod stream;
+mod tools;
 mod write;
 
 pub use backup::{backup, reset_history};

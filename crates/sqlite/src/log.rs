@@ -15,7 +15,7 @@ use std::time::UNIX_EPOCH;
 use rusqlite::Connection;
 
 use crate::error::Result;
-use crate::statement::{integer, select};
+use crate::statement::{has_table, integer, select};
 
 /// Tables with a wider primary key are treated as having none.
 pub(crate) const KEY_COLUMNS_MAX: usize = 8;
@@ -38,12 +38,24 @@ pub(crate) fn last_id(db: &Connection) -> Result<u64> {
     Ok(integer(db, "SELECT coalesce(max(id), 0) FROM _tidings_changes")?.cast_unsigned())
 }
 
-/// Advances the position to at least the time in microseconds. Positions then keep increasing even
-/// if a backup was restored while no server was running, which leaves no trace in the file.
-pub(crate) fn append_marker(db: &Connection) -> Result<()> {
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+/// True unless one of our tables was dropped, or never created.
+pub(crate) fn exists(db: &Connection) -> Result<bool> {
+    Ok(has_table(db, "_tidings_changes")? && has_table(db, "_tidings_meta")?)
+}
+
+fn now() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
+}
+
+/// Advances the position beyond `after` and the time in microseconds. Positions then keep
+/// increasing even if a backup was restored while no server ran, which leaves no trace in the file.
+pub(crate) fn append_marker(db: &Connection, after: u64) -> Result<()> {
     // The next pruning removes everything before the jump. Delay it for other servers' streams.
-    let id = now.max(last_id(db)?).next_multiple_of(PRUNE_INTERVAL) + 1;
+    let id = now()
+        .max(after)
+        .max(last_id(db)?)
+        .next_multiple_of(PRUNE_INTERVAL)
+        + 1;
     Ok(db.execute_batch(&format!(
         "INSERT INTO _tidings_changes (id) VALUES ({id});
         DELETE FROM _tidings_changes WHERE id <=
@@ -51,12 +63,13 @@ pub(crate) fn append_marker(db: &Connection) -> Result<()> {
     ))?)
 }
 
-/// One entry of one history.
+/// A position in one history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Position {
     pub history: String,
     pub id: u64,
-    stamp: i64,
+    /// That of the log's entry, or `None` if the position is from the clock.
+    stamp: Option<i64>,
 }
 
 /// How the log relates to a position that was read earlier.
@@ -76,12 +89,52 @@ impl Position {
         Ok(Self { history, id, stamp })
     }
 
+    /// Where a stream starts whose predecessor ended here. The first stream of a process passes the
+    /// default, and must append a marker.
+    pub(crate) fn successor(&self, db: &Connection) -> Result<Self> {
+        let last = if exists(db)? {
+            Self::last(db)?
+        } else {
+            Self::default()
+        };
+        let is_same_history = last.history == self.history;
+        let has_diverged = last.history.is_empty()
+            || is_same_history && self.is_logged() && self.continuity(db)? == Continuity::Diverged;
+        if self.is_logged() && !has_diverged && last.id >= self.id {
+            return Ok(last);
+        }
+        // An unlogged stream has not stored its history yet.
+        let history = if !self.is_logged() && !self.history.is_empty() {
+            self.history.clone()
+        } else if has_diverged {
+            db.query_row("SELECT lower(hex(randomblob(8)))", [], |row| row.get(0))?
+        } else {
+            last.history
+        };
+        Ok(Self {
+            history,
+            id: self.id.max(last.id),
+            stamp: None,
+        })
+    }
+
+    pub(crate) const fn is_logged(&self) -> bool {
+        self.stamp.is_some()
+    }
+
+    pub(crate) fn advance_unlogged(&mut self) {
+        self.id = now().max(self.id + 1);
+        self.stamp = None;
+    }
+
     pub(crate) fn continuity(&self, db: &Connection) -> Result<Continuity> {
         let sql = "SELECT id, stamp FROM _tidings_changes WHERE id <= ?1 ORDER BY id DESC LIMIT 1";
-        Ok(match select::<(u64, i64)>(db, sql, [self.id])?.pop() {
-            Some(entry) if entry == (self.id, self.stamp) => Continuity::Complete,
-            None if last_id(db)? > self.id => Continuity::Pruned,
-            _ => Continuity::Diverged,
-        })
+        Ok(
+            match select::<(u64, Option<i64>)>(db, sql, [self.id])?.pop() {
+                Some(entry) if entry == (self.id, self.stamp) => Continuity::Complete,
+                None if last_id(db)? > self.id => Continuity::Pruned,
+                _ => Continuity::Diverged,
+            },
+        )
     }
 }

@@ -2,11 +2,11 @@
 
 use database::{Description, Error, Row, Statement, Type, Value};
 use rusqlite::config::DbConfig;
-use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Batch, Connection, Params, params_from_iter};
+use rusqlite::{Connection, Params, params_from_iter};
 
 use crate::error::{Failure, Result};
+use crate::install;
 
 /// Runs an internal query and returns its rows as tuples.
 pub(crate) fn select<T>(db: &Connection, sql: &str, params: impl Params) -> Result<Vec<T>>
@@ -49,6 +49,12 @@ pub(crate) fn run(db: &Connection, statement: &Statement, bytes_max: usize) -> R
 pub(crate) fn describe(db: &Connection, sql: &str) -> Result<Description> {
     // A connection notices a new schema only when it runs a statement.
     integer(db, "SELECT count(*) FROM sqlite_schema")?;
+    // No write compiles while our triggers lack their table, yet a server must start to fix that.
+    let has_working_triggers = !install::blocks_writes(db)?;
+    db.set_db_config(
+        DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER,
+        has_working_triggers,
+    )?;
     with_legacy_quotes(db, sql, || {
         let statement = db.prepare(sql)?;
         let columns = statement.columns().map(|column| {
@@ -59,38 +65,15 @@ pub(crate) fn describe(db: &Connection, sql: &str) -> Result<Description> {
         });
         Ok(Description {
             params: vec![Type::Any; statement.parameter_count()],
+            param_type_names: Vec::new(),
             columns: columns.collect(),
         })
     })
 }
 
-/// Runs a script and counts the rows that it changes directly.
-pub(crate) fn execute(db: &Connection, script: &str) -> Result<u64> {
-    let mut batch = Batch::new(db, script);
-    let mut run_next = || {
-        let Some(mut statement) = batch.next()? else {
-            return Ok(None);
-        };
-        let before = db.total_changes();
-        let mut rows = statement.query([])?;
-        while rows.next()?.is_some() {}
-        // `changes` keeps its value across statements that change no table.
-        Ok(Some(db.changes().min(db.total_changes() - before)))
-    };
-    let mut total = 0;
-    while let Some(changed) = with_legacy_quotes(db, script, &mut run_next)? {
-        total += changed;
-    }
-    if !db.is_autocommit() {
-        let message = "the script left a transaction open, which was rolled back; add COMMIT";
-        return Err(Error::Sql(message.into()).into());
-    }
-    Ok(total)
-}
-
 /// Double-quoted strings are disabled, so that a misspelt column is an error. If `attempt` fails to
 /// compile one that is not in `sql`, it comes from a view or trigger and is allowed in a retry.
-fn with_legacy_quotes<T>(
+pub(crate) fn with_legacy_quotes<T>(
     db: &Connection,
     sql: &str,
     mut attempt: impl FnMut() -> Result<T>,

@@ -1,5 +1,6 @@
 //! The thread that polls a [`Follower`] and delivers its commits.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
@@ -21,10 +22,17 @@ const SYNC_QUEUE: usize = 1024;
 #[derive(Clone, Debug)]
 pub(crate) struct Stream {
     thread: Thread,
+    /// The last position delivered while the stream is unlogged, and 0 afterwards.
+    unlogged_at: Arc<AtomicU64>,
     requests: mpsc::Sender<oneshot::Sender<Result<u64, Error>>>,
 }
 
 impl Stream {
+    /// A position that every later snapshot includes, if the log cannot provide one.
+    pub(crate) fn unlogged_position(&self) -> Option<u64> {
+        Some(self.unlogged_at.load(Ordering::Acquire)).filter(|position| *position > 0)
+    }
+
     pub(crate) fn wake(&self) {
         self.thread.unpark();
     }
@@ -92,12 +100,19 @@ impl Streams {
 
     fn run(&self, mut follower: Follower, sink: &Mutex<Option<Arc<dyn Sink>>>) -> Error {
         let (requests, mut queue) = mpsc::channel(SYNC_QUEUE);
+        let unlogged_at = Arc::new(AtomicU64::new(0));
+        let record = |position: &Position| {
+            let unlogged = if position.is_logged() { 0 } else { position.id };
+            unlogged_at.store(unlogged, Ordering::Release);
+            lock(&self.position).clone_from(position);
+        };
         if let Some(sink) = &*lock(sink) {
+            record(&follower.position);
             *lock(&self.current) = Some(Stream {
                 thread: thread::current(),
+                unlogged_at: Arc::clone(&unlogged_at),
                 requests,
             });
-            lock(&self.position).clone_from(&follower.position);
             sink.start(&follower.position.history, follower.position.id);
         }
         let mut last_commit = Instant::now();
@@ -107,7 +122,7 @@ impl Streams {
                 let sink = lock(sink);
                 let sink = sink.as_ref().ok_or_else(stopped)?;
                 if let Some(commit) = commit {
-                    lock(&self.position).clone_from(&follower.position);
+                    record(&follower.position);
                     sink.commit(commit);
                     last_commit = Instant::now();
                 }

@@ -1,6 +1,6 @@
 //! Write transactions and their receipts.
 
-use database::{RECEIPT_RETENTION, Receipt, Write, Written};
+use database::{OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Write, Written};
 use rusqlite::{Connection, TransactionBehavior};
 
 use crate::error::Result;
@@ -54,6 +54,33 @@ pub(crate) fn apply(db: &mut Connection, write: &Write, bytes_max: usize) -> Res
         db.prepare_cached(store)?
             .execute((key, digest, &response, RECEIPT_RETENTION.as_secs()))?;
     }
+    if let Some((id, payload)) = &write.outbox {
+        create_receipts(&db)?;
+        let store = "REPLACE INTO _tidings_mutations VALUES (?1, 'outbox', ?2, unixepoch() + ?3)";
+        db.prepare_cached(store)?
+            .execute((id, payload, OUTBOX_RETENTION.as_secs()))?;
+    }
     db.commit()?;
     Ok(Written::Applied(response))
+}
+
+pub(crate) fn outbox(db: &Connection) -> Result<Vec<String>> {
+    if !has_table(db, "_tidings_mutations")? {
+        return Ok(Vec::new());
+    }
+    let sql = "SELECT response FROM _tidings_mutations
+        WHERE expires_at > unixepoch() + ?1 AND digest = 'outbox'
+        ORDER BY expires_at, rowid LIMIT 256";
+    let rows = select::<(String,)>(db, sql, [RECEIPT_RETENTION.as_secs()])?;
+    Ok(rows.into_iter().map(|(payload,)| payload).collect())
+}
+
+pub(crate) fn clear_outbox(db: &mut Connection, ids: &[String]) -> Result<()> {
+    let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    create_receipts(&db)?;
+    for id in ids {
+        let sql = "DELETE FROM _tidings_mutations WHERE key = ?1 AND digest = 'outbox'";
+        db.prepare_cached(sql)?.execute([id])?;
+    }
+    Ok(db.commit()?)
 }

@@ -84,6 +84,18 @@ enum Subject<'a> {
     Ended(&'a str),
 }
 
+impl<'a> Subject<'a> {
+    fn of(frame: &'a ClientFrame<'_>) -> Self {
+        match frame {
+            ClientFrame::Subscribe { id, scope, .. } => Self::Subscribe(id, scope),
+            ClientFrame::Publish { id, .. } | ClientFrame::Unsubscribe { id, .. } => {
+                Self::Request(id)
+            }
+            _ => Self::Connection,
+        }
+    }
+}
+
 impl Session {
     /// A session that waits for `hello`.
     pub fn new(config: Arc<Config>, client: Client, build: Option<&str>, now: Instant) -> Self {
@@ -115,7 +127,9 @@ impl Session {
     pub fn handle_frame(&mut self, text: &str, now: Instant, io: &mut impl Transport) -> bool {
         if !self.handle_activity(now) {
             io.count_exceeded(Exceeded::Frames);
-            send_error(&Code::RateLimited.into(), Subject::Connection, io);
+            let frame = ClientFrame::parse(text).ok();
+            let subject = frame.as_ref().map_or(Subject::Connection, Subject::of);
+            send_error(&Code::RateLimited.into(), subject, io);
             return false;
         }
         match ClientFrame::parse_with_options(text) {
@@ -455,7 +469,7 @@ fn send_error(fault: &Fault, subject: Subject<'_>, io: &mut impl Transport) {
         scope,
         code: fault.code.as_str(),
         message: fault.code.message(),
-        fix: fault.code.fix(),
+        fix: &fault.fix(),
         detail: fault.detail.as_deref(),
         retry: fault.is_temporary(),
         retry_after_ms: fault.retry_after.map(millis),

@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
-use source::{BoxFuture, Code, Fault};
+use source::{BoxFuture, Code, Fault, RETRY_SOON};
 use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Parameter, Reply, Shape};
 use tidings_http::upload;
@@ -48,6 +48,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         headers: &[],
     }],
     errors: &[
+        Code::ActionUnavailable,
         Code::BadBody,
         Code::BadIdempotencyKey,
         Code::BadParameter,
@@ -70,6 +71,11 @@ struct Parameters(Map<String, Value>);
 
 async fn mutate(mut call: Call) -> Result<Answer, Fault> {
     let upload = upload::receive(&mut call, BODY_BYTES_MAX).await?;
+    let access = call.context.access();
+    call.app
+        .rows()?
+        .check_mutation(call.param("name"), &call.principal.claims, &access)?;
+    upload::admit_json(&call.context, &upload.bytes)?;
     let Parameters(params) = match upload
         .bytes
         .strip_prefix("\u{feff}".as_bytes())
@@ -84,7 +90,7 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
         name: call.param("name").to_owned(),
         params,
         claims: call.principal.claims.clone(),
-        access: call.context.access(),
+        access,
         key: idempotency_key::digest(&call)?.map(|it| it.to_string()),
         channels: call.app.channels.clone(),
     };
@@ -136,14 +142,18 @@ async fn call_action(
     headers: HeaderMap,
     body: String,
 ) -> Result<Option<Box<RawValue>>, Fault> {
-    let failed = |error: String| {
+    let log = |error: &str| {
         warn!(
             host = url.host(),
             path = url.path(),
             error,
             "a mutation's action failed"
         );
-        Fault::detailed(Code::MutationFailed, "the application's action failed")
+    };
+    // The application is restarting or overloaded, so the write has not been refused.
+    let unavailable = |error: String| {
+        log(&error);
+        Fault::new(Code::ActionUnavailable).retry_after(RETRY_SOON)
     };
     let mut request = Request::new(Full::from(body));
     (
@@ -162,12 +172,19 @@ async fn call_action(
     let (status, body) = timeout(ACTION_TIMEOUT, exchange)
         .await
         .unwrap_or_else(late)
-        .map_err(failed)?;
+        .map_err(unavailable)?;
     let json: Option<Box<RawValue>> = serde_json::from_slice(&body).ok();
     let code = match status.as_u16() {
         200..300 => return Ok(json),
         401 | 403 => Code::NotPermitted,
-        ..=399 | 408 | 429 | 500.. => return Err(failed(format!("status {status}"))),
+        408 | 429 | 502..=504 => return Err(unavailable(format!("status {status}"))),
+        ..=399 | 500.. => {
+            log(&format!("status {status}"));
+            return Err(Fault::detailed(
+                Code::MutationFailed,
+                "the application's action failed",
+            ));
+        }
         _ => Code::MutationRejected,
     };
     // Any other body may be a framework's debug page.

@@ -88,6 +88,10 @@ impl rows::MemoryBudget for Budget {
     fn is_full(&self) -> bool {
         self.0.is_over()
     }
+
+    fn charge(&self, bytes: usize) {
+        self.0.charge(bytes);
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -133,10 +137,15 @@ async fn declare(mut call: Call) -> Result<Answer, Fault> {
 
 async fn read(call: Call) -> Result<Answer, Fault> {
     let (params, access): (Vec<_>, _) = (call.query.pairs().collect(), call.context.access());
-    let snapshot = call
+    let result = call
         .app
         .rows()?
         .get(call.param("name"), &params, &call.principal.claims, &access)
         .await?;
-    Ok(answer::typed(StatusCode::OK, JSON, snapshot).into())
+    let build = || answer::typed(StatusCode::OK, JSON, result.to_json());
+    Ok(call
+        .context
+        .reserve_then(result.expected_len(), build)
+        .await?
+        .into())
 }

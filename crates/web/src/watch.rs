@@ -71,6 +71,12 @@ pub(crate) const ROUTES: &[Route] = &[Route {
             Shape::Flag,
             "Channels: for backends; subscribe without becoming a member.",
         ),
+        Parameter::query(
+            "build",
+            Shape::Text,
+            "The client application's build. If it is not the current one, the stream gets an \
+             `update-available` event.",
+        ),
         Parameter::header("Last-Event-ID", "Like `since`, and overrides it."),
     ],
     answers: &[Reply {
@@ -124,6 +130,7 @@ async fn subscribe(call: &Call, format: Records) -> Result<Stream, Fault> {
         fault
     })?;
     let mut stream = Stream::new(subscription, Arc::new(format), since);
+    stream.build = call.query.one("build")?.map(Arc::from);
     if !stream.subscription.reader_authorizes() {
         stream.credential = call.principal.credential();
         // A stream cannot renew its token, so it asks the client to reconnect at the expiry.

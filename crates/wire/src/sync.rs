@@ -14,6 +14,7 @@ mod shape;
 pub use client::{ChannelOptions, ClientFrame, FrameError};
 pub use server::{Ack, ErrorFrame, Gap, Hello, Member, PresenceKind, Reconnect};
 pub use server::{beat, changes, event, events, presence, update_available};
+pub use shape::tree_bytes;
 
 /// The version that is spoken.
 pub const VERSION: u64 = 1;

@@ -1,9 +1,8 @@
-//! Builds the tree of an expression and evaluates it.
+//! Builds the tree of an expression.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::lexer::{Lexer, Token};
-use super::value::{Equality, Term, is_equal, is_same_id};
 use super::{EXPRESSION_DEPTH_MAX, ExpressionError, ExpressionFault};
 
 /// A part of an expression. A chain of `and` or `or` is one node, so that depth is nesting alone.
@@ -15,14 +14,6 @@ pub(super) enum Node {
     Literal(Value),
     Member(Root, Vec<String>),
     Not(Box<Self>),
-}
-
-/// The params of one evaluation.
-#[derive(Clone, Copy)]
-pub(super) struct Params<'a> {
-    pub(super) values: &'a Map<String, Value>,
-    /// What a param that is not in `values` evaluates to.
-    pub(super) absent: Term<'a>,
 }
 
 /// Where a member is looked up.
@@ -44,38 +35,6 @@ pub(super) enum Comparison {
 }
 
 impl Node {
-    /// True, false, or neither: see the module above.
-    pub(super) fn truth(&self, claims: &Map<String, Value>, params: Params<'_>) -> Option<bool> {
-        let truth = |node: &Self| node.truth(claims, params);
-        match self {
-            Self::All(nodes) => combine(nodes.iter().map(truth), false),
-            Self::Any(nodes) => combine(nodes.iter().map(truth), true),
-            Self::Not(node) => truth(node).map(|is_true| !is_true),
-            Self::Compare(left, comparison, right) => {
-                let is_param = |node: &Self| matches!(node, Self::Member(Root::Params, _));
-                let is_equal = match is_param(left) || is_param(right) {
-                    true => is_same_id,
-                    false => is_equal,
-                };
-                let left = left.term(claims, params);
-                let right = right.term(claims, params);
-                compare(left, *comparison, right, is_equal)
-            }
-            Self::Literal(_) | Self::Member(..) => self.term(claims, params).truth(),
-        }
-    }
-
-    fn term<'a>(&'a self, claims: &'a Map<String, Value>, params: Params<'a>) -> Term<'a> {
-        match self {
-            Self::Literal(value) => Term::Of(value),
-            Self::Member(Root::Claims, path) => member(claims, path).map_or(Term::NULL, Term::Of),
-            Self::Member(Root::Params, path) => {
-                member(params.values, path).map_or(params.absent, Term::Of)
-            }
-            _ => Term::from_truth(self.truth(claims, params)),
-        }
-    }
-
     /// The first members that are looked up in the params.
     pub(super) fn params(&self) -> Vec<&str> {
         match self {
@@ -89,42 +48,6 @@ impl Node {
             }
             Self::Literal(_) | Self::Member(Root::Claims, _) => Vec::new(),
         }
-    }
-}
-
-fn member<'a>(root: &'a Map<String, Value>, path: &[String]) -> Option<&'a Value> {
-    let (first, rest) = path.split_first()?;
-    rest.iter()
-        .try_fold(root.get(first)?, |value, name| value.as_object()?.get(name))
-}
-
-/// `decisive` if any is; else neither, if any is neither; else the opposite.
-fn combine(truths: impl Iterator<Item = Option<bool>>, decisive: bool) -> Option<bool> {
-    let mut combined = Some(!decisive);
-    for truth in truths {
-        match truth {
-            Some(truth) if truth == decisive => return Some(decisive),
-            Some(_) => {}
-            None => combined = None,
-        }
-    }
-    combined
-}
-
-fn compare(
-    left: Term<'_>,
-    comparison: Comparison,
-    right: Term<'_>,
-    is_equal: Equality,
-) -> Option<bool> {
-    match comparison {
-        Comparison::Contains => left.contains(right, is_equal),
-        Comparison::Equal => left.equals(right, is_equal),
-        Comparison::Less => left.order(right).map(|order| order.is_lt()),
-        Comparison::LessOrEqual => left.order(right).map(|order| order.is_le()),
-        Comparison::More => left.order(right).map(|order| order.is_gt()),
-        Comparison::MoreOrEqual => left.order(right).map(|order| order.is_ge()),
-        Comparison::Unequal => left.equals(right, is_equal).map(|is_equal| !is_equal),
     }
 }
 

@@ -24,7 +24,9 @@ fn allows(text: &str) -> bool {
         "https://a/b": true,
     }));
     let params = object(json!({ "id": 42, "name": "lobby", "team": "7" }));
-    Expression::parse(text).unwrap().allows(&claims, &params)
+    Expression::parse(text)
+        .unwrap()
+        .allows(&Claims::new(claims, None), &params)
 }
 
 #[test]
@@ -83,6 +85,30 @@ fn what_is_false_or_makes_no_sense_allows_nothing_and_neither_does_its_negation(
     }
     assert!(allows("claims.admin or true"));
     assert!(!allows("not (claims.admin and true)"));
+}
+
+#[test]
+fn missing_values_grant_nothing_unless_the_policy_tests_for_them() {
+    let signed_in = Claims::new(object(json!({ "sub": "ada", "list": [null, 1] })), None);
+    let (yes, no) = (Some(true), Some(false));
+    for (text, without_token, with_token) in [
+        ("claims.team == null", yes, yes),
+        ("null != claims.team", no, no),
+        ("params.team == null", yes, yes),
+        ("claims.team == params.team", None, None),
+        ("claims.team == claims.other", None, None),
+        ("claims.sub != params.team", None, None),
+        ("params.team != 'admins'", None, None),
+        ("claims.list contains params.team", None, None),
+        ("not claims.banned", None, yes),
+        ("claims.role != 'guest'", None, yes),
+        ("not (claims.blocked contains 1)", None, yes),
+    ] {
+        let expression = Expression::parse(text).unwrap();
+        let truth = |claims| expression.truth(claims, &Map::new());
+        let truths = (truth(&Claims::anonymous()), truth(&signed_in));
+        assert_eq!(truths, (without_token, with_token), "{text}");
+    }
 }
 
 #[test]
@@ -162,7 +188,7 @@ proptest! {
     #[test]
     fn any_text_is_an_expression_or_refused(text in "[a-z0-9.()\\[\\]<>=!\"'\\\\ é-]{0,60}") {
         if let Ok(expression) = Expression::parse(&text) {
-            expression.allows(&Map::new(), &Map::new());
+            expression.allows(&Claims::anonymous(), &Map::new());
         }
     }
 
@@ -176,7 +202,7 @@ proptest! {
     )) {
         if let Ok(expression) = Expression::parse(&words.join(" ")) {
             let members = object(json!({ "a": [1, "t", null], "b": "t" }));
-            expression.allows(&members, &members);
+            expression.allows(&Claims::new(members.clone(), None), &members);
         }
     }
 }

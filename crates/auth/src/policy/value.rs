@@ -16,7 +16,7 @@ static FALSE: Value = Value::Bool(false);
 static NULL: Value = Value::Null;
 static TRUE: Value = Value::Bool(true);
 
-impl Term<'_> {
+impl<'a> Term<'a> {
     pub(super) const NULL: Self = Self::Of(&NULL);
 
     pub(super) const fn from_truth(truth: Option<bool>) -> Self {
@@ -35,11 +35,15 @@ impl Term<'_> {
         }
     }
 
-    pub(super) fn equals(self, other: Self, is_equal: Equality) -> Option<bool> {
-        match (self, other) {
-            (Self::Of(left), Self::Of(right)) => Some(is_equal(left, right)),
-            _ => None,
+    pub(super) const fn value(self) -> Option<&'a Value> {
+        match self {
+            Self::Of(value) => Some(value),
+            Self::Senseless => None,
         }
+    }
+
+    pub(super) fn non_null(self) -> Option<&'a Value> {
+        self.value().filter(|value| !value.is_null())
     }
 
     pub(super) fn order(self, other: Self) -> Option<Ordering> {
@@ -53,36 +57,17 @@ impl Term<'_> {
             _ => None,
         }
     }
-
-    pub(super) fn contains(self, other: Self, is_equal: Equality) -> Option<bool> {
-        match (self, other) {
-            (Self::Of(Value::Null), Self::Of(_)) => Some(false),
-            (Self::Of(Value::Array(list)), Self::Of(element)) => {
-                Some(list.iter().any(|own| is_equal(own, element)))
-            }
-            (Self::Of(Value::Object(members)), Self::Of(Value::String(name))) => {
-                Some(members.contains_key(name))
-            }
-            // The `scope` of OAuth is a text of words; a part of a word must not count.
-            (Self::Of(Value::String(text)), Self::Of(Value::String(word))) => {
-                Some(text.split_whitespace().any(|own| own == word))
-            }
-            _ => None,
-        }
-    }
 }
 
 /// How two values are compared.
 pub(super) type Equality = fn(&Value, &Value) -> bool;
 
-/// Like [`is_equal`], but an integer also equals its decimal string. Issuers write one user id in
+/// Like [`is_equal`], but a number also equals its decimal string. Issuers write one user id in
 /// either form, whatever the type of the param that it is compared with.
 pub(super) fn is_same_id(left: &Value, right: &Value) -> bool {
     match (left, right) {
         (Value::Number(number), Value::String(text))
-        | (Value::String(text), Value::Number(number)) => {
-            number.as_i128().is_some_and(|it| it.to_string() == *text)
-        }
+        | (Value::String(text), Value::Number(number)) => number.to_string() == *text,
         _ => is_equal(left, right),
     }
 }

@@ -69,6 +69,7 @@ impl Database for Synthetic {
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
         Ok(Description {
             params: sql.matches('$').map(|_| Type::Int).collect(),
+            param_type_names: Vec::new(),
             columns: COLUMNS.map(|(name, kind)| (name.into(), kind)).into(),
         })
     }
@@ -107,8 +108,8 @@ impl Database for Synthetic {
         unsupported()
     }
 
-    async fn execute(&self, _: &str) -> Result<u64, Error> {
-        unsupported()
+    async fn execute(&self, _: &str) -> Result<u64, database::ScriptError> {
+        Ok(unsupported()?)
     }
 
     async fn uninstall(&self) -> Result<Vec<String>, Error> {

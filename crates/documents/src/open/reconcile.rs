@@ -189,17 +189,37 @@ impl Case<'_> {
         })
     }
 
-    /// Treats an exact copy of a version file as the link to it. `cp -L`, `scp` and `zip` leave
-    /// such copies, and replacing one loses nothing.
+    /// Repairs a link that a copy of the tree has changed. `cp -L`, `scp` and `zip` leave an exact
+    /// copy of the version file; Git without symbolic links and some archivers leave the link's
+    /// text; other tools make it absolute. Replacing any of these loses nothing.
     fn restore_copied_link(&mut self) {
-        if self.link == FoundLink::Flat
-            && let Ok(hash) = version_file::hash(self.storage, &self.found.place.link())
-            && let Some(copied) = self
-                .loaded
-                .values()
-                .find(|version| !version.is_unreadable() && version.entry().file_hash == hash)
-        {
-            let number = copied.entry().number;
+        let place = &self.found.place;
+        let mut versions = self
+            .loaded
+            .values()
+            .filter(|version| !version.is_unreadable());
+        let copied = match self.link {
+            FoundLink::Flat => version_file::hash(self.storage, &place.link())
+                .ok()
+                .and_then(|hash| {
+                    versions.find(|version| {
+                        let text = place.link_text(version.entry().number);
+                        let text_hash = ContentHash::of(text.as_os_str().as_encoded_bytes());
+                        hash == version.entry().file_hash || hash == text_hash
+                    })
+                }),
+            FoundLink::Other => self
+                .storage
+                .read_link(&place.link())
+                .ok()
+                .and_then(|target| {
+                    let is_target =
+                        |number| target.is_absolute() && target.ends_with(place.version(number));
+                    versions.find(|version| is_target(version.entry().number))
+                }),
+            FoundLink::Missing | FoundLink::Version(_) => None,
+        };
+        if let Some(number) = copied.map(|version| version.entry().number) {
             self.link = FoundLink::Version(number);
             self.outcome.fixes.push(Fix::MoveLink(number));
         }

@@ -107,3 +107,38 @@ fn front_matter_is_indexed_after_a_restart_and_after_an_upgrade() {
         assert_eq!(found.unwrap().rows[0].title, "New");
     }
 }
+
+#[test]
+fn links_that_a_copy_turned_into_text_or_made_absolute_are_restored() {
+    let mut world = World::new();
+    for path in ["/a/text.md", "/a/absolute.md"] {
+        publish(&world.store, path, "one").unwrap();
+        publish(&world.store, path, "two").unwrap();
+    }
+    world.restart(|root| {
+        for name in ["a/text.md", "a/absolute.md"] {
+            fs::remove_file(root.join(name)).unwrap();
+        }
+        fs::write(root.join("a/text.md"), "versions/text.md/v2").unwrap();
+        let elsewhere = "/srv/old/a/versions/absolute.md/v2";
+        std::os::unix::fs::symlink(elsewhere, root.join("a/absolute.md")).unwrap();
+    });
+    let mut imported = 0;
+    let root = DocPath::parse("/").unwrap();
+    world
+        .store
+        .import_in_place(&root, &mut |_, _, _| imported += 1)
+        .unwrap();
+    assert_eq!(imported, 0);
+    for path in ["/a/text.md", "/a/absolute.md"] {
+        assert_eq!(body(&world.store, path), "two");
+        assert!(
+            world
+                .root()
+                .join(&path[1..])
+                .read_link()
+                .unwrap()
+                .is_relative()
+        );
+    }
+}

@@ -112,8 +112,8 @@ pub(super) async fn read_stream(
 /// Explains a reset of a stream that must have every record.
 pub(super) fn loss(cursor: &Cursor, reason: Reset) -> String {
     match reason {
-        Reset::Epoch => "it was recreated or has lost its end; restart every node to continue \
-                         with what it has now"
+        Reset::Epoch => "it was recreated or has lost its end; restart every node to compare \
+                         it with their caches"
             .into(),
         Reset::Hole | Reset::Start => format!(
             "messages up to {} are missing; restore the stream from a backup",

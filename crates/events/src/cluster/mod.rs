@@ -18,6 +18,7 @@
 mod follower;
 mod format;
 mod forward;
+mod loss;
 mod manifest;
 mod migrate;
 mod open;

@@ -1,6 +1,5 @@
 //! Joins the cluster's event log: agrees on the manifest, opens the cache and catches up.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::follower::{Cache, follow};
 use super::forward::{self, Inbox};
+use super::loss;
 use super::manifest::{Manifest, Manifests, Origin, ShardManifest, open_shards};
 use super::proposer::Proposer;
 use super::replica::{Replica, State};
@@ -46,28 +46,72 @@ impl EventLog {
     ) -> Result<Self, OpenError> {
         let embedded = root.to_owned();
         let embedded = unblock(move || embedded_heads(&embedded)).await?;
+        let data_dir = root.to_owned();
+        let previous = unblock(move || loss::last_served(&data_dir)).await?;
         'open: loop {
             let manifest = agree(bus, config, &embedded).await?;
             let streams = open_shards(bus, manifest.shards.len()).await?;
             let heads: Vec<_> = streams.iter().map(|(_, head)| head.clone()).collect();
-            let (root, config) = (root.to_owned(), config.clone());
-            let (mut log, caches) =
-                unblock(move || open_cache(&root, config, &manifest, &heads)).await?;
+            let (data_dir, config) = (root.to_owned(), config.clone());
+            let (mut log, caches, dir) =
+                unblock(move || open_cache(&data_dir, config, &manifest, &heads)).await?;
             let mut started = Vec::new();
             for (number, ((stream, head), cache)) in streams.into_iter().zip(caches).enumerate() {
                 let cached = cache.tail.seq;
                 let replica = start(&mut log, number, bus, (stream, &head), cache).await?;
                 started.push((replica, cached));
             }
-            for (shard, (replica, cached)) in started.into_iter().enumerate() {
+            for (shard, (replica, cached)) in started.iter().enumerate() {
                 let mut report = |done, total| progress(Progress { shard, done, total });
-                if synchronize(&replica, cached, &mut report).await.is_none() {
+                if synchronize(replica, *cached, &mut report).await.is_none() {
                     continue 'open;
                 }
             }
+            let replicas: Vec<_> = started.into_iter().map(|(replica, _)| replica).collect();
+            adopt_cache(root, dir, previous, &log, &replicas).await?;
             return Ok(log);
         }
     }
+}
+
+/// Makes `dir` the cache that the node serves, or stops every shard if that would hide events that
+/// only the `previous` one has.
+async fn adopt_cache(
+    root: &Path,
+    dir: PathBuf,
+    previous: Option<PathBuf>,
+    log: &EventLog,
+    replicas: &[Arc<Replica>],
+) -> Result<(), OpenError> {
+    let data_dir = root.to_owned();
+    if let Some(previous) = previous.filter(|previous| *previous != dir) {
+        let kept = root.join(&previous);
+        let (data_dir, current) = (data_dir.clone(), log.clone());
+        let lost = match unblock(move || loss::count(&data_dir, &previous, &current)).await {
+            Ok(0) => None,
+            Ok(count) => Some(format!(
+                "the cluster lacks {count} changes of the event log"
+            )),
+            Err(error) => Some(format!("the cluster may lack events ({error})")),
+        };
+        let mut is_accepted = true;
+        for replica in replicas {
+            is_accepted &= replica.log.head().await?.is_accepted;
+        }
+        match lost.map(|lost| format!("{lost}, and {} may be their only copy", kept.display())) {
+            None => {}
+            Some(lost) if is_accepted => warn!("{lost}"),
+            Some(lost) => {
+                let reason = format!(
+                    "{lost}; recover them as docs/guide/cluster.md describes, or accept the loss \
+                     with `tidings new-epoch`"
+                );
+                replicas.iter().for_each(|replica| replica.stop(&reason));
+                return Ok(());
+            }
+        }
+    }
+    unblock(move || loss::record(&data_dir, &dir)).await
 }
 
 /// Waits until `replica` has stopped, or has applied its stream and found the change `cached` in
@@ -179,7 +223,7 @@ fn open_cache(
     mut config: Config,
     manifest: &Manifest,
     heads: &[Cursor],
-) -> Result<(EventLog, Vec<Arc<Cache>>), OpenError> {
+) -> Result<(EventLog, Vec<Arc<Cache>>, PathBuf), OpenError> {
     let shards = manifest.shards.iter().zip(heads);
     let epochs = shards.map(|(shard, head)| match shard.stream.epoch == head.epoch {
         true => shard.epochs(),
@@ -192,7 +236,6 @@ fn open_cache(
         xxh3_64_with_seed(it.as_str().as_bytes(), seed)
     });
     let dir = Path::new(EventLog::CACHE_DIR).join(format!("{history:016x}"));
-    warn_of_other_caches(root, &dir);
     (config.shards, config.routing) = (Some(heads.len()), Some(manifest.routing));
     let storage: Arc<dyn Storage> = Arc::new(Disk::open(root).map_err(LogError::at(root))?);
     let open = || {
@@ -226,20 +269,7 @@ fn open_cache(
         Cache::open(shard, storage.clone(), dir, manifest.origin).map(Arc::new)
     });
     let caches = caches.collect::<Result<_, _>>()?;
-    Ok((log, caches))
-}
-
-fn warn_of_other_caches(root: &Path, dir: &Path) {
-    let entries = fs::read_dir(root.join(EventLog::CACHE_DIR));
-    let others = entries.into_iter().flatten().flatten();
-    let others: Vec<PathBuf> = others.map(|it| it.path()).collect();
-    if !others.is_empty() && !root.join(dir).exists() {
-        warn!(
-            ?others,
-            "the event log in NATS is not the one that this node had cached; the old caches are \
-             kept, and can be deleted"
-        );
-    }
+    Ok((log, caches, dir))
 }
 
 /// Attaches a replica to the shard `number`, and spawns its task.

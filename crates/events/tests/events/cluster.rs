@@ -86,6 +86,36 @@ impl Cluster {
         self.runtime.block_on(Bus::connect(&config)).unwrap()
     }
 
+    /// Checks that `node` serves nothing, at every start, until an operator accepts the loss.
+    fn accept_loss(&self, node: &str, changes: u64) {
+        for _ in 0..2 {
+            let log = self.node(node);
+            let problem = problem(&log);
+            assert!(
+                problem.contains(&format!("lacks {changes} changes")),
+                "{problem}"
+            );
+            assert_eq!(append(&log, "a/b/c", "0").unwrap_err().code, Code::Unready);
+        }
+        self.runtime.block_on(self.bus().start_epochs()).unwrap();
+    }
+
+    /// The first of at least two caches.
+    fn oldest_cache(&self, node: &str) -> PathBuf {
+        let entries = fs::read_dir(self.data(node).join(EventLog::CACHE_DIR)).unwrap();
+        let mut caches: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        caches.retain(|path| path.is_dir());
+        caches.sort_by_key(|path| {
+            path.join("layout.json")
+                .metadata()
+                .unwrap()
+                .modified()
+                .unwrap()
+        });
+        assert!(caches.len() >= 2);
+        caches.remove(0)
+    }
+
     /// The stream of shard 0.
     fn stream(&self) -> bus::async_nats::jetstream::stream::Stream {
         let bus = self.bus();
@@ -329,6 +359,7 @@ fn a_recreated_stream_stops_the_shard_and_is_a_new_epoch_after_a_restart() {
     assert!(problem(&log).contains("recreated"));
     drop((watch, log));
 
+    cluster.accept_loss("a", old.seq.get());
     let log = cluster.node("a");
     let new = append(&log, "a/b/c", "2").unwrap();
     assert!(new.seq == old.seq && new.epoch != old.epoch);
@@ -338,8 +369,52 @@ fn a_recreated_stream_stops_the_shard_and_is_a_new_epoch_after_a_restart() {
     };
     let fault = log.read_log(&Scope::default(), &options).unwrap_err();
     assert_eq!(fault.members["reason"], "epoch");
-    let caches = fs::read_dir(cluster.data("a").join(EventLog::CACHE_DIR));
-    assert_eq!(caches.unwrap().count(), 2);
+    assert!(cluster.oldest_cache("a").join("0").is_dir());
+}
+
+#[test]
+fn events_that_nats_has_lost_are_recovered_from_a_cache() {
+    let cluster = Cluster::new();
+    let bus = cluster.bus();
+    let delete_streams = || {
+        for name in ["events", "events-0"] {
+            let deleted = bus
+                .jetstream()
+                .delete_stream(format!("{}_{name}", bus.name()));
+            cluster.runtime.block_on(deleted).unwrap();
+        }
+    };
+    let cursors = ["1", "2"].map(|data| append(&cluster.node("a"), "a/b/c", data).unwrap());
+    delete_streams();
+    let lost = format!("lacks {} changes", cursors[1].seq.get());
+    assert!(problem(&cluster.node("a")).contains(&lost));
+
+    delete_streams();
+    let rescue = cluster.data("rescue");
+    fs::create_dir(rescue.join(".tidings")).unwrap();
+    let paths = [cluster.oldest_cache("a"), rescue.join(EventLog::DIR)];
+    assert!(
+        Process::new("cp")
+            .arg("-R")
+            .args(paths)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let source = EventLog::open(&rescue, &config(), events::Recovery::Normal, &mut |_| {}).unwrap();
+    cluster
+        .runtime
+        .block_on(events::migrate(&source, &bus, &mut |_| {}))
+        .unwrap();
+
+    let log = cluster.node("a");
+    append(&log, "a/b/c", "3").unwrap();
+    assert_eq!(payloads(&log, "a/b/c"), ["1", "2", "3"]);
+    let options = LogOptions {
+        since: Some(cursors[1].clone()),
+        ..Default::default()
+    };
+    log.read_log(&Scope::default(), &options).unwrap();
 }
 
 #[test]
@@ -364,6 +439,7 @@ fn a_cache_that_is_newer_than_a_restored_stream_starts_an_epoch() {
             append(&cluster.node("b"), "a/b/c", "3").unwrap();
             expected.push("3");
         }
+        cluster.accept_loss("a", 1);
         let log = cluster.node("a");
         assert_ne!(head(&log).epoch, lost.epoch);
         assert_eq!(payloads(&log, "a/b/c"), expected);

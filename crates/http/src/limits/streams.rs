@@ -49,7 +49,7 @@ impl Default for StreamLimits {
             min_gap_max: Duration::from_secs(60),
             outbox_bytes: 64 << 10,
             streams: 60_000,
-            watches_per_socket: 64,
+            watches_per_socket: 128,
         }
     }
 }

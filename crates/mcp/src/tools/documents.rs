@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use hyper::header::HeaderName;
+use hyper::header::{HeaderName, HeaderValue};
 use hyper::{Method, Request};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rmcp::model::{CallToolResult, ContentBlock, JsonObject, Tool};
@@ -49,9 +49,10 @@ pub(super) fn writers() -> Vec<Tool> {
     vec![
         tool::<Publish>(
             "publish_document",
-            "Creates a document, or replaces its whole body and metadata. Earlier versions are \
-             kept, and missing folders are created. To edit, call read_document first, and pass \
-             its version, title, tags and metadata with the new body.",
+            "Creates a document, or replaces its whole body. Earlier versions are kept, and \
+             missing folders are created. To edit, call read_document first, and pass its version \
+             with the new body. An omitted title, tags or metadata is kept; an empty one \
+             clears it.",
         )
         .annotate(Effect::Replaces.into()),
         tool::<Append>(
@@ -215,13 +216,17 @@ async fn publish(api: &Api, arguments: &JsonObject) -> Result {
         let detail = "`body` is empty; to remove the document, call archive_document";
         return Err(Fault::detailed(Code::BadDocument, detail));
     }
+    let kept = kept_metadata(api, &it).await?;
     let tags = it.tags.into_iter().flatten().map(|tag| ("tag", Some(tag)));
     let params = [
         ("expect", number(Some(it.expected_version))),
-        ("title", it.title),
+        ("title", it.title.filter(|title| !title.is_empty())),
     ];
     let target = document(&it.path)? + &present(params.into_iter().chain(tags));
     let mut request = Request::put(target);
+    for (name, value) in kept {
+        request = request.header(name, value);
+    }
     for (key, value) in it.metadata.into_iter().flatten() {
         if key.eq_ignore_ascii_case("retention") {
             let detail = "the metadata key `retention` would permanently delete earlier versions; \
@@ -237,6 +242,38 @@ async fn publish(api: &Api, arguments: &JsonObject) -> Result {
         );
     }
     super::write(api, request, it.idempotency_key.as_deref(), it.body.into()).await
+}
+
+/// The metadata headers of the version being replaced that no argument replaces.
+async fn kept_metadata(api: &Api, publish: &Publish) -> Result<Vec<(HeaderName, HeaderValue)>> {
+    let is_complete =
+        publish.title.is_some() && publish.tags.is_some() && publish.metadata.is_some();
+    if publish.expected_version == 0 || is_complete {
+        return Ok(Vec::new());
+    }
+    // A version never changes, so a repeated call sends the same request.
+    let version = present([("version", number(Some(publish.expected_version)))]);
+    let previous = match api.get(&(document(&publish.path)? + &version)).await {
+        Ok(previous) => previous,
+        // The write reports the conflict.
+        Err(fault) if fault.code == Code::NotFound => return Ok(Vec::new()),
+        Err(fault) => return Err(fault.within("keeping the title, tags and metadata")),
+    };
+    let is_kept = |key: &str| {
+        let mut given = publish.metadata.iter().flat_map(BTreeMap::keys);
+        let is_omitted = match key {
+            "title" => publish.title.is_none(),
+            "tags" => publish.tags.is_none(),
+            _ => publish.metadata.is_none(),
+        };
+        is_omitted && !given.any(|given| given.eq_ignore_ascii_case(key))
+    };
+    let headers = previous.headers().iter();
+    let kept =
+        headers.filter(|(name, _)| name.as_str().strip_prefix(META_PREFIX).is_some_and(is_kept));
+    Ok(kept
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect())
 }
 
 #[derive(Deserialize, JsonSchema)]

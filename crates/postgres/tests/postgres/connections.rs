@@ -70,7 +70,7 @@ async fn tls_modes_and_authentication_methods() {
         &format!("sslmode=verify-full sslrootcert={root}"),
     ] {
         let db = connect(refused);
-        let result = db.execute("").await;
+        let result = db.execute("").await.map_err(|failure| failure.error);
         assert!(
             matches!(result, Err(Error::Setup(_))),
             "{refused}: {result:?}"

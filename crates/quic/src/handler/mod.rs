@@ -100,6 +100,11 @@ impl Handler {
         if let Some(len) = wire::batch::declared_len(&ask.request) {
             return self.create_batch(&ask, len);
         }
+        // With an invalid token, these would silently omit the protected documents.
+        let grants = self.service.authority().current();
+        if matches!(verb, Verb::List | Verb::Lookup) && grants.rejects(&ask.caller, self.now()) {
+            return Err(denied(Denied::Unauthorized));
+        }
         if !verb.is_write() && ask.path.as_str() != fetch::HEALTH_PATH {
             let refreshed = self.service.refresh();
             refreshed.map_err(|error| read_error(&ask, &error))?;

@@ -126,7 +126,11 @@ fn admit(request: &Request, face: &Face) -> Result<(WatchRight, Option<Cursor>),
     let caller = handler::caller(&request.metadata);
     let scope = DocumentScope::from(target);
     let now = face.handler.now();
-    let right = WatchRight::admit(&face.authority.current(), caller, scope, now).map_err(denied)?;
+    let grants = face.authority.current();
+    if grants.rejects(&caller, now) {
+        return Err(denied(auth::Denied::Unauthorized));
+    }
+    let right = WatchRight::admit(&grants, caller, scope, now).map_err(denied)?;
     let since = request.metadata.get("since").map(str::parse).transpose();
     let since = since.map_err(|_| bad_request("invalid since cursor"))?;
     if let Phase::Closing(window) = face.phase() {

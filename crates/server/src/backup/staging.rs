@@ -22,15 +22,7 @@ use crate::stderr::{self, say};
 /// Prepares the unpacked data directory `root`, and returns its number of documents.
 pub(super) fn start_epochs(root: &Path) -> anyhow::Result<usize> {
     let disk = Arc::new(Disk::open(root)?);
-    for dir in HISTORY_DIRS {
-        if let Inspected::Unusable(reason) = journal::relabel(&*disk, Path::new(dir), &epoch()?)? {
-            say!("warning: the history in {dir} cannot be restored: {reason}");
-            std::fs::remove_dir_all(root.join(dir))?;
-        }
-    }
-    if root.join(HOLDS_DIR).is_dir() {
-        mark_holds_lost(disk.clone()).context("restore the history of held streams")?;
-    }
+    restart_histories(root, &disk, &HISTORY_DIRS)?;
     if root.join(EventLog::DIR).is_dir() {
         let log = event_log::open(root, &events::Config::default(), Recovery::NewEpoch);
         log.context("restore the event log")?.close();
@@ -47,6 +39,24 @@ pub(super) fn start_epochs(root: &Path) -> anyhow::Result<usize> {
     let documents = store.health().documents;
     store.close()?;
     Ok(documents)
+}
+
+/// Gives the journals `dirs`, of channels or holds, a new epoch and keeps their records.
+pub(crate) fn restart_histories(
+    root: &Path,
+    disk: &Arc<Disk>,
+    dirs: &[&str],
+) -> anyhow::Result<()> {
+    for dir in dirs {
+        if let Inspected::Unusable(reason) = journal::relabel(&**disk, Path::new(dir), &epoch()?)? {
+            say!("warning: the history in {dir} cannot be restored: {reason}");
+            std::fs::remove_dir_all(root.join(dir))?;
+        }
+    }
+    if dirs.contains(&HOLDS_DIR) && root.join(HOLDS_DIR).is_dir() {
+        mark_holds_lost(disk.clone()).context("restore the history of held streams")?;
+    }
+    Ok(())
 }
 
 /// A held stream can resume by a publisher's id, which has no epoch. The marker gives it a gap for

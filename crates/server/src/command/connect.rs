@@ -66,17 +66,6 @@ impl Connection {
         matches!(self.urls(MARK_URL), Ok(Urls::Http(_)))
     }
 
-    /// Explains an empty result that an invalid token could have caused. HTTP rejects such a token,
-    /// but a Mark response does not reveal it.
-    pub(super) fn explain_empty_result(&self) {
-        if self.token().is_some() && !self.is_web() {
-            say!(
-                "tidings: no documents found. Over mark://, an invalid token reads only public \
-                 documents; to check the token, use the server's HTTP URL with --url"
-            );
-        }
-    }
-
     /// A client for the HTTP API. With a `mark://` URL, it asks the server for the HTTP port.
     pub(super) async fn web(&self) -> Result<HttpClient, Failure> {
         let servers = match self.urls(HTTP_URL)? {

@@ -67,9 +67,6 @@ async fn export_all(client: &Client, args: &ExportArgs) -> Result<(), Failure> {
     let mut output = Output::new(args.connection.json);
     let (mut exported, mut unchanged, mut refused) = (0, 0, 0);
     let items = list(client, args).await?;
-    if items.is_empty() {
-        args.connection.explain_empty_result();
-    }
     for item in items {
         let mut record = json!({ "name": item.path.as_str() });
         let (outcome, count) = match export(client, &item, args.update).await? {

@@ -85,9 +85,6 @@ async fn search(args: &LookupArgs, query: &LookupQuery, client: &Client) -> Resu
     for found in &page.matches {
         print(&mut output, None, None, found)?;
     }
-    if page.matches.is_empty() {
-        args.connection.explain_empty_result();
-    }
     if !page.is_complete {
         warn_cut_off(page.matches.len());
     }

@@ -1,14 +1,16 @@
 //! `tidings sql` and `tidings uninstall`, which write directly to the database.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 
 use clap::Args;
+use database::{ScriptError, ScriptPlace};
 use serde_json::json;
 
 use super::failure::Failure;
 use super::output::Output;
-use crate::engine::{self, DatabaseFlags};
+use crate::config::Settings;
+use crate::engine::{self, Checked, DatabaseFlags};
 use crate::stderr::say;
 
 /// Arguments of `tidings sql`.
@@ -35,18 +37,35 @@ pub(crate) struct SqlArgs {
 pub(crate) struct UninstallArgs {
     #[command(flatten)]
     database: DatabaseFlags,
+    /// Only stop capturing the tables that the configuration does not read.
+    #[arg(long)]
+    unused: bool,
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
 }
 
 pub(super) async fn run(args: &SqlArgs) -> Result<(), Failure> {
+    let source = match (&args.statement, &args.file) {
+        (None, Some(path)) => path.display().to_string(),
+        (None, None) => "stdin".to_owned(),
+        (Some(_), _) => "SQL".to_owned(),
+    };
     let script = match (&args.statement, &args.file) {
         (Some(statement), _) => statement.clone(),
-        (None, Some(path)) => std::fs::read_to_string(path)
-            .map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?,
+        (None, Some(path)) => {
+            let bytes = std::fs::read(path);
+            decode(
+                &source,
+                &bytes.map_err(|error| Failure::usage(format!("{source}: {error}")))?,
+            )?
+        }
         (None, None) if io::stdin().is_terminal() => String::new(),
-        (None, None) => io::read_to_string(io::stdin())?,
+        (None, None) => {
+            let mut bytes = Vec::new();
+            io::stdin().read_to_end(&mut bytes)?;
+            decode(&source, &bytes)?
+        }
     };
     let script = script.trim_start_matches('\u{feff}');
     let Some(verb) = script.split_whitespace().next() else {
@@ -57,7 +76,8 @@ pub(super) async fn run(args: &SqlArgs) -> Result<(), Failure> {
     } else {
         engine::open
     };
-    let changed = open(&args.database.settings()?)?.execute(script).await?;
+    let executed = open(&args.database.settings()?)?.execute(script).await;
+    let changed = executed.map_err(|error| locate(&source, script, error))?;
     if verb.eq_ignore_ascii_case("select") {
         say!("tidings: this command prints no rows; use `tidings query get --sql` in dev mode");
     }
@@ -68,11 +88,65 @@ pub(super) async fn run(args: &SqlArgs) -> Result<(), Failure> {
     Output::new(args.json).line(&json!({ "changed": changed }), &[&text])
 }
 
+/// Refuses a file of which a database would run only a part.
+fn decode(source: &str, bytes: &[u8]) -> Result<String, Failure> {
+    let mut script = String::from_utf8_lossy(bytes).into_owned();
+    if !script.contains('\n') {
+        script = script.replace('\r', "\n");
+    }
+    let (offset, found) = match (bytes, str::from_utf8(bytes), script.find('\0')) {
+        ([0xff, 0xfe, ..] | [0xfe, 0xff, ..], ..) => (0, "the file is UTF-16"),
+        (_, Err(error), _) => (error.valid_up_to(), "invalid UTF-8"),
+        (.., Some(offset)) => (offset, "a NUL character"),
+        _ => return Ok(script),
+    };
+    let line = line_at(&script, offset);
+    Err(Failure::usage(format!(
+        "{source}:{line}: {found}; save the file as UTF-8"
+    )))
+}
+
+/// Adds the line of the statement that failed.
+fn locate(source: &str, script: &str, ScriptError { error, place }: ScriptError) -> Failure {
+    let line = place.and_then(|place| match place {
+        ScriptPlace::Offset(offset) => Some(line_at(script, offset)),
+        ScriptPlace::Statement(index) => sql::statement_line(script, index),
+    });
+    match line {
+        Some(line) => anyhow::Error::new(error)
+            .context(format!("{source}:{line}"))
+            .into(),
+        None => error.into(),
+    }
+}
+
+fn line_at(script: &str, offset: usize) -> usize {
+    script[..offset].matches('\n').count() + 1
+}
+
+async fn uninstall_unused(settings: &Settings) -> Result<Vec<String>, Failure> {
+    let database = engine::open(settings)?;
+    let checked = Checked::open(settings).await?;
+    let capture = checked.map(|checked| checked.schema.capture);
+    let capture = capture.ok_or_else(|| Failure::usage("no database is configured"))?;
+    let mut removed = Vec::new();
+    for table in database.unused_tables(&capture).await? {
+        database.uninstall_table(&table).await?;
+        removed.push(format!("capture of {table}"));
+    }
+    Ok(removed)
+}
+
 pub(super) async fn uninstall(args: &UninstallArgs) -> Result<(), Failure> {
-    let removed = engine::open(&args.database.settings()?)?
-        .uninstall()
-        .await?;
-    if removed.is_empty() {
+    let settings = args.database.settings()?;
+    let removed = if args.unused {
+        uninstall_unused(&settings).await?
+    } else {
+        engine::open(&settings)?.uninstall().await?
+    };
+    if removed.is_empty() && args.unused {
+        say!("Every captured table is in use.");
+    } else if removed.is_empty() {
         say!("The database contains nothing that Tidings installed.");
     }
     let mut output = Output::new(args.json);

@@ -77,6 +77,18 @@ impl ChannelTables {
         self.0.keys().map(String::as_str)
     }
 
+    /// The key and text of each policy. A backend's URL differs by deployment, and is left out.
+    pub(crate) fn policies(&self) -> impl Iterator<Item = (String, Option<String>)> {
+        self.0.iter().flat_map(|(name, table)| {
+            ["policy", "publish"].map(|key| {
+                let text = table
+                    .get(key)
+                    .map(|rule| rule.as_str().unwrap_or("{ ask }").to_owned());
+                (format!("{SECTION}.{name}.{key}"), text)
+            })
+        })
+    }
+
     /// What is declared, if all of it is sound.
     pub(crate) fn declarations(&self) -> Result<Declarations, ConfigError> {
         for (name, table) in self.0.iter().filter(|it| parse(it.0, it.1).is_err()) {

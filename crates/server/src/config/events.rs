@@ -16,6 +16,12 @@ pub(crate) struct EventSettings {
 }
 
 impl EventSettings {
+    /// The key and text of each policy.
+    pub(crate) fn policies(&self) -> impl Iterator<Item = (String, Option<String>)> {
+        let keys = Action::ALL.map(|action| format!("events.policy.{}", action.as_str()));
+        keys.into_iter().zip(self.policies.clone())
+    }
+
     pub(crate) fn config(&self) -> Result<Config, ConfigError> {
         let mut policies = Policies::default();
         for (action, text) in Action::ALL.into_iter().zip(&self.policies) {

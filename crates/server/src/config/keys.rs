@@ -222,6 +222,12 @@ const SERVER: &[Key] = &[
     ),
     key(
         "auth",
+        "split_claims",
+        Kind::Flag(|s| &mut s.split_claims),
+        "Whether `contains` splits every string claim at its spaces, or only `scope` and `scp`.",
+    ),
+    key(
+        "auth",
         "tenant_claim",
         Kind::Text(|s| &mut s.query_limits.tenant_claim),
         "The JWT claim that identifies a tenant, for `limits.queries.per_tenant`.",

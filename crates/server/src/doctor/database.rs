@@ -15,6 +15,22 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
             checked.diagnose().await?;
             let text = format!("{} is ready for live queries", settings.database()?);
             found.push(Finding::ok(SUBJECT, text));
+            for warning in checked.warnings().await? {
+                let (text, fix) = warning.split_once("; ").unwrap_or((&warning, ""));
+                found.push(Finding::warn(SUBJECT, text, fix));
+            }
+            let unused = checked
+                .database
+                .unused_tables(&checked.schema.capture)
+                .await?;
+            if !unused.is_empty() {
+                let text = format!(
+                    "no query reads these captured tables: {}",
+                    unused.join(", ")
+                );
+                let fix = "tidings uninstall --unused   # unless another server reads them";
+                found.push(Finding::warn(SUBJECT, text, fix));
+            }
             if let DatabaseUrl::Postgres(_) = settings.database()? {
                 let slots = engine::open_postgres(settings)?.cluster_slots().await?;
                 found.extend(slots.iter().map(describe_slot));

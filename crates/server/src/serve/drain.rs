@@ -78,7 +78,7 @@ pub(super) async fn serve_until(
     stop.cancel();
     serving.await;
     if let Some(rows) = rows {
-        rows.save().await;
+        rows.close().await;
     }
     if let Some(events) = events {
         let closing = tokio::task::spawn_blocking(move || events.close());

@@ -61,7 +61,7 @@ enum Source {
 
 impl Issuer {
     /// Reads what must be there at the start; `None` if no key is configured. Blocks on the disk.
-    pub(super) fn open(jwt: &Jwt) -> anyhow::Result<Option<Self>> {
+    pub(super) fn open(jwt: &Jwt, split_claims: bool) -> anyhow::Result<Option<Self>> {
         let mut own = Keys::default();
         if let Some(secret) = &jwt.secret {
             own = own.and(Keys::from_secret(secret.as_bytes()).context("auth.jwt_secret")?);
@@ -89,7 +89,7 @@ impl Issuer {
             audience: jwt.audience.clone(),
             issuer: jwt.issuer.clone(),
         };
-        let verifier = Verifier::new(own, expected);
+        let verifier = Verifier::new(own, expected).splitting_only_scopes(!split_claims);
         if source.is_some() {
             verifier.start_fetch();
         }
@@ -248,7 +248,7 @@ mod tests {
             jwks: Some(path.display().to_string()),
             ..Jwt::default()
         };
-        let issuer = Issuer::open(&jwt).unwrap().unwrap();
+        let issuer = Issuer::open(&jwt, true).unwrap().unwrap();
         let WebTokens {
             verifier,
             unknown_key,
@@ -270,12 +270,12 @@ mod tests {
 
     #[test]
     fn without_a_key_there_is_no_issuer_and_a_bad_one_is_named() {
-        assert!(Issuer::open(&Jwt::default()).unwrap().is_none());
+        assert!(Issuer::open(&Jwt::default(), true).unwrap().is_none());
         let missing = Jwt {
             public_key: Some("nowhere.pem".into()),
             ..Jwt::default()
         };
-        let error = Issuer::open(&missing).err().unwrap();
+        let error = Issuer::open(&missing, true).err().unwrap();
         assert!(
             format!("{error:#}").contains("auth.jwt_public_key nowhere.pem"),
             "{error:#}"

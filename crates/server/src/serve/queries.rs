@@ -27,6 +27,9 @@ pub(super) async fn start(
     let Some(checked) = checked else {
         return Ok(None);
     };
+    for warning in checked.warnings().await? {
+        tracing::warn!("{warning}");
+    }
     let path = settings.private_dir().join("resume.db");
     let resume = ResumeFile::open(&path, ResumeFile::BYTES_MAX)
         .with_context(|| format!("open {}", path.display()))?;

@@ -54,3 +54,43 @@ fn files_imported_in_place_are_exported_unchanged_and_nothing_is_overwritten() {
     run(&["export", "data/copy"], 2, "data directory");
     assert!(!data.join("copy").exists());
 }
+
+#[test]
+fn an_invalid_token_is_refused_where_it_would_hide_documents() {
+    let dir = tempfile::tempdir().unwrap();
+    let run = |arguments: &str| {
+        let mut command = Command::new(TIDINGS);
+        command
+            .args(arguments.split(' '))
+            .current_dir(&dir)
+            .output()
+            .unwrap()
+    };
+    let added = run("token add --data data --read /private/** --publish /** --label old");
+    let warning = "the token \"old\" access to the whole event log (append, trim, delete)";
+    let listed = run("token list --data data");
+    assert!(
+        String::from_utf8_lossy(&listed.stderr).contains(warning),
+        "{listed:?}"
+    );
+    let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &[]);
+    assert!(server.log().contains(warning), "{}", server.log());
+    let valid = String::from_utf8(added.stdout).unwrap();
+    for url in [server.url(), server.http_url()] {
+        for command in [
+            "export out",
+            "list /",
+            "lookup tea",
+            "watch / --until-caught-up",
+        ] {
+            for (token, code) in [(valid.trim(), 0), ("invalid", 4)] {
+                let output = run(&format!("{command} --url {url} --token {token}"));
+                assert_eq!(
+                    output.status.code(),
+                    Some(code),
+                    "{command} {url}: {output:?}"
+                );
+            }
+        }
+    }
+}

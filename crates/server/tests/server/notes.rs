@@ -388,7 +388,7 @@ fn tags_are_found_as_users_write_them() {
 }
 
 #[test]
-fn an_invalid_token_is_rejected_over_http_and_suspected_over_mark() {
+fn an_invalid_token_is_rejected_over_http_and_over_mark() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let secret = printed(&token(
@@ -404,10 +404,10 @@ fn an_invalid_token_is_rejected_over_http_and_suspected_over_mark() {
     );
     for command in ["lookup --insecure", "export out --insecure"] {
         let wrong = format!("{command} --token wrong");
-        assert_contains(&setup.run(&wrong, 0), &["invalid token"]);
+        assert_contains(&setup.run(&wrong, 4), &["unauthorized"]);
         setup.run(&format!("{wrong} --url {}", setup.server.http_url()), 4);
         for quiet in [command, &format!("{command} --token {secret}")] {
-            assert!(!setup.run(quiet, 0).contains("invalid token"));
+            assert!(!setup.run(quiet, 0).contains("unauthorized"));
         }
     }
 }

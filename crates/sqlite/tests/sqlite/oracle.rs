@@ -194,8 +194,10 @@ async fn the_stream_is_complete_and_the_application_is_unaffected() {
         run(&random.sql(&[MIGRATIONS[round % MIGRATIONS.len()]]));
         assert!(read(&app.db, "SELECT 1").await.is_err());
         assert_eq!(stream.task.await.unwrap(), Error::SchemaChanged);
+        let version = app.integer("PRAGMA data_version");
         let next = Stream::start(&app.db).await;
-        assert!(next.history == stream.history && next.seq > stream.seq);
+        let has_written = app.integer("PRAGMA data_version") != version;
+        assert!(next.history == stream.history && next.seq >= stream.seq + u64::from(has_written));
         stream = next;
         replica = read_tables(&app, &stream).await;
     }

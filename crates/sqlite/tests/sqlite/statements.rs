@@ -82,7 +82,7 @@ async fn statements_are_strict_and_bounded() {
         timeout: Duration::from_millis(20),
         ..Options::default()
     });
-    assert_eq!(db.execute(endless).await, Err(Error::Timeout));
+    assert_eq!(db.execute(endless).await.unwrap_err().error, Error::Timeout);
 }
 
 #[tokio::test]
@@ -98,6 +98,7 @@ async fn a_write_commits_once_with_its_receipt() {
             statements: vec![statement(&format!(
                 "INSERT INTO t (p) VALUES ({parent}) RETURNING k"
             ))],
+            outbox: None,
             render: Box::new(|rows, txid| format!("{:?} {txid}", rows[0][0][0])),
         })
     };

@@ -296,6 +296,7 @@ async fn frames_over_the_budget_are_refused() {
 async fn a_thousand_subscribes_in_one_write_meet_the_cap_exactly() {
     let streams = StreamLimits {
         frames_per_second: 0,
+        watches_per_socket: 64,
         ..StreamLimits::default()
     };
     let world = World::with(short(streams), Origins::default()).await;

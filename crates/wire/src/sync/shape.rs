@@ -31,7 +31,30 @@ pub(super) fn check(text: &str) -> Result<(), FrameError> {
     Ok(())
 }
 
-fn skip_string(bytes: &mut std::str::Bytes<'_>) {
+/// Estimates the memory that `json` takes as a `serde_json::Value`, without its strings.
+pub fn tree_bytes(json: &[u8]) -> usize {
+    /// A node of a B-tree, which has room for eleven members.
+    const OBJECT: usize = 640;
+    /// The smallest allocation, which has room for four elements.
+    const ARRAY: usize = 128;
+    /// A value or a key, in a container that is partly empty.
+    const VALUE: usize = 48;
+
+    let mut total = 0;
+    let mut bytes = json.iter().copied();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => skip_string(&mut bytes),
+            b'{' => total += OBJECT,
+            b'[' => total += ARRAY,
+            b',' | b':' => total += VALUE,
+            _ => {}
+        }
+    }
+    total
+}
+
+fn skip_string(bytes: &mut impl Iterator<Item = u8>) {
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => return,

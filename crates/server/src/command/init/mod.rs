@@ -54,6 +54,7 @@ pub(super) async fn run(args: &InitArgs) -> Result<(), Failure> {
         template.reject(&problem.name, &problem.message);
     }
     let mut warnings = database.diagnose(&schema.capture).await?;
+    warnings.extend(database.warnings().await?);
     if matches!(url, DatabaseUrl::Postgres(full) if full != url.to_string()) {
         warnings.push("the password was not saved; set PGPASSWORD or TIDINGS_DATABASE_URL".into());
     }

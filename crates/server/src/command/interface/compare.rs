@@ -19,7 +19,23 @@ pub(super) fn breaking_changes(old: &Interface, new: &Interface) -> Vec<String> 
             );
         }
     }
+    all.extend(policies(old, new));
     all
+}
+
+/// Any change may deny somebody, except one to `true`.
+fn policies<'a>(old: &'a Interface, new: &'a Interface) -> impl Iterator<Item = String> + 'a {
+    old.policies
+        .iter()
+        .filter_map(|(key, before)| match new.policies.get(key) {
+            Some(now) if now == before || now == "true" => None,
+            Some(now) => Some(format!("{key}: changed from `{before}` to `{now}`")),
+            // The removal of a query, a mutation, a channel or its `publish` is reported already.
+            None if key.starts_with("entities.") || key.starts_with("events.") => {
+                Some(format!("{key}: removed"))
+            }
+            None => None,
+        })
 }
 
 fn inputs(old: &Item, new: &Item) -> Vec<String> {

@@ -77,6 +77,9 @@ async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<Interface
     let checked = Checked::open(&settings).await?;
     if diagnose && let Some(checked) = &checked {
         checked.diagnose().await?;
+        for warning in checked.warnings().await? {
+            say!("warning: {}", printable(&warning));
+        }
     }
     Interface::new(checked.map(|checked| checked.schema.manifest()), &settings)
 }

@@ -1,5 +1,7 @@
 //! The format of `tidings check --json`, which later releases must be able to read.
 
+use std::collections::BTreeMap;
+
 use channels::ParamKind;
 use rows::{ColumnInfo, Manifest, ParamInfo};
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,9 @@ pub(super) struct Interface {
     pub(super) queries: Vec<Item>,
     pub(super) mutations: Vec<Item>,
     pub(super) channels: Vec<Item>,
+    /// Each policy by its configuration key.
+    #[serde(default)]
+    pub(super) policies: BTreeMap<String, String>,
 }
 
 /// A query, a mutation or a channel.
@@ -54,6 +59,7 @@ impl Interface {
             queries: serde_json::from_value(json!(queries))?,
             mutations: serde_json::from_value(json!(mutations))?,
             channels,
+            policies: policies(settings, &config),
         })
     }
 
@@ -71,6 +77,25 @@ impl Interface {
             ("channels", &self.channels),
         ]
     }
+}
+
+fn policies(settings: &Settings, config: &rows::Config) -> BTreeMap<String, String> {
+    let mut all = Vec::new();
+    for (name, spec) in &config.queries {
+        all.push((format!("queries.{name}.policy"), spec.policy.clone()));
+    }
+    for (name, spec) in &config.mutations {
+        all.push((format!("mutations.{name}.policy"), spec.policy.clone()));
+    }
+    for (name, spec) in &config.entities {
+        all.push((format!("entities.{name}.shape"), spec.shape.clone()));
+    }
+    all.extend(settings.channels.policies());
+    all.extend(settings.events.policies());
+    let one_line = |text: String| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    all.into_iter()
+        .filter_map(|(key, text)| Some((key, one_line(text?))))
+        .collect()
 }
 
 fn channel(declared: &channels::Declaration, config: &rows::Config) -> Item {

@@ -73,6 +73,18 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
+        "time_zone",
+        Kind::Text(|s| &mut s.time_zone),
+        "Postgres: the time zone in which SQL is evaluated. Timestamps are always sent in UTC.",
+    ),
+    key(
+        "database",
+        "key_secret",
+        Kind::Secret(|s| &mut s.key_secret),
+        "If set, a primary key that is not among a row's columns is sent as a keyed digest.",
+    ),
+    key(
+        "database",
         "connections",
         Kind::Count(1, 1024, |s| &mut s.query_limits.database.connections),
         "Maximum concurrent reads and, separately, concurrent writes.",

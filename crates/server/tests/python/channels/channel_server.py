@@ -33,7 +33,7 @@ ring_len = 64
 
 [channels.room]
 params = {{ id = "string" }}
-policy = "not claims.banned"
+policy = "claims.uid == null or not claims.banned"
 publish = "true"
 events = ["message", "pointer"]
 conflate = ["pointer"]

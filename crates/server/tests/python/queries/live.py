@@ -12,6 +12,7 @@ import uuid
 
 import httpx
 import psycopg
+import pytest
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 from websockets.sync.client import connect
 
@@ -38,6 +39,11 @@ def token(**claims):
     return (signed + b"." + encode(hmac.digest(SECRET.encode(), signed, "sha256"))).decode()
 
 
+def only(database):
+    """Runs a test on one database."""
+    return pytest.mark.parametrize("app", [database], indirect=True)
+
+
 def seq(cursor):
     return int(cursor.split(":")[1])
 
@@ -48,6 +54,7 @@ class App:
     def __init__(self, folder, postgres):
         self.folder, self.is_postgres, self.process = folder, bool(postgres), None
         self.database = f"sqlite:{folder}/app.db"
+        self.env = dict(os.environ)
         if postgres:
             name = f"test_{uuid.uuid4().hex}"
             postgres.ask(f"create database {name}")
@@ -77,7 +84,7 @@ class App:
         command = [os.environ["TIDINGS_BIN"], "serve"]
         command += [f"--{name}=127.0.0.1:0" for name in ["http", "mark", "admin"]]
         with (self.folder / "log").open("w") as log:
-            self.process = subprocess.Popen(command, cwd=self.folder, stderr=log)
+            self.process = subprocess.Popen(command, cwd=self.folder, env=self.env, stderr=log)
 
         def banner():
             assert self.process.poll() is None, self.log()
@@ -94,6 +101,18 @@ class App:
             (self.process.kill if is_crash else self.process.terminate)()
             wait_or_kill(self.process)
             assert "panicked" not in self.log(), self.log()
+
+    def run(self, *arguments):
+        """Runs a command, and returns its exit code and all its output."""
+        done = subprocess.run(
+            [os.environ["TIDINGS_BIN"], *arguments],
+            cwd=self.folder,
+            env=self.env,
+            capture_output=True,
+            text=True,
+            timeout=PATIENCE_S,
+        )
+        return done.returncode, done.stdout + done.stderr
 
     def log(self):
         return (self.folder / "log").read_text()

@@ -104,12 +104,54 @@ def test_an_action_gets_the_token_and_the_key(app):
         assert code(app.mutate("act", {"status": 200}, "k", sub="c")) == "not-permitted"
         assert code(app.mutate("act", {"status": 500}, "k", sub="a")) == "mutation-failed"
         assert code(app.mutate("act", {"status": 422}, "k", sub="a")) == "mutation-rejected"
+        assert code(app.mutate("act", {"status": 503}, "k", sub="a")) == "action-unavailable"
         for _ in range(2):
             assert app.mutate("act", {"status": 201}, "k", sub="a").json()["result"] == {
                 "status": 201
             }
         server.shutdown()
-    assert calls == [("k", "Bearer ")] * 3
+    assert calls == [("k", "Bearer ")] * 4
+    refused = app.mutate("act", {"status": 200}, "other", sub="a")
+    assert (refused.status_code, code(refused)) == (503, "action-unavailable")
+
+
+def test_a_refused_write_has_its_status_whatever_the_client_accepts(app):
+    start(app, '[mutations.down]\naction = "http://127.0.0.1:1/"\npolicy = "true"\n')
+    accept = {"Accept": "text/event-stream, text/html, application/json"}
+    assert app.http.post("/v1/mutations/down", headers=accept).status_code == 503
+
+
+def test_events_that_were_committed_but_not_published_are_recovered(app):
+    table = "_tidings.receipts_v1" if app.is_postgres else "_tidings_mutations"
+    outbox = f"select * from {table} where digest = 'outbox'"
+    start(app)
+    client = Client(app, sub="a")
+    client.subscribe("channel:board?team=1")
+    client.next("gap")
+    # An entry whose key the channel has not seen is what a crash after the commit leaves.
+    keep = "insert into kept select * from {} where digest = 'outbox'"
+    app.sql(f"create table kept as {outbox}")
+    if app.is_postgres:
+        app.sql(f"""create function keep() returns trigger language plpgsql as
+            $$ begin {keep.format(table)}; return null; end $$;
+            create trigger keep after insert on {table} execute function keep()""")
+    else:
+        app.sql(f"create trigger keep after insert on {table} begin {keep.format(table)}; end")
+    app.mutate("vote", VOTE, sub="a")
+    assert client.next("events")["events"][0]["data"] == VOTE
+    wait_for(lambda: not app.select(outbox))
+    for change, expected in [
+        ("""replace(response, '"key":"', '"key":"unpublished ')""", "events"),
+        ("""replace(response, '"secs_since_epoch":1', '"secs_since_epoch":')""", "gap"),
+    ]:
+        app.stop()
+        app.sql(f"update kept set response = {change}")
+        app.sql(f"insert into {table} select * from kept limit 1")
+        app.start()
+        wait_for(lambda: not app.select(outbox))
+        client.connect()
+        frame = client.next("events", "gap")
+        assert frame["t"] == expected
 
 
 def test_a_channel_carries_records_and_events(app):

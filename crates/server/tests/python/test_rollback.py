@@ -1,0 +1,71 @@
+"""No cursor resumes silently across time that a data directory has lost."""
+
+import json
+import os
+import subprocess
+
+import httpx
+import pytest
+from conftest import Server
+from waiting import PATIENCE_S, wait_or_kill
+
+SCOPES = ["channel:lobby", "doc:/", "events:o/t/1"]
+
+
+def write_everywhere(server, count):
+    """Returns the last cursor of each scope."""
+    with httpx.Client(base_url=f"{server.url}/v1") as http:
+        for _ in range(count):
+            responses = [
+                http.post("/channels/lobby", json={"event": "message"}),
+                http.put("/documents/a.md", content=os.urandom(8).hex()),
+                http.post("/events/o/t/1", json={"type": "t"}),
+            ]
+            http.post("/holds/prices", json={"data": "1"}).raise_for_status()
+    return [response.raise_for_status().json()["cursor"] for response in responses]
+
+
+def hold_epoch(server):
+    return httpx.get(f"{server.url}/v1/holds/prices").json()["id"].split("-")[0]
+
+
+def first_record(server, scope, since):
+    params = {"scope": scope, "since": since}
+    headers = {"Accept": "application/x-ndjson"}
+    url = f"{server.url}/v1/watch"
+    with httpx.stream("GET", url, params=params, headers=headers, timeout=PATIENCE_S) as response:
+        return json.loads(next(response.raise_for_status().iter_lines()))["op"]
+
+
+@pytest.mark.parametrize("is_detected", [True, False], ids=["detected", "by doctor"])
+def test_every_source_reports_a_gap_after_a_rollback(tmp_path, is_detected):
+    def run(*command):
+        subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=PATIENCE_S)
+
+    def stop():
+        server.process.terminate()
+        wait_or_kill(server.process)
+
+    server = Server(tmp_path)
+    server.start()
+    try:
+        kept = write_everywhere(server, 2)
+        stop()
+        run("cp", "-a", "data", "copy")
+        server.start()
+        assert "gap" not in [first_record(server, *pair) for pair in zip(SCOPES, kept, strict=True)]
+        lost = write_everywhere(server, 2)
+        lost_epoch = hold_epoch(server)
+        stop()
+        run("cp", "-a", "copy/.", "data")
+        if not is_detected:
+            # After the rollback of a whole volume, this file would be consistent.
+            (tmp_path / "data/.tidings/generation").unlink()
+            run(os.environ["TIDINGS_BIN"], "doctor", "--new-epoch", "--data", "data")
+        server.start()
+        write_everywhere(server, 8)
+        assert hold_epoch(server) != lost_epoch
+        for scope, cursor in zip(SCOPES, lost, strict=True):
+            assert first_record(server, scope, cursor) == "gap", scope
+    finally:
+        server.kill()

@@ -1,0 +1,222 @@
+//! The database's files: which ones are open, and who else is using them.
+//!
+//! This module never opens the main file, because closing any descriptor of a file releases all of
+//! the process's POSIX locks on it, including SQLite's.
+
+use std::fs::{File, Metadata};
+use std::ops::{Deref, DerefMut};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::time::Duration;
+
+use database::Error;
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+use rustix::process::{Flock, FlockType, fcntl_getlk};
+
+use crate::connection::{cannot_open, connect, lock};
+use crate::error::Result;
+
+/// The bytes of the `-shm` file that SQLite locks during reads, writes and checkpoints.
+const WAL_LOCKS_START: u64 = 120;
+const WAL_LOCKS_LENGTH: u64 = 8;
+
+/// The device and inode, which change when a file is replaced.
+type FileId = (u64, u64);
+
+/// Opens connections, all to the same files.
+///
+/// The connections of a process share one mapping of the `-shm` file. If that file is removed, a
+/// new connection would combine the old mapping with a new `-wal` file. So none is opened until
+/// the old ones are closed.
+#[derive(Debug)]
+pub(crate) struct Connector {
+    path: PathBuf,
+    timeout: Duration,
+    open: Mutex<Weak<Files>>,
+}
+
+/// The files that some connections have open.
+#[derive(Debug)]
+pub(crate) struct Files {
+    path: PathBuf,
+    main_id: FileId,
+    /// The `-wal` and `-shm` files.
+    wal_paths: [PathBuf; 2],
+    /// Set when they are first seen.
+    wal_ids: OnceLock<[FileId; 2]>,
+    /// Closed only after the connections.
+    shm: OnceLock<Option<File>>,
+}
+
+/// A connection and its files.
+#[derive(Debug)]
+pub(crate) struct Handle {
+    connection: Connection,
+    pub(crate) files: Arc<Files>,
+}
+
+impl Connector {
+    pub(crate) fn new(path: PathBuf, timeout: Duration) -> Self {
+        Self {
+            path,
+            timeout,
+            open: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn connect(&self) -> Result<Handle> {
+        let mut open = lock(&self.open);
+        let files = match open.upgrade() {
+            Some(files) => files,
+            None => Arc::new(Files::at(&self.path)?),
+        };
+        *open = Arc::downgrade(&files);
+        drop(open);
+        files.check()?;
+        let connection = connect(&self.path, self.timeout)?;
+        let handle = Handle { connection, files };
+        handle.files.share_with_group()?;
+        handle.files.check()?;
+        Ok(handle)
+    }
+}
+
+impl Files {
+    fn at(path: &Path) -> Result<Self, Error> {
+        let resolved = path
+            .canonicalize()
+            .map_err(|error| cannot_open(path, error))?;
+        let sibling = |suffix: &str| {
+            let mut name = resolved.clone().into_os_string();
+            name.push(suffix);
+            PathBuf::from(name)
+        };
+        Ok(Self {
+            path: path.to_owned(),
+            main_id: id(&metadata(path)?),
+            wal_paths: ["-wal", "-shm"].map(sibling),
+            wal_ids: OnceLock::new(),
+            shm: OnceLock::new(),
+        })
+    }
+
+    /// Fails if one of the files was removed or replaced.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let is_same_wal = match self.wal_paths.each_ref().map(|path| path.metadata()) {
+            [Ok(wal), Ok(shm)] => {
+                let ids = [id(&wal), id(&shm)];
+                *self.wal_ids.get_or_init(|| ids) == ids
+            }
+            _ => self.wal_ids.get().is_none(),
+        };
+        if id(&metadata(&self.path)?) == self.main_id && is_same_wal {
+            return Ok(());
+        }
+        Err(self.replaced())
+    }
+
+    pub(crate) fn replaced(&self) -> Error {
+        let path = self.path.display();
+        Error::Unavailable(format!("{path} was replaced or restored from a backup"))
+    }
+
+    /// True if another process is in a transaction, as far as the system reports.
+    pub(crate) fn has_foreign_transaction(&self) -> bool {
+        let locks = Flock {
+            start: WAL_LOCKS_START,
+            length: WAL_LOCKS_LENGTH,
+            ..Flock::from(FlockType::WriteLock)
+        };
+        let shm = self.shm.get_or_init(|| File::open(&self.wal_paths[1]).ok());
+        shm.as_ref()
+            .is_some_and(|shm| matches!(fcntl_getlk(shm, &locks), Ok(Some(_))))
+    }
+
+    /// SQLite creates the `-wal` and `-shm` files with the database's mode, but with this process's
+    /// group. An application that runs as another user needs the database's group.
+    pub(crate) fn share_with_group(&self) -> Result<(), Error> {
+        let main = metadata(&self.path)?;
+        let user = rustix::process::geteuid().as_raw();
+        let is_shared_by_group = main.mode() & 0o022 == 0o020;
+        let needs_group = |file: Metadata| file.uid() == user && file.gid() != main.gid();
+        for path in self.wal_paths.iter().filter(|_| is_shared_by_group) {
+            if path.metadata().is_ok_and(needs_group) {
+                std::os::unix::fs::chown(path, None, Some(main.gid())).map_err(|error| {
+                    Error::Setup(format!(
+                        "cannot give {} the database's group ({error}); run Tidings as a member of \
+                         the group {}",
+                        path.display(),
+                        main.gid()
+                    ))
+                })?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Deref for Handle {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}
+
+impl DerefMut for Handle {
+    fn deref_mut(&mut self) -> &mut Connection {
+        &mut self.connection
+    }
+}
+
+impl Drop for Handle {
+    /// The last connection would copy its outdated log into a restored database.
+    fn drop(&mut self) {
+        if self.files.check().is_err() {
+            let _ = self.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
+        }
+    }
+}
+
+/// Fails if another program could have the database open under another name. It would have other
+/// `-wal` and `-shm` files, and each program would overwrite the other's commits.
+pub(crate) fn require_one_name(path: &Path) -> Result<(), Error> {
+    let file = metadata(path)?;
+    let problem = if !file.is_file() {
+        return Ok(());
+    } else if file.nlink() > 1 {
+        "has several hard links; remove the others, or replace them with symbolic links"
+    } else if is_mount_point(path) {
+        "is mounted without its directory; mount the directory instead"
+    } else {
+        return Ok(());
+    };
+    Err(Error::Setup(format!(
+        "{} {problem}. Programs that do not share its -wal and -shm files lose each other's \
+         commits",
+        path.display()
+    )))
+}
+
+#[cfg(target_os = "linux")]
+fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+
+    let status = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
+    status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn is_mount_point(_: &Path) -> bool {
+    false
+}
+
+fn metadata(path: &Path) -> Result<Metadata, Error> {
+    path.metadata().map_err(|error| cannot_open(path, error))
+}
+
+fn id(metadata: &Metadata) -> FileId {
+    (metadata.dev(), metadata.ino())
+}

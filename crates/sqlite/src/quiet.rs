@@ -1,0 +1,67 @@
+//! Chooses a moment at which a write of ours does not disturb the application.
+//!
+//! A transaction that has read cannot start to write after another connection has written, whatever
+//! its busy timeout. An application that is its database's only writer is not prepared for that:
+//!
+//! ```text
+//! Django   BEGIN; SELECT …                     UPDATE …   -- "database is locked"
+//! Tidings                   CREATE TRIGGER …
+//! ```
+//!
+//! We therefore write only when no other process has been in a transaction for a while. The wait
+//! shrinks with time, because a busy application is never quiet, and a backup tool such as
+//! Litestream never ends its read.
+
+use std::time::{Duration, Instant};
+
+use crate::error::Result;
+use crate::file::Handle;
+use crate::statement::integer;
+
+/// Until the first duration has passed, the database must be quiet for the second.
+const QUIET_PERIODS: [(Duration, Duration); 2] = [
+    (Duration::from_secs(5), Duration::from_millis(200)),
+    (Duration::from_secs(30), Duration::from_millis(20)),
+];
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// One wait for a quiet moment.
+pub(crate) struct Quiet {
+    began: Instant,
+    last_activity: Instant,
+    data_version: Option<i64>,
+}
+
+impl Quiet {
+    pub(crate) fn new() -> Self {
+        Self {
+            began: Instant::now(),
+            last_activity: Instant::now(),
+            data_version: None,
+        }
+    }
+
+    /// True if it is time to write. Call it every few milliseconds.
+    pub(crate) fn has_come(&mut self, db: &Handle) -> Result<bool> {
+        let version = integer(db, "PRAGMA data_version")?;
+        let has_committed = self.data_version.replace(version) != Some(version);
+        if has_committed || db.files.has_foreign_transaction() {
+            self.last_activity = Instant::now();
+        }
+        let waited = self.began.elapsed();
+        let period = QUIET_PERIODS.iter().find(|(until, _)| waited < *until);
+        Ok(period.is_none_or(|(_, needed)| self.last_activity.elapsed() >= *needed))
+    }
+
+    /// Blocks for up to `limit`. Returns true if it is time to write.
+    pub(crate) fn wait(&mut self, db: &Handle, limit: Duration) -> Result<bool> {
+        while self.began.elapsed() < limit {
+            if self.has_come(db)? {
+                return Ok(true);
+            }
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+        Ok(false)
+    }
+}
