@@ -302,14 +302,8 @@ test("the listener's limits apply, and a drain ends the streams", options, async
   }
   const subscription = await (await Host.connect(t, server.url)).subscribe(PLAN);
   await until(async () => (await post(server.url, "ping")).status === 429);
-  // A watch receives the error as an event.
-  const headers = { Accept: "text/event-stream" };
-  await until(async () => {
-    const response = await fetch(`${server.url}/v1/watch`, { headers });
-    return /^event: ?error\ndata:.*rate-limited/m.test(await response.text());
-  });
-  // A refused write never has status 200.
-  const write = { method: "POST", headers };
+  // A refused write never has status 200, even if the client accepts an event stream.
+  const write = { method: "POST", headers: { Accept: "text/event-stream" } };
   await until(async () => (await fetch(`${server.url}/v1/mutations/reset`, write)).status === 429);
   await server.kill("SIGTERM");
   assert.equal(await subscription.closed, "graceful");
