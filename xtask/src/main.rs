@@ -53,7 +53,14 @@ enum Command {
         out: Option<PathBuf>,
     },
     /// Format and lint checks, as CI runs them.
-    Lint,
+    Lint {
+        /// Only the Rust code.
+        #[arg(long, conflicts_with = "clients")]
+        rust: bool,
+        /// Only the JavaScript and Python code.
+        #[arg(long)]
+        clients: bool,
+    },
     /// All tests. Installs and starts what they need.
     Test {
         /// Leave out the cluster, browsers, reference servers, packaging and the longest tests.
@@ -94,7 +101,9 @@ fn main() -> anyhow::Result<()> {
         Command::Cluster => cluster::start(),
         Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
-        Command::Lint => steps::lint(),
+        Command::Lint { rust: true, .. } => steps::lint(),
+        Command::Lint { clients: true, .. } => clients::lint(),
+        Command::Lint { .. } => steps::lint().and_then(|()| clients::lint()),
         Command::Test { quick: true, .. } => suites::test(Selection::Quick),
         Command::Test { package, rest, .. } if package.is_empty() && rest.is_empty() => {
             suites::test(Selection::All)

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 
 use crate::clients;
 
-/// Checks formatting, lints and API documentation without changing anything.
+/// Checks the Rust code's formatting, lints and API documentation without changing anything.
 pub(crate) fn lint() -> anyhow::Result<()> {
     cargo(&["fmt", "--all", "--check"])?;
     let mut clippy = cargo_command(&["clippy", "--locked", "--workspace", "--all-targets"]);
@@ -16,8 +16,7 @@ pub(crate) fn lint() -> anyhow::Result<()> {
     run(clippy)?;
     let mut doc = cargo_command(&["doc", "--locked", "--workspace", "--no-deps"]);
     doc.env("RUSTDOCFLAGS", "--deny warnings");
-    run(doc)?;
-    clients::lint()
+    run(doc)
 }
 
 /// Builds server and harness for speed and runs the harness.
