@@ -51,8 +51,8 @@ pub struct Route<S> {
     pub serves_channels: bool,
     /// A health check, which no rate limit applies to.
     pub is_probe: bool,
-    /// Its clients need an error status even when they asked for server-sent events.
-    pub has_plain_errors: bool,
+    /// An EventSource gets a temporary error as an event, because an error status ends its retries.
+    pub has_event_errors: bool,
     /// Responds to a request.
     pub handler: fn(Call<S>) -> Answering,
 }
@@ -209,7 +209,7 @@ impl<S> Route<S> {
         admit: None,
         serves_channels: false,
         is_probe: false,
-        has_plain_errors: false,
+        has_event_errors: false,
         handler: |_| Box::pin(async { Err(Code::NotFound.into()) }),
     };
 

@@ -59,8 +59,7 @@ pub async fn serve<S: Routed>(
         context.refused_origins.warn(&head, &context.origins);
     }
     let result = answer(&app, peer, head, body, &common, &mut route).await;
-    let wants_sse =
-        wants_sse && route.is_none_or(|route| route.admit.is_some() && !route.has_plain_errors);
+    let wants_sse = wants_sse && route.is_none_or(|route| route.has_event_errors);
     let answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
     if let Answer::Reply(response) = &answer {
         origin::expose_metadata(response.headers(), &mut common);

@@ -10,7 +10,6 @@ pub(crate) const ROUTES: &[Route] = &[
         method: Method::POST,
         template: "/mcp",
         id: "mcp",
-        has_plain_errors: true,
         handler: serve,
         ..Route::BLANK
     },
@@ -18,6 +17,7 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/mcp",
         id: "mcpStream",
         admit: Some(|context, _| context.admit_stream().map(Some)),
+        has_event_errors: true,
         handler: serve,
         ..Route::BLANK
     },
@@ -25,7 +25,6 @@ pub(crate) const ROUTES: &[Route] = &[
         method: Method::DELETE,
         template: "/mcp",
         id: "mcpEndSession",
-        has_plain_errors: true,
         handler: serve,
         ..Route::BLANK
     },

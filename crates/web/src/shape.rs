@@ -98,7 +98,6 @@ pub(crate) const ROUTES: &[Route] = &[
         ],
         errors: ERRORS,
         admit: Some(|context, _| context.admit_stream().map(Some)),
-        has_plain_errors: true,
         handler: |call| Box::pin(serve(call)),
         ..Route::BLANK
     },

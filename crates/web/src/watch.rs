@@ -87,6 +87,7 @@ pub(crate) const ROUTES: &[Route] = &[Route {
     }],
     errors: &[Code::BadParameter, Code::ManyFeeds],
     admit: Some(|context, _| context.admit_stream().map(Some)),
+    has_event_errors: true,
     serves_channels: true,
     handler: |call| Box::pin(watch(call)),
     ..Route::BLANK
