@@ -30,13 +30,9 @@ impl KeySecret {
     /// The key to send in place of `parts`, for a record of the type `kind`.
     pub(crate) fn hide(&self, kind: &str, parts: &[String]) -> Vec<String> {
         let text = serde_json::json!([&*self.0, kind, parts]).to_string();
-        let hash = ContentHash::of(text.as_bytes());
-        vec![
-            hash.as_bytes()[..16]
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
-        ]
+        let mut digest = ContentHash::of(text.as_bytes()).hex();
+        digest.truncate(32);
+        vec![digest]
     }
 }
 
