@@ -17,7 +17,8 @@ use sql::Params;
 use wire::{ChannelScope, ContentHash};
 
 use crate::fault;
-use crate::publish::{Events, Tracking, publish, reports_gaps};
+use crate::outbox::Claim;
+use crate::publish::{Events, publish, reports_gaps};
 use crate::record::{key_parts, write_row};
 use crate::schema::{Mutation, Schema, placeholder};
 use crate::service::Rows;
@@ -129,14 +130,14 @@ impl Rows {
             .iter()
             .any(|channels| reports_gaps(channels, &events));
         let data = mutation.action.is_none().then_some(&*body);
-        let tracking = is_tracked.then(|| self.track(&events, key.clone(), data));
+        let claim = is_tracked.then(|| self.0.outbox.claim(&events, key.as_deref(), data));
         let call = Call {
             shared: &self.0,
             name: &request.name,
             mutation: &mutation,
             bound,
             key: key.map(|key| (key, digest.clone())),
-            outbox: tracking.as_ref().map(|tracking| tracking.claim.entry()),
+            outbox: claim.as_ref().map(Claim::entry),
         };
         let written = match mutation.action.clone() {
             Some(url) => call.run_action(action(url, body)).await,
@@ -146,10 +147,9 @@ impl Rows {
             Ok(written) => written,
             Err(fault) => {
                 // After any other error, the write may have been made.
-                let refused = tracking.filter(|_| !fault.is_temporary());
-                refused
-                    .into_iter()
-                    .for_each(|tracking| tracking.claim.finish());
+                if let Some(claim) = claim.filter(|_| !fault.is_temporary()) {
+                    claim.finish();
+                }
                 return Err(fault);
             }
         };
@@ -162,7 +162,7 @@ impl Rows {
         self.0.metrics.mutations.inc_by((!is_repeated).into());
         if let Some(channels) = request.channels.filter(|_| !events.is_empty()) {
             let repeated_after = is_repeated.then(|| age(&response));
-            publish(&channels, events, tracking, repeated_after, &self.0.quota).await;
+            publish(&channels, events, claim, repeated_after, &self.0.quota).await;
         }
         let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
         let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
@@ -172,17 +172,6 @@ impl Rows {
             is_repeated,
             ..stored
         })
-    }
-
-    fn track(&self, events: &Events<'_>, key: Option<String>, data: Option<&str>) -> Tracking {
-        let random = || {
-            getrandom::u64()
-                .expect("the system provides random numbers")
-                .to_string()
-        };
-        let key = format!("mutation {}", key.unwrap_or_else(random));
-        let claim = self.0.outbox.claim(events, &key, data);
-        Tracking { key, claim }
     }
 }
 

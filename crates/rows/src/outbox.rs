@@ -59,12 +59,20 @@ pub(crate) struct Outbox(Arc<Mutex<HashMap<String, Progress>>>);
 pub(crate) struct Claim {
     outbox: Outbox,
     id: String,
+    /// Makes the channels discard a repeat. It also sends the events through their log, which those
+    /// delivered at most once must not wait for.
+    pub(crate) key: String,
     payload: String,
 }
 
 impl Outbox {
-    /// Prepares an entry for `events`, which are published under `key`.
-    pub(crate) fn claim(&self, events: &Events<'_>, key: &str, data: Option<&str>) -> Claim {
+    /// Prepares an entry for `events`. `key` is the mutation's idempotency key.
+    pub(crate) fn claim(
+        &self,
+        events: &Events<'_>,
+        key: Option<&str>,
+        data: Option<&str>,
+    ) -> Claim {
         let random = getrandom::u64().expect("the system provides random numbers");
         let names = events
             .iter()
@@ -72,7 +80,7 @@ impl Outbox {
         let entry = Entry {
             format: FORMAT,
             id: format!("outbox {random:016x}"),
-            key: key.to_owned(),
+            key: format!("mutation {}", key.unwrap_or(&random.to_string())),
             written_at: SystemTime::now(),
             events: names.collect(),
             data: data.map(str::to_owned),
@@ -82,6 +90,7 @@ impl Outbox {
             outbox: self.clone(),
             payload: serde_json::to_string(&entry).expect("an entry is plain data"),
             id: entry.id,
+            key: entry.key,
         }
     }
 

@@ -24,14 +24,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The topic, name and data of each event of a mutation.
 pub(crate) type Events<'a> = Vec<(ChannelScope, &'a str, Payload)>;
 
-/// How a mutation's events are published, if one of their channels reports gaps.
-pub(crate) struct Tracking {
-    /// Makes the channels discard a repeat. It also sends the events through their log, which those
-    /// delivered at most once must not wait for.
-    pub(crate) key: String,
-    pub(crate) claim: Claim,
-}
-
 pub(crate) fn reports_gaps(channels: &ChannelSource, events: &Events<'_>) -> bool {
     let mut topics = events
         .iter()
@@ -55,35 +47,37 @@ pub(crate) fn prepare(channels: &ChannelSource, events: Events<'_>) -> Vec<NewEv
 /// Waits for the first attempt. It reports no error, which would only make the caller repeat the
 /// write. Dropping the future after its first poll does not cancel it.
 ///
-/// `repeated_after` is the age of the write, if an earlier request made it.
+/// There is a `claim` if one of the channels reports gaps. `repeated_after` is the age of the
+/// write, if an earlier request made it.
 pub(crate) async fn publish(
     channels: &ChannelSource,
     events: Events<'_>,
-    tracking: Option<Tracking>,
+    claim: Option<Claim>,
     repeated_after: Option<Duration>,
     quota: &Quota,
 ) {
-    if repeated_after.is_some_and(|age| tracking.is_none() || age > REPUBLISH_TIME) {
-        return tracking
-            .into_iter()
-            .for_each(|tracking| tracking.claim.finish());
+    if repeated_after.is_some_and(|age| claim.is_none() || age > REPUBLISH_TIME) {
+        if let Some(claim) = claim {
+            claim.finish();
+        }
+        return;
     }
     let hub = channels.hub.clone();
     let prepared = prepare(channels, events);
     let quota = quota.clone();
     let first_attempt = tokio::spawn(async move {
-        let key = tracking.as_ref().map(|tracking| &*tracking.key);
+        let key = claim.as_ref().map(|claim| &*claim.key);
         let published = hub.publish_all(prepared.clone(), key).await;
-        match (published, tracking) {
+        match (published, claim) {
             (Ok(_), None) => {}
-            (Ok(_), Some(tracking)) => tracking.claim.finish(),
+            (Ok(_), Some(claim)) => claim.finish(),
             (Err(fault), None) => give_up(&hub, &prepared, fault.code.as_str()),
             // Without a permit, the outbox retries later.
-            (Err(_), Some(tracking)) => {
+            (Err(_), Some(claim)) => {
                 if let Some(permit) = quota.acquire("publish retries".into(), PUBLISH_RETRIES_MAX) {
                     tokio::spawn(async move {
-                        retry(&hub, &prepared, &tracking.key).await;
-                        tracking.claim.finish();
+                        retry(&hub, &prepared, &claim.key).await;
+                        claim.finish();
                         drop(permit);
                     });
                 }
