@@ -12,6 +12,7 @@ use database::{
     Snapshot, Statement, Visibility, Write, Written,
 };
 use rusqlite::Connection;
+use rusqlite::config::DbConfig;
 
 use crate::connection::{Access, Pool, cannot_open};
 use crate::error::Result;
@@ -76,9 +77,14 @@ impl Database for Sqlite {
 
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
         let sql = sql.to_owned();
-        self.readers
-            .run(move |db| statement::describe(db, &sql))
-            .await
+        let describe = move |db: &mut Handle| {
+            // No write compiles while our triggers lack their table, yet a server must start in
+            // order to repair that. Readers run no triggers, so the setting can stay.
+            let are_intact = !install::blocks_writes(db)?;
+            db.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, are_intact)?;
+            statement::describe(db, &sql)
+        };
+        self.readers.run(describe).await
     }
 
     async fn diagnose(&self, _: &Capture) -> Result<Vec<String>, Error> {

@@ -6,7 +6,6 @@ use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Params, params_from_iter};
 
 use crate::error::{Failure, Result};
-use crate::install;
 
 /// Runs an internal query and returns its rows as tuples.
 pub(crate) fn select<T>(db: &Connection, sql: &str, params: impl Params) -> Result<Vec<T>>
@@ -49,12 +48,6 @@ pub(crate) fn run(db: &Connection, statement: &Statement, bytes_max: usize) -> R
 pub(crate) fn describe(db: &Connection, sql: &str) -> Result<Description> {
     // A connection notices a new schema only when it runs a statement.
     integer(db, "SELECT count(*) FROM sqlite_schema")?;
-    // No write compiles while our triggers lack their table, yet a server must start to fix that.
-    let has_working_triggers = !install::blocks_writes(db)?;
-    db.set_db_config(
-        DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER,
-        has_working_triggers,
-    )?;
     with_legacy_quotes(db, sql, || {
         let statement = db.prepare(sql)?;
         let columns = statement.columns().map(|column| {
