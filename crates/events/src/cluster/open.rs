@@ -83,8 +83,11 @@ async fn adopt_cache(
     log: &EventLog,
     replicas: &[Arc<Replica>],
 ) -> Result<(), OpenError> {
+    if previous.as_ref() == Some(&dir) {
+        return Ok(());
+    }
     let data_dir = root.to_owned();
-    if let Some(previous) = previous.filter(|previous| *previous != dir) {
+    if let Some(previous) = previous {
         let kept = root.join(&previous);
         let (data_dir, current) = (data_dir.clone(), log.clone());
         let lost = match unblock(move || loss::count(&data_dir, &previous, &current)).await {
