@@ -20,6 +20,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use anyhow::Context;
 use documents::FileStore;
 use journal::Inspected;
+use sqlite::ResumeFile;
 use storage::Disk;
 use wire::Cursor;
 
@@ -30,7 +31,6 @@ use crate::metrics::Sources;
 
 const MARKER_FILE: &str = ".tidings/generation";
 const DOCUMENT_JOURNAL_DIR: &str = ".tidings/journal";
-const RESUME_FILES: [&str; 3] = ["resume.db", "resume.db-wal", "resume.db-shm"];
 
 /// After a crash, a rollback by less than this is not noticed.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
@@ -87,7 +87,9 @@ fn restart_other_stores(settings: &Settings, histories: &[&str]) -> anyhow::Resu
         histories,
     )?;
     // If the database was rolled back too, its positions are used again.
-    for path in RESUME_FILES.map(|name| settings.private_dir().join(name)) {
+    for suffix in ["", "-wal", "-shm"] {
+        let name = format!("{}{suffix}", ResumeFile::NAME);
+        let path = settings.private_dir().join(name);
         if path.exists() {
             fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))?;
         }

@@ -49,6 +49,9 @@ pub struct ResumeFile {
 }
 
 impl ResumeFile {
+    /// Its name in the private directory.
+    pub const NAME: &str = "resume.db";
+
     /// The size limit that the server uses.
     pub const BYTES_MAX: u64 = 256 << 20;
 

@@ -30,7 +30,7 @@ pub(super) async fn start(
     for warning in checked.warnings().await? {
         tracing::warn!("{warning}");
     }
-    let path = settings.private_dir().join("resume.db");
+    let path = settings.private_dir().join(ResumeFile::NAME);
     let resume = ResumeFile::open(&path, ResumeFile::BYTES_MAX)
         .with_context(|| format!("open {}", path.display()))?;
     let database = match bus {
