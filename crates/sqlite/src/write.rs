@@ -31,6 +31,8 @@ pub(crate) fn receipt(db: &Connection, key: &str) -> Result<Option<Receipt>> {
 
 pub(crate) fn apply(db: &mut Connection, write: &Write, bytes_max: usize) -> Result<Written> {
     let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
+    // This also reloads a changed schema. A statement whose trigger fails to compile would not.
+    let has_log = has_table(&db, "_tidings_changes")?;
     if let Some((key, _)) = &write.key
         && let Some(receipt) = receipt(&db, key)?
     {
@@ -43,7 +45,6 @@ pub(crate) fn apply(db: &mut Connection, write: &Write, bytes_max: usize) -> Res
     }
     let results = write.statements.iter().map(|it| run(&db, it, bytes_max));
     let results = results.collect::<Result<_>>()?;
-    let has_log = has_table(&db, "_tidings_changes")?;
     let response = (write.render)(results, if has_log { log::last_id(&db)? } else { 0 });
     if let Some((key, digest)) = &write.key {
         create_receipts(&db)?;

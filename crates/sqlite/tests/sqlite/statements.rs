@@ -118,3 +118,21 @@ async fn a_write_commits_once_with_its_receipt() {
     assert!(matches!(write(true, 1).await, Ok(Written::Applied(_))));
     assert_eq!(app.integer("SELECT count(*) FROM t"), 2);
 }
+
+#[tokio::test]
+async fn writes_recover_once_a_dropped_log_is_restored() {
+    let app = App::new(include_str!("installed-v1.sql"));
+    let write = || {
+        app.db.write(Write {
+            key: None,
+            guard: None,
+            statements: vec![statement("INSERT INTO t (u) VALUES (1)")],
+            outbox: None,
+            render: Box::new(|_, _| String::new()),
+        })
+    };
+    app.run("DROP TABLE _tidings_changes");
+    write().await.unwrap_err();
+    let _stream = Stream::start(&app.db).await;
+    write().await.unwrap();
+}
