@@ -86,7 +86,7 @@ impl Pool {
             let _permit = permit;
             let mut db = pool.check_out()?;
             let result = job(&mut db);
-            if db.is_autocommit() && pool.access != Access::Script && db.files.check().is_ok() {
+            if db.is_autocommit() && pool.access != Access::Script && db.files().check().is_ok() {
                 lock(&pool.idle).push(db);
             }
             result
@@ -103,7 +103,7 @@ impl Pool {
 
     fn check_out(&self) -> Result<Handle> {
         let mut idle = std::iter::from_fn(|| lock(&self.idle).pop());
-        let mut db = if let Some(db) = idle.find(|db| db.files.check().is_ok()) {
+        let mut db = if let Some(db) = idle.find(|db| db.files().check().is_ok()) {
             db
         } else {
             let db = self.connector.connect()?;

@@ -30,11 +30,14 @@ type FileId = (u64, u64);
 /// The connections of a process share one mapping of the `-shm` file. If that file is removed, a
 /// new connection would combine the old mapping with a new `-wal` file. So none is opened until
 /// the old ones are closed.
+///
+/// SQLite itself removes both files when the last connection of any process closes. [`Files`] is
+/// therefore valid only while one of ours is open, and they open and close under one lock.
 #[derive(Debug)]
 pub(crate) struct Connector {
     path: PathBuf,
     timeout: Duration,
-    open: Mutex<Weak<Files>>,
+    open: Arc<Mutex<Weak<Files>>>,
 }
 
 /// The files that some connections have open.
@@ -53,8 +56,10 @@ pub(crate) struct Files {
 /// A connection and its files.
 #[derive(Debug)]
 pub(crate) struct Handle {
-    connection: Connection,
-    pub(crate) files: Arc<Files>,
+    /// `None` only while it is dropped.
+    parts: Option<(Connection, Arc<Files>)>,
+    /// The connector's lock.
+    open: Arc<Mutex<Weak<Files>>>,
 }
 
 impl Connector {
@@ -62,23 +67,25 @@ impl Connector {
         Self {
             path,
             timeout,
-            open: Mutex::default(),
+            open: Arc::default(),
         }
     }
 
     pub(crate) fn connect(&self) -> Result<Handle> {
         let mut open = lock(&self.open);
         let files = match open.upgrade() {
-            Some(files) => files,
+            Some(files) => files.check().map(|()| files)?,
             None => Arc::new(Files::at(&self.path)?),
         };
         *open = Arc::downgrade(&files);
-        drop(open);
-        files.check()?;
         let connection = connect(&self.path, self.timeout)?;
-        let handle = Handle { connection, files };
-        handle.files.share_with_group()?;
-        handle.files.check()?;
+        drop(open);
+        let handle = Handle {
+            parts: Some((connection, files)),
+            open: Arc::clone(&self.open),
+        };
+        handle.files().share_with_group()?;
+        handle.files().check()?;
         Ok(handle)
     }
 }
@@ -157,26 +164,34 @@ impl Files {
     }
 }
 
+impl Handle {
+    pub(crate) fn files(&self) -> &Arc<Files> {
+        &self.parts.as_ref().expect("the handle is open").1
+    }
+}
+
 impl Deref for Handle {
     type Target = Connection;
 
     fn deref(&self) -> &Connection {
-        &self.connection
+        &self.parts.as_ref().expect("the handle is open").0
     }
 }
 
 impl DerefMut for Handle {
     fn deref_mut(&mut self) -> &mut Connection {
-        &mut self.connection
+        &mut self.parts.as_mut().expect("the handle is open").0
     }
 }
 
 impl Drop for Handle {
     /// The last connection would copy its outdated log into a restored database.
     fn drop(&mut self) {
-        if self.files.check().is_err() {
+        if self.files().check().is_err() {
             let _ = self.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true);
         }
+        let _open = lock(&self.open);
+        self.parts = None;
     }
 }
 
@@ -219,4 +234,27 @@ fn metadata(path: &Path) -> Result<Metadata, Error> {
 
 fn id(metadata: &Metadata) -> FileId {
     (metadata.dev(), metadata.ino())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn closing_the_last_connection_is_not_a_replacement() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("app.db");
+        crate::install::enable_wal(&Connection::open(&path).unwrap()).unwrap();
+        let server = Connector::new(path.clone(), Duration::from_secs(30));
+        let application = Connector::new(path, Duration::from_secs(30));
+        std::thread::scope(|scope| {
+            for connector in [&server, &server, &application] {
+                scope.spawn(move || {
+                    for _ in 0..300 {
+                        connector.connect().unwrap();
+                    }
+                });
+            }
+        });
+    }
 }

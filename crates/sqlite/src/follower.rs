@@ -76,7 +76,7 @@ impl Follower {
         };
         let is_urgent = install::blocks_writes(&snapshot)?;
         snapshot.commit()?;
-        db.files.share_with_group()?;
+        db.files().share_with_group()?;
         let mut follower = Self {
             db,
             capture,
@@ -98,7 +98,7 @@ impl Follower {
 
     /// Returns everything that was committed since the last call.
     pub(crate) fn poll(&mut self) -> Result<Option<Commit>> {
-        let files = Arc::clone(&self.db.files);
+        let files = Arc::clone(self.db.files());
         files.check()?;
         if let State::Unlogged(quiet) = &mut self.state
             && quiet.has_come(&self.db)?
@@ -132,7 +132,7 @@ impl Follower {
 
     /// Installs the log and the triggers, and continues at the end of the log.
     fn install(&mut self) -> Result<()> {
-        self.db.files.check()?;
+        self.db.files().check()?;
         let transaction = self
             .db
             .transaction_with_behavior(TransactionBehavior::Immediate)?;

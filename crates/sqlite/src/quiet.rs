@@ -46,7 +46,7 @@ impl Quiet {
     pub(crate) fn has_come(&mut self, db: &Handle) -> Result<bool> {
         let version = integer(db, "PRAGMA data_version")?;
         let has_committed = self.data_version.replace(version) != Some(version);
-        if has_committed || db.files.has_foreign_transaction() {
+        if has_committed || db.files().has_foreign_transaction() {
             self.last_activity = Instant::now();
         }
         let waited = self.began.elapsed();
