@@ -20,10 +20,12 @@ mod tokens;
 mod tree;
 
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
 use jiff::Timestamp;
+use rustix::fs::{Access, access};
 
 use crate::config::{FileFlags, Flag, Settings};
 use crate::holder::Holder;
@@ -117,8 +119,13 @@ fn holder(settings: &Settings, found: &mut Vec<Finding>) -> Option<u32> {
         return None;
     }
     if !settings.data.is_dir() {
-        let what = format!("data directory {data} does not exist");
-        let mend = format!("tidings serve --data '{data}'   # creates it");
+        if can_create(&settings.data) {
+            let what = format!("{data} does not exist yet; created at the first start");
+            found.push(Finding::ok(SUBJECT, what));
+            return None;
+        }
+        let what = format!("cannot create the data directory {data}");
+        let mend = "tidings serve --data DIR   # a directory that this user can write";
         found.push(Finding::bad(SUBJECT, what, mend));
         return None;
     }
@@ -145,6 +152,15 @@ fn holder(settings: &Settings, found: &mut Vec<Finding>) -> Option<u32> {
             None
         }
     }
+}
+
+/// True if the nearest existing ancestor of `path` is a writable directory.
+fn can_create(path: &Path) -> bool {
+    Path::new(".")
+        .join(path)
+        .ancestors()
+        .find(|ancestor| ancestor.symlink_metadata().is_ok())
+        .is_some_and(|ancestor| ancestor.is_dir() && access(ancestor, Access::WRITE_OK).is_ok())
 }
 
 /// Opens the data directory as a server does, begins an epoch and says so.

@@ -1,4 +1,7 @@
-//! Recognises the schema tools that would drop our tables, by the tables that they keep.
+//! Recognises the schema tools that would drop our tables, by their own tables and files.
+
+use std::fs;
+use std::path::Path;
 
 use rusqlite::Connection;
 
@@ -6,21 +9,26 @@ use crate::error::Result;
 use crate::install;
 use crate::statement::has_table;
 
-/// A tool's own table, and what to do about the tool.
-const ADVICE: [(&str, &str); 3] = [
+/// A tool's own table, a test of whether a directory has its files, and what to do about the tool.
+type Tool = (&'static str, fn(&Path) -> bool, &'static str);
+
+const ADVICE: [Tool; 3] = [
     (
         "alembic_version",
+        |_| false,
         "Alembic's autogenerate drops the _tidings_* tables; in env.py, pass this to \
          context.configure: \
          include_name=lambda name, *_: not (name or \"\").startswith(\"_tidings_\")",
     ),
     (
         "__drizzle_migrations",
+        has_unfiltered_drizzle_config,
         "`drizzle-kit push` drops the _tidings_* tables; add this to drizzle.config.ts: \
          tablesFilter: [\"!_tidings_*\"]",
     ),
     (
         "_prisma_migrations",
+        has_prisma_schema,
         "Prisma reports the _tidings_* tables as drift, and needs the file for itself; stop the \
          server and run `tidings uninstall` before `prisma migrate` or `prisma db push`",
     ),
@@ -35,10 +43,29 @@ pub(crate) fn warnings(db: &Connection) -> Result<Vec<String>> {
                 .to_owned(),
         );
     }
-    for (table, advice) in ADVICE {
-        if has_table(db, table)? {
+    let directory = db.path().and_then(|path| Path::new(path).parent());
+    for (table, has_files, advice) in ADVICE {
+        if has_table(db, table)? || has_files(Path::new(".")) || directory.is_some_and(has_files) {
             warnings.push(advice.to_owned());
         }
     }
     Ok(warnings)
+}
+
+fn has_unfiltered_drizzle_config(directory: &Path) -> bool {
+    ["ts", "mts", "cts", "js", "mjs", "cjs", "json"]
+        .iter()
+        .map(|extension| directory.join(format!("drizzle.config.{extension}")))
+        .any(|path| fs::read_to_string(path).is_ok_and(|config| !config.contains("_tidings")))
+}
+
+fn has_prisma_schema(directory: &Path) -> bool {
+    [
+        "schema.prisma",
+        "prisma/schema.prisma",
+        "prisma/schema",
+        "prisma.config.ts",
+    ]
+    .iter()
+    .any(|name| directory.join(name).exists())
 }

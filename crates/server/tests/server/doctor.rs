@@ -190,7 +190,7 @@ fn beside_a_server_and_after_it_all_is_well_and_nothing_is_changed() {
 }
 
 #[test]
-fn a_missing_directory_is_bad_and_an_empty_one_is_not() {
+fn a_missing_directory_is_bad_only_if_it_cannot_be_created() {
     let patient = Patient::fresh();
     let diagnosis = patient.examine();
     diagnosis.expect_all_ok();
@@ -198,7 +198,10 @@ fn a_missing_directory_is_bad_and_an_empty_one_is_not() {
     diagnosis.expect("ok", "certificate", "none yet", "");
     fs::remove_dir(patient.data()).unwrap();
     let diagnosis = patient.examine();
-    diagnosis.expect("bad", "directory", "does not exist", "tidings serve");
+    diagnosis.expect_all_ok();
+    fs::write(patient.data(), "").unwrap();
+    let diagnosis = patient.examine();
+    diagnosis.expect("bad", "directory", "cannot create", "tidings serve");
 }
 
 #[test]

@@ -124,6 +124,23 @@ def test_alembic_cannot_leave_the_application_unable_to_write(app):
 
 
 @only("sqlite")
+@pytest.mark.parametrize("directory", [".", "db"])
+def test_schema_tools_are_recognised_by_their_files(app, directory):
+    app.sql(SCHEMA)
+    (app.folder / "db").mkdir()
+    app.database = f"sqlite:{shutil.copy(app.folder / 'app.db', app.folder / 'db')}"
+    app.configure(CONFIG)
+    for name, text, expected in [
+        ("drizzle.config.ts", "export default {}", ["drizzle-kit"]),
+        ("drizzle.config.ts", 'export default { tablesFilter: ["!_tidings_*"] }', []),
+        ("schema.prisma", "", ["Prisma"]),
+    ]:
+        (app.folder / directory / name).write_text(text)
+        output = app.run("doctor")[1]
+        assert [tool for tool in ["drizzle-kit", "Prisma"] if tool in output] == expected
+
+
+@only("sqlite")
 def test_a_copy_of_an_idle_database_has_every_commit_and_can_be_copied_back(app):
     def copy_has_row():
         subprocess.run(["cp", "app.db", "old.db"], cwd=app.folder, check=True)
