@@ -100,9 +100,10 @@ impl Handler {
         if let Some(len) = wire::batch::declared_len(&ask.request) {
             return self.create_batch(&ask, len);
         }
-        // With an invalid token, these would silently omit the protected documents.
+        // An invalid token is not anonymous: a listing would silently omit protected documents.
         let grants = self.service.authority().current();
-        if matches!(verb, Verb::List | Verb::Lookup) && grants.rejects(&ask.caller, self.now()) {
+        let is_health_check = verb == Verb::Fetch && ask.path.as_str() == fetch::HEALTH_PATH;
+        if !verb.is_write() && !is_health_check && grants.rejects(&ask.caller, self.now()) {
             return Err(denied(Denied::Unauthorized));
         }
         if !verb.is_write() && ask.path.as_str() != fetch::HEALTH_PATH {

@@ -207,3 +207,21 @@ async fn the_servers_own_files_are_out_of_reach_of_every_verb() {
     let root = client.get(Verb::List, "/").await;
     assert_eq!(root.metadata.get("entries"), Some("1"));
 }
+
+#[tokio::test]
+async fn an_invalid_token_is_refused_on_public_paths() {
+    let world = World::with_tokens(TOKENS, limits()).await;
+    world.publish("/x.md", "# Public").await;
+    let client = world.dial().await;
+    for token in [Some("unknown-token"), Some("expired-token")] {
+        for verb in Verb::ALL {
+            let status = ask(&client, verb, "/x.md", token).await;
+            assert_eq!(status, Status::Unauthorized, "{verb}");
+        }
+        assert_eq!(
+            ask(&client, Verb::Fetch, "/health", token).await,
+            Status::Ok
+        );
+    }
+    assert_eq!(ask(&client, Verb::Fetch, "/x.md", None).await, Status::Ok);
+}
