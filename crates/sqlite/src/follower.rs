@@ -187,7 +187,10 @@ impl Follower {
 fn accept_schema(db: &Connection, capture: &Capture, accepted: &mut Schema) -> Result<()> {
     if integer(db, "PRAGMA schema_version")? != accepted.version {
         let current = Schema::read(db)?;
-        if !current.only_extends(accepted) || !capture.is_current(&catalog::read(db)?) {
+        if !current.only_extends(accepted)
+            || !capture.is_current(&catalog::read(db)?)
+            || !install::preempted_tables(db, capture)?.is_empty()
+        {
             return Err(Error::SchemaChanged.into());
         }
         *accepted = current;

@@ -88,6 +88,24 @@ pub(crate) fn installed_triggers(db: &Connection) -> Result<Vec<(String, String,
     select(db, sql, [])
 }
 
+/// The captured tables on which a trigger of the application is newer than one of ours.
+///
+/// SQLite fires the newest trigger first. A FAIL in it keeps the row and skips the older triggers.
+pub(crate) fn preempted_tables(db: &Connection, capture: &Capture) -> Result<BTreeSet<String>> {
+    let sql = "SELECT lower(tbl_name) FROM sqlite_schema WHERE type = 'trigger' GROUP BY 1
+        HAVING max(rowid) FILTER (WHERE name NOT GLOB '_tidings_*_*')
+            > min(rowid) FILTER (WHERE name GLOB '_tidings_*_*')";
+    let found = select::<(String,)>(db, sql, [])?;
+    let names = capture
+        .tables
+        .iter()
+        .map(|id| &capture.catalog.tables[*id].name);
+    Ok(names
+        .filter(|name| found.contains(&(name.to_ascii_lowercase(),)))
+        .cloned()
+        .collect())
+}
+
 /// Drops our triggers on the tables that `is_selected`.
 pub(crate) fn drop_triggers(db: &mut Connection, is_selected: impl Fn(&str) -> bool) -> Result<()> {
     let db = db.transaction_with_behavior(TransactionBehavior::Immediate)?;
@@ -107,10 +125,11 @@ fn repairs(db: &Connection, capture: &Capture) -> Result<Vec<String>> {
         missing.extend(triggers(table, &catalog::conflict_columns(db, table)?));
         captured.insert(&table.name);
     }
+    let preempted = preempted_tables(db, capture)?;
     let mut statements = Vec::new();
     for (name, table, definition) in installed_triggers(db)? {
         let was_renamed = name.splitn(4, '_').last() != Some(&table);
-        if missing.get(&name) == Some(&definition) {
+        if missing.get(&name) == Some(&definition) && !preempted.contains(&table) {
             missing.remove(&name);
         } else if was_renamed || captured.contains(&table) {
             statements.push(format!("DROP TRIGGER {}", quote(&name)));

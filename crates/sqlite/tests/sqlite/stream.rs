@@ -69,6 +69,19 @@ async fn interrupted_and_renamed_triggers_end_the_stream_and_are_repaired() {
 }
 
 #[tokio::test]
+async fn a_failure_in_a_newer_trigger_does_not_hide_a_row() {
+    let app = App::new(SCHEMA);
+    app.run("CREATE TABLE audit (n UNIQUE ON CONFLICT FAIL); INSERT INTO audit VALUES (1)");
+    let mut stream = Stream::start(&app.db).await;
+    app.run("CREATE TRIGGER newer AFTER INSERT ON T BEGIN INSERT INTO audit VALUES (1); END");
+    assert!(stream.commits().await.is_err());
+    assert_eq!(stream.task.await.unwrap(), Error::SchemaChanged);
+    stream = Stream::start(&app.db).await;
+    app.connection.execute_batch(&insert(1)).unwrap_err();
+    assert_eq!(stream.commits().await.unwrap()[0].changes.len(), 1);
+}
+
+#[tokio::test]
 async fn a_restored_backup_never_reuses_a_position() {
     for is_restarted in [false, true] {
         let app = App::new(SCHEMA);
