@@ -7,18 +7,19 @@ use database::{Column, Comparison, Dialect, Table, Type};
 use libfuzzer_sys::fuzz_target;
 use shapes::{Clause, Printer};
 
-const COLUMNS: [(&str, Type); 6] = [
+const COLUMNS: [(&str, Type); 7] = [
     ("id", Type::Int),
     ("title", Type::Text),
     ("done", Type::Bool),
     ("due", Type::Time),
     ("tags", Type::Array),
+    ("state", Type::Enum),
     ("hidden", Type::Text),
 ];
 
 const WORDS: &str = r#"SELECT FROM WHERE "s"."t" "id" "title" "done" "due" "tags" AND OR NOT IS NULL
     TRUE FALSE true false = <> < <= > >= ANY LIKE ILIKE GLOB COLLATE "default" CAST AS text
-    coalesce concat length lower upper :"value"#;
+    "state" text[] @> <@ && coalesce concat length lower upper :"value"#;
 
 fuzz_target!(|input: &str| {
     let mut lines = input.lines();
@@ -32,7 +33,7 @@ fuzz_target!(|input: &str| {
     let columns = COLUMNS.map(|(name, kind)| Column {
         name: name.into(),
         kind,
-        type_name: format!("{kind:?}"),
+        type_name: format!("{kind:?}").replace("Array", "text"),
         is_nullable: true,
         is_captured: true,
         comparison: Comparison::Order,
@@ -44,7 +45,7 @@ fuzz_target!(|input: &str| {
         ..Table::default()
     };
     for dialect in [Dialect::Postgres, Dialect::Sqlite] {
-        let mut printer = Printer::new(&table, dialect, &[0, 1, 2, 3, 4]);
+        let mut printer = Printer::new(&table, dialect, &[0, 1, 2, 3, 4, 5]);
         if printer.filter(&clause).is_err() {
             continue;
         }

@@ -1,8 +1,9 @@
 //! Parses a client's `where`, `order_by` and column lists into a small tree. No I/O.
 //!
-//! The grammar is a subset of Postgres's. It has no arithmetic, casts or subqueries, because no
-//! expression may fail on one row and succeed on another: the database is free to evaluate it on
-//! rows that the policy hides. Only sqlparser's tokenizer is used, since its parser backtracks.
+//! The grammar is a subset of Postgres's. It has no arithmetic or subqueries, and casts only to
+//! text, because no expression may fail on one row and succeed on another: the database is free to
+//! evaluate it on rows that the policy hides. Only sqlparser's tokenizer is used, since its parser
+//! backtracks.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +16,9 @@ use crate::limits::{
 };
 use crate::value::parse_array;
 
+pub(crate) const UNSUPPORTED_CAST: &str =
+    "a cast is supported only from an enum column to text, or from an array column to text[]";
+
 /// The values of `$1`, `$2` and so on, by their number.
 pub(crate) type Params = BTreeMap<String, Option<String>>;
 
@@ -24,9 +28,18 @@ pub struct Clause(pub(crate) Expr);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Expr {
+    /// `value = ANY(array)`, where the array is a column.
+    Any(Option<String>, Box<Self>),
     Call(Function, Vec<Self>),
+    /// A cast to `text` or `text[]`.
+    Cast {
+        column: Name,
+        is_array: bool,
+    },
     Column(Name),
     Compare(Box<Self>, &'static str, Box<Self>),
+    /// An array column, then `@>`, `<@` or `&&`, then the elements of an array value.
+    CompareArray(Box<Self>, &'static str, Vec<Option<String>>),
     In(Box<Self>, Vec<Option<String>>),
     /// `IS NULL`, `IS TRUE` or `IS FALSE`.
     Is(Box<Self>, &'static str),
@@ -77,11 +90,14 @@ impl Expr {
     fn height(&self) -> usize {
         1 + match self {
             Self::Column(_) | Self::Value(_) => return 0,
+            Self::Cast { .. } => 0,
             Self::Call(_, parts) | Self::Join(_, parts) => {
                 parts.iter().map(Self::height).max().unwrap_or(0)
             }
             Self::Compare(left, _, right) => left.height().max(right.height()),
-            Self::In(inner, _)
+            Self::Any(_, inner)
+            | Self::CompareArray(inner, ..)
+            | Self::In(inner, _)
             | Self::Is(inner, _)
             | Self::Like { text: inner, .. }
             | Self::Not(inner) => inner.height(),
@@ -189,6 +205,18 @@ impl<'a> Parser<'a> {
             self.tokens.pop();
             return self.compare(left, op);
         }
+        if let Some((op, commuted)) = self.tokens.last().and_then(array_operator) {
+            self.tokens.pop();
+            return Ok(if let Expr::Value(array) = &*left {
+                Expr::CompareArray(
+                    self.operand()?.into(),
+                    commuted,
+                    elements(array.as_deref())?,
+                )
+            } else {
+                Expr::CompareArray(left, op, self.array()?)
+            });
+        }
         let is_test = self.word("IS");
         let is_negated = self.word("NOT");
         let predicate = if is_test {
@@ -223,6 +251,10 @@ impl<'a> Parser<'a> {
 
     fn compare(&mut self, left: Box<Expr>, op: &'static str) -> Parsed {
         if op == "=" && self.word("ANY") {
+            if let Expr::Value(value) = &*left {
+                let array = self.parenthesized(Self::operand)?;
+                return Ok(Expr::Any(value.clone(), array.into()));
+            }
             let array = self.parenthesized(Self::value)?;
             let items = array.map_or_else(|| Some(vec![None]), |it| parse_array(&it));
             return Ok(Expr::In(
@@ -235,7 +267,7 @@ impl<'a> Parser<'a> {
 
     fn between(&mut self, left: Box<Expr>) -> Parsed {
         // It is copied, so nesting it would double the tree at each level.
-        if !matches!(*left, Expr::Column(_)) {
+        if !matches!(*left, Expr::Column(_) | Expr::Cast { .. }) {
             return Err("BETWEEN needs a column on its left".into());
         }
         let low = Expr::Compare(left.clone(), ">=", self.operand()?.into());
@@ -265,10 +297,14 @@ impl<'a> Parser<'a> {
             return self.value().map(Expr::Value);
         }
         let name = self.name()?;
+        if self.token(&Token::DoubleColon) {
+            return self.cast_type(name);
+        }
         if self.tokens.last() != Some(&Token::LParen) {
             return Ok(Expr::Column(name));
         }
         let function = match &*name.text.to_ascii_lowercase() {
+            "cast" => return self.parenthesized(Self::cast),
             "coalesce" => Function::Coalesce,
             "concat" => Function::Concat,
             "length" => Function::Length,
@@ -285,6 +321,40 @@ impl<'a> Parser<'a> {
             function,
             self.parenthesized(|it| it.list(Self::or))?,
         ))
+    }
+
+    fn cast(&mut self) -> Parsed {
+        let column = self.name()?;
+        if !self.word("AS") {
+            return Err(self.unexpected("AS"));
+        }
+        self.cast_type(column)
+    }
+
+    fn cast_type(&mut self, column: Name) -> Parsed {
+        if !self.word("TEXT") {
+            return Err(UNSUPPORTED_CAST.into());
+        }
+        let is_array = self.token(&Token::LBracket);
+        if is_array && !self.token(&Token::RBracket) {
+            return Err(self.unexpected("`]`"));
+        }
+        Ok(Expr::Cast { column, is_array })
+    }
+
+    /// The elements of `ARRAY[1, 2]`, or of a value such as `'{1,2}'`.
+    fn array(&mut self) -> Parsed<Vec<Option<String>>> {
+        if !self.word("ARRAY") {
+            return elements(self.value()?.as_deref());
+        }
+        if !self.token(&Token::LBracket) {
+            return Err(self.unexpected("`[`"));
+        }
+        let items = self.list(Self::value)?;
+        if !self.token(&Token::RBracket) {
+            return Err(self.unexpected("`]`"));
+        }
+        Ok(items)
     }
 
     fn value(&mut self) -> Parsed<Option<String>> {
@@ -383,7 +453,7 @@ impl<'a> Parser<'a> {
     fn unexpected(&self, expected: &str) -> String {
         match self.tokens.last() {
             None => format!("expected {expected}, found the end"),
-            Some(Token::DoubleColon) => "a cast (`::`) is not supported".to_owned(),
+            Some(Token::DoubleColon) => UNSUPPORTED_CAST.to_owned(),
             Some(Token::Period) => "a qualified name (`.`) is not supported".to_owned(),
             _ if ["SELECT", "EXISTS", "WITH"]
                 .iter()
@@ -406,4 +476,20 @@ const fn comparison(token: &Token) -> Option<&'static str> {
         Token::GtEq => ">=",
         _ => return None,
     })
+}
+
+/// An operator on arrays, and the one that means the same with its sides swapped.
+const fn array_operator(token: &Token) -> Option<(&'static str, &'static str)> {
+    Some(match token {
+        Token::AtArrow => ("@>", "<@"),
+        Token::ArrowAt => ("<@", "@>"),
+        Token::Overlap => ("&&", "&&"),
+        _ => return None,
+    })
+}
+
+fn elements(array: Option<&str>) -> Parsed<Vec<Option<String>>> {
+    array
+        .and_then(parse_array)
+        .ok_or_else(|| "expected an array such as {1,2}".to_owned())
 }

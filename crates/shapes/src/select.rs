@@ -7,7 +7,7 @@ use database::{Column, Dialect, Table, Type, quote};
 use rows::Select;
 use serde_json::json;
 
-use crate::clause::{Clause, Expr, Function, Name, SortKey};
+use crate::clause::{Clause, Expr, Function, Name, SortKey, UNSUPPORTED_CAST};
 use crate::limits::PATTERN_BYTES_MAX;
 
 /// Besides the types that [`Type`] names, those whose comparisons cannot fail.
@@ -115,6 +115,11 @@ impl<'a> Printer<'a> {
             Expr::Call(Function::Coalesce, args) => self.common_kind(args)?.unwrap_or(TEXT),
             Expr::Call(Function::Length, _) => Kind(Type::Int, "int4"),
             Expr::Call(..) => TEXT,
+            Expr::Cast { column, is_array } => match (self.column(column)?.kind, *is_array) {
+                (Type::Enum, false) => TEXT,
+                (Type::Array, true) => Kind(Type::Array, "text"),
+                _ => return Err(UNSUPPORTED_CAST.into()),
+            },
             _ => BOOL,
         }))
     }
@@ -151,13 +156,16 @@ impl<'a> Printer<'a> {
             Expr::Column(name) => quote(&self.column(name)?.name),
             Expr::Call(function, args) => self.call(*function, args, wanted)?,
             Expr::Compare(left, op, right) => self.compare(left, op, right)?,
+            Expr::Cast { column, is_array } => {
+                let target = if *is_array { "text[]" } else { "text" };
+                format!("CAST({} AS {target})", quote(&self.column(column)?.name))
+            }
+            Expr::Any(value, array) => self.any(value.clone(), array)?,
+            Expr::CompareArray(array, op, items) => self.compare_array(array, op, items)?,
             Expr::In(left, items) => {
                 let kind = comparable(self.kind(left)?.ok_or("IN needs a column on its left")?)?;
-                let item =
-                    |it: &Option<String>| it.as_ref().map(|it| normalize(it, kind)).transpose();
-                let items: Vec<_> = items.iter().map(item).collect::<Printed<_>>()?;
                 let left = self.print(left, kind)?;
-                format!("({left} = ANY({}))", self.bind(json!(items).to_string()))
+                format!("({left} = ANY({}))", self.bind_list(items, kind)?)
             }
             Expr::Is(inner, test) => {
                 let kind = self.kind(inner)?.ok_or("IS needs a column on its left")?;
@@ -222,6 +230,40 @@ impl<'a> Printer<'a> {
         Ok(format!("({} {op} {})", side(left)?, side(right)?))
     }
 
+    fn any(&mut self, value: Option<String>, array: &Expr) -> Printed {
+        let (array, element) = self.array(array)?;
+        let value = self.print(&Expr::Value(value), element)?;
+        Ok(format!("({value} = ANY({array}))"))
+    }
+
+    fn compare_array(&mut self, array: &Expr, op: &str, items: &[Option<String>]) -> Printed {
+        let (array, element) = self.array(array)?;
+        Ok(format!(
+            "({array} {op} {})",
+            self.bind_list(items, element)?
+        ))
+    }
+
+    /// Prints an array column, and returns the type of its elements. Postgres looks for their
+    /// equality operator only when it reaches a row, so the type must be known to have one.
+    fn array(&mut self, expr: &Expr) -> Printed<(String, Kind<'a>)> {
+        let Some(kind @ Kind(Type::Array, name)) = self.kind(expr)? else {
+            return Err("expected a Postgres array column".into());
+        };
+        let element = match name {
+            "bool" => Type::Bool,
+            "int2" | "int4" | "int8" => Type::Int,
+            "float4" | "float8" => Type::Float,
+            "text" | "varchar" | "bpchar" | "citext" => Type::Text,
+            "uuid" => Type::Uuid,
+            "date" | "timestamp" | "timestamptz" => Type::Time,
+            _ => Type::Other,
+        };
+        let element = comparable(Kind(element, name))
+            .map_err(|error| format!("{error} in an array; cast the column to text[]"))?;
+        Ok((self.print(expr, kind)?, element))
+    }
+
     fn call(&mut self, function: Function, args: &[Expr], wanted: Kind<'_>) -> Printed {
         let name = match function {
             Function::Coalesce => "coalesce",
@@ -262,6 +304,14 @@ impl<'a> Printer<'a> {
             (_, true) => format!("({text} ILIKE {})", self.bind(pattern.to_owned())),
             (_, false) => format!("({text} LIKE {})", self.bind(pattern.to_owned())),
         })
+    }
+
+    fn bind_list(&mut self, items: &[Option<String>], kind: Kind<'_>) -> Printed {
+        let items = items
+            .iter()
+            .map(|item| item.as_ref().map(|text| normalize(text, kind)).transpose());
+        let items = items.collect::<Printed<Vec<_>>>()?;
+        Ok(self.bind(json!(items).to_string()))
     }
 
     fn bind(&mut self, text: String) -> String {

@@ -348,6 +348,51 @@ def test_filters_mean_the_same_on_both_databases(app, monkeypatch):
         assert response.status_code == 400 and message in response.json()["error"]["detail"], params
 
 
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_enum_casts_and_array_filters_equal_sql(app):
+    def expected(where):
+        sql = f"select id from tasks where {where} order by id".replace("$1", "'red'")
+        return [row["id"] for row in app.select(sql)]
+
+    app.sql("""create type state as enum ('open', 'late', 'done');
+        create table tasks (id int primary key, state state, tags varchar[], sizes int[],
+            past state[], days date[], notes json[]);
+        insert into tasks values (1, 'open', '{red,"a,b"}', '{1,2}', '{late}', '{2027-01-02}'),
+            (2, 'done', '{}', '{{3},{NULL}}', '{}', '{}'), (3, null, null, null, null, null)""")
+    app.start('entities.tasks.shape = "true"')
+    shapes = {}
+    for where in [
+        "state::text in ('open', 'late', 'unknown')",
+        "cast(state as text) = 'open'",
+        "state::text > 'late'",
+        "state::text like 'o___'",
+        '$1 = ANY("tags")',
+        "not (4 = any(sizes))",
+        "'2027-01-02' = any(days)",
+        "'late' = any(past::text[])",
+        "sizes @> array[2, 1]",
+        "sizes && '{2,3}'",
+        """tags <@ '{red,blue,"a,b"}'""",
+        "'{red}' <@ tags",
+    ]:
+        shapes[where] = Log(app, where=where, **{"params[1]": "red"})
+        subset = Log(app).ids(subset__where=where, subset__params='{"1":"red"}')
+        assert shapes[where].ids() == sorted(subset) == expected(where), where
+    app.sql("insert into tasks select 4, state, tags, sizes, past, days from tasks where id = 1")
+    for where, shape in shapes.items():
+        assert shape.changes() == ["insert 4"], where
+
+    for where, message in [
+        ("notes @> '{1}'", "type json"),
+        ("tags && tags", "expected a value"),
+        ("1 = any(id)", "array column"),
+        ("tags::int[] @> '{1}'", "cast"),
+        ("days && '{today}'", "fixed time"),
+    ]:
+        response = Log(app, where=where).request()
+        assert response.status_code == 400 and message in response.json()["error"]["detail"], where
+
+
 def test_a_large_table_is_read_once(app):
     app.sql("""create table tasks (id integer primary key, title text);
         with recursive n (i) as (select 1 union all select i + 1 from n where i < 5000)
