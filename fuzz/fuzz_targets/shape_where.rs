@@ -37,6 +37,7 @@ fuzz_target!(|input: &str| {
         is_nullable: true,
         is_captured: true,
         comparison: Comparison::Order,
+        collation: None,
     });
     let table = Table {
         schema: "s".into(),

@@ -1,6 +1,6 @@
 //! The tables, views and functions of a database.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::value::Type;
@@ -24,8 +24,26 @@ pub struct Catalog {
     pub dialect: Dialect,
     /// Tables and views.
     pub tables: Vec<Arc<Table>>,
-    /// Lower-case names of the functions that are volatile or may read tables.
+    /// Lower-case names of the functions that are volatile or may read tables. They are used only
+    /// if the database cannot say what a statement [reads](crate::Database::reads).
     pub volatile_functions: BTreeSet<String>,
+    /// The labels of each enum type.
+    pub enums: BTreeMap<String, Vec<String>>,
+    /// The revisions of the application's functions, operators and types, by lower-case name.
+    pub definitions: BTreeMap<String, String>,
+}
+
+impl Catalog {
+    /// A schema of tables and views alone.
+    pub const fn new(dialect: Dialect, tables: Vec<Arc<Table>>) -> Self {
+        Self {
+            dialect,
+            tables,
+            volatile_functions: BTreeSet::new(),
+            enums: BTreeMap::new(),
+            definitions: BTreeMap::new(),
+        }
+    }
 }
 
 /// A table or a view.
@@ -73,6 +91,8 @@ pub struct Column {
     pub is_captured: bool,
     /// How far the database's comparison agrees with that of [`Value`](crate::Value).
     pub comparison: Comparison,
+    /// Its collation in SQL, if that makes different strings equal.
+    pub collation: Option<String>,
 }
 
 /// The comparisons that give the same result outside the database.

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 
 use crate::catalog::Catalog;
 use crate::error::{Error, ScriptError};
+use crate::reads::Reads;
 use crate::stream::{Capture, Sink, Visibility};
 use crate::value::{Row, Type, Value};
 
@@ -26,6 +27,11 @@ pub trait Database: Debug + Send + Sync {
 
     /// Validates a statement without running it.
     async fn describe(&self, sql: &str) -> Result<Description, Error>;
+
+    /// What the described SELECT reads, or `None` if the database cannot say. Changes nothing.
+    async fn reads(&self, _sql: &str, _: &Description) -> Result<Option<Reads>, Error> {
+        Ok(None)
+    }
 
     /// Lists what would prevent [`follow`](Self::follow), each with its fix. Changes nothing.
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error>;
@@ -140,7 +146,7 @@ impl Default for Options {
 }
 
 /// The parameters and result columns of a statement.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Description {
     /// The type of each parameter.
     pub params: Vec<Type>,
@@ -148,6 +154,10 @@ pub struct Description {
     pub param_type_names: Vec<String>,
     /// The name and type of each column.
     pub columns: Vec<(String, Type)>,
+    /// In Postgres, each parameter's base type or element type, such as `int4`.
+    pub param_base_types: Vec<String>,
+    /// The same for each column.
+    pub column_base_types: Vec<String>,
 }
 
 /// SQL and the values of its numbered parameters. Postgres receives them as text.
@@ -169,7 +179,8 @@ pub struct Snapshot {
 }
 
 /// Builds a write's response from the rows that each statement returned and the transaction ID.
-pub type Render = Box<dyn Fn(Vec<Vec<Row>>, u64) -> String + Send + Sync>;
+/// The rows are `None` if they exceed [`Options::result_bytes`].
+pub type Render = Box<dyn Fn(Option<Vec<Vec<Row>>>, u64) -> String + Send + Sync>;
 
 /// One transaction.
 pub struct Write {

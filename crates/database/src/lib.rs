@@ -8,6 +8,7 @@ mod catalog;
 mod engine;
 mod error;
 pub mod identity;
+mod reads;
 mod resume;
 mod stream;
 mod value;
@@ -18,6 +19,7 @@ pub use engine::{
     Snapshot, Statement, Write, Written,
 };
 pub use error::{Error, ScriptError, ScriptPlace};
+pub use reads::{Call, Reads, Volatility};
 pub use resume::{ResumeId, ResumeStore, Saved};
 pub use stream::{Capture, Change, Commit, Sink, Visibility};
 pub use value::{Row, Type, Value};

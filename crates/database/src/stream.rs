@@ -13,8 +13,8 @@ pub struct Capture {
     pub catalog: Arc<Catalog>,
     /// The tables whose changes are needed. None is a view or has a problem.
     pub tables: BTreeSet<TableId>,
-    /// The unqualified names, in ASCII lower case, of all tables and views that the configuration
-    /// uses, including those that do not exist.
+    /// The unqualified names, in ASCII lower case, of all tables, views, functions and types that
+    /// the configuration uses, including those that do not exist.
     pub names: BTreeSet<String>,
     /// True if writes need the table of receipts.
     pub needs_receipts: bool,

@@ -76,7 +76,13 @@ impl Memory {
 
     /// True while nothing new that costs memory should be taken.
     pub fn is_over(&self) -> bool {
-        let estimate = self.resident_bytes() + self.0.charged.load(Ordering::Relaxed);
+        self.is_over_after(0)
+    }
+
+    /// Like [`is_over`](Self::is_over), once `bytes` more are allocated.
+    pub fn is_over_after(&self, bytes: usize) -> bool {
+        let estimate =
+            self.resident_bytes() + self.0.charged.load(Ordering::Relaxed) + bytes as u64;
         self.0.over.load(Ordering::Relaxed) || self.0.budget > 0 && estimate > self.0.budget
     }
 

@@ -54,7 +54,17 @@ pub(crate) fn describe(query: &QueryInfo) -> String {
         .map(|it| format!("{} ({})", it.name, it.kind))
         .collect();
     let (name, columns) = (&query.name, columns.join(", "));
-    format!("The current rows of the database query `{name}`, with the columns {columns}.")
+    let generated =
+        format!("The current rows of the database query `{name}`, with the columns {columns}.");
+    with_description(query.description.as_deref(), generated)
+}
+
+/// Puts a declaration's own description before the generated one.
+pub(crate) fn with_description(declared: Option<&str>, generated: String) -> String {
+    match declared {
+        Some(declared) => format!("{declared}\n\n{generated}"),
+        None => generated,
+    }
 }
 
 /// Lists the queries that need no parameters, and then the folders and documents, depth first.

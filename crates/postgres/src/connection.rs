@@ -29,6 +29,14 @@ pub(crate) struct Message {
     pub(crate) is_truncated: bool,
 }
 
+/// What happens when the rows of a statement exceed the limit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Overflow {
+    Fail,
+    /// The statement completes, and its remaining rows are dropped as they arrive.
+    Discard,
+}
+
 /// The server's response to one round trip.
 #[derive(Default)]
 pub(crate) struct Response {
@@ -39,6 +47,8 @@ pub(crate) struct Response {
     /// The names and type OIDs of the last statement's columns.
     pub(crate) columns: Vec<(String, u32)>,
     pub(crate) changed_rows: u64,
+    /// True if a result exceeded the limit, and so may lack rows.
+    pub(crate) has_overflowed: bool,
 }
 
 impl Response {
@@ -160,7 +170,7 @@ impl Connection {
     pub(crate) async fn script(&mut self, sql: &str, limit: usize) -> Result<Response, Failure> {
         self.is_idle = false;
         frontend::query(sql, &mut self.output).map_err(unencodable)?;
-        self.response(limit).await
+        self.response(limit, Overflow::Fail).await
     }
 
     pub(crate) async fn rollback(&mut self) -> Result<(), Failure> {
@@ -193,8 +203,17 @@ impl Connection {
 
     /// Runs the queued statements in one round trip. An error ends the transaction.
     pub(crate) async fn run(&mut self, limit: usize) -> Result<Response, Failure> {
+        self.run_with(limit, Overflow::Fail).await
+    }
+
+    /// Like [`run`](Self::run), with a choice of what happens above `limit`.
+    pub(crate) async fn run_with(
+        &mut self,
+        limit: usize,
+        overflow: Overflow,
+    ) -> Result<Response, Failure> {
         frontend::sync(&mut self.output);
-        let response = self.response(limit).await;
+        let response = self.response(limit, overflow).await;
         if response.as_ref().is_err_and(|it| !it.code.is_empty()) && !self.is_idle {
             // If this fails, the connection is not idle and will not be reused.
             let _ = self.rollback().await;
@@ -208,7 +227,7 @@ impl Connection {
         Ok(self.run(usize::MAX).await?.pop())
     }
 
-    async fn response(&mut self, limit: usize) -> Result<Response, Failure> {
+    async fn response(&mut self, limit: usize, overflow: Overflow) -> Result<Response, Failure> {
         let mut response = Response::default();
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let (mut failure, mut is_binding) = (None, false);
@@ -224,13 +243,11 @@ impl Connection {
                 b't' => response.params = (0..body.u16()?).flat_map(|_| body.u32()).collect(),
                 b'T' => response.columns = columns(body)?,
                 b'n' => response.columns.clear(),
-                b'D' if message.is_truncated => return Err(Error::TooLarge.into()),
+                b'D' if message.is_truncated || bytes > limit => response.has_overflowed = true,
                 b'D' => {
                     let row = row(body, &response.columns)?;
                     bytes += Value::bytes(&row).max(1);
-                    if bytes > limit {
-                        return Err(Error::TooLarge.into());
-                    }
+                    response.has_overflowed |= bytes > limit;
                     rows.push(row);
                 }
                 // CommandComplete and EmptyQueryResponse.
@@ -247,6 +264,9 @@ impl Connection {
                     return failure.map_or(Ok(response), Err);
                 }
                 _ => {}
+            }
+            if response.has_overflowed && overflow == Overflow::Fail {
+                return Err(Error::TooLarge.into());
             }
         }
     }

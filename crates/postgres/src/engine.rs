@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, Row, ScriptError,
-    Sink, Snapshot, Statement, Write, Written,
+    Capture, Catalog, Database, Description, Error, Health, Options, Reads, Receipt, Row,
+    ScriptError, Sink, Snapshot, Statement, Write, Written,
 };
 use tokio::sync::watch;
 
@@ -24,7 +24,7 @@ use crate::publication::{self, Coverage};
 use crate::replication::{Replication, Stream};
 use crate::schema::{self, Schema};
 use crate::snapshot::{Progress, flush, not_running};
-use crate::{receipts, setup, text, write};
+use crate::{reads, receipts, setup, text, write};
 
 /// A Postgres database.
 pub struct Postgres {
@@ -118,7 +118,13 @@ impl Postgres {
     async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
         let schema = Schema::load(&self.control, Some(&capture.names)).await?;
         let coverage = Coverage::new(capture, &schema)?;
+        let mut definitions = capture.catalog.definitions.clone();
+        definitions.retain(|name, _| capture.names.contains(name));
+        if definitions != schema.catalog.definitions {
+            return Err(Error::SchemaChanged);
+        }
         Ok(Monitor {
+            definitions,
             publication: setup::install(&self.control, &coverage, capture.needs_receipts).await?,
             pool: &self.control,
             health: &self.health,
@@ -253,6 +259,10 @@ impl Database for Postgres {
         schema::describe(&self.reads, sql).await
     }
 
+    async fn reads(&self, sql: &str, description: &Description) -> Result<Option<Reads>, Error> {
+        reads::probe(&self.reads, sql, description).await
+    }
+
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error> {
         let mut problems = setup::server_problems(&self.control).await?;
         let replication = Replication::connect(&self.replication).await;
@@ -270,10 +280,9 @@ impl Database for Postgres {
     }
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
-        Ok(setup::time_zone_warning(&self.control)
-            .await?
-            .into_iter()
-            .collect())
+        let mut warnings = setup::access_method_warnings(&self.control).await?;
+        warnings.extend(setup::time_zone_warning(&self.control).await?);
+        Ok(warnings)
     }
 
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {

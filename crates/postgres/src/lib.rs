@@ -17,6 +17,7 @@ pub mod pgoutput;
 mod pool;
 mod publication;
 mod reader;
+mod reads;
 mod receipts;
 mod replication;
 mod schema;

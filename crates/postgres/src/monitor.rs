@@ -1,5 +1,6 @@
 //! Polls for what the stream does not report: DDL, changes to the publication, and retained WAL.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,6 +35,7 @@ pub(crate) struct Monitor<'a> {
     pub(crate) names: Value,
     /// The fingerprints from before the slot was created.
     pub(crate) schema: Vec<Row>,
+    pub(crate) definitions: BTreeMap<String, String>,
     pub(crate) publication: [Vec<Row>; 2],
     /// True while a table without a replica identity cannot be unpublished.
     pub(crate) must_unpublish: AtomicBool,
@@ -47,10 +49,11 @@ impl Monitor<'_> {
         let queries = [
             publication::unpublish_statements(),
             relations,
+            schema::definitions(self.names.clone()),
             state,
             members,
         ];
-        let [keyless, schema, publication @ ..] = self.pool.read(queries).await?;
+        let [keyless, schema, definitions, publication @ ..] = self.pool.read(queries).await?;
         let mut failure = None;
         if !keyless.is_empty() {
             failure = publication::unpublish(self.pool).await.err();
@@ -62,7 +65,7 @@ impl Monitor<'_> {
         {
             tracing::error!("{error}");
         }
-        if schema != self.schema {
+        if schema != self.schema || schema::revisions(&definitions) != self.definitions {
             return Err(Error::SchemaChanged);
         }
         if publication != self.publication {

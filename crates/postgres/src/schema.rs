@@ -46,6 +46,14 @@ const DEFINITION: &str = "encode(sha256(textsend(concat(c.oid,
     array(select xmin from pg_inherits where inhparent = c.oid order by inhrelid),
     array(select xmin from pg_rewrite where ev_class = c.oid order by oid)))), 'hex')";
 
+/// The name of the type `t`, without its domains and array dimensions.
+const BASE_TYPE: &str = "(with recursive chain (oid, depth) as (
+        select t.oid, 0 union all
+        select coalesce(nullif(b.typbasetype, 0), b.typelem), depth + 1
+        from chain join pg_type b using (oid)
+        where b.typbasetype <> 0 or b.typoutput = 'array_out'::regproc)
+    select b.typname from chain join pg_type b using (oid) order by depth desc limit 1)";
+
 /// C.UTF-8 is tested on a sample, because only recent C libraries sort it by code point.
 const COLUMNS: &str = "
     select attrelid, attnum, attname, atttypid, proname, attnotnull and not exists (
@@ -63,12 +71,7 @@ const COLUMNS: &str = "
                             65535, 65536, 128512, 131072, 917505, 1114111}'::int[]) n))
                 from pg_database where datname = current_database())
         end end,
-        (with recursive chain (oid, depth) as (
-            select atttypid, 0 union all
-            select coalesce(nullif(b.typbasetype, 0), b.typelem), depth + 1
-            from chain join pg_type b using (oid)
-            where b.typbasetype <> 0 or b.typoutput = 'array_out'::regproc)
-         select b.typname from chain join pg_type b using (oid) order by depth desc limit 1)
+        BASE_TYPE, case when not collisdeterministic then l.oid::regcollation::text end
     from selected join pg_attribute on attrelid = selected.oid
     join pg_type t on t.oid = atttypid join pg_proc p on p.oid = typoutput
     left join pg_collation l on l.oid = attcollation
@@ -84,10 +87,38 @@ const VOLATILE_FUNCTIONS: &str = "
         select from pg_depend
         where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e')";
 
+const ENUMS: &str = "select typname, enumlabel from pg_enum join pg_type t on t.oid = enumtypid
+    order by t.oid, enumsortorder";
+
+/// Lists the [revisions] of the functions, operators and types with these names, or of all.
+pub(crate) fn definitions(names: Value) -> Statement {
+    let sql =
+        "select lower(name::text collate \"C\"), string_agg(revision, ' ' order by oid) from (
+            select oid, proname, xmin::text from pg_proc
+            union all select oid, oprname, xmin::text from pg_operator
+            union all select oid, typname, concat(oid,
+                array(select xmin from pg_enum where enumtypid = t.oid order by oid),
+                array(select xmin from pg_attribute where attrelid = typrelid order by attnum))
+            from pg_type t where typtype = 'e'
+                or (select relkind = 'c' from pg_class where oid = typrelid)
+        ) definition (oid, name, revision)
+        where oid >= 16384 and ($1::text[] is null or lower(name::text collate \"C\") = any($1))
+        group by 1";
+    statement(sql, &[names])
+}
+
+pub(crate) fn revisions(definitions: &[Row]) -> BTreeMap<String, String> {
+    let entry = |row: &Row| (row.text(0).to_owned(), row.text(1).to_owned());
+    definitions.iter().map(entry).collect()
+}
+
 /// Lists relations without locking them. Its rows also serve as a fingerprint of the schema.
 pub(crate) fn relations(names: Value) -> Statement {
     let sql = format!(
-        "{SELECTED} select c.oid, nspname, relname, pg_table_is_visible(c.oid), relkind,
+        "{SELECTED} select c.oid, nspname, relname, pg_table_is_visible(c.oid),
+            case when exists (select from pg_trigger join pg_proc p on p.oid = tgfoid
+                where tgrelid = c.oid and proname = 'citus_truncate_trigger')
+                then 'distributed' else relkind::text end,
             relpersistence = 'p', {HAS_IDENTITY}, {DEFINITION},
             (select (indkey::int2[])[:indnkeyatts - 1] from pg_index
              where indrelid = c.oid and indisprimary and indimmediate and indisvalid
@@ -124,15 +155,24 @@ impl Schema {
     /// Loads the relations with these names, or all of them.
     pub(crate) async fn load(pool: &Pool, names: Option<&BTreeSet<String>>) -> Result<Self, Error> {
         let names = names.map_or(Value::Null, text::array);
-        let selected = |sql| statement(&format!("{SELECTED} {sql}"), std::slice::from_ref(&names));
+        let selected =
+            |sql: &str| statement(&format!("{SELECTED} {sql}"), std::slice::from_ref(&names));
         let functions = statement(VOLATILE_FUNCTIONS, &[]);
         let queries = [
             relations(names.clone()),
-            selected(COLUMNS),
+            selected(&COLUMNS.replace("BASE_TYPE", BASE_TYPE)),
             selected(VIEWS),
             functions,
+            statement(ENUMS, &[]),
+            definitions(names.clone()),
         ];
-        let [fingerprint, columns, views, functions] = pool.read(queries).await?;
+        let [fingerprint, columns, views, functions, labels, definitions] =
+            pool.read(queries).await?;
+        let mut enums = BTreeMap::<_, Vec<_>>::new();
+        for row in &labels {
+            let labels = enums.entry(row.text(0).to_owned()).or_default();
+            labels.push(row.text(1).to_owned());
+        }
         let columns = columns.chunk_by(|a, b| a.text(0) == b.text(0));
         let columns = BTreeMap::from_iter(columns.map(|it| (it[0].oid(0), it)));
         let views = BTreeMap::from_iter(views.iter().map(|it| (it.oid(0), it.text(1))));
@@ -149,6 +189,8 @@ impl Schema {
             dialect: Dialect::Postgres,
             tables: tables.map(Arc::new).collect(),
             volatile_functions: functions.iter().map(|it| it.text(0).to_owned()).collect(),
+            enums,
+            definitions: revisions(&definitions),
         };
         Ok(Self {
             catalog,
@@ -219,6 +261,10 @@ fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
         "f" => Some(format!(
             "{name} is a foreign table, which is not replicated; use a local table"
         )),
+        "distributed" => Some(format!(
+            "{name} is distributed by Citus, so its changes are in the logs of other nodes; use a \
+             local table"
+        )),
         "r" if !is_logged => Some(format!(
             "{name} is unlogged; run: ALTER TABLE {name} SET LOGGED;"
         )),
@@ -280,6 +326,7 @@ fn column(row: &Row) -> Column {
         is_nullable: !row.flag(5),
         is_captured: row.flag(6),
         comparison: comparison.min(collation),
+        collation: row.optional_text(10),
     }
 }
 
@@ -302,8 +349,10 @@ fn classify(output: &str) -> (Type, Comparison) {
 }
 
 pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Error> {
-    const OUTPUTS: &str = "select t.oid, proname, format_type(t.oid, -1)
-        from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)";
+    let types = format!(
+        "select t.oid, proname, format_type(t.oid, -1), {BASE_TYPE}
+        from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)"
+    );
     let mut connection = pool.begin(READ).await?;
     connection.queue(&[statement("set local row_security = on", &[])])?;
     connection.queue_describe(sql)?;
@@ -315,14 +364,21 @@ pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Erro
             .map(|it| &it.1)
             .chain(&response.params),
     );
-    let outputs = connection.query(OUTPUTS, &[oids]).await?;
+    let outputs = connection.query(&types, &[oids]).await?;
     connection.rollback().await?;
     let field = |oid: u32, index: usize| {
         let output = outputs.iter().find(|row| row.oid(0) == oid);
         output.map_or("", |row| row.text(index))
     };
     let kind = |oid| classify(field(oid, 1)).0;
+    let base_type = |oid: &u32| field(*oid, 3).to_owned();
     Ok(Description {
+        param_base_types: response.params.iter().map(base_type).collect(),
+        column_base_types: response
+            .columns
+            .iter()
+            .map(|(_, oid)| base_type(oid))
+            .collect(),
         param_type_names: response
             .params
             .iter()

@@ -64,6 +64,10 @@ pub(crate) trait Fields {
 
     fn int(&self, index: usize) -> u64;
 
+    fn optional_text(&self, index: usize) -> Option<String> {
+        Some(self.text(index).to_owned()).filter(|text| !text.is_empty())
+    }
+
     fn flag(&self, index: usize) -> bool {
         self.int(index) != 0
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use database::{Error, ScriptError, ScriptPlace, Write, Written};
 
-use crate::connection::statement;
+use crate::connection::{Overflow, statement};
 use crate::failure::Failure;
 use crate::pool::{PREAMBLE, Pool, literal};
 use crate::text::Fields;
@@ -59,11 +59,12 @@ async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
         &[],
     )])?;
     let mut response = connection
-        .run(limit)
+        .run_with(limit, Overflow::Discard)
         .await
         .map_err(|it| it.renumber(queued, write.guard.is_some().into()))?;
     let xid = response.pop_row()?.int(0);
-    let rendered = (write.render)(response.results.into_iter().skip(queued).collect(), xid);
+    let results = response.results.into_iter().skip(queued).collect();
+    let rendered = (write.render)((!response.has_overflowed).then_some(results), xid);
     if let Some((key, _)) = &write.key {
         connection.queue(&[receipts::complete(key, &rendered)])?;
     }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jiff::{Span, SpanRelativeTo};
+use serde::de::Error;
 use serde::{Deserialize, Deserializer};
+use sql::Values;
 
 use crate::record::KeySecret;
 
@@ -22,6 +25,9 @@ pub struct Config {
     /// Hides the primary keys that are not among a row's columns.
     #[serde(skip)]
     pub key_secret: Option<KeySecret>,
+    /// The form of arrays, timestamps and SQLite's computed values.
+    #[serde(skip)]
+    pub values: Values,
 }
 
 /// Names the records of a table.
@@ -43,6 +49,8 @@ pub struct EntitySpec {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub struct QuerySpec {
+    /// What it is for, in generated types, OpenAPI and MCP.
+    pub description: Option<String>,
     /// One SELECT.
     pub sql: String,
     /// Who can read which rows. Planning fails without it.
@@ -52,6 +60,14 @@ pub struct QuerySpec {
     pub key: Option<Vec<String>>,
     /// The ceiling of `LIMIT :n`.
     pub max_limit: Option<usize>,
+    /// How often a result is read without a write. It allows the clock in the SQL and the policy.
+    #[serde(default, deserialize_with = "interval")]
+    pub refresh: Option<Duration>,
+    /// The tables that its functions read.
+    #[serde(default, deserialize_with = "one_or_many")]
+    pub reads: Option<Vec<String>>,
+    /// The types of columns for which the database has none.
+    pub types: Option<BTreeMap<String, String>>,
     /// True if it is usable only while the server is in development mode.
     #[serde(skip)]
     pub is_ad_hoc: bool,
@@ -61,11 +77,15 @@ pub struct QuerySpec {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub struct MutationSpec {
+    /// What it is for, in generated types, OpenAPI and MCP.
+    pub description: Option<String>,
     /// The statements of one transaction.
     #[serde(default, deserialize_with = "one_or_many")]
     pub sql: Option<Vec<String>>,
     /// The URL to which the parameters are posted.
     pub action: Option<String>,
+    /// The types of an action's parameters. Without it, the action accepts any.
+    pub params: Option<BTreeMap<String, String>>,
     /// Who can run it. Planning fails without it.
     pub policy: Option<String>,
     /// Events to publish after the commit.
@@ -141,8 +161,29 @@ pub trait MemoryBudget: std::fmt::Debug + Send {
     /// True while no further result should be read.
     fn is_full(&self) -> bool;
 
+    /// Like [`is_full`](Self::is_full), once `bytes` more are allocated.
+    fn is_full_after(&self, _bytes: usize) -> bool {
+        self.is_full()
+    }
+
     /// Reports that a read has allocated about `bytes`.
     fn charge(&self, _bytes: usize) {}
+}
+
+fn interval<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+    let parse = |text: String| {
+        let span: Span = text.trim().to_ascii_lowercase().parse().ok()?;
+        span.to_duration(SpanRelativeTo::days_are_24_hours())
+            .ok()?
+            .try_into()
+            .ok()
+    };
+    match String::deserialize(from).ok().and_then(parse) {
+        Some(interval) if interval >= Duration::from_secs(1) => Ok(Some(interval)),
+        _ => Err(Error::custom(
+            "expected an interval of at least a second, such as \"30s\" or \"1m\"",
+        )),
+    }
 }
 
 fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {

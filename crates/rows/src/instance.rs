@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use database::{Change, Commit, Error, ResumeId, Row, Statement, Value};
-use sql::{Bindings, Dependency, TRACKED_KEYS_MAX, Template};
+use sql::{Bindings, Dependency, TRACKED_KEYS_MAX, Template, WindowPlan};
 
 use crate::config::Limits;
 use crate::index::{Id, Index, Term};
@@ -118,16 +118,14 @@ impl Instance {
         {
             return Err(Error::SchemaChanged);
         }
-        if rows.len().min(limit) > limits.result_rows {
+        self.bytes = rows.iter().map(|row| Value::bytes(row)).sum();
+        if rows.len().min(limit) > limits.result_rows || self.bytes > limits.database.result_bytes {
             return Err(Error::TooLarge);
         }
-        self.bytes = rows.iter().map(|it| Value::bytes(it)).sum();
         let mut records = Record::list(rows, &self.query);
         if let Ok(window) = &plan.window {
             let subqueries = results.by_ref().take(window.subqueries.len());
-            let subqueries = subqueries
-                .map(|rows| rows.into_iter().flatten().collect())
-                .collect();
+            let subqueries = subqueries.map(WindowPlan::subquery_values).collect();
             let own = self.window.insert(Window::new(self.id, limit, subqueries));
             own.fill(&records, (plan, window), limits, index);
         }

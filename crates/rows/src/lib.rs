@@ -17,6 +17,7 @@
 mod change_log;
 mod config;
 mod diff;
+mod encode;
 mod fault;
 mod frame;
 mod history;
@@ -45,13 +46,16 @@ pub use change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use config::{
     ChannelSpec, Config, EntitySpec, Limits, MemoryBudget, MutationSpec, PublishSpec, QuerySpec,
 };
-pub use manifest::{ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo};
+pub use manifest::{
+    ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema,
+};
 pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
 pub use record::{KeySecret, Record, text};
 pub use record_channels::{RecordChannels, TopicRecords};
 pub use schema::{Problem, Schema};
 pub use service::{QueryResult, Rows};
 pub use shape::{LiveRows, Select, ShapeTable};
+pub use sql::Values;
 
 /// Locks a mutex, even after a panic elsewhere.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use database::{TableId, Type};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
 use sql::Inputs;
 
 use crate::schema::{Mutation, Query, Schema};
@@ -23,6 +24,9 @@ pub struct Manifest {
 pub struct QueryInfo {
     /// Its name.
     pub name: String,
+    /// The `description` in its declaration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
     /// The entity of its rows, or `query:NAME` if they are not records of one table.
     #[serde(rename = "type")]
     pub kind: String,
@@ -41,10 +45,15 @@ pub struct QueryInfo {
 pub struct MutationInfo {
     /// Its name.
     pub name: String,
+    /// The `description` in its declaration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub description: Option<String>,
     /// Its parameters.
     pub params: Vec<ParamInfo>,
-    /// True for an HTTP action, which accepts further parameters.
+    /// True for an HTTP action.
     pub action: bool,
+    /// True for an action that does not declare its parameters.
+    pub accepts_any_params: bool,
 }
 
 /// A parameter.
@@ -62,6 +71,9 @@ pub struct ParamInfo {
     /// True if a mutation stores it in a column that allows NULL.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub nullable: bool,
+    /// The valid values of an enum.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub labels: Vec<String>,
 }
 
 /// A column of a result.
@@ -69,12 +81,14 @@ pub struct ParamInfo {
 pub struct ColumnInfo {
     /// Its name.
     pub name: String,
-    /// `bool`, `int`, `float`, `json` or `any`; or a string: `text`, `uuid`, `enum`, `time`,
-    /// `array` or `other`.
+    /// `bool`, `int`, `float`, `json`, `text`, `uuid`, `enum`, `time`, `array`, `other` or `any`.
     #[serde(rename = "type")]
     pub kind: String,
     /// False if it is never NULL.
     pub nullable: bool,
+    /// The JSON Schema of the value as it is sent.
+    #[serde(default)]
+    pub schema: Value,
 }
 
 /// How a query is kept live.
@@ -95,6 +109,14 @@ pub struct Explanation {
 }
 
 impl Schema {
+    /// The declarations that have a problem, each as `SECTION.NAME`.
+    pub(crate) fn disabled(&self) -> BTreeSet<String> {
+        self.problems
+            .iter()
+            .map(|problem| format!("{}.{}", problem.section, problem.name))
+            .collect()
+    }
+
     /// Describes every query and mutation that could be planned.
     pub fn manifest(&self) -> Manifest {
         let queries = self.queries.values().filter(|it| !it.is_channel);
@@ -159,9 +181,11 @@ impl QueryInfo {
             name: it.name.clone(),
             kind: type_name(it.kind),
             nullable: it.is_nullable,
+            schema: it.schema.clone(),
         });
         Self {
             name: query.name.clone(),
+            description: query.description.clone(),
             kind: query.kind.clone(),
             plan: query.plan_name().to_owned(),
             params: params(&plan.inputs),
@@ -175,10 +199,56 @@ impl MutationInfo {
     pub(crate) fn of(name: &str, mutation: &Mutation) -> Self {
         Self {
             name: name.to_owned(),
+            description: mutation.description.clone(),
             params: params(&mutation.plan.inputs),
             action: mutation.action.is_some(),
+            accepts_any_params: mutation.accepts_any_params,
         }
     }
+}
+
+impl ParamInfo {
+    /// The JSON Schema of its value.
+    pub fn schema(&self) -> Value {
+        let mut schema = match &*self.kind {
+            "any" => json!({ "description": "A string, number or boolean." }),
+            "array" => json!({ "type": "array", "items": {} }),
+            "bool" => json!({ "type": "boolean" }),
+            "enum" if !self.labels.is_empty() => json!({ "type": "string", "enum": self.labels }),
+            "float" => json!({ "type": "number" }),
+            "int" => json!({ "type": "integer" }),
+            "json" => json!({ "description": "Any JSON value." }),
+            "time" => json!({ "type": "string", "description": "An ISO 8601 date or time." }),
+            "uuid" => json!({ "type": "string", "format": "uuid" }),
+            _ => json!({ "type": "string" }),
+        };
+        if self.list {
+            schema = json!({ "type": "array", "items": schema });
+        }
+        if let Some(kind) = schema.get_mut("type").filter(|_| self.nullable) {
+            *kind = json!([kind.take(), "null"]);
+        }
+        if self.nullable
+            && let Some(Value::Array(labels)) = schema.get_mut("enum")
+        {
+            labels.push(Value::Null);
+        }
+        schema
+    }
+}
+
+/// The JSON Schema of an object whose members are `params`.
+pub fn params_schema(params: &[ParamInfo], accepts_others: bool) -> Value {
+    let properties = params
+        .iter()
+        .map(|param| (param.name.clone(), param.schema()));
+    let required = params.iter().filter(|param| !param.optional);
+    json!({
+        "type": "object",
+        "properties": Map::from_iter(properties),
+        "required": Vec::from_iter(required.map(|param| &param.name)),
+        "additionalProperties": accepts_others,
+    })
 }
 
 fn params(inputs: &Inputs) -> Vec<ParamInfo> {
@@ -188,6 +258,7 @@ fn params(inputs: &Inputs) -> Vec<ParamInfo> {
         list: it.is_list,
         optional: it.is_optional,
         nullable: it.is_nullable,
+        labels: it.labels.to_vec(),
     });
     params.collect()
 }

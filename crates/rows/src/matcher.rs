@@ -3,10 +3,10 @@
 //! A read includes every commit before it began. The commits that arrive while it runs are kept,
 //! and those that its snapshot does not include are replayed onto its result.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use database::identity::Digest;
 use database::{Change, Commit, Error, ResumeId, Row, Snapshot, Statement, Visibility};
@@ -61,11 +61,15 @@ pub(crate) struct Matcher {
     index: Index,
     /// The position of each stale instance.
     stale: HashMap<Id, u64>,
+    /// When each instance of a query with `refresh` is next read.
+    timers: BTreeSet<(Instant, Id)>,
     /// The head at the start of each running read.
     reads: HashMap<Id, u64>,
     /// The commits since the oldest of them, each with the position before it.
     recent: VecDeque<(u64, Commit)>,
     recent_bytes: usize,
+    /// The large results whose first snapshot may not be encoded yet.
+    unsent: Vec<Id>,
     pub(crate) memory: Option<Box<dyn MemoryBudget>>,
     pub(crate) jobs: Vec<Job>,
     pub(crate) unsaved: Unsaved,
@@ -83,9 +87,11 @@ impl Matcher {
             next_id: 0,
             index: Index::default(),
             stale: HashMap::new(),
+            timers: BTreeSet::new(),
             reads: HashMap::new(),
             recent: VecDeque::new(),
             recent_bytes: 0,
+            unsent: Vec::new(),
             memory: None,
             jobs: Vec::new(),
             unsaved: HashMap::new(),
@@ -188,6 +194,7 @@ impl Matcher {
 
     /// Returns what to read for a stale instance, or `None` if nobody needs it any more.
     pub(crate) fn begin_read(&mut self, id: Id) -> Result<Option<Vec<Statement>>, Error> {
+        let is_full = self.is_memory_full();
         let Some(instance) = self
             .instances
             .get_mut(&id)
@@ -199,12 +206,19 @@ impl Matcher {
         let stream = self.stream.as_ref().ok_or_else(interrupted)?;
         // Clients can queue any number of large results while there is still memory.
         let is_first = self.stale.get(&id) == Some(&0) && instance.bytes == 0;
-        let refusal = if is_first && self.memory.as_ref().is_some_and(|memory| memory.is_full()) {
+        let refusal = if is_first && is_full {
             Some(Fault::new(Code::Busy).retry_after(RETRY_SOON))
         } else {
-            // The next request plans it again.
-            let is_outdated =
-                instance.query.is_shape() && !stream.schema.fits_shape(&instance.query);
+            // The next request plans the shape, or converts its parameters, again.
+            let is_outdated = if instance.query.is_shape() {
+                !stream.schema.fits_shape(&instance.query)
+            } else {
+                let current = stream.schema.queries.get(&instance.query.name);
+                current.is_some_and(|query| {
+                    !Arc::ptr_eq(query, &instance.query)
+                        && query.plan.inputs != instance.query.plan.inputs
+                })
+            };
             is_outdated.then(fault::unavailable)
         };
         if let Some(fault) = refusal {
@@ -217,9 +231,6 @@ impl Matcher {
         } else {
             stream.schema.queries.get(&instance.query.name)
         };
-        let query = query.filter(|it| {
-            Arc::ptr_eq(it, &instance.query) || it.plan.inputs == instance.query.plan.inputs
-        });
         let invalid = || Error::Sql("the query no longer fits the database schema".to_owned());
         instance.query = query.ok_or_else(invalid)?.clone();
         self.reads.insert(id, self.head.load(Ordering::Acquire));
@@ -235,7 +246,14 @@ impl Matcher {
         saved: &mut Option<(History, u64)>,
     ) -> Result<bool, Error> {
         let from = self.reads.remove(&id).ok_or_else(interrupted)?;
+        let is_first = self.stale.get(&id) == Some(&0);
         let result = snapshot.and_then(|snapshot| self.join(id, from, snapshot, saved));
+        if let Some(instance) = self.instances.get(&id).filter(|_| is_first)
+            && instance.bytes > LINGER_BYTES_MAX
+            && !instance.query.is_shape()
+        {
+            self.unsent.push(id);
+        }
         self.trim_recent();
         result
     }
@@ -274,13 +292,57 @@ impl Matcher {
         for id in expired.collect::<Vec<_>>() {
             self.remove(id);
         }
+        self.timers
+            .retain(|(_, id)| self.instances.contains_key(id));
         self.metrics.stale.set(self.stale.len() as i64);
+    }
+
+    /// Starts the periodic reads of a new instance. Its ID chooses a moment within the interval, so
+    /// that results which are opened together, as after a restart, are not read together.
+    pub(crate) fn schedule(&mut self, id: Id, interval: Duration, now: Instant) {
+        // Multiples of the golden ratio spread evenly, however many there are.
+        let phase = (id as f64 * 0.618_033_988_749_895).fract();
+        self.timers.insert((now + interval.mul_f64(phase), id));
+    }
+
+    /// Makes the results stale whose interval has passed, and returns when the next one will.
+    pub(crate) fn advance_clock(&mut self, now: Instant) -> Option<Instant> {
+        loop {
+            let (due, id) = *self.timers.first()?;
+            if due > now {
+                return Some(due);
+            }
+            self.timers.pop_first();
+            if let Some(interval) = self
+                .instances
+                .get(&id)
+                .and_then(|instance| instance.query.refresh)
+            {
+                let missed = (now - due).div_duration_f64(interval).floor();
+                self.timers
+                    .insert((due + interval.mul_f64(missed + 1.0), id));
+                self.mark_stale(id);
+            }
+        }
     }
 
     /// Every later patch will have a greater position.
     pub(crate) fn watermark(&self) -> u64 {
         let stopped = self.stale.values().copied().filter(|it| *it > 0);
         stopped.fold(self.head.load(Ordering::Acquire), u64::min)
+    }
+
+    /// Reads can outpace the encoding of their snapshots, so those that are still to come count too.
+    fn is_memory_full(&mut self) -> bool {
+        let instances = &self.instances;
+        self.unsent.retain(|id| {
+            instances
+                .get(id)
+                .is_some_and(|instance| !instance.output.is_sent())
+        });
+        let bytes: usize = self.unsent.iter().map(|id| instances[id].bytes).sum();
+        let memory = self.memory.as_ref();
+        memory.is_some_and(|memory| memory.is_full_after((COPIES_PER_RESULT - 1) * bytes))
     }
 
     /// Applies the changes of `commit`, and returns the instances that they affect.

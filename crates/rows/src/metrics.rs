@@ -8,6 +8,7 @@ use prometheus_client::registry::Registry;
 pub(crate) struct Metrics {
     pub(crate) changes: Counter,
     pub(crate) connected: Gauge,
+    pub(crate) disabled: Gauge,
     pub(crate) failures: Counter,
     pub(crate) gaps: Counter,
     pub(crate) interruptions: Counter,
@@ -40,6 +41,7 @@ impl Metrics {
         );
         let queries = registry.sub_registry_with_prefix("tidings_queries");
         queries.register("results", "Distinct results kept up to date", it.results);
+        queries.register("disabled", "Declarations that are disabled", it.disabled);
         queries.register("stale", "Results waiting for a database read", it.stale);
         queries.register("reads", "Database reads for results", it.reads);
         queries.register("failures", "Results ended by an error", it.failures);

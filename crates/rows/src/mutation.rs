@@ -63,6 +63,10 @@ pub struct Mutated {
     /// The changed records, by entity.
     #[serde(default)]
     pub records: BTreeMap<String, Vec<KeyedRow>>,
+    /// True if `records` is empty because the rows exceeded `limits.queries.result_bytes`. The
+    /// write has committed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub records_omitted: bool,
     /// The JSON response of an action.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Box<RawValue>>,
@@ -193,16 +197,18 @@ impl Call<'_> {
             self.mutation.clone(),
             self.shared.head.clone(),
         );
-        let render = move |results, txid| {
+        let render = move |results: Option<Vec<Vec<Row>>>, txid| {
+            let records_omitted = results.is_none();
             let records = records(
                 &schema,
                 &mutation,
-                results,
+                results.unwrap_or_default(),
                 head.load(Ordering::Acquire) + 1,
             );
             encode(&Mutated {
                 txid: Some(txid),
                 records,
+                records_omitted,
                 ..Mutated::default()
             })
         };
@@ -347,7 +353,7 @@ fn find(
 fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutation>, Fault> {
     let claims = &request.claims;
     let mutation = find(schema, &request.name, claims, &request.access)?;
-    if mutation.action.is_none() {
+    if !mutation.accepts_any_params {
         mutation
             .plan
             .inputs

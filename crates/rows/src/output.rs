@@ -222,6 +222,16 @@ impl Output {
         json
     }
 
+    /// True once a request or a current subscriber has its rows.
+    pub(crate) fn is_sent(&self) -> bool {
+        let state = lock(&self.state);
+        state.snapshot_len > 0
+            || state
+                .readers
+                .values()
+                .any(|slot| slot.position.seq > Seq::ZERO)
+    }
+
     pub(crate) fn snapshot_len(&self) -> u64 {
         lock(&self.state).snapshot_len.into()
     }

@@ -6,16 +6,13 @@ use std::io::Write;
 use std::sync::Arc;
 
 use database::identity::Digest;
-use database::{Row, Type, Value};
-use serde::de::IgnoredAny;
+use database::{Row, Value};
 use serde::{Deserialize, Serialize};
 use sql::OutputColumn;
 use wire::ContentHash;
 
+use crate::encode::write_column;
 use crate::schema::Query;
-
-/// JavaScript represents every integer up to here.
-const SAFE_INTEGER_MAX: u64 = 1 << 53;
 
 /// Turns a primary key into a digest that reveals nothing about it.
 #[derive(Clone)]
@@ -120,7 +117,7 @@ pub(crate) fn write_row(
     write_list(b"{}", changed, out, |(index, column), out| {
         write_json(&column.name, out);
         out.push(b':');
-        write_value(&values[index], column.kind, out);
+        write_column(&values[index], column, out);
     });
 }
 
@@ -140,21 +137,6 @@ pub(crate) fn write_list<T>(
 
 pub(crate) fn write_json(value: &impl Serialize, out: &mut impl Write) {
     serde_json::to_writer(out, value).expect("plain data is written to memory");
-}
-
-fn write_value(value: &Value, kind: Type, out: &mut Vec<u8>) {
-    match (value, kind) {
-        (Value::Null, _) => write_json(&(), out),
-        (Value::Int(int @ (0 | 1)), Type::Bool) => write_json(&(*int == 1), out),
-        (Value::Int(int), _) if int.unsigned_abs() <= SAFE_INTEGER_MAX => write_json(int, out),
-        (Value::Float(float), _) if float.is_finite() => write_json(float, out),
-        // In valid JSON a line break is white space, and would end an NDJSON record.
-        (Value::Text(json), Type::Json) if serde_json::from_str::<IgnoredAny>(json).is_ok() => {
-            out.extend(json.bytes().filter(|it| !b"\r\n".contains(it)));
-        }
-        (Value::Text(text), _) => write_json(text, out),
-        _ => write_json(&text(value), out),
-    }
 }
 
 /// A value as Postgres prints it.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use database::{Error, ResumeId};
 use source::Code;
 use tokio::task::{JoinSet, spawn_blocking};
-use tokio::time::{interval, sleep, timeout};
+use tokio::time::{interval, sleep, sleep_until, timeout};
 use tracing::warn;
 
 use crate::history::History;
@@ -19,6 +19,10 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(15);
 
 /// How long they outlast an error that the next step of a migration may remove.
 const ERROR_GRACE: Duration = Duration::from_secs(2);
+
+/// A read also returns the values of subqueries and the keys of filters. They get this much room
+/// however low the limit for results is.
+const READ_BYTES_MIN: usize = 4 << 20;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -33,12 +37,25 @@ const SAVE_ENTRIES_MAX: usize = 1_024;
 /// Runs the matcher's jobs and its periodic work.
 pub(crate) async fn run_jobs(shared: &Arc<Shared>) {
     let (mut tasks, mut sweeps) = (JoinSet::new(), interval(SWEEP_INTERVAL));
+    let mut next_step = None;
     loop {
+        let step = async move {
+            sleep_until(tokio::time::Instant::from_std(next_step?)).await;
+            Some(())
+        };
         tokio::select! {
             () = shared.has_jobs.notified() => {
                 for job in shared.matcher(|it| std::mem::take(&mut it.jobs)) {
+                    if let Some(interval) = job.query.refresh.filter(|_| job.restore.is_some()) {
+                        let now = Instant::now();
+                        shared.matcher(|matcher| matcher.schedule(job.id, interval, now));
+                        next_step = Some(now);
+                    }
                     tasks.spawn(refresh(shared.clone(), job));
                 }
+            }
+            Some(()) = step => {
+                next_step = shared.matcher(|matcher| matcher.advance_clock(Instant::now()));
             }
             Some(_) = tasks.join_next() => {}
             _ = sweeps.tick() => {
@@ -100,6 +117,7 @@ async fn read(shared: &Shared, job: &mut Job) -> Result<Option<Duration>, Error>
         return Ok(None);
     };
     let bytes_max = job.query.limits(&shared.limits).database.result_bytes;
+    let bytes_max = bytes_max.max(READ_BYTES_MIN);
     let snapshot = shared.database.read_up_to(statements, bytes_max).await;
     let is_stale = shared.matcher(|it| it.finish_read(job.id, snapshot, &mut saved))?;
     job.restore = None;

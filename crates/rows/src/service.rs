@@ -1,5 +1,6 @@
 //! Follows the database, and serves results.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -107,6 +108,14 @@ impl Rows {
         };
         let blocker = self.0.database.health().waiting_for;
         Some(blocker.map_or(problem, |it| format!("waiting for {it}")))
+    }
+
+    /// The declarations that do not work with the current schema, each as `SECTION.NAME`.
+    pub fn disabled(&self) -> BTreeSet<String> {
+        self.0
+            .stream()
+            .map(|stream| stream.schema.disabled())
+            .unwrap_or_default()
     }
 
     /// The limits that it was created with.
@@ -358,8 +367,11 @@ impl Sink for StreamSink {
             database,
             generation: self.shared.database.generation(),
         });
+        let previous = self.shared.stream();
+        let disabled = self.schema.disabled().len();
         self.unless_stopped(|matcher| {
             matcher.start(stream.clone(), seq);
+            self.shared.metrics.disabled.set(disabled as i64);
             self.shared.metrics.connected.set(1);
             self.shared.status.send_replace(Status {
                 stream: Some(stream),
@@ -370,8 +382,12 @@ impl Sink for StreamSink {
             tables = self.schema.capture.tables.len(),
             "following the database"
         );
+        // At start-up the server logs the problems itself, with their line numbers.
+        let Ok(previous) = previous else { return };
         for problem in &self.schema.problems {
-            warn!("disabled until the database is corrected: {problem}");
+            if !previous.schema.problems.contains(problem) {
+                warn!("disabled until the database is corrected: {problem}");
+            }
         }
     }
 

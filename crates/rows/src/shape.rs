@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use auth::Claims;
 use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, identity, quote};
 use source::{Access, Code, Fault};
-use sql::{Params, PlanError, Planner, QueryPlan};
+use sql::{Options, Params, PlanError, Planner, QueryPlan};
 use tokio::sync::Semaphore;
 use wire::ContentHash;
 
@@ -49,7 +49,9 @@ impl ShapeEntity {
     ) -> Result<Self, PlanError> {
         let table = catalog.tables[id].clone();
         if policy.trim().is_empty() {
-            return Err("a policy is required; `shape = \"true\"` allows everyone".into());
+            return Err(PlanError::malformed(
+                "a policy is required; `shape = \"true\"` allows everyone",
+            ));
         }
         if table.key.is_empty() || table.view.is_some() {
             return Err(format!("`{}` must be a table with a primary key", table.name).into());
@@ -243,6 +245,8 @@ impl Rows {
             is_channel: false,
             is_persistent: false,
             is_ad_hoc: false,
+            description: None,
+            refresh: None,
             key_secret: None,
             shape_limits: Some(entity.limits.clone()),
             reads: entity.reads.clone(),
@@ -306,12 +310,16 @@ impl Rows {
         select: &Select,
     ) -> Result<(QueryPlan, Vec<Row>), Fault> {
         let (database, catalog) = (&*self.0.database, &stream.schema.capture.catalog);
-        let planner = Planner::new(database, catalog, entity.limits.shape_rows);
+        let options = Options {
+            audit: Some(&entity.plan.audit),
+            ..Options::default()
+        };
+        let planner = Planner::new(database, catalog, entity.limits.shape_rows).with(options);
         let _share = entity.reads.acquire().await;
         let plan = match planner.query(&select.sql, &entity.policy, None).await {
             Ok(plan) => plan,
             // The message may name hidden columns. A running migration is not the client's fault.
-            Err(PlanError::Invalid(..))
+            Err(PlanError::Invalid(..) | PlanError::Malformed(..))
                 if database.describe(&entity.plan.select.sql).await.is_ok() =>
             {
                 let detail =

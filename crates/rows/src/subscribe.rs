@@ -64,6 +64,7 @@ impl Source for Rows {
             gaps: metrics.gaps.get(),
             details: json!({
                 "connected": metrics.connected.get() == 1,
+                "disabled": self.disabled(),
                 "leader": self.0.database.health().is_leader,
                 "results": metrics.results.get(),
                 "reads": metrics.reads.get(),

@@ -26,6 +26,11 @@ pub(crate) struct Window {
     /// Rows that sort after it are unknown. `None` if the window has all rows.
     edge: Option<Arc<Record>>,
     bytes: usize,
+    /// True if its keys have differed in type. SQLite's NULL and `''`, or 1 and `'1'`, are then
+    /// sent as equal strings, which only a read numbers.
+    has_mixed_keys: bool,
+    /// The storage classes of the last key, as digits of base 5.
+    key_types: u32,
     pub(crate) subqueries: Box<[Row]>,
     shape: Option<Box<Unordered>>,
 }
@@ -55,6 +60,8 @@ impl Window {
             keys: Vec::new(),
             edge: None,
             bytes: 0,
+            has_mixed_keys: false,
+            key_types: 0,
             subqueries,
             shape: None,
         }
@@ -148,7 +155,11 @@ impl Window {
             (&query.plan, plan),
             index,
         );
-        Ok(true)
+        if self.has_mixed_keys {
+            Err(Undecidable)
+        } else {
+            Ok(true)
+        }
     }
 
     /// Ends a commit. Fails if rows are missing or a limit is exceeded.
@@ -182,6 +193,13 @@ impl Window {
     ) {
         let key = index.key(plan.table, query.key.iter().map(|it| &record.values[*it]));
         index.held.insert(key, self.id);
+        let key_types = query.key.iter().fold(0_u32, |types, column| {
+            types
+                .wrapping_mul(5)
+                .wrapping_add(storage_class(&record.values[*column]))
+        });
+        self.has_mixed_keys |= !self.records.is_empty() && key_types != self.key_types;
+        self.key_types = key_types;
         self.bytes += Value::bytes(&record.values);
         if let Some(shape) = &mut self.shape {
             shape.positions.insert(key, at);
@@ -204,5 +222,15 @@ impl Window {
             .extend(self.keys.get(at).map(|moved| (*moved, at)));
         shape.edits.push(Edit::Remove(self.records[at].clone()));
         self.records.swap_remove(at)
+    }
+}
+
+const fn storage_class(value: &Value) -> u32 {
+    match value {
+        Value::Null | Value::Unchanged => 0,
+        Value::Int(_) => 1,
+        Value::Float(_) => 2,
+        Value::Text(_) => 3,
+        Value::Blob(_) => 4,
     }
 }

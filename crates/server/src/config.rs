@@ -100,6 +100,7 @@ pub(crate) struct Settings {
     pub(crate) jwt: Jwt,
     pub(crate) split_claims: bool,
     pub(crate) time_zone: String,
+    pub(crate) database_values: rows::Values,
     pub(crate) key_secret: Option<Secret>,
     /// The cookie that pages have their token in.
     pub(crate) token_cookie: Option<String>,
@@ -177,6 +178,7 @@ impl Default for Settings {
             jwt: Jwt::default(),
             split_claims: true,
             time_zone: "UTC".to_owned(),
+            database_values: rows::Values::default(),
             key_secret: None,
             token_cookie: None,
             ring_len: documents::Config::default().ring_len,
@@ -310,6 +312,7 @@ impl Settings {
                 .key_secret
                 .as_ref()
                 .map(|secret| rows::KeySecret::new(secret.as_str())),
+            values: self.database_values,
             ..self.queries.config.clone()
         })
     }

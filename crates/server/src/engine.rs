@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use database::Database;
 use postgres::Postgres;
-use rows::Schema;
+use rows::{Problem, Schema};
 use sqlite::Sqlite;
 
 use crate::config::{ConfigError, DatabaseUrl, FileFlags, Flag, Settings};
@@ -73,15 +73,24 @@ pub(crate) fn create(settings: &Settings) -> anyhow::Result<Arc<dyn Database>> {
     }
 }
 
-/// A database for which every declaration is valid.
+/// A database, and the declarations planned against its schema.
 pub(crate) struct Checked {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) schema: Schema,
 }
 
 impl Checked {
-    /// Changes nothing in the database. Returns `None` if none is configured or needed.
+    /// Like [`plan`](Self::plan), but fails unless every declaration is valid.
     pub(crate) async fn open(settings: &Settings) -> anyhow::Result<Option<Self>> {
+        Self::plan(settings, |_| true).await
+    }
+
+    /// Changes nothing in the database. Returns `None` if none is configured or needed.
+    /// Fails with all problems if `is_fatal` is true for any.
+    pub(crate) async fn plan(
+        settings: &Settings,
+        is_fatal: impl Fn(&Problem) -> bool,
+    ) -> anyhow::Result<Option<Self>> {
         if !settings.uses_database() {
             return Ok(None);
         }
@@ -90,7 +99,9 @@ impl Checked {
             false => open(settings)?,
         };
         let schema = Schema::load(&*database, &settings.rows()?, &settings.query_limits).await?;
-        settings.queries.check(&schema.problems)?;
+        if schema.problems.iter().any(is_fatal) {
+            settings.queries.check(&schema.problems)?;
+        }
         Ok(Some(Self { database, schema }))
     }
 

@@ -407,7 +407,7 @@ async fn open_sources(
 
 /// Checks the declarations first, so that an invalid query does not stop the running server.
 async fn prepare(settings: &Settings, take_over: bool) -> anyhow::Result<Option<Checked>> {
-    let checked = Checked::open(settings).await?;
+    let checked = Checked::plan(settings, |problem| take_over || problem.is_fatal).await?;
     ::documents::check_ancestors(&settings.data)?;
     crate::backup::check_no_restore(settings)?;
     settings.create_private_dir()?;

@@ -20,6 +20,31 @@ pub(crate) fn from_url(text: &str, kind: Type, is_list: bool) -> Json {
     }
 }
 
+/// Turns the numbers and booleans that [`from_url`] has guessed back into text.
+pub(crate) fn as_text(json: &Json) -> Json {
+    match json {
+        Json::Number(_) | Json::Bool(_) => json.to_string().into(),
+        Json::Array(items) => items.iter().map(as_text).collect(),
+        other => other.clone(),
+    }
+}
+
+/// Reads the name of a type in the configuration.
+pub(crate) fn declared_type(name: &str) -> Result<Type, String> {
+    match &*name.trim().to_ascii_lowercase() {
+        "bool" | "boolean" => Ok(Type::Bool),
+        "int" | "integer" => Ok(Type::Int),
+        "float" | "number" => Ok(Type::Float),
+        "text" | "string" => Ok(Type::Text),
+        "json" => Ok(Type::Json),
+        "time" => Ok(Type::Time),
+        "uuid" => Ok(Type::Uuid),
+        _ => Err(format!(
+            "unknown type `{name}`; use bool, int, float, text, uuid, time or json"
+        )),
+    }
+}
+
 /// Converts `json` to `kind`, or returns what was expected.
 pub(crate) fn to_value(json: &Json, kind: Type, dialect: Dialect) -> Result<Value, &'static str> {
     let text = match json {

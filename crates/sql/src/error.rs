@@ -3,20 +3,38 @@
 /// A declaration that cannot be planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// The value of this configuration key is wrong. The message names the fix.
+    /// The value of this configuration key does not fit the database's schema, or cannot be kept
+    /// live. The message names the fix.
     #[error("{1}")]
     Invalid(&'static str, String),
+    /// The value of this configuration key is wrong whatever the schema.
+    #[error("{1}")]
+    Malformed(&'static str, String),
     /// The database did not respond.
     #[error(transparent)]
     Database(database::Error),
 }
 
 impl PlanError {
+    /// A [`Malformed`](Self::Malformed) value of the key `sql`.
+    pub fn malformed(message: impl Into<String>) -> Self {
+        Self::Malformed("sql", message.into())
+    }
+
+    /// Distinguishes a statement that the database rejects from a database that does not respond.
+    pub(crate) fn from_database(error: database::Error) -> Self {
+        match error {
+            database::Error::Sql(message) => message.into(),
+            error => Self::Database(error),
+        }
+    }
+
     /// Attributes the error to `key`.
     #[must_use]
     pub fn at(self, key: &'static str) -> Self {
         match self {
             Self::Invalid(_, message) => Self::Invalid(key, message),
+            Self::Malformed(_, message) => Self::Malformed(key, message),
             other => other,
         }
     }

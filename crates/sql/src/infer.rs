@@ -1,364 +1,184 @@
-//! Infers the types of inputs from their use, and rewrites the uses that are not portable.
-//!
-//! Postgres reports the types of scalar parameters itself, which then take precedence.
+//! Infers the types of inputs from their use. Those that Postgres reports take precedence.
 
-use std::ops::ControlFlow;
+use std::cmp::Ordering;
+use std::sync::Arc;
 
-use auth::policy::Expression;
-use database::{Catalog, Dialect, Type};
-use sqlparser::ast::{
-    Assignment, AssignmentTarget, BinaryOperator as Op, Expr, InTarget, Insert, LimitClause,
-    ObjectName, OnConflictAction, OnInsert, Query, Select, SetExpr, Statement, TableFactor,
-    TableObject, Value, Visit, Visitor, VisitorMut,
-};
+use database::{Catalog, Column, Type};
+use sqlparser::tokenizer::Token;
 
-use crate::input::{Inputs, Source, index_of};
-use crate::relation::{Relation, arguments, factors, last, lower, selected};
+use crate::bind::{Expr, Op, Tree};
+use crate::clause::at;
+use crate::input::{Inputs, Source};
+use crate::text::{Edit, Text};
+use crate::value_type::Structure;
 
-const TEXT_FUNCTIONS: &[&str] = &[
-    "lower",
-    "upper",
-    "replace",
-    "concat",
-    "group_concat",
-    "date",
-    "datetime",
-    "strftime",
-];
-
-/// The relations that a statement names anywhere.
-pub(crate) struct Relations<'a>(&'a Catalog, pub(crate) Vec<Relation<'a>>);
-
-impl<'a> Relations<'a> {
-    pub(crate) fn of(catalog: &'a Catalog, node: &impl Visit) -> Self {
-        let mut relations = Self(catalog, Vec::new());
-        let _ = node.visit(&mut relations);
-        relations
-    }
-
-    /// Gives the relations of `select` precedence, until `leave` is called.
-    fn enter(&mut self, select: &Select) {
-        self.1.splice(
-            ..0,
-            factors(select).filter_map(|it| Relation::of(self.0, it)),
-        );
-    }
-
-    fn leave(&mut self, select: &Select) {
-        self.1.drain(
-            ..factors(select)
-                .filter_map(|it| Relation::of(self.0, it))
-                .count(),
-        );
-    }
-
-    fn kind_of_first(&self, query: &Query) -> Type {
-        let first = query
-            .body
-            .as_select()
-            .and_then(|it| selected(it.projection.first()?));
-        first.map_or(Type::Any, |it| Self::of(self.0, query).kind(it))
-    }
-
-    /// The likely type of `expr`.
-    pub(crate) fn kind(&self, expr: &Expr) -> Type {
-        match expr {
-            Expr::Nested(expr) | Expr::Collate { expr, .. } => self.kind(expr),
-            Expr::BinaryOp {
-                op: Op::StringConcat,
-                ..
-            }
-            | Expr::Substring { .. }
-            | Expr::Trim { .. } => Type::Text,
-            Expr::Value(literal) if matches!(literal.value, Value::SingleQuotedString(_)) => {
-                Type::Text
-            }
-            Expr::Cast { data_type, .. } => match &*data_type.to_string() {
-                "INT" | "INTEGER" | "BIGINT" => Type::Int,
-                "REAL" => Type::Float,
-                "TEXT" => Type::Text,
-                _ => Type::Any,
-            },
-            Expr::Function(function) => match &*lower(&function.name) {
-                "count" | "length" | "row_number" | "rank" => Type::Int,
-                "avg" | "total" | "sum" | "round" => Type::Float,
-                "min" | "max" | "coalesce" | "ifnull" => {
-                    let mut kinds = arguments(function).into_iter().map(|it| self.kind(it));
-                    kinds.find(|it| *it != Type::Any).unwrap_or(Type::Any)
+pub(crate) fn infer(tree: &Tree, catalog: &Catalog, inputs: &mut Inputs) {
+    // In `meta ->> 'zip' = coalesce(:zip, '')`, the default says nothing about the other side.
+    let is_untyped_test = |test: &&Arc<Expr>| {
+        let is_untyped = |arg: &Arc<Expr>| arg.ty.kind == Type::Any && arg.ty.origin.is_none();
+        matches!(test.op, Op::Compare(Ordering::Equal, _) | Op::Is(_))
+            && test.args.iter().any(is_untyped)
+    };
+    let untyped = Vec::from_iter(
+        tree.exprs
+            .iter()
+            .filter(is_untyped_test)
+            .flat_map(|test| &test.args),
+    );
+    for expr in &tree.exprs {
+        match (&expr.op, &expr.args[..]) {
+            (Op::Assign, [column, value]) => {
+                expect(value, column.ty.kind, inputs);
+                if let Some(index) = value.input() {
+                    inputs.all[index].is_nullable = column.ty.is_nullable;
                 }
-                name if TEXT_FUNCTIONS.contains(&name) => Type::Text,
-                _ => Type::Any,
-            },
-            _ => {
-                let kind = |it: &Relation<'_>| Some(it.table.columns[it.column(expr)?].kind);
-                self.1.iter().find_map(kind).unwrap_or(Type::Any)
             }
-        }
-    }
-}
-
-impl Visitor for Relations<'_> {
-    type Break = ();
-
-    fn pre_visit_statement(&mut self, statement: &Statement) -> ControlFlow<()> {
-        if let Statement::Insert(insert) = statement
-            && let TableObject::TableName(name) = &insert.table
-        {
-            let alias = insert.table_alias.as_ref().map(|it| &it.alias);
-            self.1.extend(Relation::new(self.0, name, alias));
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
-        self.1.extend(Relation::of(self.0, factor));
-        ControlFlow::Continue(())
-    }
-}
-
-pub(crate) struct Inference<'a> {
-    pub(crate) relations: Relations<'a>,
-    pub(crate) inputs: &'a mut Inputs,
-    pub(crate) limit_max: i64,
-    /// True for a SQLite query, where neither the URL nor the database says whether `10115` is a
-    /// number or text. An equality then accepts both.
-    pub(crate) has_untyped_params: bool,
-}
-
-impl Inference<'_> {
-    fn expect(&mut self, expr: &Expr, kind: Type) {
-        if let Some(input) = self.inputs.get_mut(expr).filter(|it| it.kind == Type::Any) {
-            input.kind = kind;
-        }
-    }
-
-    fn unify(&mut self, left: &Expr, right: &Expr) {
-        self.expect(left, self.relations.kind(right));
-        self.expect(right, self.relations.kind(left));
-    }
-
-    fn assign(&mut self, column: &ObjectName, value: &Expr) {
-        if let Some(name) = last(column) {
-            self.unify(&Expr::Identifier(name.clone()), value);
-            let column = self
-                .relations
-                .1
-                .first()
-                .and_then(|it| it.table.columns.get(it.named(name)?));
-            if let Some((input, column)) = self.inputs.get_mut(value).zip(column) {
-                input.is_nullable = column.is_nullable;
+            (
+                Op::Add | Op::Between(_) | Op::Compare(..) | Op::In(_) | Op::Is(_),
+                [first, rest @ ..],
+            ) => {
+                for other in rest {
+                    unify(first, other, catalog, inputs);
+                }
             }
+            (Op::Cast(_), [operand]) => expect(operand, expr.ty.kind, inputs),
+            (Op::Textual, operands) => {
+                for operand in operands {
+                    expect(operand, Type::Text, inputs);
+                }
+            }
+            (Op::Call(name), [first, second, ..])
+                if is_coalesce(name) && !untyped.iter().any(|other| Arc::ptr_eq(other, expr)) =>
+            {
+                unify(first, second, catalog, inputs);
+            }
+            (Op::Call(name), [.., text]) if ["lower", "upper", "instr"].contains(&&**name) => {
+                expect(text, Type::Text, inputs);
+            }
+            _ => {}
         }
     }
+}
 
-    fn insert(&mut self, insert: &Insert) {
-        let rows: Vec<Vec<&Expr>> = match insert.source.as_ref().map(|it| &*it.body) {
-            Some(SetExpr::Values(values)) => values
-                .rows
-                .iter()
-                .map(|it| it.content.iter().collect())
-                .collect(),
-            Some(SetExpr::Select(select)) => {
-                vec![select.projection.iter().map_while(selected).collect()]
+/// In a SQLite query, neither the URL nor the database says whether `10115` is a number or text.
+/// Returns edits that repeat each such test for equality with the text:
+/// `meta ->> 'zip' = :zip` becomes `(meta ->> 'zip' = ?1 OR meta ->> 'zip' = ?2)`.
+pub(crate) fn accept_text_too(
+    tree: &Tree,
+    text: &Text,
+    catalog: &Catalog,
+    inputs: &mut Inputs,
+) -> Result<Vec<Edit>, String> {
+    let mut edits = Vec::new();
+    for test in &tree.exprs {
+        let (Op::Compare(Ordering::Equal, is_negated) | Op::In(is_negated) | Op::Is(is_negated)) =
+            test.op
+        else {
+            continue;
+        };
+        let mut columns = test
+            .args
+            .iter()
+            .filter_map(|arg| arg.ty.stored_column(catalog));
+        let params = Vec::from_iter(test.args.iter().flat_map(|arg| untyped_params(arg, inputs)));
+        if params.is_empty() || columns.any(has_numeric_affinity) {
+            continue;
+        }
+        let mut ranges = text.find(&test.sql).into_iter();
+        let Some(range) =
+            ranges.find(|range| params.iter().all(|param| range.contains(&param.position)))
+        else {
+            continue;
+        };
+        let mut copy = text.slice(range.clone());
+        for param in params {
+            let index = inputs.add(Source::ParamText(param.name));
+            inputs.all[index].is_list = param.is_list;
+            copy.lexemes[param.position - range.start].token =
+                Token::Placeholder(format!("${index}"));
+        }
+        let connective = if is_negated { "AND" } else { "OR" };
+        edits.push(text.edit(at(range.start), "(")?);
+        edits.push(text.edit(at(range.end), &format!("{connective} {copy})"))?);
+    }
+    Ok(edits)
+}
+
+/// True for a SQLite column such as DATETIME or DECIMAL, which reads digits in text as a number.
+pub(crate) fn has_numeric_affinity(column: &Column) -> bool {
+    let name = &column.type_name;
+    column.kind == Type::Any && !name.is_empty() && name != "any" && !name.contains("blob")
+}
+
+struct UntypedParam {
+    name: String,
+    is_list: bool,
+    position: usize,
+}
+
+/// The untyped parameters whose value `operand` can be.
+fn untyped_params(operand: &Expr, inputs: &Inputs) -> Vec<UntypedParam> {
+    let in_args = || {
+        operand
+            .args
+            .iter()
+            .flat_map(|arg| untyped_params(arg, inputs))
+            .collect()
+    };
+    match &operand.op {
+        Op::Input(index, position) => match &inputs.all[*index] {
+            input if let (Source::Param(name), Type::Any) = (&input.source, input.kind) => {
+                vec![UntypedParam {
+                    name: name.clone(),
+                    is_list: input.is_list,
+                    position: *position,
+                }]
             }
             _ => Vec::new(),
-        };
-        let table = self.relations.1.first().map(|it| it.table);
-        for (index, value) in rows.iter().flat_map(|row| row.iter().enumerate()) {
-            if let Some(column) = insert.columns.get(index) {
-                self.assign(column, value);
-            } else if let Some(column) = table.and_then(|it| it.columns.get(index)) {
-                self.expect(value, column.kind);
-            }
-        }
-    }
-
-    fn infer(&mut self, whole: &Expr) {
-        match whole {
-            Expr::BinaryOp {
-                left,
-                op: Op::StringConcat | Op::Glob,
-                right,
-            }
-            | Expr::Like {
-                expr: left,
-                pattern: right,
-                ..
-            } => {
-                self.expect(left, Type::Text);
-                self.expect(right, Type::Text);
-            }
-            Expr::BinaryOp {
-                left,
-                op: Op::Eq | Op::NotEq | Op::Lt | Op::LtEq | Op::Gt | Op::GtEq,
-                right,
-            }
-            | Expr::BinaryOp {
-                left,
-                op: Op::Plus | Op::Minus,
-                right,
-            }
-            | Expr::IsDistinctFrom(left, right)
-            | Expr::IsNotDistinctFrom(left, right)
-            | Expr::AnyOp { left, right, .. } => self.unify(left, right),
-            Expr::Between {
-                expr, low, high, ..
-            } => {
-                self.unify(expr, low);
-                self.unify(expr, high);
-            }
-            Expr::In {
-                expr,
-                target: InTarget::List(list),
-                ..
-            } => list.iter().for_each(|it| self.unify(expr, it)),
-            Expr::In {
-                expr,
-                target: InTarget::Subquery(query),
-                ..
-            } => self.expect(expr, self.relations.kind_of_first(query)),
-            Expr::Cast { expr, .. } | Expr::Trim { expr, .. } => {
-                self.expect(expr, self.relations.kind(whole))
-            }
-            Expr::Function(function) => self.function(&lower(&function.name), &arguments(function)),
-            _ => {}
-        }
-    }
-
-    fn function(&mut self, name: &str, arguments: &[&Expr]) {
-        match (name, arguments) {
-            ("lower" | "upper" | "instr", [.., text]) => self.expect(text, Type::Text),
-            ("coalesce" | "ifnull", [first, second, ..]) => {
-                self.unify(first, second);
-                if let Some(input) = self.inputs.get_mut(first) {
-                    input.is_optional = true;
-                }
-            }
-            _ => {}
-        }
-    }
-
-    fn rewrite(&mut self, whole: &Expr) -> Option<Expr> {
-        match whole {
-            Expr::BinaryOp {
-                left,
-                op: op @ (Op::Eq | Op::NotEq),
-                right,
-            } if self.has_untyped_params => {
-                let (expr, param) = if index_of(left).is_some() {
-                    (right, left)
-                } else {
-                    (left, right)
-                };
-                let input = self
-                    .inputs
-                    .get_mut(param)
-                    .filter(|it| it.kind == Type::Any)?;
-                let Source::Param(name) = input.source.clone() else {
-                    return None;
-                };
-                let text =
-                    Expr::value(Value::Placeholder(self.inputs.add(Source::ParamText(name))));
-                Some(Expr::In {
-                    expr: expr.clone(),
-                    target: InTarget::List(vec![*param.clone(), text]),
-                    negated: *op == Op::NotEq,
-                    global: false,
-                })
-            }
-            // Postgres cannot infer a type for `$1 IS NULL`.
-            Expr::IsNull(expr) | Expr::IsNotNull(expr) => {
-                let input = self.inputs.get_mut(expr)?;
-                input.is_optional = true;
-                let op = if matches!(whole, Expr::IsNull(_)) {
-                    "=="
-                } else {
-                    "!="
-                };
-                let check = Expression::parse(&format!("{} {op} null", input.path()?)).ok()?;
-                Some(self.inputs.add_check(check))
-            }
-            Expr::AnyOp {
-                left,
-                compare_op: Op::Eq,
-                right,
-                ..
-            } => {
-                self.inputs.get_mut(right)?.is_list = true;
-                (self.inputs.dialect == Dialect::Sqlite).then(|| Expr::In {
-                    expr: left.clone(),
-                    target: InTarget::List(vec![*right.clone()]),
-                    negated: false,
-                    global: false,
-                })
-            }
-            _ => None,
-        }
-    }
-}
-
-impl VisitorMut for Inference<'_> {
-    type Break = ();
-
-    fn pre_visit_statement(&mut self, statement: &mut Statement) -> ControlFlow<()> {
-        if let Statement::Insert(insert) = statement {
-            self.insert(insert);
-        }
-        for Assignment { target, value } in assignments(statement) {
-            if let AssignmentTarget::ColumnName(column) = target {
-                self.assign(column, value);
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<()> {
-        let (limit, offset) = match &query.limit_clause {
-            Some(LimitClause::LimitOffset { limit, offset, .. }) => {
-                (limit.as_ref(), offset.as_ref().map(|it| &it.value))
-            }
-            Some(LimitClause::OffsetCommaLimit { offset, limit }) => (Some(limit), Some(offset)),
-            None => (None, None),
-        };
-        let limit = limit.or_else(|| query.fetch.as_ref()?.quantity.as_ref());
-        for (expr, max) in [(offset, i64::MAX), (limit, self.limit_max)] {
-            if let Some(input) = expr.and_then(|it| self.inputs.get_mut(it)) {
-                (input.kind, input.max) = (Type::Int, Some(max));
-            }
-        }
-        ControlFlow::Continue(())
-    }
-
-    fn pre_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        self.relations.enter(select);
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_select(&mut self, select: &mut Select) -> ControlFlow<()> {
-        self.relations.leave(select);
-        ControlFlow::Continue(())
-    }
-
-    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
-        self.infer(expr);
-        if let Some(rewritten) = self.rewrite(expr) {
-            *expr = rewritten;
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-/// The SET clause of an update or upsert.
-pub(crate) fn assignments(statement: &Statement) -> &[Assignment] {
-    match statement {
-        Statement::Update(update) => &update.assignments,
-        Statement::Insert(insert) => match &insert.on {
-            Some(OnInsert::OnConflict(conflict)) => match &conflict.action {
-                OnConflictAction::DoUpdate(update) => &update.assignments,
-                OnConflictAction::DoNothing => &[],
-            },
-            _ => &[],
         },
-        _ => &[],
+        Op::Call(name) if is_coalesce(name) || name == "nullif" => in_args(),
+        Op::Collate | Op::Row => in_args(),
+        _ => Vec::new(),
     }
+}
+
+fn unify(left: &Expr, right: &Expr, catalog: &Catalog, inputs: &mut Inputs) {
+    if let (Op::Row, Op::Row) = (&left.op, &right.op) {
+        for (left, right) in left.args.iter().zip(&right.args) {
+            unify(left, right, catalog, inputs);
+        }
+    }
+    for (operand, other) in [(left, right), (right, left)] {
+        expect(operand, implied_kind(other), inputs);
+        if let Some(index) = operand.input()
+            && let Some(column) = other.ty.stored_column(catalog)
+            && column.collation.is_some()
+        {
+            inputs.all[index].collation.clone_from(&column.collation);
+        }
+    }
+}
+
+/// The type of an input that is compared with `expr`. Any number can be compared with `n + 1`, and
+/// computed JSON is compared as text.
+fn implied_kind(expr: &Expr) -> Type {
+    match (&expr.op, expr.ty.kind) {
+        (Op::Collate, Type::Any) => Type::Text,
+        (_, Type::Json) if expr.ty.structure != Structure::Unknown => Type::Any,
+        (Op::Add | Op::Literal | Op::Other, Type::Bool | Type::Int | Type::Float) => Type::Any,
+        (_, kind) => kind,
+    }
+}
+
+fn expect(expr: &Expr, kind: Type, inputs: &mut Inputs) {
+    if let Some(index) = expr
+        .input()
+        .filter(|index| inputs.all[*index].kind == Type::Any)
+    {
+        inputs.all[index].kind = kind;
+    }
+}
+
+fn is_coalesce(name: &str) -> bool {
+    name == "coalesce" || name == "ifnull"
 }

@@ -1,26 +1,33 @@
 //! The values that a statement takes from its caller: parameters, claims and policy checks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::Claims;
 use auth::policy::Expression;
 use database::{Dialect, Row, Statement, Type, Value};
 use serde_json::{Map, Value as Json};
-use sqlparser::ast::{self, Expr};
 
-use crate::convert;
-
-/// Surrounds an input's index in printed SQL. Declared SQL cannot contain it.
-pub(crate) const MARK: char = '\0';
+use crate::text::Text;
+use crate::{clock, convert};
 
 /// Parameters or claims by name.
 pub type Params = Map<String, Json>;
 
 /// The inputs of one query or mutation.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Inputs {
     pub(crate) dialect: Dialect,
     pub(crate) all: Vec<Input>,
+    /// The labels of the inputs that are enums, by index.
+    pub(crate) labels: BTreeMap<usize, Vec<String>>,
+}
+
+/// Values that were bound for equal inputs stay valid. A further label does not affect them.
+impl PartialEq for Inputs {
+    fn eq(&self, other: &Self) -> bool {
+        self.all == other.all
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -39,6 +46,10 @@ pub(crate) struct Input {
     pub(crate) parsed_as: Option<String>,
     /// True if a policy's verdict could depend on its spelling.
     pub(crate) is_compared: bool,
+    /// The collation of a column that it is compared with, if that makes different strings equal.
+    pub(crate) collation: Option<String>,
+    /// True if it becomes a time in a result that does not follow the clock, and so cannot be `now`.
+    pub(crate) is_fixed_time: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -64,6 +75,8 @@ pub struct Param<'a> {
     pub is_optional: bool,
     /// True if it is stored in a column that allows NULL.
     pub is_nullable: bool,
+    /// The values that it can have, if it is an enum.
+    pub labels: &'a [String],
 }
 
 /// A value that cannot be bound. The message names it.
@@ -86,21 +99,37 @@ pub struct Template {
 impl Inputs {
     /// The parameters, in the order of their first use.
     pub fn params(&self) -> impl Iterator<Item = Param<'_>> {
-        self.all.iter().filter_map(|input| match &input.source {
-            Source::Param(name) => Some(Param {
-                name,
-                kind: input.kind,
-                is_list: input.is_list,
-                is_optional: input.is_optional,
-                is_nullable: input.is_nullable,
-            }),
-            _ => None,
-        })
+        self.all
+            .iter()
+            .enumerate()
+            .filter_map(|(index, input)| match &input.source {
+                Source::Param(name) => Some(Param {
+                    name,
+                    kind: input.kind,
+                    is_list: input.is_list,
+                    is_optional: input.is_optional,
+                    is_nullable: input.is_nullable,
+                    labels: self.labels.get(&index).map_or(&[], Vec::as_slice),
+                }),
+                _ => None,
+            })
     }
 
     /// Declares a parameter that the SQL may not use.
     pub fn require(&mut self, name: &str) {
         self.add(Source::Param(name.to_owned()));
+    }
+
+    /// Declares a parameter with a type such as `int`, `text[]` or `uuid?`.
+    pub(crate) fn declare(&mut self, name: &str, declaration: &str) -> Result<(), String> {
+        let required = declaration.trim().trim_end_matches('?');
+        let element = required.trim_end_matches("[]");
+        let index = self.add(Source::Param(name.to_owned()));
+        let input = &mut self.all[index];
+        input.kind = convert::declared_type(element)?;
+        input.is_list = element != required;
+        input.is_optional = required != declaration.trim();
+        Ok(())
     }
 
     /// Reads parameters from the text of a URL.
@@ -161,12 +190,7 @@ impl Inputs {
             let json = match &input.source {
                 _ if !input.is_bound => return Ok(Row::default()),
                 Source::Param(name) => params.get(name),
-                Source::ParamText(name) => match params.get(name) {
-                    Some(json @ (Json::Number(_) | Json::Bool(_))) => {
-                        Some(&json.to_string().into())
-                    }
-                    other => other,
-                },
+                Source::ParamText(name) => Some(&params.get(name).map(convert::as_text).into()),
                 Source::Claim(path) => Some(&input.claim(claims, path)),
                 Source::Check(check) => Some(&check.truth(claims, params).into()),
             };
@@ -193,10 +217,10 @@ impl Inputs {
         Some(input.error(&format!("is invalid: {reason}")))
     }
 
-    /// Adds an input and returns its placeholder. Each use of a claim has a type of its own.
-    pub(crate) fn add(&mut self, source: Source) -> String {
+    /// Adds an input and returns its index. Each use of a claim has a type of its own.
+    pub(crate) fn add(&mut self, source: Source) -> usize {
         let is_same = |it: &Input| matches!(source, Source::Param(_)) && it.source == source;
-        let index = self.all.iter().position(is_same).unwrap_or_else(|| {
+        self.all.iter().position(is_same).unwrap_or_else(|| {
             let is_check = matches!(source, Source::Check(_));
             self.all.push(Input {
                 source,
@@ -208,47 +232,44 @@ impl Inputs {
                 is_bound: false,
                 parsed_as: None,
                 is_compared: false,
+                collation: None,
+                is_fixed_time: false,
             });
             self.all.len() - 1
-        });
-        format!("{MARK}{index}{MARK}")
+        })
     }
 
-    /// Adds a check and returns the expression that stands for it.
-    pub(crate) fn add_check(&mut self, check: Expression) -> Expr {
-        Expr::value(ast::Value::Placeholder(self.add(Source::Check(check))))
-    }
-
-    /// The input that `expr` stands for.
-    pub(crate) fn get_mut(&mut self, expr: &Expr) -> Option<&mut Input> {
-        self.all.get_mut(index_of(expr)?)
-    }
-
-    /// Numbers the placeholders in printed SQL.
-    pub(crate) fn template(&mut self, printed: &str) -> Template {
-        let (mut sql, mut inputs) = (String::new(), Vec::new());
-        for (position, part) in printed.split(MARK).enumerate() {
-            let Some(index) = part.parse::<usize>().ok().filter(|_| position % 2 == 1) else {
-                sql += part;
-                continue;
-            };
+    /// Numbers the placeholders of `text` in the order of their first use.
+    pub(crate) fn template(&mut self, text: &Text) -> Template {
+        let mut inputs = Vec::new();
+        let sql = text.render(|index, position| {
             if !inputs.contains(&index) {
                 inputs.push(index);
             }
-            let number = 1 + inputs.iter().take_while(|it| **it != index).count();
+            let number = 1 + inputs.iter().take_while(|other| **other != index).count();
             self.all[index].is_bound = true;
-            sql += &match self.dialect {
+            match self.dialect {
                 Dialect::Postgres => format!("${number}"),
-                Dialect::Sqlite if self.all[index].is_list && sql.ends_with("IN (") => {
+                Dialect::Sqlite if self.all[index].is_list && text.follows(position, "in (") => {
                     format!("SELECT value FROM json_each(?{number})")
                 }
                 Dialect::Sqlite => format!("?{number}"),
-            };
-        }
+            }
+        });
         Template {
             sql: sql.into(),
             inputs,
         }
+    }
+
+    /// Prints a part of a statement for a message, with its inputs by name.
+    pub(crate) fn display(&self, sql: &str) -> String {
+        let name = |index: usize, _| match &self.all[index].source {
+            Source::Param(name) | Source::ParamText(name) => format!(":{name}"),
+            Source::Claim(path) => format!("claims.{}", path.join(".")),
+            Source::Check(_) => "…".to_owned(),
+        };
+        Text::new(sql, self.dialect).map_or_else(|_| sql.to_owned(), |text| text.render(name))
     }
 }
 
@@ -291,6 +312,12 @@ impl Input {
                 _ => convert::to_value(json, self.kind, dialect),
             };
             let value = value.map_err(|expected| self.error(&format!("must be {expected}")))?;
+            if let Value::Text(text) = &value
+                && self.is_fixed_time
+                && clock::is_relative(text, dialect)
+            {
+                return Err(self.error("must be a fixed date or time, such as 2026-01-31"));
+            }
             match self.max {
                 Some(max) if !(Value::Int(0)..=Value::Int(max)).contains(&value) => {
                     Err(self.error(&format!("must be from 0 to {max}")))
@@ -301,6 +328,11 @@ impl Input {
         match json {
             _ if !self.is_list => Ok([one(json)?].into()),
             Json::Null => Ok(Row::default()),
+            // An element of another type is like NULL: it grants nothing, even under `not`.
+            Json::Array(items) if matches!(self.source, Source::Claim(_)) => Ok(items
+                .iter()
+                .map(|item| one(item).unwrap_or(Value::Null))
+                .collect()),
             Json::Array(items) => items.iter().map(one).collect(),
             _ => Err(self.error("must be a list")),
         }
@@ -316,17 +348,5 @@ impl Input {
             }
             Source::Check(_) => BindError::Claim(format!("a policy condition {problem}")),
         }
-    }
-}
-
-/// The index of the input that `expr` stands for.
-pub(crate) fn index_of(expr: &Expr) -> Option<usize> {
-    match expr {
-        Expr::Nested(inner) => index_of(inner),
-        Expr::Value(literal) => match &literal.value {
-            ast::Value::Placeholder(text) => text.trim_matches(MARK).parse().ok(),
-            _ => None,
-        },
-        _ => None,
     }
 }

@@ -3,59 +3,67 @@
 //! A poor choice only makes patches larger, because rows with equal keys are numbered.
 
 use database::Catalog;
-use sqlparser::ast::{Expr, GroupByExpr, Select, SelectItem};
 
-use crate::relation::{Relation, factors, output, selected};
+use crate::bind::{ColumnRef, Expr, OccurrenceId, Op, Select, Tree};
 
-/// The grouping columns, else the selected primary keys, else all columns.
-pub(crate) fn infer(select: Option<&Select>, names: &[&str], catalog: &Catalog) -> Vec<usize> {
+/// The grouping columns, else the selected primary keys, else `id`, else all columns.
+pub(crate) fn infer(tree: &Tree, names: &[&str], catalog: &Catalog) -> Vec<usize> {
     let all = || (0..names.len()).collect();
-    let Some(select) = select else { return all() };
-    let mut key: Vec<_> = match &select.group_by {
-        GroupByExpr::Expressions(terms, _) if !terms.is_empty() => {
-            let position = |term| {
+    let mut key: Vec<usize> = match tree.root.select.as_deref() {
+        None if tree.is_parsed => return all(),
+        Some(select) if select.items.len() == names.len() => {
+            let position = |term: &Expr| select.items.iter().position(|item| is_same(item, term));
+            let mut ops = select.items.iter().map(|item| &item.op);
+            if !select.groups.is_empty() {
                 select
-                    .projection
+                    .groups
                     .iter()
-                    .map_while(selected)
-                    .position(|it| it == term)
-            };
-            terms
-                .iter()
-                .filter_map(|it| position(it).or_else(|| output(it, names, catalog.dialect)))
-                .collect()
+                    .filter_map(|term| position(term))
+                    .collect()
+            } else if ops.all(|op| matches!(op, Op::Aggregate(_) | Op::Call(_))) {
+                // Aggregates without groups give one row.
+                return Vec::new();
+            } else {
+                let keys = select
+                    .from
+                    .iter()
+                    .filter_map(|id| primary_key(tree, select, *id, catalog));
+                keys.flatten().collect()
+            }
         }
-        // Aggregates without groups give one row.
-        _ if select
-            .projection
-            .iter()
-            .all(|it| matches!(selected(it), Some(Expr::Function(_)))) =>
-        {
-            return Vec::new();
-        }
-        _ => {
-            let relations = factors(select).filter_map(|it| Relation::of(catalog, it));
-            relations
-                .filter_map(|it| primary_key(&it, select, names))
-                .flatten()
-                .collect()
-        }
+        _ => Vec::new(),
     };
     if key.is_empty() {
-        key.extend(names.iter().position(|it| *it == "id"));
+        key.extend(names.iter().position(|name| *name == "id"));
     }
     key.dedup();
     if key.is_empty() { all() } else { key }
 }
 
-fn primary_key(relation: &Relation<'_>, select: &Select, names: &[&str]) -> Option<Vec<usize>> {
-    let find = |&column: &usize| {
-        let name = select.projection.iter().find_map(|item| match item {
-            _ if selected(item).is_some_and(|it| relation.column(it) != Some(column)) => None,
-            SelectItem::ExprWithAlias { alias, .. } => Some(&alias.value),
-            _ => Some(&relation.table.columns[column].name),
-        })?;
-        names.iter().position(|it| it.eq_ignore_ascii_case(name))
+fn is_same(first: &Expr, second: &Expr) -> bool {
+    first.column() == second.column() && (first.column().is_some() || first.sql == second.sql)
+}
+
+fn primary_key(
+    tree: &Tree,
+    select: &Select,
+    occurrence: OccurrenceId,
+    catalog: &Catalog,
+) -> Option<Vec<usize>> {
+    let position = |column: ColumnRef| {
+        select
+            .items
+            .iter()
+            .position(|item| item.column() == Some(column))
     };
-    relation.table.key.iter().map(find).collect()
+    let find = |&column: &usize| {
+        let own = ColumnRef { occurrence, column };
+        let merged = select.merged.iter().find(|[_, right]| *right == own);
+        position(own).or_else(|| position(merged?[0]))
+    };
+    catalog.tables[tree.occurrences[occurrence].table?]
+        .key
+        .iter()
+        .map(find)
+        .collect()
 }

@@ -3,9 +3,21 @@
 //! A [`QueryPlan`] says how to keep one SELECT live, and a [`MutationPlan`] how to run a write.
 //! Only SQL from the configuration is parsed. What a caller supplies is bound through [`Inputs`].
 //!
-//! The planner evaluates an expression itself only where its result is certain to equal the
-//! database's. Everything else is left to the database.
+//! A query passes through these modules:
+//!
+//! 1. `placeholder` replaces its parameters and claims with inputs.
+//! 2. `bind` resolves its names and types. Every later step reads that tree.
+//! 3. `policy` and `clause` add the policy to the author's text.
+//! 4. `audit` asks the database what the statement reads, and refuses what could go stale.
+//! 5. `scan` and `dependency` decide which changes affect the result. They evaluate a condition
+//!    only where the outcome is certain to equal the database's. If the binder and the database
+//!    disagree, they are skipped, and every change to a table counts.
 
+mod audit;
+mod bind;
+mod clause;
+mod clock;
+mod compile;
 mod convert;
 mod dependency;
 mod error;
@@ -13,21 +25,30 @@ mod infer;
 mod input;
 mod key;
 mod mutation;
+mod output;
 mod parse;
+mod placeholder;
 mod planner;
 mod policy;
 mod predicate;
 mod query;
-mod relation;
+mod scan;
+mod text;
+mod value_type;
 mod window;
 
+pub use audit::Audit;
 pub use dependency::{Dependency, Filter, TRACKED_KEYS_MAX};
 pub use error::PlanError;
 pub use input::{BindError, Inputs, Param, Params, Template};
 pub use mutation::{MutationPlan, Returning, Step};
+pub use output::{Encoding, OutputColumn, Values};
 pub use parse::{find_table, names, statement_line};
-pub use planner::Planner;
+pub use planner::{Options, Planner};
 pub use policy::CallerPolicy;
 pub use predicate::{Bindings, Predicate, Undecidable};
-pub use query::{OutputColumn, QueryPlan};
+pub use query::QueryPlan;
 pub use window::WindowPlan;
+
+#[cfg(test)]
+mod tests;

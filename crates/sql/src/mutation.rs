@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Dialect, TableId, quote};
-use sqlparser::ast::{AssignmentTarget, FromTable, SelectItem, SetExpr, Statement};
 
+use crate::bind::{Target, bind};
+use crate::clause::at;
 use crate::error::PlanError;
-use crate::infer::{Relations, assignments};
 use crate::input::{Inputs, Template};
-use crate::parse;
+use crate::output::OutputColumn;
 use crate::planner::Planner;
-use crate::policy::{self, CallerPolicy};
-use crate::query::{OutputColumn, as_query, restrict};
-use crate::relation::{Relation, last, verbatim};
+use crate::policy::CallerPolicy;
+use crate::text::Text;
 
 /// The statements of one transaction, and who can run them.
 #[derive(Clone, Debug)]
@@ -60,14 +59,26 @@ impl Planner<'_> {
         policy: &str,
         exposed: &BTreeMap<TableId, Vec<usize>>,
     ) -> Result<MutationPlan, PlanError> {
+        for (name, declaration) in self.options.params.into_iter().flatten() {
+            let declared = self.inputs.declare(name, declaration);
+            declared.map_err(|message| PlanError::Malformed("params", message))?;
+        }
         let mut steps = Vec::new();
         for sql in statements {
-            let mut statement = parse::statement(sql, self.catalog, &mut self.inputs)?;
-            let target = self.add_returning(&mut statement, exposed)?;
-            let (template, mut columns) = self.prepare(&mut statement).await?;
+            let mut text = self.text(sql)?;
+            let target = self.add_returning(&mut text, exposed)?;
+            let prepared = self.prepare(text).await?;
+            if let Some(unresolved) = prepared
+                .tree
+                .unresolved
+                .as_ref()
+                .filter(|_| !prepared.tree.is_parsed)
+            {
+                return Err(format!("{}; write it in another form", unresolved.message).into());
+            }
+            let mut columns = self.output_columns(&prepared)?;
             let returning = target.map(|(table, is_delete)| {
                 columns.truncate(columns.len() - self.catalog.tables[table].key.len());
-                let columns: Vec<OutputColumn> = columns.into_iter().map(Into::into).collect();
                 let stored = &self.catalog.tables[table];
                 let is_visible = |key: &usize| {
                     let is_exposed = exposed.get(&table).is_none_or(|all| all.contains(key));
@@ -82,7 +93,7 @@ impl Planner<'_> {
                 }
             });
             steps.push(Step {
-                template,
+                template: prepared.template,
                 returning,
             });
         }
@@ -99,14 +110,9 @@ impl Planner<'_> {
     }
 
     async fn guard(&mut self, policy: &str) -> Result<(CallerPolicy, Option<Template>), PlanError> {
-        let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
-        let Some(condition) = condition else {
-            return Ok((callers, None));
-        };
-        let mut statement = parse::view("SELECT 1", self.catalog.dialect)?;
-        restrict(&mut as_query(&mut statement)?.body, &condition)?;
-        match self.prepare(&mut statement).await {
-            Ok((template, _)) => Ok((callers, Some(template))),
+        let select = self.text("SELECT 1")?;
+        match self.apply_policy(policy, &select).await {
+            Ok((callers, guard)) => Ok((callers, guard.map(|prepared| prepared.template))),
             Err(PlanError::Invalid(_, message)) => Err(format!(
                 "{message} (conditions on the changed row belong in the statement's WHERE)"
             )
@@ -115,72 +121,54 @@ impl Planner<'_> {
         }
     }
 
-    /// Makes `statement` return its records. Returns their table, and whether it deletes them.
+    /// Makes a statement return its records. Returns their table, and whether it deletes them.
     fn add_returning(
         &self,
-        statement: &mut Statement,
+        text: &mut Text,
         exposed: &BTreeMap<TableId, Vec<usize>>,
     ) -> Result<Option<(TableId, bool)>, PlanError> {
-        let first = Relations::of(self.catalog, statement).1.into_iter().next();
-        let targets = assignments(statement)
-            .iter()
-            .flat_map(|it| match &it.target {
-                AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
-                AssignmentTarget::Tuple(names) => names,
-            });
-        let mut assigned: Vec<_> = targets.cloned().collect();
-        let is_delete = matches!(statement, Statement::Delete(_));
-        let (relation, returning) = match statement {
-            Statement::Insert(insert) => {
-                assigned.extend(insert.columns.clone());
-                (first, &mut insert.returning)
-            }
-            Statement::Update(update) => (
-                Relation::of(self.catalog, &update.table.relation),
-                &mut update.returning,
-            ),
-            Statement::Delete(delete) => {
-                let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) =
-                    &delete.from;
-                (
-                    from.first()
-                        .and_then(|it| Relation::of(self.catalog, &it.relation)),
-                    &mut delete.returning,
-                )
-            }
-            Statement::Query(query) => match &mut *query.body {
-                SetExpr::Insert(inner) | SetExpr::Update(inner) | SetExpr::Delete(inner) => {
-                    return self.add_returning(inner, exposed);
-                }
-                _ => return Ok(None),
-            },
-            Statement::Merge(_) | Statement::Call(_) => return Ok(None),
-            _ => return Err(
-                "use INSERT, UPDATE, DELETE, MERGE, SELECT or CALL; they run in one transaction"
-                    .into(),
-            ),
-        };
-        let Some(relation) = relation.filter(|it| !it.table.key.is_empty()) else {
+        if !text.is(
+            0,
+            "insert|replace|update|delete|merge|call|select|with|values|(",
+        ) {
+            return Err(PlanError::malformed(
+                "use INSERT, UPDATE, DELETE, MERGE, SELECT or CALL; they run in one transaction",
+            ));
+        }
+        let tree = bind(text, self.catalog)?;
+        let Some(Target {
+            occurrence,
+            assigned,
+            is_delete,
+            has_returning,
+        }) = tree.root.target
+        else {
             return Ok(None);
         };
-        let item = |column: &usize| {
-            let name = quote(&relation.table.columns[*column].name);
-            SelectItem::UnnamedExpr(verbatim(match self.catalog.dialect {
-                Dialect::Postgres => relation.sql(*column),
-                Dialect::Sqlite => format!("{name} AS {name}"),
-            }))
+        let occurrence = &tree.occurrences[occurrence];
+        let Some(id) = occurrence
+            .table
+            .filter(|id| !self.catalog.tables[*id].key.is_empty())
+        else {
+            return Ok(None);
         };
-        let key = &relation.table.key;
-        let columns: BTreeSet<_> = match exposed.get(&relation.id) {
-            Some(columns) if !is_delete => columns.iter().copied().collect(),
-            _ => assigned
-                .iter()
-                .filter_map(|it| relation.named(last(it)?))
-                .chain(key.clone())
-                .collect(),
+        let table = &self.catalog.tables[id];
+        let columns: BTreeSet<&usize> = match exposed.get(&id) {
+            _ if has_returning => BTreeSet::new(),
+            Some(columns) if !is_delete => columns.iter().collect(),
+            _ => assigned.iter().chain(&table.key).collect(),
         };
-        let items = returning.get_or_insert_with(|| columns.iter().map(item).collect());
-        items.extend(key.iter().map(item));
-        Ok(Some((relation.id, is_delete)))
+        let items =
+            columns
+                .into_iter()
+                .chain(&table.key)
+                .map(|column| match self.catalog.dialect {
+                    Dialect::Postgres => occurrence.column_sql(*column),
+                    Dialect::Sqlite => format!("{0} AS {0}", quote(&table.columns[*column].name)),
+                });
+        let prefix = if has_returning { "," } else { "RETURNING" };
+        let clause = format!("{prefix} {}", Vec::from_iter(items).join(", "));
+        text.apply(vec![text.edit(at(text.len()), &clause)?]);
+        Ok(Some((id, is_delete)))
     }
 }

@@ -1,25 +1,40 @@
-//! Parses declared SQL, with `:name`, `params.name` and `claims.name` replaced by inputs.
+//! Parses a [`Text`]. In the syntax tree, a span's column is the position of a token.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use database::{Catalog, Dialect, TableId};
+use database::{Catalog, Dialect, Table, TableId};
 use sqlparser::ast::{Expr, Statement, Visit, Visitor};
-use sqlparser::dialect::{self, PostgreSqlDialect, SQLiteDialect};
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
-use crate::input::{Inputs, MARK, Source};
-use crate::relation;
+use crate::input::Inputs;
+use crate::text::{Lexeme, Text, grammar};
+use crate::{bind, placeholder};
 
 /// Syntax trees are printed, copied and dropped recursively.
 const DEPTH_MAX: usize = 100;
-const TOKENS_MAX: usize = 8_000;
 
-/// The tables and views that `text` may refer to, directly or through views, in lower case.
-pub fn names(catalog: &Catalog, text: &str, names: &mut BTreeSet<String>) {
-    for token in tokenize(text, catalog.dialect).unwrap_or_default() {
-        let Token::Word(word) = token.token else {
+/// Ordinary names that sqlparser reserves for the sake of other databases.
+const FOREIGN_KEYWORDS: &str = "anti|asof|cluster|connect|distribute|div|exclude|explain|format|\
+    global|map|member|minus|open|output|pivot|prewhere|prior|qualify|rlike|sample|semi|settings|\
+    sort|start|struct|top|unpivot|view|xor";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ParseError {
+    /// The text is wrong, or uses grammar that sqlparser lacks.
+    #[error("{0}")]
+    Syntax(String),
+    #[error("an expression chains over {DEPTH_MAX} operators; use IN, or group them")]
+    TooDeep,
+}
+
+/// The objects that `sql` may refer to, directly or through views, in lower case.
+pub fn names(catalog: &Catalog, sql: &str, names: &mut BTreeSet<String>) {
+    for lexeme in lexemes(sql, catalog.dialect) {
+        let Token::Word(word) = lexeme.token else {
             continue;
         };
         let name = word.value.replace("\"\"", "\"").to_ascii_lowercase();
@@ -53,34 +68,46 @@ pub fn find_table(catalog: &Catalog, name: &str) -> Result<TableId, String> {
         .iter()
         .position(|it| it.is_visible && it.name == name);
     exact.map(Ok).unwrap_or_else(|| {
-        let tokens = tokenize(name, catalog.dialect)?;
-        relation::find(
-            catalog,
-            &parse(tokens, catalog.dialect, |it| it.parse_object_name(false))?,
-        )
+        let text = Text::new(name, catalog.dialect)?;
+        let name = parse(&text, |parser| parser.parse_object_name(false));
+        bind::find_table(catalog, &name.map_err(|error| error.to_string())?)
     })
 }
 
-pub(crate) fn statement(
-    text: &str,
-    catalog: &Catalog,
-    inputs: &mut Inputs,
-) -> Result<Statement, String> {
-    parse(
-        with_inputs(text, catalog, inputs)?,
-        catalog.dialect,
-        Parser::parse_statement,
-    )
+pub(crate) fn statement(text: &Text) -> Result<Statement, ParseError> {
+    parse(text, Parser::parse_statement)
 }
 
-pub(crate) fn view(text: &str, dialect: Dialect) -> Result<Statement, String> {
-    parse(tokenize(text, dialect)?, dialect, Parser::parse_statement)
+/// The SELECT that defines a view.
+pub(crate) fn view_text(view: &Table, dialect: Dialect) -> Result<Text, String> {
+    let text = Text::new(view.view.as_deref().unwrap_or_default(), dialect)?;
+    let header_end = text
+        .level(0)
+        .find(|index| text.is(0, "create") && text.is(*index, "as"));
+    Ok(text.slice(header_end.map_or(0, |index| index + 1)..text.len()))
+}
+
+/// The position of the token with this span.
+pub(crate) const fn position(span: Span) -> usize {
+    span.start.column as usize
 }
 
 /// Parses a policy as SQL. `contains` becomes `<=>`, which has the precedence of a comparison.
 pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Result<Expr, String> {
-    let mut tokens = with_inputs(text, catalog, inputs)?;
-    if has_mistaken_and(&tokens, catalog.dialect) {
+    let mut text = placeholder::substitute(text, catalog, inputs)?;
+    let tokens = &mut text.lexemes;
+    for Lexeme {
+        token, spelling, ..
+    } in &*tokens
+    {
+        // sqlparser would print it with an extra quote.
+        if matches!(token, Token::SingleQuotedString(string) if string.contains("\\'")) {
+            return Err(format!(
+                "split {spelling} with concat() between the backslash and the quote"
+            ));
+        }
+    }
+    if has_mistaken_and(tokens, catalog.dialect) {
         return Err("write `and` instead of `&&`".to_owned());
     }
     for index in 1..tokens.len() {
@@ -101,12 +128,12 @@ pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Resu
             _ => continue,
         };
     }
-    parse(tokens, catalog.dialect, Parser::parse_expr)
+    parse(&text, Parser::parse_expr).map_err(|error| error.to_string())
 }
 
 /// True if a `&&` cannot be the overlap operator. SQLite has none. In Postgres, it binds more
 /// tightly than comparisons, so one between two of them chains them, which is a syntax error.
-fn has_mistaken_and(tokens: &[TokenWithSpan], dialect: Dialect) -> bool {
+fn has_mistaken_and(tokens: &[Lexeme], dialect: Dialect) -> bool {
     let mut overlaps = (0..tokens.len()).filter(|at| tokens[*at].token == Token::Overlap);
     overlaps.any(|at| {
         dialect == Dialect::Sqlite
@@ -115,7 +142,7 @@ fn has_mistaken_and(tokens: &[TokenWithSpan], dialect: Dialect) -> bool {
 }
 
 /// True if `tokens` start with one value, such as `1` or `tasks.id`, and a comparison operator.
-fn is_compared<'a>(mut tokens: impl Iterator<Item = &'a TokenWithSpan>) -> bool {
+fn is_compared<'a>(mut tokens: impl Iterator<Item = &'a Lexeme>) -> bool {
     loop {
         match tokens.nth(1).map(|it| &it.token) {
             Some(Token::Period) => {}
@@ -133,10 +160,7 @@ fn is_compared<'a>(mut tokens: impl Iterator<Item = &'a TokenWithSpan>) -> bool 
 /// Rejects a double-quoted string in a policy that was probably meant as a column.
 pub(crate) fn check_quotes(text: &str, catalog: &Catalog) -> Result<(), String> {
     let columns = catalog.tables.iter().flat_map(|it| &it.columns);
-    for pair in tokenize(text, catalog.dialect)
-        .unwrap_or_default()
-        .windows(2)
-    {
+    for pair in lexemes(text, catalog.dialect).windows(2) {
         if let (op, Token::Word(word)) = (&pair[0].token, &pair[1].token)
             && word.quote_style == Some('"')
             && ["==", "<>", "contains"].contains(&&*op.to_string())
@@ -153,151 +177,65 @@ pub(crate) fn check_quotes(text: &str, catalog: &Catalog) -> Result<(), String> 
     Ok(())
 }
 
-fn with_inputs(
-    text: &str,
-    catalog: &Catalog,
-    inputs: &mut Inputs,
-) -> Result<Vec<TokenWithSpan>, String> {
-    let (tokens, spans): (Vec<_>, Vec<_>) = tokenize(text, catalog.dialect)?
-        .into_iter()
-        .map(|it| (it.token, it.span))
-        .unzip();
-    let (mut out, mut at) = (Vec::new(), 0);
-    while at < tokens.len() {
-        let (token, len) = match input(&tokens[at..], catalog)? {
-            Some((source, len)) => (Token::Placeholder(inputs.add(source)), len),
-            None => (tokens[at].clone(), 1),
-        };
-        out.push(TokenWithSpan::new(token, spans[at]));
-        at += len;
-    }
-    Ok(out)
-}
-
-/// The input that `tokens` begin with, and how many of them it takes.
-fn input(tokens: &[Token], catalog: &Catalog) -> Result<Option<(Source, usize)>, String> {
-    let root = match tokens {
-        [Token::Colon, Token::Word(name), ..] => {
-            return Ok(Some((Source::Param(name.value.clone()), 2)));
-        }
-        [Token::Placeholder(text), ..] => {
-            return Err(format!(
-                "`{text}` is not supported; name the parameter, as in `:team`"
-            ));
-        }
-        // sqlparser would print it with an extra quote.
-        [Token::SingleQuotedString(text), ..] if text.contains("\\'") => {
-            return Err(format!(
-                "split '{text}' with `||` between the backslash and the quote"
-            ));
-        }
-        [Token::Word(word), ..] if word.quote_style.is_none() => word.value.to_ascii_lowercase(),
-        _ => return Ok(None),
-    };
-    if root != "claims" && root != "params" {
-        return Ok(None);
-    }
-    let tables = catalog
-        .tables
-        .iter()
-        .filter(|it| it.name.eq_ignore_ascii_case(&root));
-    let is_column = |name| {
-        tables
-            .clone()
-            .flat_map(|it| &it.columns)
-            .any(|it| it.name == name)
-    };
-    let (mut path, mut len) = (Vec::new(), 1);
-    loop {
-        let (name, step) = match &tokens[len..] {
-            [Token::Period, Token::Word(name), ..] if len == 1 && is_column(&*name.value) => {
-                return Err(format!(
-                    "`{root}.{name}` is ambiguous; write `\"{root}\".{name}` for the column, or \
-                     `{root}[\"{name}\"]` for the caller's value"
-                ));
-            }
-            [Token::Period, Token::Word(name), ..] => (&*name.value, 2),
-            [Token::LBracket, Token::Word(name), Token::RBracket, ..] => (&*name.value, 3),
-            [
-                Token::LBracket,
-                Token::SingleQuotedString(name),
-                Token::RBracket,
-                ..,
-            ] => (&**name, 3),
-            // Brackets quote an identifier in SQLite.
-            [Token::Word(name), ..] if name.quote_style == Some('[') => {
-                (name.value.trim_matches(['"', '\'']), 1)
-            }
-            _ => break,
-        };
-        path.push(name.to_owned());
-        len += step;
-    }
-    match (&*root, &path[..]) {
-        (_, []) => Ok(None),
-        ("claims", _) => Ok(Some((Source::Claim(path), len))),
-        (_, [name]) => Ok(Some((Source::Param(name.clone()), len))),
-        _ => Err(format!(
-            "pass `params.{}` as a parameter of its own",
-            path.join(".")
-        )),
-    }
-}
-
-fn tokenize(text: &str, dialect: Dialect) -> Result<Vec<TokenWithSpan>, String> {
-    let mut tokenizer = Tokenizer::new(grammar(dialect), text).with_unescape(false);
-    let mut tokens = tokenizer
-        .tokenize_with_location()
-        .map_err(|error| format!("syntax error: {error}"))?;
-    tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
-    for TokenWithSpan { token, span } in &mut tokens {
-        // sqlparser reads the integer 0x04 as the blob X'04', which is one character longer.
-        if let Token::HexStringLiteral(digits) = token
-            && span.end.column == span.start.column + digits.len() as u64 + 2
-        {
-            *token = Token::Number(format!("0x{digits}"), false);
-        }
-    }
-    if tokens.len() > TOKENS_MAX || tokens.iter().any(|it| it.to_string().contains(MARK)) {
-        return Err(format!(
-            "SQL must have at most {TOKENS_MAX} tokens and no NUL character"
-        ));
-    }
-    Ok(tokens)
+fn lexemes(sql: &str, dialect: Dialect) -> Vec<Lexeme> {
+    Text::new(sql, dialect)
+        .map(|text| text.lexemes)
+        .unwrap_or_default()
 }
 
 fn parse<T: Visit>(
-    tokens: Vec<TokenWithSpan>,
-    dialect: Dialect,
+    text: &Text,
     rule: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
-) -> Result<T, String> {
-    let mut parser = Parser::new(grammar(dialect)).with_tokens_with_locations(tokens);
-    let parsed = rule(&mut parser).and_then(|parsed| {
-        let expected = match parser.consume_token(&Token::SemiColon) {
-            true => "one statement per string",
-            false => "the end",
-        };
-        match parser.peek_token() {
-            next if next.token == Token::EOF => Ok(parsed),
-            next => parser.expected(expected, next),
+) -> Result<T, ParseError> {
+    let tokens = (0..text.len()).map(|position| {
+        let mut token = text.token(position).clone();
+        if let Token::Word(word) = &mut token
+            && is_ordinary_name(text, position)
+        {
+            word.keyword = Keyword::NoKeyword;
         }
+        let location = Location::new(1, position as u64);
+        TokenWithSpan::new(token, Span::new(location, location))
     });
-    if parsed
-        .as_ref()
-        .is_ok_and(|it| it.visit(&mut Depth(0)).is_break())
-    {
-        return Err(format!(
-            "an expression chains over {DEPTH_MAX} operators; use IN, or group them"
-        ));
+    let mut parser =
+        Parser::new(grammar(text.dialect)).with_tokens_with_locations(tokens.collect());
+    let parsed = rule(&mut parser).and_then(|parsed| match parser.peek_token() {
+        next if next.token == Token::EOF => Ok(parsed),
+        next => parser.expected("the end", next),
+    });
+    let parsed = parsed.map_err(|error| ParseError::Syntax(describe(&error, text)))?;
+    if parsed.visit(&mut Depth(0)).is_break() {
+        return Err(ParseError::TooDeep);
     }
-    parsed.map_err(|error| {
-        let message = error.to_string().replace("sql parser", "syntax");
-        message
-            .split(MARK)
-            .step_by(2)
-            .collect::<Vec<_>>()
-            .join("a parameter")
-    })
+    Ok(parsed)
+}
+
+/// True for a word that is no keyword to the database, although it may be one to sqlparser.
+fn is_ordinary_name(text: &Text, position: usize) -> bool {
+    let is_type = || {
+        let next = text.token(position + 1);
+        let starts_literal = matches!(next, Token::SingleQuotedString(_) | Token::LParen);
+        text.dialect == Dialect::Postgres && (starts_literal || text.follows(position, "::|as"))
+    };
+    text.is(position, FOREIGN_KEYWORDS)
+        || text.follows(position, ".")
+        || text.is(position, "interval") && !is_type()
+}
+
+/// Replaces the position in the parser's message with the tokens around it.
+fn describe(error: &ParserError, text: &Text) -> String {
+    let message = error.to_string().replace("sql parser", "syntax");
+    let located = message
+        .rsplit_once(" at Line: 1, Column: ")
+        .and_then(|(cause, position)| {
+            let position = text.len().min(position.parse().ok()?);
+            let context = text.slice(position.saturating_sub(3)..text.len().min(position + 3));
+            Some(format!(
+                "{cause}, near `{}`",
+                context.render(|_, _| "…".to_owned())
+            ))
+        });
+    located.unwrap_or(message)
 }
 
 struct Depth(usize);
@@ -317,12 +255,5 @@ impl Visitor for Depth {
     fn post_visit_expr(&mut self, _: &Expr) -> ControlFlow<()> {
         self.0 -= 1;
         ControlFlow::Continue(())
-    }
-}
-
-fn grammar(dialect: Dialect) -> &'static dyn dialect::Dialect {
-    match dialect {
-        Dialect::Sqlite => &SQLiteDialect {},
-        Dialect::Postgres => &PostgreSqlDialect {},
     }
 }

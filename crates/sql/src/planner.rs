@@ -1,123 +1,205 @@
 //! What planning a query and a mutation have in common.
 
-use database::{Catalog, Database, Dialect, Error, Type};
-use sqlparser::ast::{Expr, Statement, VisitMut};
+use std::collections::{BTreeMap, BTreeSet};
 
+use database::{Catalog, Database, Description, Error, Type, quote};
+
+use crate::audit::Audit;
+use crate::bind::{Field, Tree, bind};
 use crate::convert::is_parsed_by_postgres;
-use crate::error::{PlanError, suggest};
-use crate::infer::{Inference, Relations};
+use crate::error::PlanError;
+use crate::infer::infer;
 use crate::input::{Inputs, Template};
-use crate::relation::for_each_expr;
+use crate::output::Values;
+use crate::policy::{self, CallerPolicy};
+use crate::text::Text;
+use crate::value_type::{Structure, ValueType};
+use crate::{clause, placeholder};
 
 /// Plans one declaration.
 #[derive(Debug)]
 pub struct Planner<'a> {
-    database: &'a dyn Database,
+    pub(crate) database: &'a dyn Database,
     pub(crate) catalog: &'a Catalog,
+    pub(crate) options: Options<'a>,
     pub(crate) inputs: Inputs,
-    pub(crate) is_query: bool,
-    limit_max: usize,
+    pub(crate) movable_columns: BTreeSet<String>,
+    limit_max: i64,
+}
+
+/// What a declaration can have besides its SQL and its policy.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// The form of the result's values.
+    pub values: Values,
+    /// True if the result is read again periodically, and so may depend on the clock.
+    pub follows_clock: bool,
+    /// The tables that its functions read.
+    pub reads: Option<&'a [String]>,
+    /// The declared types of columns.
+    pub types: Option<&'a BTreeMap<String, String>>,
+    /// The declared types of an action's parameters.
+    pub params: Option<&'a BTreeMap<String, String>>,
+    /// What the query reads, if that is known from an earlier plan.
+    pub audit: Option<&'a Audit>,
+}
+
+/// A statement that is bound, and that the database has accepted.
+pub(crate) struct Prepared {
+    pub(crate) text: Text,
+    pub(crate) tree: Tree,
+    pub(crate) template: Template,
+    pub(crate) description: Description,
+}
+
+impl Prepared {
+    /// The binder's columns, or none if they do not line up with the database's.
+    pub(crate) fn fields(&self) -> &[Field] {
+        let root = &self.tree.root;
+        let is_aligned = !root.is_open && root.fields.len() == self.description.columns.len();
+        if is_aligned { &root.fields } else { &[] }
+    }
 }
 
 impl<'a> Planner<'a> {
     /// `limit_max` is the ceiling of `LIMIT :n`.
     pub fn new(database: &'a dyn Database, catalog: &'a Catalog, limit_max: usize) -> Self {
-        let inputs = Inputs {
-            dialect: catalog.dialect,
-            all: Vec::new(),
-        };
         Self {
             database,
             catalog,
-            inputs,
-            is_query: false,
-            limit_max,
+            options: Options::default(),
+            inputs: Inputs {
+                dialect: catalog.dialect,
+                all: Vec::new(),
+                labels: BTreeMap::new(),
+            },
+            movable_columns: BTreeSet::new(),
+            limit_max: limit_max.try_into().unwrap_or(i64::MAX),
         }
     }
 
-    /// Has the database validate `statement`, and learns the types of its inputs and columns.
-    pub(crate) async fn prepare(
+    /// Replaces the default options.
+    #[must_use]
+    pub fn with(self, options: Options<'a>) -> Self {
+        Self { options, ..self }
+    }
+
+    /// Reads one declared statement.
+    pub(crate) fn text(&mut self, sql: &str) -> Result<Text, PlanError> {
+        let text = placeholder::substitute(sql, self.catalog, &mut self.inputs);
+        let mut text = text.map_err(PlanError::malformed)?;
+        placeholder::interpret(&mut text, &mut self.inputs, self.limit_max)?;
+        Ok(text)
+    }
+
+    /// Returns the policy's decision about callers and, if it also has a condition for the
+    /// database, `select` with that condition.
+    pub(crate) async fn apply_policy(
         &mut self,
-        statement: &mut Statement,
-    ) -> Result<(Template, Vec<(String, Type)>), PlanError> {
-        let relations = Relations::of(self.catalog, statement);
-        let limit_max = self.limit_max.try_into().unwrap_or(i64::MAX);
-        let _ = statement.visit(&mut Inference {
-            relations,
-            inputs: &mut self.inputs,
-            limit_max,
-            has_untyped_params: self.is_query && self.catalog.dialect == Dialect::Sqlite,
+        policy: &str,
+        select: &Text,
+    ) -> Result<(CallerPolicy, Option<Prepared>), PlanError> {
+        let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
+        let Some(condition) = condition else {
+            return Ok((callers, None));
+        };
+        let mut condition = Text::new(&condition, self.catalog.dialect)?;
+        placeholder::interpret(&mut condition, &mut self.inputs, self.limit_max)?;
+        for lexeme in &mut condition.lexemes {
+            lexeme.is_policy = true;
+        }
+        let mut text = select.clone();
+        let is_restricted = clause::restrict(&mut text, &condition);
+        let tree = bind(&text, self.catalog)?;
+        if let Some(unresolved) = tree.unresolved.filter(|_| !tree.is_parsed) {
+            let fix = "move that part into a view, or use only claims and parameters in the policy";
+            return Err(format!(
+                "{}, so it cannot add a condition; {fix}",
+                unresolved.message
+            )
+            .into());
+        }
+        is_restricted?;
+        if let Some(message) = tree.policy_error {
+            return Err(message.into());
+        }
+        self.movable_columns = tree.movable_columns;
+        let edits = tree.qualifiers.iter().map(|(position, qualifier)| {
+            let name = &text.lexemes[*position].spelling;
+            text.edit(
+                *position..position + 1,
+                &format!("{}.{name}", quote(qualifier)),
+            )
         });
-        let template = self.inputs.template(&statement.to_string());
+        text.apply(edits.collect::<Result<_, _>>()?);
+        clause::check_select(&text)?;
+        Ok((callers, Some(self.prepare(text).await?)))
+    }
+
+    /// Binds `text`, has the database validate it, and learns the types of its inputs.
+    pub(crate) async fn prepare(&mut self, text: Text) -> Result<Prepared, PlanError> {
+        let tree = bind(&text, self.catalog)?;
+        let template = self.inputs.template(&text);
         let description = match self.database.describe(&template.sql).await {
             Ok(description) => description,
             Err(Error::Sql(message) | Error::Setup(message)) => {
-                return Err(self.with_hint(statement, &template, message).into());
+                return Err(self.with_hint(&tree, &template, message).into());
             }
             Err(error) => return Err(PlanError::Database(error)),
         };
-        let mut type_names = description.param_type_names.into_iter();
-        for (index, kind) in template.inputs.iter().zip(description.params) {
+        infer(&tree, self.catalog, &mut self.inputs);
+        for (number, (index, kind)) in template.inputs.iter().zip(&description.params).enumerate() {
             let input = &mut self.inputs.all[*index];
-            let type_name = type_names.next();
             if input.parsed_as.is_none() {
+                let type_name = description.param_type_names.get(number).cloned();
                 input.parsed_as =
-                    type_name.filter(|name| is_parsed_by_postgres(name, kind, input.is_list));
+                    type_name.filter(|name| is_parsed_by_postgres(name, *kind, input.is_list));
             }
-            if kind != Type::Any && !input.is_list {
-                input.kind = kind;
+            let base_type = description
+                .param_base_types
+                .get(number)
+                .map_or("", String::as_str);
+            let base = ValueType::named(self.catalog, base_type);
+            match (*kind, input.is_list) {
+                (Type::Any, _) => {}
+                (_, true) if matches!(base.kind, Type::Any | Type::Json) => {}
+                (_, true) => input.kind = base.kind,
+                (kind, false) => input.kind = kind,
+            }
+            if let (Type::Enum, Structure::Labels(labels)) = (input.kind, base.structure) {
+                self.inputs.labels.insert(*index, labels);
             }
         }
-        Ok((template, description.columns))
+        Ok(Prepared {
+            text,
+            tree,
+            template,
+            description,
+        })
     }
 
     /// Adds the likely fix to the database's message.
-    fn with_hint(&self, statement: &Statement, template: &Template, message: String) -> String {
-        let words: Vec<_> = message
-            .split(|c: char| !c.is_alphanumeric() && !"_$".contains(c))
-            .collect();
-        let number = words
-            .iter()
-            .find_map(|it| it.strip_prefix('$')?.parse::<usize>().ok());
-        if let Some(path) =
-            number.and_then(|it| self.inputs.all[*template.inputs.get(it.checked_sub(1)?)?].path())
+    fn with_hint(&self, tree: &Tree, template: &Template, message: String) -> String {
+        if let Some(unresolved) = &tree.unresolved
+            && unresolved
+                .name
+                .as_ref()
+                .is_some_and(|name| message.contains(name))
         {
-            return format!("{message}; give {path} a type, as in `cast(:name as text)`");
+            return unresolved.message.clone();
         }
-        if words.contains(&"operator") && !template.inputs.is_empty() {
-            return format!("{message}; a parameter may need a type, as in `cast(:name as date)`");
-        }
-        if words.contains(&"ambiguous") {
-            return format!("{message}; qualify the column with its table or alias");
-        }
-        let relations = Relations::of(self.catalog, statement).1;
-        if !words.contains(&"column") || relations.is_empty() {
-            return message;
-        }
-        let mut unknown = String::new();
-        for_each_expr(statement, |expr| {
-            let name = match expr {
-                Expr::Identifier(name) => Some(name),
-                Expr::CompoundIdentifier(parts) => parts.last(),
-                _ => None,
-            };
-            if let Some(name) = name
-                && words.iter().any(|it| it.eq_ignore_ascii_case(&name.value))
-                && relations.iter().all(|it| it.named(name).is_none())
-            {
-                unknown.clone_from(&name.value);
-            }
+        let is_separator = |next: char| !next.is_alphanumeric() && !"_$".contains(next);
+        let words = Vec::from_iter(message.split(is_separator));
+        let untyped = words.iter().find_map(|word| {
+            let number: usize = word.strip_prefix('$')?.parse().ok()?;
+            self.inputs.all[*template.inputs.get(number.checked_sub(1)?)?].path()
         });
-        let columns = relations
-            .iter()
-            .flat_map(|it| &it.table.columns)
-            .map(|it| &*it.name);
-        match &*unknown {
-            "" => format!(
-                "{message}; the columns are {}",
-                columns.collect::<Vec<_>>().join(", ")
-            ),
-            unknown => format!("{message}; {}", suggest(unknown, columns)),
+        if let Some(path) = untyped {
+            format!("{message}; give {path} a type, as in `cast(:name as text)`")
+        } else if words.contains(&"operator") && !template.inputs.is_empty() {
+            format!("{message}; a parameter may need a type, as in `cast(:name as date)`")
+        } else {
+            message
         }
     }
 }

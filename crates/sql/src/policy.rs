@@ -16,13 +16,15 @@ use auth::Claims;
 use auth::policy::Expression;
 use database::Catalog;
 use sqlparser::ast::{
-    BinaryOperator as Op, Expr, InTarget, UnaryOperator, Value, visit_expressions_mut,
+    BinaryOperator as Op, Expr, Ident, InTarget, UnaryOperator, Value, visit_expressions,
+    visit_expressions_mut,
 };
 
 use crate::convert::quoted;
-use crate::input::{Inputs, Params, Source, index_of};
+use crate::error::PlanError;
+use crate::input::{Inputs, Params, Source};
 use crate::parse;
-use crate::relation::{and, conjuncts, for_each_expr, string, verbatim};
+use crate::text::input_index;
 
 /// No token has this claim, so it is false for a caller with a token and unknown for one without.
 const UNKNOWN_IF_ANONYMOUS: &str = "claims['']";
@@ -80,7 +82,7 @@ pub(crate) fn compile(
     text: &str,
     catalog: &Catalog,
     inputs: &mut Inputs,
-) -> Result<(CallerPolicy, Option<Expr>), String> {
+) -> Result<(CallerPolicy, Option<String>), PlanError> {
     parse::check_quotes(text, catalog)?;
     let parsed = parse::policy(text, catalog, inputs);
     // Escapes and nested parameters exist only in the policy language.
@@ -91,14 +93,17 @@ pub(crate) fn compile(
         return Ok((CallerPolicy(Node::Check(check)), None));
     }
     let (mut nodes, mut conditions) = (Vec::new(), Vec::new());
-    for mut expr in conjuncts(&parsed?).into_iter().cloned() {
-        let node = split(&mut expr, true, inputs)?;
-        conditions.extend(node.has_sql().then_some(expr));
+    for mut expr in conjuncts(&parsed.map_err(PlanError::malformed)?)
+        .into_iter()
+        .cloned()
+    {
+        let node = split(&mut expr, true, inputs).map_err(PlanError::malformed)?;
+        conditions.extend(node.has_sql().then(|| format!("({expr})")));
         nodes.push(node);
     }
     Ok((
         CallerPolicy(Node::All(nodes)),
-        conditions.into_iter().reduce(and),
+        (!conditions.is_empty()).then(|| conditions.join(" AND ")),
     ))
 }
 
@@ -161,9 +166,10 @@ fn split_sql(expr: &mut Expr, grants_if: bool, inputs: &mut Inputs) -> Result<No
         _ => return Ok(Node::Sql),
     };
     let mut reads_claim = false;
-    for_each_expr(expr, |part| {
+    let _: ControlFlow<()> = visit_expressions(expr, |part| {
         let source = index_of(part).map(|index| &inputs.all[index].source);
         reads_claim |= matches!(source, Some(Source::Claim(_)));
+        ControlFlow::Continue(())
     });
     let grants_if_no_row = is_negated == grants_if;
     if !(reads_claim && grants_if_no_row) {
@@ -176,7 +182,11 @@ fn split_sql(expr: &mut Expr, grants_if: bool, inputs: &mut Inputs) -> Result<No
 
 fn add_check(text: &str, inputs: &mut Inputs) -> Result<(Expr, Node), String> {
     let check = Expression::parse(text).map_err(|error| format!("`{text}`: {}", error.fault))?;
-    Ok((inputs.add_check(check.clone()), Node::Check(check)))
+    let placeholder = format!("${}", inputs.add(Source::Check(check.clone())));
+    Ok((
+        Expr::value(Value::Placeholder(placeholder)),
+        Node::Check(check),
+    ))
 }
 
 /// Makes `expr` grant access only if `other` does too. `nodes` describe the two.
@@ -208,16 +218,21 @@ fn depends_on_spelling(comparison: &Expr, grants_if: bool) -> bool {
     }
 }
 
-/// Gives the parameters that Postgres parses their types. Returns true if there are any.
+/// Gives parameters the types and collations by which the database compares them. Returns true if
+/// any has one that we do not implement.
 fn cast_params(comparison: &mut Expr, inputs: &mut Inputs) -> bool {
     let mut has_cast = false;
     let _: ControlFlow<()> = visit_expressions_mut(comparison, |expr| {
-        if let Some(input) = inputs.get_mut(expr) {
+        if let Some(index) = index_of(expr) {
+            let input = &mut inputs.all[index];
             input.is_compared = true;
-            if let Some(type_name) = &input.parsed_as {
-                *expr = verbatim(format!("CAST({expr} AS {type_name})"));
-                has_cast = true;
-            }
+            let sql = match (&input.parsed_as, &input.collation) {
+                (Some(type_name), _) => format!("CAST({expr} AS {type_name})"),
+                (_, Some(collation)) if !input.is_list => format!("({expr} COLLATE {collation})"),
+                _ => return ControlFlow::Continue(()),
+            };
+            *expr = Expr::Identifier(Ident::new(sql));
+            has_cast = true;
         }
         ControlFlow::Continue(())
     });
@@ -238,7 +253,8 @@ fn print(expr: &Expr, inputs: &Inputs) -> Option<String> {
         Expr::Value(literal) => match &literal.value {
             Value::Placeholder(_) => inputs.all[index_of(expr)?].path()?,
             Value::Null | Value::Boolean(_) | Value::Number(..) => expr.to_string().to_lowercase(),
-            _ => quoted(&string(expr)?),
+            Value::SingleQuotedString(text) => quoted(&text.replace("''", "'")),
+            _ => return None,
         },
         Expr::UnaryOp { .. } => expr
             .to_string()
@@ -299,4 +315,29 @@ fn to_sql(expr: &mut Expr) -> ControlFlow<&'static str> {
         }
     }
     ControlFlow::Continue(())
+}
+
+/// The conditions that `expr` joins with AND.
+fn conjuncts(expr: &Expr) -> Vec<&Expr> {
+    match expr {
+        Expr::Nested(inner) => conjuncts(inner),
+        Expr::BinaryOp {
+            left,
+            op: Op::And,
+            right,
+        } => [conjuncts(left), conjuncts(right)].concat(),
+        _ => vec![expr],
+    }
+}
+
+/// The index of the input that `expr` stands for.
+fn index_of(expr: &Expr) -> Option<usize> {
+    match expr {
+        Expr::Nested(inner) => index_of(inner),
+        Expr::Value(literal) => match &literal.value {
+            Value::Placeholder(name) => input_index(name),
+            _ => None,
+        },
+        _ => None,
+    }
 }

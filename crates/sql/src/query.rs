@@ -1,17 +1,18 @@
 //! Plans a live query.
 
-use database::{TableId, Type};
-use sqlparser::ast::{Expr, Query, SetExpr, Statement};
+use database::{Dialect, TableId};
 
-use crate::dependency::{self, Dependency};
-use crate::error::{PlanError, suggest};
-use crate::infer::Relations;
-use crate::input::{Inputs, Template};
-use crate::planner::Planner;
-use crate::policy::{self, CallerPolicy};
-use crate::relation::{and, lower, selected};
-use crate::window::{Scan, WindowPlan};
-use crate::{key, parse};
+use crate::audit::Audit;
+use crate::bind::Tree;
+use crate::dependency::Dependency;
+use crate::error::PlanError;
+use crate::input::{Inputs, Source, Template};
+use crate::output::{self, OutputColumn};
+use crate::planner::{Planner, Prepared};
+use crate::policy::CallerPolicy;
+use crate::scan::Scan;
+use crate::window::WindowPlan;
+use crate::{clause, infer, key};
 
 /// How one SELECT is read and kept live.
 #[derive(Clone, Debug)]
@@ -36,27 +37,10 @@ pub struct QueryPlan {
     pub window: Result<WindowPlan, String>,
     /// The changes after which the result is read again.
     pub dependencies: Vec<Dependency>,
-}
-
-/// A column of a result.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutputColumn {
-    /// Its name.
-    pub name: String,
-    /// Its type.
-    pub kind: Type,
-    /// False if it is known never to be NULL.
-    pub is_nullable: bool,
-}
-
-impl From<(String, Type)> for OutputColumn {
-    fn from((name, kind): (String, Type)) -> Self {
-        Self {
-            name,
-            kind,
-            is_nullable: true,
-        }
-    }
+    /// What it reads.
+    pub audit: Audit,
+    /// The columns of a join that the policy names without their table, in qualified form.
+    pub movable_columns: Vec<String>,
 }
 
 impl QueryPlan {
@@ -75,181 +59,134 @@ impl Planner<'_> {
         policy: &str,
         key: Option<&[String]>,
     ) -> Result<QueryPlan, PlanError> {
-        self.is_query = true;
-        let mut statement = parse::statement(sql, self.catalog, &mut self.inputs)?;
-        let mut columns = self.validate(&mut statement).await?;
-        let sources = dependency::find(as_query(&mut statement)?, self.catalog, &mut self.inputs)?;
-        let restricted = async {
-            let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
-            if let Some(condition) = condition {
-                restrict(&mut as_query(&mut statement)?.body, &condition)?;
-                columns = self.validate(&mut statement).await?;
-            }
-            Ok::<_, PlanError>(callers)
+        let text = self.text(sql)?;
+        clause::check_select(&text)?;
+        let declared = self.prepare(text).await?;
+        self.check_order(&declared.tree)?;
+        let restricted = self.apply_policy(policy, &declared.text).await;
+        let (callers, restricted) = restricted.map_err(|error| error.at("policy"))?;
+        let audit = self
+            .audit_with_policy(&declared, restricted.as_ref())
+            .await?;
+        let is_source = |table: &TableId| {
+            let mut occurrences = declared.tree.occurrences.iter();
+            audit.fallback.is_some()
+                || occurrences.any(|occurrence| occurrence.table == Some(*table))
         };
-        let callers = restricted.await.map_err(|error| error.at("policy"))?;
-        let sources = sources.iter().map(|it| it.table).collect();
-        self.choose_plan(as_query(&mut statement)?, callers, columns, key, sources)
-    }
-
-    /// Checks that `statement` can be kept live, and returns its columns.
-    async fn validate(
-        &mut self,
-        statement: &mut Statement,
-    ) -> Result<Vec<OutputColumn>, PlanError> {
-        dependency::find(as_query(statement)?, self.catalog, &mut self.inputs)?;
-        let (_, described) = self.prepare(statement).await?;
-        let mut columns: Vec<OutputColumn> = Vec::new();
-        for column in described {
-            if columns.iter().any(|it| it.name == column.0) {
-                return Err(format!(
-                    "two result columns are named `{}`; rename one with AS",
-                    column.0
-                )
-                .into());
-            }
-            columns.push(column.into());
-        }
-        let relations = Relations::of(self.catalog, statement);
-        let items = as_query(statement)?
-            .body
-            .as_select()
-            .into_iter()
-            .flat_map(|it| &it.projection);
-        for (column, expr) in columns.iter_mut().zip(items.map_while(selected)) {
-            column.is_nullable = !matches!(expr, Expr::Function(it) if lower(&it.name) == "count");
-            if let (Type::Any, kind @ (Type::Int | Type::Float | Type::Text)) =
-                (column.kind, relations.kind(expr))
-            {
-                column.kind = kind;
-            }
-        }
-        Ok(columns)
-    }
-
-    fn choose_plan(
-        mut self,
-        query: &mut Query,
-        callers: CallerPolicy,
-        mut columns: Vec<OutputColumn>,
-        key: Option<&[String]>,
-        source_tables: Vec<TableId>,
-    ) -> Result<QueryPlan, PlanError> {
-        let names: Vec<_> = columns.iter().map(|it| &*it.name).collect();
-        let declared = key.map(|key| positions(key, &names)).transpose()?;
-        let scan =
-            Scan::of(query, self.catalog).and_then(|it| keyed(it, &names, declared.as_deref()));
-        let (mut hidden, mut record_table) = (Vec::new(), None);
-        let (key, window) = match scan {
-            Ok((mut scan, key)) => {
-                let window = scan.window(query, &names, &mut self.inputs);
-                scan.extend(query);
-                let read: Vec<_> = scan
-                    .columns
-                    .iter()
-                    .map(|it| &scan.relation.table.columns[*it])
-                    .collect();
-                record_table = names
-                    .iter()
-                    .zip(&read)
-                    .all(|(name, it)| *name == it.name)
-                    .then_some(scan.relation.id);
-                hidden.extend(read[names.len()..].iter().map(|it| it.name.clone()));
-                for (column, stored) in columns.iter_mut().zip(read) {
-                    (column.kind, column.is_nullable) = (stored.kind, stored.is_nullable);
-                }
-                (key, window)
-            }
-            Err(reason) => {
-                let inferred = || key::infer(query.body.as_select(), &names, self.catalog);
-                (declared.unwrap_or_else(inferred), Err(reason))
-            }
-        };
-        let (window, rerun) = match window {
-            Ok((window, subqueries)) => {
-                query.limit_clause = None;
-                (Ok(window), subqueries)
-            }
-            Err(reason) => (
-                Err(self.inputs.template(&reason).sql.to_string()),
-                vec![query.clone()],
-            ),
-        };
-        let mut dependencies = Vec::new();
-        for query in rerun {
-            dependencies.extend(dependency::find(&query, self.catalog, &mut self.inputs)?);
-        }
-        let select = self.inputs.template(&query.to_string());
-        Ok(QueryPlan {
-            inputs: self.inputs,
+        let source_tables = audit.tables.iter().copied().filter(is_source).collect();
+        let columns = self.output_columns(&declared)?;
+        let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
+        let table_wide = audit.tables.iter().map(|&table| Dependency {
+            table,
+            filter: None,
+        });
+        let mut plan = QueryPlan {
+            inputs: self.inputs.clone(),
             callers,
-            select,
+            select: prepared.template.clone(),
             columns,
-            hidden,
-            key,
-            record_table,
+            hidden: Vec::new(),
+            key: Vec::new(),
+            record_table: None,
             source_tables,
-            window,
-            dependencies,
-        })
+            window: Err(audit.fallback.clone().unwrap_or_default()),
+            dependencies: table_wide.collect(),
+            audit,
+            movable_columns: self.movable_columns.iter().cloned().collect(),
+        };
+        self.optimize(&mut plan, &prepared, key).await?;
+        Ok(plan)
     }
-}
 
-/// Reads the primary key too, and returns its columns.
-fn keyed<'a>(
-    mut scan: Scan<'a>,
-    names: &[&str],
-    declared: Option<&[usize]>,
-) -> Result<(Scan<'a>, Vec<usize>), String> {
-    if scan.columns.len() != names.len() {
-        return Err("it expands a composite value".to_owned());
-    }
-    let table = scan.relation.table;
-    let key: Vec<_> = table.key.iter().map(|it| scan.read(*it)).collect();
-    match declared.is_none_or(|it| it == key) {
-        true => Ok((scan, key)),
-        false => Err("`key` is not the primary key".to_owned()),
-    }
-}
-
-fn positions(key: &[String], names: &[&str]) -> Result<Vec<usize>, PlanError> {
-    let position = |name: &String| {
-        let position = names.iter().position(|it| it.eq_ignore_ascii_case(name));
-        let hint = || suggest(name, names.iter().copied());
-        position.ok_or_else(|| {
-            PlanError::Invalid(
-                "key",
-                format!("the result has no column `{name}`; {}", hint()),
-            )
-        })
-    };
-    key.iter().map(position).collect()
-}
-
-pub(crate) fn as_query(statement: &mut Statement) -> Result<&mut Query, PlanError> {
-    match statement {
-        Statement::Query(query) => Ok(query),
-        _ => Err("a query must be a SELECT; declare writes under [mutations]".into()),
-    }
-}
-
-/// Adds `condition` to the WHERE clause of each outermost SELECT.
-pub(crate) fn restrict(body: &mut SetExpr, condition: &Expr) -> Result<(), PlanError> {
-    match body {
-        SetExpr::Select(select) => {
-            select.selection = select
-                .selection
-                .take()
-                .into_iter()
-                .chain([condition.clone()])
-                .reduce(and);
-            Ok(())
+    /// Chooses the key, and replaces the table-wide plan with a cheaper one where that is safe.
+    async fn optimize(
+        &mut self,
+        plan: &mut QueryPlan,
+        prepared: &Prepared,
+        key: Option<&[String]>,
+    ) -> Result<(), PlanError> {
+        let names = Vec::from_iter(plan.columns.iter().map(|column| &*column.name));
+        let position =
+            |name: &String| output::position(name, &names).map_err(|error| error.at("key"));
+        let key: Option<Vec<_>> = key
+            .map(|key| key.iter().map(position).collect())
+            .transpose()?;
+        let mut scan = Scan::of(prepared, self.catalog);
+        if scan.iter().zip(&key).any(|(scan, key)| scan.key != *key) {
+            scan = Err("`key` is not the primary key".to_owned());
         }
-        SetExpr::Query(query) => restrict(&mut query.body, condition),
-        SetExpr::SetOperation { left, right, .. } => {
-            restrict(left, condition)?;
-            restrict(right, condition)
+        if plan.audit.fallback.is_none() {
+            plan.window = match &mut scan {
+                Err(reason) => Err(reason.clone()),
+                Ok(_) if self.options.follows_clock => Err("it has `refresh`".to_owned()),
+                Ok(scan) => match self.window(scan).await {
+                    Err(PlanError::Invalid(_, reason)) => Err(reason),
+                    window => Ok(window?),
+                },
+            };
+            let windowed = scan.as_ref().ok().filter(|_| plan.window.is_ok());
+            plan.dependencies = self.dependencies(prepared, windowed.map(|scan| scan.occurrence));
         }
-        _ => Err("a row policy needs a SELECT; write `SELECT * FROM (VALUES …) v`".into()),
+        let Ok(scan) = scan else {
+            plan.key = key.unwrap_or_else(|| key::infer(&prepared.tree, &names, self.catalog));
+            return Ok(());
+        };
+        let stored = Vec::from_iter(scan.columns.iter().map(|index| &scan.table.columns[*index]));
+        // Clients share a record among queries, so its columns must be the same in all of them.
+        let mut pairs = plan.columns.iter().zip(&stored);
+        let is_record =
+            pairs.all(|(sent, stored)| sent.name == stored.name && sent.kind == stored.kind);
+        plan.record_table = is_record.then_some(scan.id);
+        plan.hidden = stored[names.len()..]
+            .iter()
+            .map(|column| column.name.clone())
+            .collect();
+        plan.select = self.inputs.template(&scan.text(plan.window.is_err())?);
+        plan.key = scan.key;
+        Ok(())
+    }
+
+    /// Attributes a refusal to the policy if the SQL alone passes.
+    async fn audit_with_policy(
+        &mut self,
+        declared: &Prepared,
+        restricted: Option<&Prepared>,
+    ) -> Result<Audit, PlanError> {
+        if let Some(audit) = self.options.audit {
+            return Ok(audit.clone());
+        }
+        match self.audit(restricted.unwrap_or(declared)).await {
+            Err(error @ PlanError::Invalid(..)) if restricted.is_some() => self
+                .audit(declared)
+                .await
+                .and_then(|_| Err(error.at("policy"))),
+            audit => audit,
+        }
+    }
+
+    async fn accept_text_too(&mut self, mut prepared: Prepared) -> Result<Prepared, PlanError> {
+        if self.catalog.dialect == Dialect::Sqlite {
+            let Prepared { tree, text, .. } = &mut prepared;
+            let edits = infer::accept_text_too(tree, text, self.catalog, &mut self.inputs)?;
+            if !edits.is_empty() {
+                text.apply(edits);
+                return self.prepare(prepared.text).await;
+            }
+        }
+        Ok(prepared)
+    }
+
+    /// A parameter is a value, so `ORDER BY :column` is valid SQL that sorts nothing.
+    fn check_order(&self, tree: &Tree) -> Result<(), String> {
+        let terms = tree.selects.iter().flat_map(|select| &select.order);
+        for index in terms.filter_map(|term| term.expr.input()) {
+            if let Source::Param(name) = &self.inputs.all[index].source {
+                return Err(format!(
+                    "`order by :{name}` sorts by a constant; declare a query for each order, or \
+                     write `order by case when :{name} = 'title' then title end`"
+                ));
+            }
+        }
+        Ok(())
     }
 }

@@ -10,18 +10,6 @@ use crate::error::{Failure, Result};
 use crate::log::KEY_COLUMNS_MAX;
 use crate::statement::{describe, integer, select};
 
-const VOLATILE_FUNCTIONS: [&str; 9] = [
-    "changes",
-    "current_date",
-    "current_time",
-    "current_timestamp",
-    "last_insert_rowid",
-    "load_extension",
-    "random",
-    "randomblob",
-    "total_changes",
-];
-
 pub(crate) fn read(db: &Connection) -> Result<Catalog> {
     let sql = "SELECT name, list.type, sql
         FROM pragma_table_list list JOIN sqlite_schema object USING (name)
@@ -53,11 +41,7 @@ pub(crate) fn read(db: &Connection) -> Result<Catalog> {
         };
         tables.push(Arc::new(table));
     }
-    Ok(Catalog {
-        dialect: Dialect::Sqlite,
-        tables,
-        volatile_functions: VOLATILE_FUNCTIONS.map(String::from).into(),
-    })
+    Ok(Catalog::new(Dialect::Sqlite, tables))
 }
 
 /// Fills in the columns and the key, and adds the unique indexes to the revision.
@@ -70,6 +54,7 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
             is_nullable: true,
             is_captured: true,
             comparison: Comparison::None,
+            collation: None,
         });
     }
     if table.view.is_some() {
@@ -86,7 +71,10 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
             .to_string_lossy()
             .to_lowercase();
         column.is_nullable = !(is_not_null || is_key && is_keyed_by_rowid);
-        if is_utf8 && collation.is_none_or(|it| it.to_bytes().eq_ignore_ascii_case(b"BINARY")) {
+        column.collation = collation
+            .filter(|name| !name.to_bytes().eq_ignore_ascii_case(b"BINARY"))
+            .map(|name| quote(&name.to_string_lossy()));
+        if is_utf8 && column.collation.is_none() {
             column.comparison = Comparison::Order;
         }
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Receipt, ScriptError, Sink,
-    Snapshot, Statement, Visibility, Write, Written,
+    Capture, Catalog, Database, Description, Error, Health, Options, Reads, Receipt, ScriptError,
+    Sink, Snapshot, Statement, Visibility, Write, Written,
 };
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
@@ -21,7 +21,7 @@ use crate::follower::Follower;
 use crate::log::{self, Position};
 use crate::quiet::Quiet;
 use crate::stream::Streams;
-use crate::{catalog, install, script, statement, tools, write};
+use crate::{catalog, install, reads, script, statement, tools, write};
 
 /// How long a stopping server waits for a quiet moment to remove its triggers.
 const CLOSE_WAIT: Duration = Duration::from_secs(1);
@@ -85,6 +85,13 @@ impl Database for Sqlite {
             statement::describe(db, &sql)
         };
         self.readers.run(describe).await
+    }
+
+    async fn reads(&self, sql: &str, _: &Description) -> Result<Option<Reads>, Error> {
+        let sql = sql.to_owned();
+        self.readers
+            .run(move |db| reads::probe(db, &sql).map(Some))
+            .await
     }
 
     async fn diagnose(&self, _: &Capture) -> Result<Vec<String>, Error> {

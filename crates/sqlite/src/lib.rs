@@ -18,6 +18,7 @@ mod install;
 mod log;
 mod math;
 mod quiet;
+mod reads;
 mod resume;
 mod script;
 mod statement;

@@ -58,8 +58,8 @@ pub(crate) fn describe(db: &Connection, sql: &str) -> Result<Description> {
         });
         Ok(Description {
             params: vec![Type::Any; statement.parameter_count()],
-            param_type_names: Vec::new(),
             columns: columns.collect(),
+            ..Description::default()
         })
     })
 }
@@ -116,7 +116,7 @@ pub(crate) fn decode(value: ValueRef<'_>) -> Value {
     }
 }
 
-fn encode(value: &Value) -> ToSqlOutput<'_> {
+pub(crate) fn encode(value: &Value) -> ToSqlOutput<'_> {
     ToSqlOutput::Borrowed(match value {
         Value::Null | Value::Unchanged => ValueRef::Null,
         Value::Int(int) => ValueRef::Integer(*int),

@@ -89,6 +89,10 @@ impl rows::MemoryBudget for Budget {
         self.0.is_over()
     }
 
+    fn is_full_after(&self, bytes: usize) -> bool {
+        self.0.is_over_after(bytes)
+    }
+
     fn charge(&self, bytes: usize) {
         self.0.charge(bytes);
     }

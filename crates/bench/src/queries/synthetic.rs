@@ -50,6 +50,7 @@ impl Database for Synthetic {
             is_nullable: false,
             is_captured: true,
             comparison: Comparison::Order,
+            collation: None,
         });
         let table = Table {
             schema: "public".into(),
@@ -59,18 +60,14 @@ impl Database for Synthetic {
             key: vec![0],
             ..Table::default()
         };
-        Ok(Catalog {
-            dialect: Dialect::Postgres,
-            tables: vec![table.into()],
-            volatile_functions: [].into(),
-        })
+        Ok(Catalog::new(Dialect::Postgres, vec![table.into()]))
     }
 
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
         Ok(Description {
             params: sql.matches('$').map(|_| Type::Int).collect(),
-            param_type_names: Vec::new(),
             columns: COLUMNS.map(|(name, kind)| (name.into(), kind)).into(),
+            ..Description::default()
         })
     }
 

@@ -2,7 +2,7 @@
 
 use hyper::Request;
 use rmcp::model::{JsonObject, Tool, ToolAnnotations};
-use rows::{MutationInfo, ParamInfo, QueryInfo};
+use rows::{MutationInfo, QueryInfo, params_schema};
 use serde_json::{Value, json};
 use source::Code;
 
@@ -17,7 +17,7 @@ const KEY: &str = "idempotency_key";
 pub(super) fn query_tool(query: &QueryInfo) -> Tool {
     let (name, schema) = (
         format!("{QUERY_PREFIX}{}", query.name),
-        schema(&query.params),
+        params_schema(&query.params, false),
     );
     Tool::new(
         name,
@@ -28,7 +28,8 @@ pub(super) fn query_tool(query: &QueryInfo) -> Tool {
 }
 
 pub(super) fn mutation_tool(mutation: &MutationInfo) -> Tool {
-    let (name, mut schema) = (&mutation.name, schema(&mutation.params));
+    let name = &mutation.name;
+    let mut schema = params_schema(&mutation.params, mutation.accepts_any_params);
     if !declares_key(mutation) {
         schema["properties"][KEY] = json!({
             "type": "string",
@@ -36,7 +37,6 @@ pub(super) fn mutation_tool(mutation: &MutationInfo) -> Tool {
                             result, repeat it with the same key: it is applied at most once.",
         });
     }
-    schema["additionalProperties"] = mutation.action.into();
     let description = match mutation.action {
         true => format!("Runs the application's action `{name}`, and returns its result."),
         false => format!(
@@ -44,6 +44,7 @@ pub(super) fn mutation_tool(mutation: &MutationInfo) -> Tool {
              records."
         ),
     };
+    let description = resources::with_description(mutation.description.as_deref(), description);
     let annotations = ToolAnnotations::from(Effect::Unknown).open_world(mutation.action);
     let name = format!("{MUTATION_PREFIX}{name}");
     Tool::new(name, description, rmcp::model::object(schema)).with_annotations(annotations)
@@ -76,36 +77,4 @@ pub(super) async fn mutate(api: &Api, name: &str, mut arguments: JsonObject) -> 
 
 fn declares_key(mutation: &MutationInfo) -> bool {
     mutation.params.iter().any(|it| it.name == KEY)
-}
-
-fn schema(params: &[ParamInfo]) -> Value {
-    let properties = params.iter().map(|it| (it.name.clone(), property(it)));
-    let required = params.iter().filter(|it| !it.optional).map(|it| &it.name);
-    json!({
-        "type": "object",
-        "properties": JsonObject::from_iter(properties),
-        "required": Vec::from_iter(required),
-        "additionalProperties": false,
-    })
-}
-
-fn property(param: &ParamInfo) -> Value {
-    let mut schema = match &*param.kind {
-        "any" => json!({ "description": "A string, number or boolean." }),
-        "array" => json!({ "type": "array", "items": {} }),
-        "bool" => json!({ "type": "boolean" }),
-        "float" => json!({ "type": "number" }),
-        "int" => json!({ "type": "integer" }),
-        "json" => json!({ "description": "Any JSON value." }),
-        "time" => json!({ "type": "string", "description": "An ISO 8601 date or time." }),
-        "uuid" => json!({ "type": "string", "format": "uuid" }),
-        _ => json!({ "type": "string" }),
-    };
-    if param.list {
-        schema = json!({ "type": "array", "items": schema });
-    }
-    if let Some(kind) = schema.get_mut("type").filter(|_| param.nullable) {
-        *kind = json!([kind.take(), "null"]);
-    }
-    schema
 }

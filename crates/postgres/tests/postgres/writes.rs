@@ -10,7 +10,7 @@ pub(crate) fn write(key: &str, text: &str) -> Write {
         guard: Some(sql("select where $1 <> 'denied'", &[key.into()])),
         statements: vec![sql(text, &[])],
         outbox: None,
-        render: Box::new(|rows, xid| format!("{rows:?} {xid}")),
+        render: Box::new(|rows, xid| format!("{:?} {xid}", rows.unwrap())),
     }
 }
 

@@ -226,6 +226,8 @@ async fn a_queued_shape_is_not_read_once_memory_is_full() {
         is_channel: false,
         is_persistent: false,
         is_ad_hoc: false,
+        description: None,
+        refresh: None,
         key_secret: None,
         shape_limits: Some(Arc::default()),
         reads: query.reads.clone(),

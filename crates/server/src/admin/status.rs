@@ -261,7 +261,9 @@ impl State {
 
     fn database(&self) -> Report {
         let rows = self.parts.as_ref().and_then(|parts| parts.rows.as_ref());
-        self.problem(rows.and_then(rows::Rows::problem).as_deref())
+        let mut report = self.problem(rows.and_then(rows::Rows::problem).as_deref());
+        report.details["disabled"] = json!(rows.map(rows::Rows::disabled).unwrap_or_default());
+        report
     }
 
     fn events(&self) -> Report {

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use rows::Values;
+
 use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
 use super::{ConfigError, NotifyRoot, Settings, value};
@@ -47,6 +49,7 @@ pub(super) enum Kind {
     SharedKey(Field<Option<Secret>>),
     Switch(Field<Option<bool>>),
     Text(Field<String>),
+    Values(Field<Values>),
 }
 
 /// How log lines are written.
@@ -114,7 +117,7 @@ impl Key {
             }
             Kind::Address(_) | Kind::Listener(_) => value::address(word),
             Kind::Flag(_) | Kind::Switch(_) => value::boolean(word).map(|it| it.to_string()),
-            Kind::Format(_) => Some(word.to_ascii_lowercase()),
+            Kind::Format(_) | Kind::Values(_) => Some(word.to_ascii_lowercase()),
             Kind::List(_) | Kind::OptionalList(_) => value::list(line),
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) => Some(value::path(typed)),
             Kind::Millis(..) => value::milliseconds(word).map(|it| it.to_string()),
@@ -213,6 +216,13 @@ impl Key {
             Kind::SharedKey(field) => *field(settings) = Some(Secret::shared(value)?),
             Kind::Switch(field) => *field(settings) = Some(value.parse().ok()?),
             Kind::Text(field) => *field(settings) = value.to_owned(),
+            Kind::Values(field) => {
+                *field(settings) = match value {
+                    "json" => Values::Json,
+                    "text" => Values::Text,
+                    _ => return None,
+                };
+            }
         }
         Some(())
     }
@@ -260,6 +270,10 @@ impl Key {
             Kind::Secret(_) | Kind::SharedKey(_) => return None,
             Kind::Switch(field) => field(settings).as_ref()?.to_string(),
             Kind::Text(field) => quoted(field(settings).clone()),
+            Kind::Values(field) => quoted(match field(settings) {
+                Values::Json => "json".to_owned(),
+                Values::Text => "text".to_owned(),
+            }),
         })
     }
 
@@ -282,7 +296,7 @@ impl Key {
                 format!("an integer from {min} to {max}")
             }
             Kind::Count32(min, max, _) => format!("an integer from {min} to {max}"),
-            Kind::Format(_) => "\"text\" or \"json\"".to_owned(),
+            Kind::Format(_) | Kind::Values(_) => "\"text\" or \"json\"".to_owned(),
             Kind::List(_) => "a list of strings (comma-separated in a variable)".to_owned(),
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
             Kind::Millis(min, max, _) => {

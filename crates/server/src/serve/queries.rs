@@ -11,7 +11,7 @@ use rows::Rows;
 use sqlite::ResumeFile;
 
 use crate::admin;
-use crate::config::Settings;
+use crate::config::{ConfigError, Settings};
 use crate::engine::{self, Checked};
 
 /// Creating a replication slot waits for all open transactions, which can take hours.
@@ -27,6 +27,11 @@ pub(super) async fn start(
     let Some(checked) = checked else {
         return Ok(None);
     };
+    if let Err(ConfigError::Problems(problems)) = settings.queries.check(&checked.schema.problems) {
+        for problem in problems {
+            tracing::warn!("disabled: {problem}");
+        }
+    }
     for warning in checked.warnings().await? {
         tracing::warn!("{warning}");
     }

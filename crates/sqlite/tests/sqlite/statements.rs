@@ -99,7 +99,7 @@ async fn a_write_commits_once_with_its_receipt() {
                 "INSERT INTO t (p) VALUES ({parent}) RETURNING k"
             ))],
             outbox: None,
-            render: Box::new(|rows, txid| format!("{:?} {txid}", rows[0][0][0])),
+            render: Box::new(|rows, txid| format!("{:?} {txid}", rows.unwrap()[0][0][0])),
         })
     };
     assert_eq!(write(false, 1).await, Ok(Written::Denied));

@@ -3,11 +3,13 @@
 //! What is served can't differ from what is described: both come from the same rows. The page is
 //! plain HTML without a script, so that it reads anywhere and needs nothing from elsewhere.
 
+mod declared;
 mod page;
 
 use std::sync::OnceLock;
 
 use hyper::StatusCode;
+use hyper::header::{CACHE_CONTROL, HeaderValue};
 use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{ReplaceBoolSchemas, RestrictFormats};
@@ -24,7 +26,8 @@ pub(crate) const ROUTES: &[Route] = &[
         template: "/v1/openapi.json",
         id: "describe",
         summary: "Get the OpenAPI document",
-        about: "Describes this API in OpenAPI 3.1 format.",
+        about: "Describes this API in OpenAPI 3.1 format, with an operation for each query and \
+                mutation that the caller may use.",
         answers: &[Reply {
             status: 200,
             about: "The OpenAPI document.",
@@ -78,12 +81,16 @@ fn documented(call: &Call) -> Vec<&'static Route> {
 }
 
 fn described(call: &Call) -> Answer {
-    static TEXT: OnceLock<String> = OnceLock::new();
-    let text = TEXT.get_or_init(|| document(&documented(call)).to_string());
+    static COMMON: OnceLock<Value> = OnceLock::new();
+    let mut api = COMMON.get_or_init(|| document(&documented(call))).clone();
     let url = call.proxied_base_url().unwrap_or_else(|| "/".to_owned());
-    let (members, servers) = (&text[..text.len() - 1], json!([{ "url": url }]));
-    let text = format!("{members},\"servers\":{servers}}}");
-    answer::typed(StatusCode::OK, JSON, text).into()
+    api["servers"] = json!([{ "url": url }]);
+    declared::add_operations(&mut api, call);
+    let mut response = answer::typed(StatusCode::OK, JSON, api.to_string());
+    // The operations depend on the caller.
+    let private = HeaderValue::from_static("private, no-cache, no-transform");
+    response.headers_mut().insert(CACHE_CONTROL, private);
+    response.into()
 }
 
 fn page(call: &Call) -> Answer {

@@ -61,6 +61,7 @@ fn decoder() -> Decoder {
         type_name: String::new(),
         is_nullable: true,
         is_captured: true,
+        collation: None,
         comparison: Comparison::Order,
     });
     let table = Table {

@@ -98,7 +98,9 @@ impl fmt::Display for Template {
             "# `tidings check` validates this file. `tidings serve --print-config` lists every \
              setting.\n\n[database]\n\
              # TIDINGS_DATABASE_URL overrides this. Use it for a URL that contains a password.\n\
-             url = {}\n{QUERIES}",
+             url = {}\n\
+             # Send arrays, timestamps and computed JSON in their JSON forms.\n\
+             values = \"json\"\n{QUERIES}",
             Value::from(&*self.url)
         )?;
         for (name, Query { sql, omitted }) in &self.queries {

@@ -1,8 +1,9 @@
 //! The differences between two interfaces that break clients of the older one.
 
-use rows::ParamInfo;
+use rows::{ColumnInfo, ParamInfo};
+use serde_json::Value;
 
-use super::model::{Interface, Item};
+use super::model::{Interface, Item, json_types};
 
 pub(super) fn breaking_changes(old: &Interface, new: &Interface) -> Vec<String> {
     let mut all = Vec::new();
@@ -39,15 +40,16 @@ fn policies<'a>(old: &'a Interface, new: &'a Interface) -> impl Iterator<Item = 
 }
 
 fn inputs(old: &Item, new: &Item) -> Vec<String> {
-    let kind = |it: &ParamInfo| format!("{}{}", it.kind, if it.list { "[]" } else { "" });
     let mut changes = Vec::new();
-    for before in old.params.iter().filter(|_| !new.action) {
-        let (name, from) = (&before.name, kind(before));
-        match new.params.iter().find(|it| it.name == *name).map(kind) {
-            None => changes.push(format!("parameter `{name}` was removed")),
-            Some(to) if to == from || to == "any" && !before.list => {}
-            Some(to) => changes.push(format!("parameter `{name}` changed from {from} to {to}")),
-        }
+    if old.accepts_any_params() && !new.accepts_any_params() {
+        changes.push("undeclared parameters are now refused".to_owned());
+    }
+    for before in old.params.iter().filter(|_| !new.accepts_any_params()) {
+        let change = match new.params.iter().find(|param| param.name == before.name) {
+            None => Some("was removed".to_owned()),
+            Some(now) => param_change(before, now),
+        };
+        changes.extend(change.map(|change| format!("parameter `{}` {change}", before.name)));
     }
     for ParamInfo { name, .. } in new.params.iter().filter(|it| !it.optional) {
         if !old.params.iter().any(|it| it.name == *name && !it.optional) {
@@ -61,14 +63,10 @@ fn outputs(old: &Item, new: &Item) -> Vec<String> {
     let mut changes = Vec::new();
     for before in &old.columns {
         let change = match new.columns.iter().find(|it| it.name == before.name) {
-            None => "was removed".to_owned(),
-            Some(now) if now.kind != before.kind => {
-                format!("changed from {} to {}", before.kind, now.kind)
-            }
-            Some(now) if now.nullable && !before.nullable => "can now be null".to_owned(),
-            Some(_) => continue,
+            None => Some("was removed".to_owned()),
+            Some(now) => column_change(before, now),
         };
-        changes.push(format!("column `{}` {change}", before.name));
+        changes.extend(change.map(|change| format!("column `{}` {change}", before.name)));
     }
     if old.key != new.key {
         changes.push(format!("key changed from {:?} to {:?}", old.key, new.key));
@@ -88,4 +86,58 @@ fn outputs(old: &Item, new: &Item) -> Vec<String> {
         changes.extend(removed.map(|name| format!("{what} `{name}` was removed")));
     }
     changes
+}
+
+fn param_change(old: &ParamInfo, new: &ParamInfo) -> Option<String> {
+    let kind = |param: &ParamInfo| format!("{}{}", param.kind, if param.list { "[]" } else { "" });
+    let is_widened = !old.list && new.kind == "any";
+    let is_inferred = old.list && old.kind == "any";
+    if old.list != new.list || !(old.kind == new.kind || is_widened || is_inferred) {
+        return Some(format!("changed from {} to {}", kind(old), kind(new)));
+    }
+    let is_removed = |label: &&String| !new.labels.is_empty() && !new.labels.contains(label);
+    let label = old.labels.iter().find(is_removed)?;
+    Some(format!("no longer accepts `{label}`"))
+}
+
+fn column_change(old: &ColumnInfo, new: &ColumnInfo) -> Option<String> {
+    if new.kind != old.kind && old.kind != "any" {
+        Some(format!("changed from {} to {}", old.kind, new.kind))
+    } else if new.nullable && !old.nullable {
+        Some("can now be null".to_owned())
+    } else if old.schema.is_null() && old.kind == "array" {
+        // The releases that wrote no schema sent arrays as strings.
+        let is_array = json_types(&new.schema).contains(&"array");
+        is_array.then(|| "changed from string to array".to_owned())
+    } else {
+        schema_change(&old.schema, &new.schema)
+    }
+}
+
+/// The first difference in structure that a reader of the JSON Schema `old` does not expect.
+fn schema_change(old: &Value, new: &Value) -> Option<String> {
+    let from = json_types(old);
+    let mut to = json_types(new);
+    if from.is_empty() {
+        return None;
+    }
+    if to.is_empty() {
+        to.push("any");
+    }
+    if !to.iter().all(|name| from.contains(name)) {
+        return Some(format!(
+            "changed from {} to {}",
+            from.join(" or "),
+            to.join(" or ")
+        ));
+    }
+    for (name, before) in old["properties"].as_object().into_iter().flatten() {
+        let Some(now) = new["properties"].get(name) else {
+            return Some(format!("member `{name}` was removed"));
+        };
+        if let Some(change) = schema_change(before, now) {
+            return Some(format!("member `{name}` {change}"));
+        }
+    }
+    schema_change(&old["items"], &new["items"]).map(|change| format!("element {change}"))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use channels::ParamKind;
 use rows::{ColumnInfo, Manifest, ParamInfo};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::config::Settings;
 
@@ -28,6 +28,8 @@ pub(super) struct Interface {
 #[serde(default)]
 pub(super) struct Item {
     pub(super) name: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) description: Option<String>,
     pub(super) params: Vec<ParamInfo>,
     #[serde(rename = "type", skip_serializing_if = "String::is_empty")]
     pub(super) entity: String,
@@ -42,9 +44,18 @@ pub(super) struct Item {
     /// Any of `history`, `presence` and `publish`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) features: Vec<String>,
-    /// An HTTP action, whose parameters only the application knows.
+    /// An HTTP action.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) action: bool,
+    action: bool,
+    /// Absent from older files, in which every action accepts any parameters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    accepts_any_params: Option<bool>,
+}
+
+impl Item {
+    pub(super) fn accepts_any_params(&self) -> bool {
+        self.accepts_any_params.unwrap_or(self.action)
+    }
 }
 
 impl Interface {
@@ -79,6 +90,14 @@ impl Interface {
     }
 }
 
+/// The types that a JSON Schema allows. Empty if it allows any.
+pub(super) fn json_types(schema: &Value) -> Vec<&str> {
+    match &schema["type"] {
+        Value::Array(names) => names.iter().filter_map(Value::as_str).collect(),
+        name => name.as_str().into_iter().collect(),
+    }
+}
+
 fn policies(settings: &Settings, config: &rows::Config) -> BTreeMap<String, String> {
     let mut all = Vec::new();
     for (name, spec) in &config.queries {
@@ -108,6 +127,7 @@ fn channel(declared: &channels::Declaration, config: &rows::Config) -> Item {
         list: false,
         optional: false,
         nullable: false,
+        labels: Vec::new(),
     });
     let features = [
         declared.history().map(|_| "history"),

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use rows::ParamInfo;
 use serde_json::Value;
 
-use super::model::{Interface, Item};
+use super::model::{Interface, Item, json_types};
 
 pub(super) fn module(interface: &Interface) -> String {
     let (mut imports, mut rows, mut constants) = (Vec::new(), String::new(), String::new());
@@ -21,6 +22,7 @@ pub(super) fn module(interface: &Interface) -> String {
                 arguments += &format!(", {name}");
             }
             let (key, name) = (property(&item.name), Value::from(&*item.name));
+            constants.extend(item.description.as_deref().map(doc_comment));
             constants += &format!("  {key}: {{ name: {name} }} as {reference}<{arguments}>,\n");
         }
         constants += "};\n";
@@ -35,44 +37,97 @@ pub(super) fn module(interface: &Interface) -> String {
 
 fn params(item: &Item) -> String {
     let members = item.params.iter().map(|param| {
-        let kind = match (scalar(&param.kind), param.list) {
-            (kind, true) => format!("readonly {kind}[]"),
-            _ if param.kind == "array" => "string | readonly unknown[]".to_owned(),
-            (kind, false) => kind.to_owned(),
-        };
+        let kind = param_type(param);
         match param.optional {
             true => format!("{}?: {kind} | null", property(&param.name)),
             false if param.nullable => format!("{}: {kind} | null", property(&param.name)),
             false => format!("{}: {kind}", property(&param.name)),
         }
     });
-    let others = item.action.then(|| "[name: string]: unknown".to_owned());
+    let others = item
+        .accepts_any_params()
+        .then(|| "[name: string]: unknown".to_owned());
     match &members.chain(others).collect::<Vec<_>>()[..] {
         [] => "Record<string, never>".to_owned(),
         members => format!("{{ {} }}", members.join("; ")),
     }
 }
 
+fn param_type(param: &ParamInfo) -> String {
+    let alternatives = match &*param.kind {
+        "array" => vec!["string".to_owned(), "readonly unknown[]".to_owned()],
+        "time" => vec!["string".to_owned(), "Date".to_owned()],
+        _ => {
+            let element = ParamInfo {
+                list: false,
+                nullable: false,
+                ..param.clone()
+            };
+            union_members(&element.schema())
+        }
+    };
+    if param.list {
+        format!("readonly {}", array_of(&alternatives))
+    } else {
+        alternatives.join(" | ")
+    }
+}
+
 fn columns(item: &Item) -> String {
-    let members = item.columns.iter().map(|column| {
-        let kind = scalar(&column.kind);
-        let or_null = if column.nullable && kind != "unknown" {
-            " | null"
-        } else {
-            ""
-        };
-        format!("  {}: {kind}{or_null};\n", property(&column.name))
+    item.columns
+        .iter()
+        .map(|column| format!("  {};\n", member(&column.name, &column.schema)))
+        .collect()
+}
+
+fn member(name: &str, schema: &Value) -> String {
+    format!("{}: {}", property(name), union_members(schema).join(" | "))
+}
+
+/// The TypeScript types whose union is the JSON Schema `schema`. There is at least one.
+fn union_members(schema: &Value) -> Vec<String> {
+    if let Some(labels) = schema["enum"].as_array()
+        && !labels.is_empty()
+    {
+        return labels.iter().map(Value::to_string).collect();
+    }
+    let types = json_types(schema);
+    if types.is_empty() {
+        return vec!["unknown".to_owned()];
+    }
+    let members = types.into_iter().map(|name| match name {
+        "array" => array_of(&union_members(&schema["items"])),
+        "integer" => "number".to_owned(),
+        "object" => object_type(schema),
+        _ => name.to_owned(),
     });
     members.collect()
 }
 
-fn scalar(kind: &str) -> &'static str {
-    match kind {
-        "bool" => "boolean",
-        "int" | "float" => "number",
-        "json" | "any" => "unknown",
-        _ => "string",
+fn array_of(alternatives: &[String]) -> String {
+    match alternatives {
+        [only] => format!("{only}[]"),
+        _ => format!("({})[]", alternatives.join(" | ")),
     }
+}
+
+fn object_type(schema: &Value) -> String {
+    let properties = schema["properties"].as_object().into_iter().flatten();
+    let members: Vec<_> = properties
+        .map(|(name, value)| member(name, value))
+        .collect();
+    if members.is_empty() {
+        "Record<string, unknown>".to_owned()
+    } else {
+        format!("{{ {} }}", members.join("; "))
+    }
+}
+
+/// Escapes what would end the comment, or start a tag or a compiler directive.
+fn doc_comment(description: &str) -> String {
+    let text = description.replace("*/", "*\\/").replace('@', "\\@");
+    let lines: Vec<_> = text.trim().lines().collect();
+    format!("  /** {} */\n", lines.join("\n   * "))
 }
 
 fn property(name: &str) -> String {

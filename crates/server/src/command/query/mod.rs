@@ -223,7 +223,8 @@ fn redraw(
 
 async fn explain(name: &str, database: &DatabaseFlags, json: bool) -> Result<(), Failure> {
     let settings = database.settings()?;
-    let checked = Checked::open(&settings)
+    let is_fatal = |problem: &rows::Problem| problem.section == "queries" && problem.name == name;
+    let checked = Checked::plan(&settings, is_fatal)
         .await?
         .ok_or(ConfigError::NoDatabase)?;
     let Some(explanation) = checked.schema.explain(name) else {

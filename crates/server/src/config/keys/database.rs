@@ -79,6 +79,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
+        "values",
+        Kind::Values(|s| &mut s.database_values),
+        "With `json`, Postgres arrays are sent as JSON arrays, Postgres timestamps as RFC 3339, \
+         and SQLite's computed JSON and booleans as such. `tidings init` writes `json`.",
+    ),
+    key(
+        "database",
         "key_secret",
         Kind::Secret(|s| &mut s.key_secret),
         "If set, a primary key that is not among a row's columns is sent as a keyed digest.",

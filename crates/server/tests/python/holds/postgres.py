@@ -24,6 +24,12 @@ def program(name):
     return debian_packages.find("postgresql", f"usr/lib/postgresql/*/bin/{name}")
 
 
+def memory_directory():
+    """Removing the files of many databases from a disk can take minutes."""
+    has_room = os.path.isdir("/dev/shm") and shutil.disk_usage("/dev/shm").free > 4 << 30
+    return "/dev/shm" if has_room else None
+
+
 @functools.cache
 def template():
     """A data directory that trusts everyone. Copying it is ten times as fast as initdb."""
@@ -39,7 +45,7 @@ class Postgres:
     def __init__(self, is_secure=False):
         self.bin = program("initdb").parent
         # It refuses to run as root, and nobody else may look into the folders of the tests.
-        self.folder = tempfile.mkdtemp(prefix="postgres-")
+        self.folder = tempfile.mkdtemp(prefix="postgres-", dir=memory_directory())
         self.user = []
         if os.geteuid() == 0:
             shutil.chown(self.folder, "nobody")

@@ -68,6 +68,30 @@ def test_a_mutation_is_atomic_and_returns_only_exposed_columns(app):
     assert records(renewed) == {"task": [(["1"], None), (["2"], {"secret": "'); --"})]}
 
 
+def test_a_mutation_with_too_many_records_commits_once_without_them(app):
+    config = """
+[mutations.bulk]
+sql = [
+  "update tasks set votes = votes + 1 where team = :team returning secret",
+  "update tasks set votes = votes + :n where id = 1",
+]
+policy = "true"
+[limits.queries]
+result_bytes = 10000
+"""
+    start(app, config)
+    # Team 2 has many rows, and team 3 has one large row.
+    values = ", ".join(f"({number}, 2, 0, '')" for number in range(3, 2000))
+    app.sql(f"insert into tasks values {values}, (2, 3, 0, '{'x' * 300_000}')")
+    for team in [2, 3]:
+        assert code(app.mutate("bulk", {"team": team, "n": -9})) == "mutation-rejected"
+        for _ in range(2):
+            response = app.mutate("bulk", {"team": team, "n": 1}, f"k{team}", sub="a").json()
+            assert (response["records_omitted"], response["records"]) == (True, {})
+    assert app.select("select id, votes from tasks where votes <> 1") == [{"id": 1, "votes": 2}]
+    assert "records_omitted" not in app.mutate("bulk", VOTE).json()
+
+
 def test_a_key_writes_once_across_races_and_a_crash(app):
     start(app)
     with ThreadPoolExecutor(8) as pool:

@@ -31,6 +31,9 @@ CONDITIONS = [
     *["done", "not done", "done = false", "rank between 2 and 6", "rank >= 5", "rank is null"],
     *["owner = 'a'", "owner < 'b'", "owner like 'a%'", "score > 0", "body = 'short'"],
     *["body is not null", "team not in (select team from members where name = 'b')"],
+    *["due > '2026-01-01'", "due <= '2026-01-01 00:00:00.5'", "due = 'infinity'", "done is true"],
+    *["(rank, id) < (5, 30)", "(team, id) >= (:team, 20)", "(due, id) > ('2026-01-01', 30)"],
+    "(team < :team or (team = :team and id < 30))",
 ]
 ORDERS = [
     "rank",

@@ -304,7 +304,6 @@ def test_sql_that_cannot_be_kept_live_stops_start_up(app):
         ("select date('now')", "true", "pass the value as a parameter"),
         ("select id from shuffled", "true", "in the view `shuffled`: `random()`"),
         ("select id from tasks where id = $1", "true", "name the parameter"),
-        ("select id, id from tasks", "true", "rename one with AS"),
         ("select 1" + " + 1" * 3000, "true", "chains over 100 operators"),
         ("select 1; select 2", "true", "one statement"),
         ("delete from tasks", "true", "[mutations]"),

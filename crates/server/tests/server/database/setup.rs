@@ -13,16 +13,16 @@ fn as_saved_on_windows(text: &str) -> String {
 fn every_invalid_declaration_is_reported_with_its_line() {
     let mut project = Project::new();
     let serve = format!("serve {ANY_PORTS}");
-    for (from, to, lines) in [
-        ("title", "titel", &[5, 16][..]),
-        ("sql = ", "sqll = ", &[5, 11, 16]),
-        ("[\"team\"]", "[\"tame\"]", &[12]),
-        ("[\"task\"]", "[\"tusk\"]", &[22]),
+    for (from, to, lines, commands) in [
+        ("title", "titel", &[5, 16][..], &["check"][..]),
+        ("sql = ", "sqll = ", &[5, 11, 16], &["check", &*serve]),
+        ("[\"team\"]", "[\"tame\"]", &[12], &["check"]),
+        ("[\"task\"]", "[\"tusk\"]", &[22], &["check"]),
     ] {
         let config = CONFIG.replace(from, to);
         for config in [as_saved_on_windows(&config), config] {
             project.write("tidings.toml", &config);
-            for command in ["check", &serve] {
+            for command in commands {
                 let [_, errors] = project.exits(2, command);
                 assert_eq!(errors.lines().count(), lines.len(), "{errors}");
                 for (error, line) in errors.lines().zip(lines) {

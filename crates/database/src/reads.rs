@@ -1,0 +1,63 @@
+//! The database's own account of what a SELECT reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Everything that a statement reads, also through views.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reads {
+    /// Each table and view by schema and name, with some or all of the columns in use.
+    pub relations: BTreeMap<(String, String), BTreeSet<String>>,
+    /// The functions whose results depend on more than their arguments.
+    pub calls: Vec<Call>,
+    /// The [definitions](crate::Catalog::definitions) in use.
+    pub definitions: BTreeSet<String>,
+}
+
+/// A call of a function, which may be behind an operator, a cast or an aggregate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    /// The function's name.
+    pub function: String,
+    /// The view that contains the call.
+    pub view: Option<String>,
+    /// What the function depends on.
+    pub volatility: Volatility,
+}
+
+/// What a function depends on besides its arguments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Volatility {
+    /// The current time.
+    Clock,
+    /// Tables that are among [`Reads::relations`].
+    KnownTables,
+    /// Possibly tables, which the database cannot name.
+    UnknownTables,
+    /// Chance, the session or the state of the server.
+    Unpredictable,
+}
+
+impl Volatility {
+    /// Classifies a built-in function that Postgres declares STABLE, or that reads the clock. Most
+    /// stable ones depend only on settings that are fixed for our connections.
+    pub fn of_postgres_builtin(name: &str, argument_count: usize) -> Option<Self> {
+        const CLOCK: &str = "clock_timestamp current_date current_time current_timestamp localtime \
+            localtimestamp now statement_timestamp timeofday transaction_timestamp";
+        const PURE: &str = "pg_basetype pg_collation_for pg_column_size pg_input_error_info \
+            pg_input_is_valid pg_size_bytes pg_size_pretty pg_typeof";
+        const STATE_PREFIXES: &str = "col_description current_setting current_user inet_client_ \
+            inet_server_ mxid_age obj_description pg_ row_security_active session_user \
+            shobj_description system_user to_reg txid_";
+        let is_in = |list: &str| list.split(' ').any(|entry| entry == name);
+        let reads_state = STATE_PREFIXES
+            .split(' ')
+            .any(|prefix| name.starts_with(prefix))
+            || name == "user"
+            || name.ends_with("_privilege")
+            || name.contains("_to_xml");
+        if is_in(CLOCK) || (name == "age" && argument_count == 1) {
+            return Some(Self::Clock);
+        }
+        (reads_state && !is_in(PURE)).then_some(Self::Unpredictable)
+    }
+}

@@ -1,0 +1,147 @@
+//! Asks Postgres what a SELECT reads.
+//!
+//! The statement becomes the body of a temporary function, in a transaction that is rolled back.
+//! Postgres stores such a body with every name resolved, as it does a view. `pg_depend` then lists
+//! its columns, types and operators. It omits built-in objects, so relations and functions are
+//! taken from the stored tree, where they appear as `:relid 1259` and `:funcid 1299`.
+
+use database::{Call, Description, Error, Reads, Row, Volatility};
+
+use crate::connection::statement;
+use crate::pool::Pool;
+use crate::text::Fields;
+
+/// Every object that the function reaches, with the view that uses it. The body of an IMMUTABLE
+/// function is not followed. OIDs below 16384 are built in.
+const OBJECTS: &str = r"
+with recursive object (class, id, attribute, in_view) as (
+    select 'pg_proc', 'pg_temp._tidings_probe'::regproc::oid, 0, null::oid
+    union
+    select used.*, case when object.class = 'pg_class' then object.id else in_view end
+    from object, lateral (
+        select tableoid, oid, prosqlbody::text from pg_proc
+        where class = 'pg_proc' and oid = id and id >= 16384
+            and (provolatile <> 'i' or prokind = 'a')
+        union all
+        select tableoid, oid, ev_action::text from pg_rewrite
+        where class = 'pg_class' and ev_class = id and ev_type = '1' and attribute = 0
+    ) definition (catalog, oid, tree), lateral (
+        select case when found[1] = ':relid' then 'pg_class'
+            when found[1] ~ '^SQL' then 'keyword' else 'pg_proc' end, found[2]::oid, 0
+        from regexp_matches(tree,
+            '(:relid|:funcid|:opfuncid|:aggfnoid|:winfnoid|SQLVALUEFUNCTION :op) (\d+)', 'g') found
+        union all
+        select refclassid::regclass::text, refobjid, refobjsubid from pg_depend
+        where classid = catalog and objid = definition.oid
+            and (refclassid <> 'pg_class'::regclass or refobjsubid > 0)
+    ) used
+), used_type (id) as (
+    select id from object where class = 'pg_type'
+    union
+    select reltype from object join pg_class c on class = 'pg_class' and c.oid = id
+    union
+    select part from used_type join pg_type t on t.oid = id, lateral (
+        values (typelem), (typbasetype)
+        union all select atttypid from pg_attribute where attrelid = typrelid
+        union all select rngsubtype from pg_range where id in (rngtypid, rngmultitypid)
+    ) parts (part) where part >= 16384
+)";
+
+const RELATIONS: &str = "
+    select distinct nspname, relname, attname
+    from object join pg_class c on class = 'pg_class' and c.oid = id and relkind <> 'c'
+    join pg_namespace n on n.oid = relnamespace
+    left join pg_attribute on attrelid = id and attnum = attribute";
+
+/// The keywords up to number 8 are `current_date` and its relatives, and the next four name a role.
+const FUNCTIONS: &str = r"
+    select proname, in_view::regclass::text, provolatile = 'v', id < 16384, pronargs,
+        prosqlbody is not null, prosqlbody::text ~ ':relid ',
+        prosrc ~* '\m(now *\(|current_(date|time)|localtime|(clock|statement|transaction)_timest)',
+        (select extname from pg_depend join pg_extension e on e.oid = refobjid
+         where classid = p.tableoid and objid = id and deptype = 'e')
+    from object join pg_proc p on class = 'pg_proc' and p.oid = id
+    where provolatile <> 'i' and pronamespace <> pg_my_temp_schema()
+    union
+    select case when id = 0 then 'current_date' when id <= 8 then 'current_timestamp'
+        else 'current_user' end, in_view::regclass::text, false, true, 0, null, null, null, null
+    from object where class = 'keyword' and id <= 12
+    order by 1";
+
+const DEFINITIONS: &str = "
+    select proname from object join pg_proc p on class = 'pg_proc' and p.oid = id where id >= 16384
+    union select oprname from object join pg_operator o on class = 'pg_operator' and o.oid = id
+    union select typname from used_type join pg_type t on t.oid = id";
+
+/// Extensions whose STABLE functions depend on settings or fixed reference data, not on the
+/// application's tables.
+const TRUSTED_EXTENSIONS: &str = "btree_gin btree_gist citext cube earthdistance fuzzystrmatch \
+    hstore intarray isn ltree pg_trgm postgis unaccent vector";
+
+/// Returns `None` if the function cannot be created, as without the TEMP privilege.
+pub(crate) async fn probe(
+    pool: &Pool,
+    sql: &str,
+    description: &Description,
+) -> Result<Option<Reads>, Error> {
+    let create = format!(
+        "create function pg_temp._tidings_probe({}) returns void begin atomic {sql}; end",
+        description.param_type_names.join(", ")
+    );
+    let mut connection = pool.begin("begin read write").await?;
+    connection.queue(&[
+        statement("set local check_function_bodies = off", &[]),
+        statement(&create, &[]),
+    ])?;
+    match connection.run(usize::MAX).await.map_err(Error::from) {
+        Err(Error::Sql(_) | Error::Setup(_)) => return Ok(None),
+        created => created?,
+    };
+    let queries = [DEFINITIONS, FUNCTIONS, RELATIONS];
+    connection.queue(&queries.map(|query| statement(&format!("{OBJECTS} {query}"), &[])))?;
+    let mut response = connection.run(usize::MAX).await?;
+    connection.rollback().await?;
+
+    let mut reads = Reads::default();
+    for row in response.pop() {
+        let relation = (row.text(0).to_owned(), row.text(1).to_owned());
+        let columns = reads.relations.entry(relation).or_default();
+        columns.extend(row.optional_text(2));
+    }
+    for row in response.pop() {
+        let calls = volatilities(&row).map(|volatility| Call {
+            function: row.text(0).to_owned(),
+            view: row.optional_text(1),
+            volatility,
+        });
+        reads.calls.extend(calls);
+    }
+    for row in response.pop() {
+        reads.definitions.insert(row.text(0).to_ascii_lowercase());
+    }
+    Ok(Some(reads))
+}
+
+/// Classifies a row of [`FUNCTIONS`].
+fn volatilities(row: &Row) -> impl Iterator<Item = Volatility> {
+    let is_volatile = row.flag(2);
+    let is_built_in = row.flag(3);
+    let has_stored_body = row.flag(5);
+    let body_has_tables = row.flag(6);
+    let source_names_clock = row.flag(7) && !is_built_in;
+    let extension = row.text(8);
+    let volatility = if is_built_in {
+        Volatility::of_postgres_builtin(row.text(0), row.int(4) as usize)
+            .or_else(|| is_volatile.then_some(Volatility::Unpredictable))
+    } else if has_stored_body {
+        body_has_tables.then_some(Volatility::KnownTables)
+    } else if is_volatile && !extension.is_empty() {
+        Some(Volatility::Unpredictable)
+    } else {
+        let is_trusted = TRUSTED_EXTENSIONS.split(' ').any(|name| name == extension);
+        (!is_trusted).then_some(Volatility::UnknownTables)
+    };
+    volatility
+        .into_iter()
+        .chain(source_names_clock.then_some(Volatility::Clock))
+}

@@ -1,0 +1,456 @@
+//! Plans each declaration of the configuration.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::identity::Digest;
+use database::{Capture, Catalog, Database, Error, TableId, quote};
+use sql::{Encoding, Options, PlanError, Planner, QueryPlan};
+use tokio::sync::Semaphore;
+use wire::{ChannelScope, is_channel_name};
+
+use super::{Mutation, Problem, Query, Schema, placeholder};
+use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
+use crate::record::KeySecret;
+use crate::shape::ShapeEntity;
+
+impl Schema {
+    /// Plans `config`. Changes nothing in the database.
+    pub async fn load(
+        database: &dyn Database,
+        config: &Config,
+        limits: &Limits,
+    ) -> Result<Self, Error> {
+        let catalog = Arc::new(database.catalog().await?);
+        let capture = Capture {
+            names: names(config, &catalog),
+            catalog,
+            tables: BTreeSet::new(),
+            needs_receipts: !config.mutations.is_empty(),
+        };
+        let (problems, queries, mutations, entities, exposed) = Default::default();
+        let schema = Self {
+            problems,
+            warnings: Vec::new(),
+            key_secret: config.key_secret.clone(),
+            capture,
+            queries,
+            mutations,
+            shapes: Vec::new(),
+            entities,
+            exposed,
+        };
+        let mut loader = Loader {
+            schema,
+            database,
+            config,
+            limits,
+        };
+        for (name, spec) in &config.entities {
+            let result = loader.entity(name, spec).await;
+            loader.report("entities", name, result)?;
+        }
+        for (name, spec) in &config.queries {
+            let result = loader.query(name, spec, false).await;
+            loader.report("queries", name, check_name(name).and(result))?;
+        }
+        for (name, spec) in &config.mutations {
+            let result = loader.mutation(name, spec).await;
+            loader.report("mutations", name, check_name(name).and(result))?;
+        }
+        for (name, spec) in &config.channels {
+            for entity in &spec.records {
+                let result = loader.records(name, &spec.params, entity).await;
+                loader.report(
+                    "channels",
+                    name,
+                    result.map_err(|error| error.at("records")),
+                )?;
+            }
+        }
+        Ok(loader.schema)
+    }
+}
+
+struct Loader<'a> {
+    schema: Schema,
+    database: &'a dyn Database,
+    config: &'a Config,
+    limits: &'a Limits,
+}
+
+impl Loader<'_> {
+    fn report(
+        &mut self,
+        section: &'static str,
+        name: &str,
+        result: Result<(), PlanError>,
+    ) -> Result<(), Error> {
+        let is_fatal = matches!(result, Err(PlanError::Malformed(..)));
+        match result {
+            Ok(()) => {}
+            Err(PlanError::Database(error)) => return Err(error),
+            Err(PlanError::Invalid(key, message) | PlanError::Malformed(key, message)) => {
+                self.schema.problems.push(Problem {
+                    section,
+                    name: name.to_owned(),
+                    key,
+                    message,
+                    is_fatal,
+                });
+            }
+        }
+        Ok(())
+    }
+
+    async fn entity(&mut self, name: &str, spec: &EntitySpec) -> Result<(), PlanError> {
+        let (schema, invalid) = (&mut self.schema, PlanError::Invalid);
+        let id = sql::find_table(
+            &schema.capture.catalog,
+            spec.table.as_deref().unwrap_or(name),
+        );
+        let id = id.map_err(|message| invalid("table", message))?;
+        if let Some(other) = schema.entities.insert(id, name.to_owned()) {
+            return Err(PlanError::Malformed(
+                "table",
+                format!("the table is already the entity `{other}`; remove one"),
+            ));
+        }
+        let names: Vec<_> = schema.capture.catalog.tables[id]
+            .columns
+            .iter()
+            .map(|it| it.name.clone())
+            .collect();
+        let listed = spec.columns.as_ref().unwrap_or(&names);
+        let exposed = (0..names.len()).filter(|it| listed.contains(&names[*it]));
+        schema.exposed.insert(id, exposed.collect());
+        if let Some(name) = listed.iter().find(|it| !names.contains(it)) {
+            let message = format!("unknown column `{name}`; use one of: {}", names.join(", "));
+            return Err(invalid("columns", message));
+        }
+        if let Some(policy) = &spec.shape {
+            let (catalog, table) = (&schema.capture.catalog, (id, &*schema.exposed[&id]));
+            let planned =
+                ShapeEntity::plan(name, policy, table, catalog, self.database, self.limits);
+            let shape = planned.await.map_err(|error| error.at("shape"))?;
+            self.follow(&format!("the shape `{name}`"), &shape.plan);
+            self.schema.shapes.push(Arc::new(shape));
+        }
+        Ok(())
+    }
+
+    async fn query(
+        &mut self,
+        name: &str,
+        spec: &QuerySpec,
+        is_channel: bool,
+    ) -> Result<(), PlanError> {
+        let catalog = self.schema.capture.catalog.clone();
+        let planner = Planner::new(
+            self.database,
+            &catalog,
+            spec.max_limit.unwrap_or(self.limits.result_rows),
+        );
+        let options = Options {
+            values: self.config.values,
+            follows_clock: spec.refresh.is_some(),
+            reads: spec.reads.as_deref(),
+            types: spec.types.as_ref(),
+            ..Options::default()
+        };
+        let plan = planner
+            .with(options)
+            .query(
+                &spec.sql,
+                policy(spec.policy.as_deref())?,
+                spec.key.as_deref(),
+            )
+            .await?;
+        let kind = plan
+            .record_table
+            .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
+        self.follow(&format!("the query `{name}`"), &plan);
+        let is_persistent = self.is_persistent(&plan);
+        let is_key_hidden = plan.key.iter().any(|index| *index >= plan.columns.len());
+        let key_secret = self.config.key_secret.clone().filter(|_| is_key_hidden);
+        if is_key_hidden && !spec.is_ad_hoc {
+            self.warn_of_key(&format!("the query `{name}`"));
+        }
+        let definition = definition_digest(spec, &kind, &plan, key_secret.as_ref());
+        let query = Query {
+            name: name.to_owned(),
+            description: spec.description.clone(),
+            refresh: spec.refresh,
+            // Only a snapshot carries the flag, so changing it must prevent a resume.
+            definition: definition ^ u64::from(is_persistent),
+            is_persistent,
+            kind,
+            plan,
+            catalog,
+            is_channel,
+            is_ad_hoc: spec.is_ad_hoc,
+            key_secret,
+            shape_limits: None,
+            reads: Semaphore::new(self.limits.database.connections.div_ceil(2)).into(),
+        };
+        self.schema.queries.insert(name.to_owned(), Arc::new(query));
+        Ok(())
+    }
+
+    /// Adds what `plan` reads to the change stream.
+    fn follow(&mut self, subject: &str, plan: &QueryPlan) {
+        self.schema.capture.tables.extend(plan.tables());
+        self.schema
+            .capture
+            .names
+            .extend(plan.audit.names.iter().cloned());
+        if let Some(reason) = &plan.audit.fallback {
+            tracing::info!("{subject} is read again after every change to its tables: {reason}");
+        }
+        if !plan.movable_columns.is_empty() {
+            self.schema.warnings.push(format!(
+                "the policy of {subject} would follow a column that a migration moves to another \
+                 table of the join; write `{}`",
+                plan.movable_columns.join("` and `")
+            ));
+        }
+        let unconfirmed = "Postgres cannot be asked what a query reads, so tables behind your own \
+            operators and casts are not noticed; grant the role TEMP on the database"
+            .to_owned();
+        if !plan.audit.is_confirmed && !self.schema.warnings.contains(&unconfirmed) {
+            self.schema.warnings.push(unconfirmed);
+        }
+    }
+
+    fn warn_of_key(&mut self, subject: &str) {
+        if self.config.key_secret.is_none() {
+            self.schema.warnings.push(format!(
+                "{subject} sends each row's primary key, although it is not among the columns; add \
+                 it to them or, if it is confidential, set `database.key_secret`"
+            ));
+        }
+    }
+
+    /// True if every table that supplies the result's values is an entity with `persist`.
+    fn is_persistent(&self, plan: &QueryPlan) -> bool {
+        let persists = |table: &TableId| {
+            let entity = self.schema.entities.get(table);
+            entity.is_some_and(|name| self.config.entities[name].persist)
+        };
+        match &plan.record_table {
+            Some(table) => persists(table),
+            None => !plan.source_tables.is_empty() && plan.source_tables.iter().all(persists),
+        }
+    }
+
+    async fn records(
+        &mut self,
+        channel: &str,
+        params: &[String],
+        entity: &str,
+    ) -> Result<(), PlanError> {
+        let catalog = &self.schema.capture.catalog;
+        let id = match self.config.entities.contains_key(entity) {
+            true => self
+                .schema
+                .declared(entity)
+                .ok_or("the entity's table does not exist")?,
+            false => sql::find_table(catalog, entity)?,
+        };
+        let table = &catalog.tables[id];
+        if table.key.is_empty() {
+            return Err(format!("`{}` needs a primary key", table.name).into());
+        }
+        let names = |it: &Vec<usize>| {
+            it.iter()
+                .map(|it| quote(&table.columns[*it].name))
+                .collect::<Vec<_>>()
+        };
+        let columns = self
+            .schema
+            .exposed
+            .get(&id)
+            .map_or_else(|| "*".to_owned(), |it| names(it).join(", "));
+        let mut sql = format!("SELECT {columns} FROM {} t WHERE true", table.sql_name());
+        for param in params {
+            if table.columns.iter().all(|it| it.name != *param) {
+                return Err(format!(
+                    "the parameter `{param}` must be a column of `{}`",
+                    table.name
+                )
+                .into());
+            }
+            sql += &format!(" AND t.{0} = :{0}", quote(param));
+        }
+        let spec = QuerySpec {
+            sql,
+            policy: Some("true".to_owned()),
+            ..QuerySpec::default()
+        };
+        self.query(&format!("{channel}/{entity}"), &spec, true)
+            .await
+    }
+
+    async fn mutation(&mut self, name: &str, spec: &MutationSpec) -> Result<(), PlanError> {
+        let statements = spec.sql.as_deref().unwrap_or_default();
+        if statements.is_empty() == spec.action.is_none() {
+            return Err(PlanError::malformed(
+                "set exactly one of `sql` and `action`",
+            ));
+        }
+        if spec.params.is_some() && spec.action.is_none() {
+            return Err(
+                PlanError::malformed("SQL determines its own parameters; remove this key")
+                    .at("params"),
+            );
+        }
+        let action = spec.action.as_ref().map(|url| {
+            let url = url
+                .parse()
+                .ok()
+                .filter(|it: &http::Uri| matches!(it.scheme_str(), Some("http" | "https")));
+            url.ok_or_else(|| {
+                PlanError::malformed("expected an http:// or https:// URL").at("action")
+            })
+        });
+        let planner = Planner::new(
+            self.database,
+            &self.schema.capture.catalog,
+            self.limits.result_rows,
+        );
+        let options = Options {
+            values: self.config.values,
+            params: spec.params.as_ref(),
+            ..Options::default()
+        };
+        let mut plan = planner
+            .with(options)
+            .mutation(
+                statements,
+                policy(spec.policy.as_deref())?,
+                &self.schema.exposed,
+            )
+            .await?;
+        let mut returned = plan.steps.iter().flat_map(|step| &step.returning);
+        if returned.any(|returning| returning.is_key_hidden) {
+            self.warn_of_key(&format!("the mutation `{name}`"));
+        }
+        let mut publish = Vec::new();
+        for spec in &spec.publish {
+            let scope = self
+                .channel(spec)
+                .map_err(|message| PlanError::Malformed("publish", message))?;
+            let params = scope.params().filter_map(|(_, value)| placeholder(value));
+            params.for_each(|name| plan.inputs.require(name));
+            publish.push((scope, spec.event.clone()));
+        }
+        let mutation = Mutation {
+            plan,
+            description: spec.description.clone(),
+            action: action.transpose()?,
+            accepts_any_params: spec.action.is_some() && spec.params.is_none(),
+            publish,
+        };
+        self.schema
+            .mutations
+            .insert(name.to_owned(), Arc::new(mutation));
+        Ok(())
+    }
+
+    fn channel(
+        &self,
+        PublishSpec { channel, event }: &PublishSpec,
+    ) -> Result<ChannelScope, String> {
+        let scope: ChannelScope = channel
+            .parse()
+            .map_err(|_| "write the channel as `board?team_id={team}`")?;
+        let name = scope.name();
+        let spec = self
+            .config
+            .channels
+            .get(name)
+            .ok_or_else(|| format!("declare [channels.{name}]"))?;
+        if let Some(param) = spec.params.iter().find(|it| scope.param(it).is_none()) {
+            return Err(format!(
+                "give the channel's parameter, as in `{name}?{param}={{{param}}}`"
+            ));
+        }
+        match spec.events.contains(event) {
+            true => Ok(scope),
+            false => Err(format!("add \"{event}\" to `channels.{name}.events`")),
+        }
+    }
+}
+
+fn check_name(name: &str) -> Result<(), PlanError> {
+    let rule = "the name must be 1 to 64 letters, digits, `_` or `-`";
+    is_channel_name(name)
+        .then_some(())
+        .ok_or_else(|| PlanError::malformed(rule))
+}
+
+fn definition_digest(
+    spec: &QuerySpec,
+    kind: &str,
+    plan: &QueryPlan,
+    key_secret: Option<&KeySecret>,
+) -> u64 {
+    let mut digest = Digest::new();
+    digest.string(&spec.sql);
+    match &spec.policy {
+        Some(policy) => digest.integer(1).string(policy),
+        None => digest.integer(0),
+    };
+    digest.string(kind).integer(plan.columns.len() as u64);
+    for column in &plan.columns {
+        digest.string(&column.name).byte(column.kind as u8);
+        if column.encoding != Encoding::Plain {
+            digest.string("json");
+        }
+    }
+    digest.integer(plan.key.len() as u64);
+    for index in &plan.key {
+        digest.integer(*index as u64);
+    }
+    if let Some(secret) = key_secret {
+        digest.string(&secret.hide(kind, &[])[0]);
+    }
+    digest.finish()
+}
+
+fn policy(text: Option<&str>) -> Result<&str, PlanError> {
+    let missing =
+        || PlanError::malformed("a policy is required; `policy = \"true\"` allows everyone");
+    text.filter(|it| !it.trim().is_empty())
+        .ok_or_else(|| missing().at("policy"))
+}
+
+/// Every name in `config` that may be a table's.
+fn names(config: &Config, catalog: &Catalog) -> BTreeSet<String> {
+    let entities = config
+        .entities
+        .iter()
+        .map(|(name, it)| it.table.as_ref().unwrap_or(name));
+    let tables = entities.chain(config.channels.values().flat_map(|it| &it.records));
+    let tables = tables.chain(
+        config
+            .queries
+            .values()
+            .flat_map(|spec| spec.reads.iter().flatten()),
+    );
+    let queries = config
+        .queries
+        .values()
+        .flat_map(|it| it.policy.iter().chain([&it.sql]));
+    let mutations = config
+        .mutations
+        .values()
+        .flat_map(|it| it.sql.iter().flatten().chain(&it.policy));
+    let shapes = config.entities.values().flat_map(|it| &it.shape);
+    let mut names = BTreeSet::new();
+    for text in tables.clone().chain(queries).chain(mutations).chain(shapes) {
+        sql::names(catalog, text, &mut names);
+    }
+    names.extend(tables.map(|it| it.to_ascii_lowercase()));
+    names
+}

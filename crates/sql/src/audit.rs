@@ -1,0 +1,223 @@
+//! Compares the binder with the database's account of a query, and refuses what could go stale.
+
+use std::collections::BTreeSet;
+
+use database::{Call, Reads, TableId, Type, Volatility};
+
+use crate::bind::{Op, Tree};
+use crate::clock::{self, TextSource};
+use crate::error::PlanError;
+use crate::planner::{Planner, Prepared};
+use crate::{clause, parse};
+
+/// What a query reads.
+#[derive(Clone, Debug, Default)]
+pub struct Audit {
+    /// Why the result must be read again after every change to `tables`.
+    pub fallback: Option<String>,
+    /// The tables, without views.
+    pub tables: BTreeSet<TableId>,
+    /// The lower-case names of the objects whose definitions affect the plan.
+    pub names: BTreeSet<String>,
+    /// False if the database could not say what it reads, so that functions were judged by name.
+    pub is_confirmed: bool,
+}
+
+impl Planner<'_> {
+    pub(crate) async fn audit(&mut self, prepared: &Prepared) -> Result<Audit, PlanError> {
+        let tree = &prepared.tree;
+        let reads = self
+            .database
+            .reads(&prepared.template.sql, &prepared.description)
+            .await;
+        let reads = reads.map_err(PlanError::from_database)?;
+        let mut audit = Audit {
+            fallback: tree
+                .unresolved
+                .as_ref()
+                .map(|unresolved| unresolved.message.clone()),
+            tables: tree
+                .occurrences
+                .iter()
+                .filter_map(|occurrence| occurrence.table)
+                .collect(),
+            names: BTreeSet::new(),
+            is_confirmed: reads.is_some(),
+        };
+        let reads = match (reads, &audit.fallback) {
+            (Some(reads), _) => reads,
+            (None, None) => self.reads_by_name(tree),
+            (None, Some(cause)) => {
+                let fix =
+                    "grant the role TEMP on the database, so that Postgres can list its tables";
+                return Err(format!("{cause}; {fix}").into());
+            }
+        };
+        for call in &reads.calls {
+            self.check_call(call)?;
+            if call.volatility == Volatility::KnownTables {
+                audit
+                    .fallback
+                    .get_or_insert_with(|| format!("`{}()` reads tables", call.function));
+            }
+        }
+        self.compare(prepared, &reads, &mut audit)?;
+        for name in self.options.reads.unwrap_or_default() {
+            audit.tables.insert(
+                self.declared_table(name)
+                    .map_err(|error| error.at("reads"))?,
+            );
+            audit
+                .fallback
+                .get_or_insert_with(|| "it declares `reads`".to_owned());
+        }
+        for table in audit.tables.iter().map(|id| &self.catalog.tables[*id]) {
+            if let Some(problem) = &table.problem {
+                return Err(format!("`{}` cannot be kept live: {problem}", table.name).into());
+            }
+            audit.names.insert(table.name.to_ascii_lowercase());
+        }
+        self.check_texts(prepared, &audit.tables).await?;
+        audit.names.extend(reads.definitions);
+        audit
+            .tables
+            .retain(|id| self.catalog.tables[*id].view.is_none());
+        Ok(audit)
+    }
+
+    /// Adds the database's tables, and falls back if the binder has missed anything.
+    fn compare(&self, prepared: &Prepared, reads: &Reads, audit: &mut Audit) -> Result<(), String> {
+        let mut differences = Vec::new();
+        for ((schema, name), columns) in &reads.relations {
+            let mut tables = self.catalog.tables.iter();
+            let id = tables.position(|table| table.schema == *schema && table.name == *name);
+            let id = id.ok_or_else(|| {
+                format!(
+                    "changes to `{name}` cannot be followed; read only the application's tables"
+                )
+            })?;
+            if audit.tables.insert(id) {
+                differences.push(format!("the use of `{name}`"));
+            }
+            for (index, column) in self.catalog.tables[id].columns.iter().enumerate() {
+                if columns.contains(&column.name) && !prepared.tree.columns.contains(&(id, index)) {
+                    differences.push(format!("the use of `{name}.{}`", column.name));
+                }
+            }
+        }
+        let described = &prepared.description.columns;
+        if !prepared.tree.root.is_open && prepared.fields().is_empty() {
+            differences.push("the number of columns".to_owned());
+        }
+        for (field, (name, kind)) in prepared.fields().iter().zip(described) {
+            if field.ty.origin.is_some() && ![field.ty.kind, Type::Any].contains(kind) {
+                differences.push(format!("the type of `{name}`"));
+            }
+        }
+        if let Some(subject) = differences.first() {
+            let reason = || format!("Tidings and the database disagree about {subject}");
+            audit.fallback.get_or_insert_with(reason);
+        }
+        Ok(())
+    }
+
+    fn check_call(&self, call: &Call) -> Result<(), String> {
+        let function = format!("{}()", call.function);
+        let message = match call.volatility {
+            Volatility::Clock if !self.options.follows_clock => reads_clock(&function),
+            Volatility::UnknownTables if self.options.reads.is_none() => format!(
+                "`{function}` may read tables that Tidings cannot see; list them in the query's \
+                 `reads`, give the function a BEGIN ATOMIC body, or declare it IMMUTABLE if it is"
+            ),
+            Volatility::Unpredictable => {
+                format!("`{function}` can change without a write; pass the value as a parameter")
+            }
+            _ => return Ok(()),
+        };
+        match &call.view {
+            Some(view) => Err(format!("in the view `{view}`: {message}")),
+            None => Err(message),
+        }
+    }
+
+    /// Checks the statement and its views for what is not a table or a function.
+    async fn check_texts(
+        &mut self,
+        prepared: &Prepared,
+        tables: &BTreeSet<TableId>,
+    ) -> Result<(), PlanError> {
+        let dialect = self.catalog.dialect;
+        let mut texts = vec![prepared.text.clone()];
+        let tables = tables.iter().map(|id| &self.catalog.tables[*id]);
+        for view in tables.filter(|table| table.view.is_some()) {
+            let in_view = |error: String| format!("in the view `{}`: {error}", view.name);
+            let text = parse::view_text(view, dialect).map_err(in_view)?;
+            clause::check_select(&text).map_err(|error| in_view(error.to_string()))?;
+            texts.push(text);
+        }
+        if self.options.follows_clock {
+            return Ok(());
+        }
+        let literal = clock::parsed_literal(self.database, &prepared.text, &mut self.inputs).await;
+        if let Some(literal) = literal.map_err(PlanError::Database)? {
+            return Err(reads_clock(&literal).into());
+        }
+        let mut conversions = clock::conversions(&prepared.tree, dialect);
+        if prepared.tree.unresolved.is_some() {
+            conversions.extend(clock::possible_conversions(&texts));
+        }
+        for (sql, sources) in conversions {
+            for source in sources {
+                let TextSource::Input(index) = source else {
+                    return Err(reads_clock(&self.inputs.display(&sql)).into());
+                };
+                self.inputs.all[index].is_fixed_time = true;
+            }
+        }
+        let base_types = &prepared.description.param_base_types;
+        for (index, base_type) in prepared.template.inputs.iter().zip(base_types) {
+            self.inputs.all[*index].is_fixed_time |= clock::is_time_type(base_type);
+        }
+        Ok(())
+    }
+
+    /// A substitute for the account of Postgres, which cannot see behind operators and casts.
+    fn reads_by_name(&self, tree: &Tree) -> Reads {
+        let calls = tree.exprs.iter().filter_map(|expr| {
+            let Op::Call(name) = &expr.op else {
+                return None;
+            };
+            let is_volatile = self.catalog.volatile_functions.contains(name);
+            let volatility = if self.catalog.definitions.contains_key(name) {
+                is_volatile.then_some(Volatility::UnknownTables)
+            } else {
+                Volatility::of_postgres_builtin(name, expr.args.len())
+                    .or_else(|| is_volatile.then_some(Volatility::Unpredictable))
+            };
+            Some(Call {
+                function: name.clone(),
+                view: None,
+                volatility: volatility?,
+            })
+        });
+        Reads {
+            calls: calls.collect(),
+            ..Reads::default()
+        }
+    }
+
+    fn declared_table(&self, name: &str) -> Result<TableId, PlanError> {
+        let id = parse::find_table(self.catalog, name)?;
+        if self.catalog.tables[id].view.is_some() {
+            return Err(format!("`{name}` is a view; list its tables instead").into());
+        }
+        Ok(id)
+    }
+}
+
+fn reads_clock(construct: &str) -> String {
+    format!(
+        "`{construct}` reads the clock, and so can change without a write; set the query's \
+         `refresh` to an interval such as \"1m\" or, outside a policy, pass the value as a parameter"
+    )
+}

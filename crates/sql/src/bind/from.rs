@@ -1,0 +1,384 @@
+//! Binds a FROM clause, which fills the current scope.
+
+use database::{Catalog, TableId, Type};
+use sqlparser::ast::{
+    self, FunctionArg, Ident, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias,
+    TableFactor, TableWithJoins,
+};
+
+use super::scope::{Scope, is_same_name, spelling};
+use super::{Binder, ColumnRef, Field, Occurrence, OccurrenceId, Op, Query};
+use crate::error::suggest;
+use crate::parse;
+use crate::value_type::ValueType;
+
+/// The columns of SQLite's `json_each` and `json_tree`.
+const JSON_COLUMNS: [&str; 8] = [
+    "key", "value", "type", "atom", "id", "parent", "fullkey", "path",
+];
+
+/// Where one side of a join starts in the scope's lists.
+#[derive(Clone, Copy)]
+struct Side {
+    occurrence: usize,
+    column: usize,
+}
+
+impl Binder<'_> {
+    pub(super) fn from(&mut self, items: &[TableWithJoins]) {
+        let first = self.next_side();
+        let mut deferred = Vec::new();
+        for item in items {
+            // In SQLite, a comma is a join like any other.
+            let left = if self.is_sqlite() {
+                first
+            } else {
+                self.next_side()
+            };
+            self.factor(&item.relation);
+            for join in &item.joins {
+                match self.join(left, join) {
+                    // SQLite's ON can name any table of the clause, even a later one.
+                    Some(condition) if self.is_sqlite() => deferred.push(condition),
+                    Some(condition) => self.join_condition(left, condition),
+                    None => {}
+                }
+            }
+        }
+        for condition in deferred {
+            self.expr(condition);
+        }
+    }
+
+    /// Resolves the name of a CTE, table or view.
+    pub(super) fn table(&mut self, name: &ObjectName) -> (Option<TableId>, Query) {
+        let Some(ident) = last(name) else {
+            return (None, self.unsupported(&format!("`{name}`")));
+        };
+        let is_qualified = name.0.len() > 1;
+        let is_policy = self.is_policy(ident.span);
+        // A policy does not see the CTEs of the query.
+        let cte = self.context.ctes.iter().rposition(|cte| {
+            !is_qualified && cte.is_policy == is_policy && self.is_name(ident, &cte.name)
+        });
+        let Some(index) = cte else {
+            return self.stored_table(name);
+        };
+        self.context.ctes[index].is_used = true;
+        let query = self.context.ctes[index].query.clone();
+        (
+            None,
+            query.unwrap_or_else(|| self.unsupported("a CTE that uses a later one")),
+        )
+    }
+
+    pub(super) fn stored_table(&mut self, name: &ObjectName) -> (Option<TableId>, Query) {
+        let id = match find_table(self.catalog, name) {
+            Ok(id) => id,
+            Err(message) => {
+                if let Some(ident) = last(name) {
+                    self.not_found(ident, message);
+                }
+                return (None, self.unsupported(&format!("`{name}`")));
+            }
+        };
+        let table = &self.catalog.tables[id];
+        if let Some(ident) = last(name).filter(|ident| self.is_policy(ident.span))
+            && name.0.len() == 1
+        {
+            self.tree
+                .qualifiers
+                .push((parse::position(ident.span), table.schema.clone()));
+        }
+        let view = table.view.is_some().then(|| self.view(id));
+        let view = view.filter(|view| !view.is_open && view.fields.len() == table.columns.len());
+        let fields = table.columns.iter().enumerate().map(|(index, column)| {
+            let declared = ValueType::of_column(self.catalog, id, index);
+            let ty = match view.as_ref().map(|view| &view.fields[index].ty) {
+                Some(bound) if self.is_sqlite() => bound.clone(),
+                Some(bound) => declared.refined(bound),
+                None => declared,
+            };
+            Field {
+                name: column.name.clone(),
+                ty,
+            }
+        });
+        (
+            Some(id),
+            Query {
+                fields: fields.collect(),
+                ..Query::default()
+            },
+        )
+    }
+
+    /// Adds an occurrence to the current scope.
+    pub(super) fn add(
+        &mut self,
+        table: Option<TableId>,
+        query: Query,
+        alias: Option<&Ident>,
+    ) -> OccurrenceId {
+        let occurrence = self.tree.occurrences.len();
+        let columns = (0..query.fields.len()).map(|column| vec![ColumnRef { occurrence, column }]);
+        self.scope().columns.extend(columns);
+        self.scope().occurrences.push(occurrence);
+        self.tree.occurrences.push(Occurrence {
+            alias: alias.map(|alias| self.spelling(alias)).unwrap_or_default(),
+            table,
+            fields: query.fields,
+            is_open: query.is_open,
+            has_one_row: query.has_one_row,
+            ..Occurrence::default()
+        });
+        occurrence
+    }
+
+    /// Applies a column list such as `AS t (a, b)`.
+    pub(super) fn rename(&self, query: &mut Query, alias: &TableAlias) {
+        let names = alias
+            .columns
+            .iter()
+            .map(|column| self.spelling(&column.name));
+        if query.is_open && !alias.columns.is_empty() {
+            query.fields = names.map(Field::unknown).collect();
+            return;
+        }
+        for (field, name) in query.fields.iter_mut().zip(names) {
+            field.name = name;
+        }
+    }
+
+    fn factor(&mut self, factor: &TableFactor) {
+        let mut table = None;
+        let (mut query, alias, name) = match factor {
+            TableFactor::Table {
+                name,
+                alias,
+                args: Some(args),
+                ..
+            } => (self.table_function(name, &args.args), alias, last(name)),
+            TableFactor::Function {
+                name, alias, args, ..
+            } => (self.table_function(name, args), alias, last(name)),
+            TableFactor::Table { name, alias, .. } => {
+                let (id, query) = self.table(name);
+                table = id;
+                (query, alias, last(name))
+            }
+            TableFactor::Derived {
+                lateral,
+                subquery,
+                alias,
+                ..
+            } => {
+                let siblings = self.context.scopes.pop_if(|_| !lateral);
+                let query = self.query(subquery);
+                self.context.scopes.extend(siblings);
+                (query, alias, None)
+            }
+            TableFactor::NestedJoin {
+                table_with_joins,
+                alias: None,
+            } => {
+                return self.from(std::slice::from_ref(table_with_joins));
+            }
+            TableFactor::UNNEST { alias, .. }
+            | TableFactor::JsonTable { alias, .. }
+            | TableFactor::XmlTable { alias, .. } => {
+                self.children(factor);
+                (
+                    Query {
+                        is_open: true,
+                        ..Query::default()
+                    },
+                    alias,
+                    None,
+                )
+            }
+            TableFactor::NestedJoin { alias, .. } => {
+                (self.unsupported("an alias for a join"), alias, None)
+            }
+            _ => (self.unsupported(&format!("`{factor}`")), &None, None),
+        };
+        if let Some(alias) = alias {
+            self.rename(&mut query, alias);
+        }
+        let id = self.add(
+            table,
+            query,
+            alias.as_ref().map(|alias| &alias.name).or(name),
+        );
+        let is_plain = table.is_some()
+            && matches!(
+                factor,
+                TableFactor::Table {
+                    inheritance: None,
+                    ..
+                }
+            )
+            && alias.iter().all(|alias| alias.columns.is_empty());
+        self.tree.occurrences[id].plain_sql = is_plain.then(|| factor.to_string());
+    }
+
+    fn table_function(&mut self, name: &ObjectName, args: &[FunctionArg]) -> Query {
+        let name = lower(name);
+        let is_json = self.is_sqlite() && name.starts_with("json");
+        let args = self.arguments(args);
+        let call = self.node(Op::Call(name), args, ValueType::UNKNOWN, String::new());
+        let field = |name: &str| Field {
+            name: name.to_owned(),
+            ty: call.ty.clone(),
+        };
+        Query {
+            fields: if is_json {
+                JSON_COLUMNS.map(field).into()
+            } else {
+                Vec::new()
+            },
+            is_open: !is_json,
+            ..Query::default()
+        }
+    }
+
+    /// Adds the right side of a join, and returns its ON condition.
+    fn join<'a>(&mut self, left: Side, join: &'a Join) -> Option<&'a ast::Expr> {
+        use JoinOperator as Kind;
+
+        let right = self.next_side();
+        self.factor(&join.relation);
+        let (constraint, keeps_left, keeps_right) = match &join.join_operator {
+            Kind::Join(on) | Kind::Inner(on) | Kind::CrossJoin(on) => (on, false, false),
+            Kind::Left(on) | Kind::LeftOuter(on) => (on, true, false),
+            Kind::Right(on) | Kind::RightOuter(on) => (on, false, true),
+            Kind::FullOuter(on) => (on, true, true),
+            _ => {
+                self.unsupported("this kind of join");
+                return None;
+            }
+        };
+        let occurrences = self.scope().occurrences.clone();
+        // ORMs write a nested list as `LEFT JOIN LATERAL (SELECT json_agg(…) …) ON true`.
+        let always_matches = matches!(constraint, JoinConstraint::On(on) if on.to_string() == "true")
+            && matches!(occurrences[right.occurrence..], [id] if self.tree.occurrences[id].has_one_row);
+        for id in &occurrences[left.occurrence..right.occurrence] {
+            self.tree.occurrences[*id].is_optional |= keeps_right;
+        }
+        for id in &occurrences[right.occurrence..] {
+            self.tree.occurrences[*id].is_optional |= keeps_left && !always_matches;
+        }
+        let names: Vec<String> = match constraint {
+            JoinConstraint::On(condition) => return Some(condition),
+            JoinConstraint::None => return None,
+            JoinConstraint::Using(names) | JoinConstraint::UsingAlias(names, _) => names
+                .iter()
+                .filter_map(last)
+                .map(|name| self.spelling(name))
+                .collect(),
+            JoinConstraint::Natural => {
+                let columns = self.scope().columns[left.column..right.column].to_vec();
+                columns
+                    .iter()
+                    .map(|sources| self.field(sources[0]).name.clone())
+                    .collect()
+            }
+        };
+        if occurrences[left.occurrence..]
+            .iter()
+            .any(|id| self.tree.occurrences[*id].is_open)
+        {
+            self.unsupported("USING or NATURAL beside a function");
+        }
+        self.merge(&names, left, right, keeps_right);
+        None
+    }
+
+    /// Replaces the two columns of each name with one, as USING does.
+    fn merge(&mut self, names: &[String], left: Side, right: Side, keeps_right: bool) {
+        let mut right_columns = self.scope().columns.split_off(right.column);
+        let mut left_columns = self.scope().columns.split_off(left.column);
+        for name in names {
+            let is_named = |sources: &Vec<ColumnRef>| {
+                is_same_name(name, &self.field(sources[0]).name, self.catalog.dialect)
+            };
+            let positions =
+                [&left_columns, &right_columns].map(|side| side.iter().position(is_named));
+            let [Some(in_left), Some(in_right)] = positions else {
+                continue;
+            };
+            let right_sources = right_columns.remove(in_right);
+            let pair = [left_columns[in_left][0], right_sources[0]];
+            self.scope().merged.push(pair);
+            let [first, second] = pair.map(|column| self.column(column, name.clone()));
+            // Otherwise the merged column is the left one, with its rules of equality.
+            if keeps_right || !(self.is_sqlite() || self.compare_alike(&first.ty, &second.ty)) {
+                left_columns[in_left].extend(right_sources);
+            }
+            // Postgres lists merged columns first.
+            if !self.is_sqlite() {
+                self.scope().columns.push(left_columns.remove(in_left));
+            }
+        }
+        self.scope()
+            .columns
+            .extend(left_columns.into_iter().chain(right_columns));
+    }
+
+    fn compare_alike(&self, first: &ValueType, second: &ValueType) -> bool {
+        let [first_column, second_column] = [first, second].map(|ty| {
+            ty.stored_column(self.catalog)
+                .map(|column| (&column.type_name, column.comparison))
+        });
+        first.kind == second.kind && (first.kind == Type::Int || first_column == second_column)
+    }
+
+    /// In Postgres, ON sees only the two sides of its join.
+    fn join_condition(&mut self, left: Side, condition: &ast::Expr) {
+        let scope = self.scope();
+        let sides = Scope {
+            occurrences: scope.occurrences[left.occurrence..].to_vec(),
+            columns: scope.columns[left.column..].to_vec(),
+            is_policy: scope.is_policy,
+            ..Scope::default()
+        };
+        let whole = std::mem::replace(scope, sides);
+        self.expr(condition);
+        *self.scope() = whole;
+    }
+
+    fn next_side(&mut self) -> Side {
+        let scope = self.scope();
+        Side {
+            occurrence: scope.occurrences.len(),
+            column: scope.columns.len(),
+        }
+    }
+}
+
+pub(crate) fn find_table(catalog: &Catalog, name: &ObjectName) -> Result<TableId, String> {
+    let idents = name.0.iter().filter_map(|part| part.as_ident());
+    let parts = Vec::from_iter(idents.map(|ident| spelling(ident, catalog.dialect)));
+    let is = |written: &str, name: &str| is_same_name(written, name, catalog.dialect);
+    let found = catalog.tables.iter().position(|table| match &parts[..] {
+        [name] => table.is_visible && is(name, &table.name),
+        [.., schema, name] => is(schema, &table.schema) && is(name, &table.name),
+        [] => false,
+    });
+    found.ok_or_else(|| {
+        let visible = catalog.tables.iter().filter(|table| table.is_visible);
+        let hint = suggest(&name.to_string(), visible.map(|table| &*table.name));
+        format!("unknown table `{name}`; {hint}")
+    })
+}
+
+pub(super) fn last(name: &ObjectName) -> Option<&Ident> {
+    name.0.last()?.as_ident()
+}
+
+/// A function's name, without its schema and in lower case.
+pub(super) fn lower(name: &ObjectName) -> String {
+    last(name)
+        .map(|ident| ident.value.to_ascii_lowercase())
+        .unwrap_or_default()
+}

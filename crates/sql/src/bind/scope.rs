@@ -1,0 +1,335 @@
+//! Resolves the names of columns.
+//!
+//! SQL looks a name up in one scope after another, from the inside out. That is unsafe in a policy:
+//!
+//! ```sql
+//! select * from docs where team in (select team from members where login = claims.sub)
+//! ```
+//!
+//! If `members.team` is renamed, the inner `team` becomes `docs.team`, and every member of any team
+//! sees every row. In a policy, an unqualified name must therefore be a column of the nearest FROM
+//! clause. It is then qualified, so that the database cannot resolve it differently in the moment
+//! before we notice a migration.
+
+use std::sync::Arc;
+
+use database::{Dialect, Type};
+use sqlparser::ast::Ident;
+use sqlparser::tokenizer::Span;
+
+use super::{Binder, ColumnRef, Expr, Field, OccurrenceId, Op, Unresolved};
+use crate::error::suggest;
+use crate::parse;
+use crate::value_type::{Structure, ValueType};
+
+/// What the expressions of one SELECT or write can name, and what is known about its rows.
+#[derive(Debug, Default)]
+pub(super) struct Scope {
+    pub(super) occurrences: Vec<OccurrenceId>,
+    /// The columns of `*`. One that USING has merged is the first of its sources that is not NULL.
+    pub(super) columns: Vec<Vec<ColumnRef>>,
+    pub(super) merged: Vec<[ColumnRef; 2]>,
+    /// The select list, whose aliases SQLite allows in the other clauses.
+    pub(super) outputs: Vec<Field>,
+    /// The columns that a condition keeps from being NULL.
+    pub(super) required: Vec<ColumnRef>,
+    pub(super) grouping: Grouping,
+    pub(super) is_policy: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Grouping {
+    /// An aggregate can see no rows.
+    #[default]
+    None,
+    /// Every group has a row.
+    Plain,
+    /// ROLLUP and its relatives, which also make grouped columns NULL.
+    Sets,
+}
+
+/// What a name refers to.
+enum Found {
+    Alias(ValueType),
+    Column(Vec<ColumnRef>),
+    /// A column that is not among the occurrence's fields.
+    Hidden(OccurrenceId, ValueType),
+    Row(OccurrenceId),
+}
+
+impl Binder<'_> {
+    /// Binds `column`, `table.column` or `schema.table.column`.
+    pub(super) fn name(&mut self, parts: &[Ident], sql: String) -> Arc<Expr> {
+        let (name, qualifiers) = parts.split_last().expect("a name has a part");
+        let qualifier = qualifiers.last();
+        let Some((level, found)) = self.look_up(qualifier, name) else {
+            // SQLite reads an unknown name in double quotes as a string. We allow that in views.
+            if self.is_sqlite() && self.context.depth > 1 && name.quote_style == Some('"') {
+                return self.string(self.spelling(name), sql);
+            }
+            self.not_found(name, self.unknown_column(name, &sql));
+            return self.node(Op::Name, Vec::new(), ValueType::UNKNOWN, sql);
+        };
+        if self.is_policy(name.span) {
+            self.pin(qualifier, name, level, &found);
+        }
+        let ty = match found {
+            Found::Column(sources) => return self.merged_column(&sources, sql),
+            Found::Alias(ty) => ty,
+            Found::Hidden(id, ty) => {
+                // SQLite reports `rowid` as the column that is its alias.
+                self.whole_row(id);
+                ty.or_null_if(self.tree.occurrences[id].is_optional)
+            }
+            Found::Row(id) => self.whole_row(id),
+        };
+        self.node(Op::Name, Vec::new(), ty, sql)
+    }
+
+    pub(super) fn merged_column(&mut self, sources: &[ColumnRef], sql: String) -> Arc<Expr> {
+        if let [column] = *sources {
+            return self.column(column, sql);
+        }
+        let args = Vec::from_iter(
+            sources
+                .iter()
+                .map(|source| self.column(*source, sql.clone())),
+        );
+        let ty = self.coalesce(&args);
+        self.node(Op::Name, args, ty, sql)
+    }
+
+    pub(super) fn column(&mut self, column: ColumnRef, sql: String) -> Arc<Expr> {
+        let table = self.tree.occurrences[column.occurrence].table;
+        self.tree
+            .columns
+            .extend(table.map(|table| (table, column.column)));
+        let mut ty = self.field(column).ty.clone();
+        ty.is_nullable &= !self.required().any(|required| required == column);
+        ty.is_nullable |= self.can_be_absent(column.occurrence);
+        self.node(Op::Column(column), Vec::new(), ty, sql)
+    }
+
+    pub(super) fn whole_row(&mut self, id: OccurrenceId) -> ValueType {
+        let occurrence = &self.tree.occurrences[id];
+        if occurrence.is_open {
+            return ValueType::UNKNOWN;
+        }
+        if let Some(table) = occurrence.table {
+            self.tree
+                .columns
+                .extend((0..occurrence.fields.len()).map(|column| (table, column)));
+        }
+        let structure = Structure::Object(occurrence.fields.as_slice().into());
+        ValueType::of(Type::Other)
+            .with(structure)
+            .or_null_if(self.can_be_absent(id))
+    }
+
+    /// The innermost occurrence with this alias, and the level of its scope.
+    pub(super) fn occurrence(&self, alias: &Ident) -> Option<(usize, OccurrenceId)> {
+        let mut scopes = self.context.scopes.iter().enumerate().rev();
+        scopes
+            .find_map(|(level, scope)| Some((level, *self.candidates(scope, Some(alias)).first()?)))
+    }
+
+    pub(super) fn not_found(&mut self, name: &Ident, message: String) {
+        if self.is_policy(name.span) {
+            self.tree
+                .policy_error
+                .get_or_insert_with(|| message.clone());
+        }
+        let name = Some(self.spelling(name));
+        self.tree
+            .unresolved
+            .get_or_insert(Unresolved { name, message });
+    }
+
+    pub(super) fn scope(&mut self) -> &mut Scope {
+        self.context
+            .scopes
+            .last_mut()
+            .expect("every statement has a scope")
+    }
+
+    pub(super) fn field(&self, column: ColumnRef) -> &Field {
+        &self.tree.occurrences[column.occurrence].fields[column.column]
+    }
+
+    /// The index of the field with this name.
+    pub(super) fn position(&self, name: &Ident, fields: &[Field]) -> Option<usize> {
+        fields
+            .iter()
+            .position(|field| self.is_name(name, &field.name))
+    }
+
+    pub(super) fn is_policy(&self, span: Span) -> bool {
+        self.context.is_policy.get(parse::position(span)) == Some(&true)
+    }
+
+    pub(super) fn is_name(&self, ident: &Ident, name: &str) -> bool {
+        is_same_name(&self.spelling(ident), name, self.catalog.dialect)
+    }
+
+    pub(super) fn spelling(&self, ident: &Ident) -> String {
+        spelling(ident, self.catalog.dialect)
+    }
+
+    /// Returns the level of the scope in which the name is found.
+    fn look_up(&self, qualifier: Option<&Ident>, name: &Ident) -> Option<(usize, Found)> {
+        let row = self
+            .occurrence(name)
+            .filter(|_| qualifier.is_none() && !self.is_sqlite());
+        for (level, scope) in self.context.scopes.iter().enumerate().rev() {
+            let candidates = self.candidates(scope, qualifier);
+            let is_open = |id: &&OccurrenceId| self.tree.occurrences[**id].is_open && row.is_none();
+            let rowid = ["rowid", "oid", "_rowid_"]
+                .iter()
+                .any(|alias| self.is_name(name, alias));
+            let alias = self
+                .position(name, &scope.outputs)
+                .filter(|_| qualifier.is_none());
+            let found = match &self.columns_named(scope, qualifier, name)[..] {
+                [sources] => Found::Column(sources.clone()),
+                [_, ..] => return None,
+                [] => match (candidates.iter().find(is_open), &candidates[..], alias) {
+                    (Some(id), ..) => Found::Hidden(*id, ValueType::UNKNOWN),
+                    (_, [id], _) if rowid && self.is_sqlite() => {
+                        Found::Hidden(*id, ValueType::of(Type::Int))
+                    }
+                    (.., Some(index)) if self.is_sqlite() => {
+                        Found::Alias(scope.outputs[index].ty.clone())
+                    }
+                    // Only SQLite continues with an outer occurrence of the same alias.
+                    (_, [_, ..], _) if qualifier.is_some() && !self.is_sqlite() => return None,
+                    _ => continue,
+                },
+            };
+            return Some((level, found));
+        }
+        row.map(|(level, id)| (level, Found::Row(id)))
+    }
+
+    /// The occurrences of `scope` that a name with this qualifier can belong to.
+    fn candidates(&self, scope: &Scope, qualifier: Option<&Ident>) -> Vec<OccurrenceId> {
+        let has_alias = |id: &OccurrenceId| {
+            qualifier.is_none_or(|alias| self.is_name(alias, &self.tree.occurrences[*id].alias))
+        };
+        scope
+            .occurrences
+            .iter()
+            .copied()
+            .filter(has_alias)
+            .collect()
+    }
+
+    fn columns_named(
+        &self,
+        scope: &Scope,
+        qualifier: Option<&Ident>,
+        name: &Ident,
+    ) -> Vec<Vec<ColumnRef>> {
+        if qualifier.is_none() {
+            let is_named = |sources: &&Vec<_>| self.is_name(name, &self.field(sources[0]).name);
+            return scope.columns.iter().filter(is_named).cloned().collect();
+        }
+        let find = |occurrence: OccurrenceId| {
+            let column = self.position(name, &self.tree.occurrences[occurrence].fields)?;
+            Some(vec![ColumnRef { occurrence, column }])
+        };
+        self.candidates(scope, qualifier)
+            .into_iter()
+            .filter_map(find)
+            .collect()
+    }
+
+    /// Applies the rules for a policy to a name that was found in the scope at `level`.
+    fn pin(&mut self, qualifier: Option<&Ident>, name: &Ident, level: usize, found: &Found) {
+        let (owner, needs_qualifier) = match found {
+            Found::Alias(_) => {
+                let message = format!("`{name}` is an alias in the select list; use the column");
+                return self.not_found(name, message);
+            }
+            Found::Column(sources) => (sources[0].occurrence, sources.len() == 1),
+            Found::Hidden(id, _) => (*id, true),
+            Found::Row(id) => (*id, false),
+        };
+        let alias = self.tree.occurrences[owner].alias.clone();
+        let mut skipped = self.context.scopes[level + 1..].iter();
+        if skipped.any(|scope| !self.candidates(scope, qualifier).is_empty()) {
+            let fix = match qualifier {
+                Some(_) => "give the subquery's table another alias".to_owned(),
+                None => format!("write `{alias}.{name}`"),
+            };
+            let message =
+                format!("the subquery's tables have no column `{name}`; for the outer row, {fix}");
+            self.not_found(name, message);
+        } else if needs_qualifier && qualifier.is_none() && !alias.is_empty() {
+            if self.context.scopes[level].occurrences.len() > 1 {
+                self.tree.movable_columns.insert(format!("{alias}.{name}"));
+            }
+            self.tree
+                .qualifiers
+                .push((parse::position(name.span), alias));
+        }
+    }
+
+    pub(super) fn unknown_column(&self, name: &Ident, sql: &str) -> String {
+        let scopes = self.context.scopes.iter().rev();
+        let columns = scopes
+            .flat_map(|scope| &scope.columns)
+            .map(|sources| sources[0]);
+        let name_of = |column: ColumnRef| &*self.field(column).name;
+        let namesakes = columns
+            .clone()
+            .filter(|column| self.is_name(name, name_of(*column)));
+        let qualified = Vec::from_iter(namesakes.map(|column| {
+            format!(
+                "`{}.{name}`",
+                self.tree.occurrences[column.occurrence].alias
+            )
+        }));
+        if !qualified.is_empty() {
+            format!(
+                "`{sql}` is unknown or ambiguous; write {}",
+                qualified.join(" or ")
+            )
+        } else if columns.clone().next().is_some() {
+            format!(
+                "unknown column `{sql}`; {}",
+                suggest(&name.value, columns.map(name_of))
+            )
+        } else {
+            format!("unknown column `{sql}`")
+        }
+    }
+
+    fn required(&self) -> impl Iterator<Item = ColumnRef> {
+        self.context
+            .scopes
+            .iter()
+            .flat_map(|scope| &scope.required)
+            .copied()
+    }
+
+    /// True if all columns of the occurrence can be NULL here, whatever their declarations.
+    fn can_be_absent(&self, id: OccurrenceId) -> bool {
+        let is_rolled_up =
+            |scope: &Scope| scope.grouping == Grouping::Sets && scope.occurrences.contains(&id);
+        let is_required = self.required().any(|column| column.occurrence == id);
+        self.tree.occurrences[id].is_optional && !is_required
+            || self.context.scopes.iter().any(is_rolled_up)
+    }
+}
+
+pub(super) fn is_same_name(first: &str, second: &str, dialect: Dialect) -> bool {
+    first == second || dialect == Dialect::Sqlite && first.eq_ignore_ascii_case(second)
+}
+
+/// The name that an identifier stands for.
+pub(super) fn spelling(ident: &Ident, dialect: Dialect) -> String {
+    match (ident.quote_style, dialect) {
+        (None, Dialect::Postgres) => ident.value.to_ascii_lowercase(),
+        _ => ident.value.replace("\"\"", "\""),
+    }
+}

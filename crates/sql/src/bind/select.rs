@@ -1,0 +1,249 @@
+//! Binds the clauses of one SELECT.
+
+use std::sync::Arc;
+
+use sqlparser::ast::{
+    self, Distinct, GroupByExpr, OrderByExpr, OrderBySort, SelectItem,
+    SelectItemQualifiedWildcardKind,
+};
+
+use super::from::{last, lower};
+use super::scope::{Grouping, Scope};
+use super::tree::SortTerm;
+use super::{Binder, ColumnRef, Expr, Field, Op, Query, Select};
+
+/// A select list or a RETURNING clause.
+#[derive(Default)]
+pub(super) struct Projection {
+    pub(super) fields: Vec<Field>,
+    pub(super) is_open: bool,
+    exprs: Vec<Arc<Expr>>,
+}
+
+impl Binder<'_> {
+    pub(super) fn select(&mut self, select: &ast::Select, order: &[OrderByExpr]) -> Query {
+        self.context.select_count += 1;
+        let is_policy = self.is_policy(select.select_token.0.span);
+        self.context.scopes.push(Scope {
+            is_policy,
+            ..Scope::default()
+        });
+        // SQLite lets earlier clauses use the aliases, whose types are not known yet.
+        let aliases = select.projection.iter().filter_map(|item| match item {
+            SelectItem::ExprWithAlias { alias, .. } => Some(Field::unknown(self.spelling(alias))),
+            _ => None,
+        });
+        self.scope().outputs = Vec::from_iter(aliases);
+        self.from(&select.from);
+        let condition = select
+            .selection
+            .as_ref()
+            .map(|condition| self.expr(condition));
+        let group_terms = match &select.group_by {
+            GroupByExpr::Expressions(terms, _) => &terms[..],
+            GroupByExpr::All(_) => &[],
+        };
+        let scope = self.scope();
+        scope.required.extend(
+            condition
+                .iter()
+                .flat_map(|condition| condition.required_columns()),
+        );
+        scope.grouping = grouping(group_terms);
+        scope.outputs.clear();
+
+        let mut projection = self.projection(&select.projection);
+        let is_aggregate = |expr: &Arc<Expr>| expr.contains(&|op| matches!(op, Op::Aggregate(_)));
+        let is_one_group = group_terms.is_empty() && projection.exprs.iter().any(is_aggregate);
+        for (field, expr) in projection.fields.iter_mut().zip(&projection.exprs) {
+            // SQLite allows plain columns beside aggregates. Without rows, they are NULL.
+            if is_one_group && self.is_sqlite() && has_plain_column(expr) {
+                field.ty.widen();
+            }
+        }
+        self.scope().outputs.clone_from(&projection.fields);
+        if let Some(Distinct::On(terms)) = &select.distinct {
+            for term in terms {
+                self.output_or_expr(term, &projection);
+            }
+        }
+        self.children(&select.having);
+        self.children(&select.named_window);
+        let groups = Vec::from_iter(group_terms.iter().map(|term| self.group(term, &projection)));
+        let order = order
+            .iter()
+            .map(|term| self.sort_term(term, &projection))
+            .collect();
+
+        let scope = self.context.scopes.pop().unwrap_or_default();
+        let bound = Arc::new(Select {
+            from: scope.occurrences,
+            merged: scope.merged,
+            items: projection.exprs,
+            conditions: condition.iter().flat_map(Expr::conjuncts).collect(),
+            combines_rows: !groups.is_empty()
+                || select.having.is_some()
+                || select.distinct.is_some(),
+            groups,
+            order,
+        });
+        self.tree.selects.push(bound.clone());
+        Query {
+            fields: projection.fields,
+            is_open: projection.is_open,
+            has_one_row: is_one_group && select.having.is_none(),
+            select: Some(bound),
+            ..Query::default()
+        }
+    }
+
+    pub(super) fn projection(&mut self, items: &[SelectItem]) -> Projection {
+        let mut projection = Projection::default();
+        for item in items {
+            match item {
+                SelectItem::UnnamedExpr(expr) => {
+                    let bound = self.expr(expr);
+                    projection.push(self.default_name(expr, &bound), bound);
+                }
+                SelectItem::ExprWithAlias { expr, alias } => {
+                    projection.push(self.spelling(alias), self.expr(expr));
+                }
+                wildcard => self.expand(wildcard, &mut projection),
+            }
+        }
+        projection
+    }
+
+    fn expand(&mut self, wildcard: &SelectItem, projection: &mut Projection) {
+        let named = match wildcard {
+            SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), _) => {
+                last(name).and_then(|alias| self.occurrence(alias))
+            }
+            _ => None,
+        };
+        let (occurrences, columns) = if let Some((_, occurrence)) = named {
+            let columns = 0..self.tree.occurrences[occurrence].fields.len();
+            (
+                vec![occurrence],
+                columns
+                    .map(|column| vec![ColumnRef { occurrence, column }])
+                    .collect(),
+            )
+        } else if matches!(wildcard, SelectItem::Wildcard(_)) {
+            (
+                self.scope().occurrences.clone(),
+                self.scope().columns.clone(),
+            )
+        } else {
+            self.unsupported(&format!("`{wildcard}`"));
+            projection.is_open = true;
+            return;
+        };
+        projection.is_open |= occurrences
+            .iter()
+            .any(|id| self.tree.occurrences[*id].is_open);
+        for sources in columns {
+            // CTEs that each select `*, *` from the last would double the width without end.
+            if projection.fields.len() == COLUMNS_MAX {
+                projection.is_open = true;
+                return;
+            }
+            let name = self.field(sources[0]).name.clone();
+            projection.push(name.clone(), self.merged_column(&sources, name));
+        }
+    }
+
+    /// The name that the database gives a column without an alias, in the usual cases.
+    fn default_name(&self, expr: &ast::Expr, bound: &Expr) -> String {
+        match (expr, &bound.op) {
+            (_, Op::Column(column)) => self.field(*column).name.clone(),
+            (ast::Expr::Identifier(name), _) => self.spelling(name),
+            (ast::Expr::CompoundIdentifier(parts), _) => self.spelling(&parts[parts.len() - 1]),
+            _ if self.is_sqlite() => expr.to_string(),
+            (ast::Expr::Nested(inner), _) => self.default_name(inner, bound),
+            (ast::Expr::Cast { expr, .. } | ast::Expr::Collate { expr, .. }, _) => {
+                self.default_name(expr, &bound.args[0])
+            }
+            (ast::Expr::Function(function), _) => lower(&function.name),
+            _ => Field::UNNAMED.to_owned(),
+        }
+    }
+
+    /// In GROUP BY, a column of the tables takes precedence over one of the result.
+    fn group(&mut self, term: &ast::Expr, projection: &Projection) -> Arc<Expr> {
+        let columns = self.scope().columns.clone();
+        let is_column = |name| {
+            columns
+                .iter()
+                .any(|sources| self.is_name(name, &self.field(sources[0]).name))
+        };
+        match term {
+            ast::Expr::Identifier(name) if is_column(name) => self.expr(term),
+            _ => self.output_or_expr(term, projection),
+        }
+    }
+
+    fn sort_term(&mut self, term: &OrderByExpr, projection: &Projection) -> SortTerm {
+        SortTerm {
+            expr: self.output_or_expr(&term.expr, projection),
+            is_descending: match &term.options.sort {
+                Some(OrderBySort::Using(_)) => None,
+                sort => Some(*sort == Some(OrderBySort::Desc)),
+            },
+            nulls_first: term.options.nulls_first,
+        }
+    }
+
+    /// Binds a term that can name or number a column of the result.
+    fn output_or_expr(&mut self, term: &ast::Expr, projection: &Projection) -> Arc<Expr> {
+        let index = match term {
+            ast::Expr::Nested(inner) => return self.output_or_expr(inner, projection),
+            ast::Expr::Identifier(name) => self.position(name, &projection.fields),
+            ast::Expr::Value(number) if !projection.is_open => number
+                .to_string()
+                .parse()
+                .ok()
+                .and_then(|number: usize| number.checked_sub(1)),
+            _ => None,
+        };
+        let output = index.and_then(|index| projection.exprs.get(index));
+        output.cloned().unwrap_or_else(|| self.expr(term))
+    }
+}
+
+impl Projection {
+    fn push(&mut self, name: String, expr: Arc<Expr>) {
+        self.fields.push(Field {
+            name,
+            ty: expr.ty.clone(),
+        });
+        self.exprs.push(expr);
+    }
+}
+
+/// Neither database allows a wider result.
+const COLUMNS_MAX: usize = 2_000;
+
+fn grouping(terms: &[ast::Expr]) -> Grouping {
+    use ast::Expr::{Cube, GroupingSets, Rollup, Tuple};
+
+    if terms
+        .iter()
+        .any(|term| matches!(term, Cube(_) | GroupingSets(_) | Rollup(_) | Tuple(_)))
+    {
+        Grouping::Sets
+    } else if terms.is_empty() {
+        Grouping::None
+    } else {
+        Grouping::Plain
+    }
+}
+
+/// True if `expr` can read a column outside an aggregate.
+fn has_plain_column(expr: &Expr) -> bool {
+    match expr.op {
+        Op::Aggregate(_) => false,
+        Op::Column(_) | Op::Name => true,
+        _ => expr.args.iter().any(|arg| has_plain_column(arg)),
+    }
+}

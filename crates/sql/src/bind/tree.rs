@@ -1,0 +1,248 @@
+//! A statement in which every name is resolved.
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::{TableId, quote};
+
+use crate::value_type::ValueType;
+
+/// An index into [`Tree::occurrences`].
+pub(crate) type OccurrenceId = usize;
+
+/// A statement, with the views that it uses.
+#[derive(Debug, Default)]
+pub(crate) struct Tree {
+    /// False if the parser has failed, which leaves the rest empty.
+    pub(crate) is_parsed: bool,
+    pub(crate) root: Query,
+    pub(crate) occurrences: Vec<Occurrence>,
+    pub(crate) selects: Vec<Arc<Select>>,
+    /// Every expression, after its operands.
+    pub(crate) exprs: Vec<Arc<Expr>>,
+    /// The columns of tables and views that it names.
+    pub(crate) columns: BTreeSet<(TableId, usize)>,
+    /// The first thing that was not understood. The tree may then lack tables.
+    pub(crate) unresolved: Option<Unresolved>,
+    /// Why a name in the policy has no meaning of its own.
+    pub(crate) policy_error: Option<String>,
+    /// The position of each unqualified name in the policy, and its table or schema.
+    pub(crate) qualifiers: Vec<(usize, String)>,
+    /// Those of its columns that a migration could move to another table of the same join.
+    pub(crate) movable_columns: BTreeSet<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Unresolved {
+    /// The name that was not found, if that is the cause.
+    pub(crate) name: Option<String>,
+    pub(crate) message: String,
+}
+
+/// One item of a FROM clause. A table that is joined to itself has two.
+#[derive(Debug, Default)]
+pub(crate) struct Occurrence {
+    /// The name that qualifies its columns, if any.
+    pub(crate) alias: String,
+    /// The table or view, unless it is a subquery, a CTE or a function.
+    pub(crate) table: Option<TableId>,
+    /// Its SQL, if it exposes the rows and columns of `table` as they are.
+    pub(crate) plain_sql: Option<String>,
+    pub(crate) fields: Vec<Field>,
+    /// True if it has further columns that only the database knows, as a function does.
+    pub(crate) is_open: bool,
+    /// True if an outer join can replace its row with NULLs.
+    pub(crate) is_optional: bool,
+    pub(crate) has_one_row: bool,
+}
+
+impl Occurrence {
+    /// The qualified name of a column.
+    pub(crate) fn column_sql(&self, column: usize) -> String {
+        format!(
+            "{}.{}",
+            quote(&self.alias),
+            quote(&self.fields[column].name)
+        )
+    }
+}
+
+/// A column of an occurrence or a result.
+#[derive(Clone, Debug)]
+pub(crate) struct Field {
+    pub(crate) name: String,
+    pub(crate) ty: ValueType,
+}
+
+impl Field {
+    /// What Postgres calls a column for which it finds no name.
+    pub(crate) const UNNAMED: &str = "?column?";
+
+    pub(crate) const fn unknown(name: String) -> Self {
+        Self {
+            name,
+            ty: ValueType::UNKNOWN,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ColumnRef {
+    pub(crate) occurrence: OccurrenceId,
+    pub(crate) column: usize,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Query {
+    pub(crate) fields: Vec<Field>,
+    /// True if `*` expands columns that only the database knows, so that `fields` has gaps.
+    pub(crate) is_open: bool,
+    /// True if it is certain to return exactly one row.
+    pub(crate) has_one_row: bool,
+    /// True if it may read a row of an enclosing query.
+    pub(crate) is_correlated: bool,
+    pub(crate) has_ctes: bool,
+    /// Its body, unless that is a set operation, VALUES or a write.
+    pub(crate) select: Option<Arc<Select>>,
+    /// `None` for an OFFSET, a FETCH or a computed LIMIT.
+    pub(crate) limit: Option<Limit>,
+    pub(crate) target: Option<Target>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Limit {
+    Fixed(usize),
+    Input(usize),
+}
+
+/// The table that a statement changes.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    pub(crate) occurrence: OccurrenceId,
+    /// The columns that it assigns by name.
+    pub(crate) assigned: Vec<usize>,
+    pub(crate) is_delete: bool,
+    pub(crate) has_returning: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Select {
+    pub(crate) from: Vec<OccurrenceId>,
+    /// The pairs of columns that USING or NATURAL equates.
+    pub(crate) merged: Vec<[ColumnRef; 2]>,
+    /// The select list, with `*` expanded.
+    pub(crate) items: Vec<Arc<Expr>>,
+    /// The conditions that WHERE joins with AND.
+    pub(crate) conditions: Vec<Arc<Expr>>,
+    pub(crate) groups: Vec<Arc<Expr>>,
+    /// True if it has GROUP BY, HAVING or DISTINCT.
+    pub(crate) combines_rows: bool,
+    pub(crate) order: Vec<SortTerm>,
+}
+
+#[derive(Debug)]
+pub(crate) struct SortTerm {
+    pub(crate) expr: Arc<Expr>,
+    /// `None` for `USING operator`.
+    pub(crate) is_descending: Option<bool>,
+    pub(crate) nulls_first: Option<bool>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Expr {
+    pub(crate) op: Op,
+    pub(crate) args: Vec<Arc<Self>>,
+    pub(crate) ty: ValueType,
+    /// The parser's print of it.
+    pub(crate) sql: String,
+}
+
+/// The operations that an analysis distinguishes. A `bool` is true for the negated form.
+#[derive(Debug)]
+pub(crate) enum Op {
+    /// `+` or `-`.
+    Add,
+    Aggregate(String),
+    And,
+    /// A column, and the value that a write stores in it.
+    Assign,
+    Between(bool),
+    Call(String),
+    /// The first word of the type's name.
+    Cast(String),
+    Collate,
+    Column(ColumnRef),
+    /// `a >= b` is the negation of `Less`.
+    Compare(Ordering, bool),
+    /// A value, and then a list, a list input or a subquery.
+    In(bool),
+    /// The input's index, and the position of its token.
+    Input(usize, usize),
+    /// `IS NOT DISTINCT FROM`.
+    Is(bool),
+    IsNull(bool),
+    /// `IS TRUE` or `IS FALSE`.
+    IsTruth {
+        wanted: bool,
+        is_negated: bool,
+    },
+    /// A number, a boolean or NULL.
+    Literal,
+    /// A name of something else than a known column, such as a whole row.
+    Name,
+    Not,
+    Or,
+    Other,
+    Row,
+    /// A subquery as the right side of IN or the argument of EXISTS.
+    Rows(Box<Query>),
+    String(String),
+    /// `||`, LIKE and others whose operands are text.
+    Textual,
+}
+
+impl Expr {
+    pub(crate) const fn column(&self) -> Option<ColumnRef> {
+        match self.op {
+            Op::Column(column) => Some(column),
+            _ => None,
+        }
+    }
+
+    pub(crate) const fn input(&self) -> Option<usize> {
+        match self.op {
+            Op::Input(index, _) => Some(index),
+            _ => None,
+        }
+    }
+
+    /// True if `test` holds for it or for any of its parts outside subqueries.
+    pub(crate) fn contains(&self, test: &impl Fn(&Op) -> bool) -> bool {
+        test(&self.op) || self.args.iter().any(|arg| arg.contains(test))
+    }
+
+    /// The conditions that it joins with AND.
+    pub(crate) fn conjuncts(self: &Arc<Self>) -> Vec<Arc<Self>> {
+        match self.op {
+            Op::And => self.args.iter().flat_map(Self::conjuncts).collect(),
+            _ => vec![self.clone()],
+        }
+    }
+
+    /// Columns that cannot be NULL where this condition is true.
+    pub(crate) fn required_columns(&self) -> Vec<ColumnRef> {
+        match self.op {
+            Op::And => self
+                .args
+                .iter()
+                .flat_map(|arg| arg.required_columns())
+                .collect(),
+            Op::Compare(..) => self.args.iter().filter_map(|arg| arg.column()).collect(),
+            Op::IsNull(true) | Op::In(false) | Op::Between(_) => {
+                Vec::from_iter(self.args[0].column())
+            }
+            _ => Vec::from_iter(self.column()),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Binds INSERT, UPDATE and DELETE.
+
+use std::sync::Arc;
+
+use sqlparser::ast::{
+    Assignment, AssignmentTarget, FromTable, Ident, Insert, ObjectName, OnConflictAction, OnInsert,
+    SelectItem, SetExpr, Statement, TableObject, UpdateTableFromKind,
+};
+
+use super::from::last;
+use super::scope::Scope;
+use super::{Binder, ColumnRef, Expr, OccurrenceId, Op, Query, Target};
+use crate::value_type::ValueType;
+
+impl Binder<'_> {
+    pub(super) fn statement(&mut self, statement: &Statement) -> Query {
+        self.tree.is_parsed = true;
+        self.context.scopes.push(Scope::default());
+        let query = match statement {
+            Statement::Query(query) => self.query(query),
+            Statement::Insert(insert) => self.insert(insert),
+            Statement::Update(update) => {
+                use UpdateTableFromKind::{AfterSet, BeforeSet};
+
+                self.from(std::slice::from_ref(&update.table));
+                if let Some(AfterSet(tables) | BeforeSet(tables)) = &update.from {
+                    self.from(tables);
+                }
+                let assigned = self.assignments(&update.assignments);
+                self.children(&update.selection);
+                self.returning(update.returning.as_deref(), assigned, false)
+            }
+            Statement::Delete(delete) => {
+                let (FromTable::WithFromKeyword(tables) | FromTable::WithoutKeyword(tables)) =
+                    &delete.from;
+                self.from(tables);
+                self.from(delete.using.as_deref().unwrap_or_default());
+                self.children(&delete.selection);
+                self.returning(delete.returning.as_deref(), Vec::new(), true)
+            }
+            _ => self.unsupported("this kind of statement"),
+        };
+        self.context.scopes.pop();
+        query
+    }
+
+    fn insert(&mut self, insert: &Insert) -> Query {
+        let TableObject::TableName(name) = &insert.table else {
+            return self.unsupported("this INSERT");
+        };
+        let rows: Vec<Vec<Arc<Expr>>> = match insert.source.as_deref() {
+            Some(source) => match &*source.body {
+                SetExpr::Values(values) => values
+                    .rows
+                    .iter()
+                    .map(|row| self.children(&row.content))
+                    .collect(),
+                _ => Vec::from_iter(self.query(source).select.map(|select| select.items.clone())),
+            },
+            None => Vec::new(),
+        };
+        let (table, query) = self.stored_table(name);
+        let width = query.fields.len();
+        let alias = insert.table_alias.as_ref().map(|alias| &alias.alias);
+        self.add(table, query.clone(), alias.or_else(|| last(name)));
+        let named = Vec::from_iter(insert.columns.iter().map(|name| self.target_column(name)));
+        for (index, value) in rows.iter().flat_map(|row| row.iter().enumerate()) {
+            let by_position = (index < width).then_some(index);
+            self.assign(named.get(index).copied().unwrap_or(by_position), value);
+        }
+        let mut assigned = Vec::from_iter(named.into_iter().flatten());
+        if let Some(OnInsert::OnConflict(conflict)) = &insert.on
+            && let OnConflictAction::DoUpdate(update) = &conflict.action
+        {
+            // Its columns need the qualifier.
+            self.add(table, query, Some(&Ident::new("excluded")));
+            self.scope().columns.truncate(width);
+            assigned.extend(self.assignments(&update.assignments));
+            self.children(&update.selection);
+        }
+        self.returning(insert.returning.as_deref(), assigned, false)
+    }
+
+    /// Binds a SET clause, and returns its columns.
+    fn assignments(&mut self, assignments: &[Assignment]) -> Vec<usize> {
+        let mut assigned = Vec::new();
+        for assignment in assignments {
+            let value = self.expr(&assignment.value);
+            let (names, values) = match &assignment.target {
+                AssignmentTarget::ColumnName(name) => (std::slice::from_ref(name), vec![value]),
+                AssignmentTarget::Tuple(names) => (&names[..], value.args.clone()),
+            };
+            for (index, name) in names.iter().enumerate() {
+                let column = self.target_column(name);
+                if let Some(value) = values.get(index) {
+                    self.assign(column, value);
+                }
+                assigned.extend(column);
+            }
+        }
+        assigned
+    }
+
+    fn assign(&mut self, column: Option<usize>, value: &Arc<Expr>) {
+        if let Some((occurrence, column)) = self.target().zip(column) {
+            let column = self.column(ColumnRef { occurrence, column }, String::new());
+            self.node(
+                Op::Assign,
+                vec![column, value.clone()],
+                ValueType::UNKNOWN,
+                String::new(),
+            );
+        }
+    }
+
+    fn target_column(&mut self, name: &ObjectName) -> Option<usize> {
+        let target = self.target()?;
+        let name = last(name)?;
+        let column = self.position(name, &self.tree.occurrences[target].fields);
+        if column.is_none() {
+            self.not_found(name, self.unknown_column(name, &name.value));
+        }
+        column
+    }
+
+    fn target(&mut self) -> Option<OccurrenceId> {
+        self.scope().occurrences.first().copied()
+    }
+
+    fn returning(
+        &mut self,
+        items: Option<&[SelectItem]>,
+        assigned: Vec<usize>,
+        is_delete: bool,
+    ) -> Query {
+        // SQLite's RETURNING sees only the changed table.
+        let target = self.target();
+        if self.is_sqlite() {
+            self.scope()
+                .columns
+                .retain(|sources| Some(sources[0].occurrence) == target);
+        }
+        let projection = self.projection(items.unwrap_or_default());
+        let has_returning = items.is_some();
+        let describe = |occurrence| Target {
+            occurrence,
+            assigned,
+            is_delete,
+            has_returning,
+        };
+        Query {
+            fields: projection.fields,
+            is_open: projection.is_open,
+            target: target.map(describe),
+            ..Query::default()
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Finds and edits the clauses of a SELECT by their reserved words.
+
+use std::ops::Range;
+
+use database::Dialect;
+
+use crate::error::PlanError;
+use crate::text::{Edit, Text};
+
+pub(crate) const SET_OPERATORS: &str = "union|intersect|except";
+
+/// Rejects anything but a SELECT whose rows depend only on the data.
+pub(crate) fn check_select(text: &Text) -> Result<(), PlanError> {
+    let updates = text.has_keyword("set")
+        && (0..text.len()).any(|index| text.is(index, "as|materialized ( update"))
+        || text.has_keyword(") update");
+    let writes = updates || text.has_keyword("into") || text.has_keyword("delete from");
+    if writes || !text.is(0, "select|with|values|table|(") {
+        let message = "a query must be a SELECT; declare writes under [mutations]";
+        return Err(PlanError::malformed(message));
+    }
+    for lock in [
+        "FOR UPDATE",
+        "FOR SHARE",
+        "FOR NO KEY UPDATE",
+        "FOR KEY SHARE",
+    ] {
+        if text.has_keyword(lock) {
+            return Err(format!("a live query cannot lock rows; remove `{lock}`").into());
+        }
+    }
+    if text.has_keyword("tablesample * (") {
+        return Err("TABLESAMPLE is not deterministic; use ORDER BY and LIMIT".into());
+    }
+    Ok(())
+}
+
+/// Adds `condition` to the WHERE clause of each outermost SELECT.
+pub(crate) fn restrict(text: &mut Text, condition: &Text) -> Result<(), String> {
+    let mut edits = Vec::new();
+    let mut queries = vec![0];
+    while let Some(start) = queries.pop() {
+        for branch in branches(text, start) {
+            if text.is(branch, "(") {
+                queries.push(branch + 1);
+            } else if text.is(branch, "select") {
+                edits.extend(add_condition(text, branch, condition)?);
+            } else {
+                return Err(
+                    "a row policy needs a SELECT; write `SELECT * FROM (VALUES …) v`".into(),
+                );
+            }
+        }
+    }
+    text.apply(edits);
+    Ok(())
+}
+
+/// Adds to the select list and the order of a plain SELECT, and optionally removes its LIMIT.
+pub(crate) fn extend(
+    text: &mut Text,
+    columns: &[String],
+    order: &[String],
+    keeps_limit: bool,
+) -> Result<(), String> {
+    let from = find(text, 0, &["from"]);
+    let limit = find(text, from, &[limit_keywords(text)]);
+    let mut edits = Vec::new();
+    for column in columns {
+        edits.push(text.edit(at(from), &format!(", {column}"))?);
+    }
+    if !text.is(find(text, limit, &["with ties"]), "with") {
+        let is_ordered = find(text, from, &["order by"]) < limit;
+        let prefix = if is_ordered { "," } else { "ORDER BY" };
+        edits.push(text.edit(at(limit), &format!("{prefix} {}", order.join(", ")))?);
+    }
+    if !keeps_limit {
+        edits.push(text.edit(limit..text.len(), "")?);
+    }
+    text.apply(edits);
+    Ok(())
+}
+
+/// The empty range, for an insertion before `position`.
+pub(crate) const fn at(position: usize) -> Range<usize> {
+    position..position
+}
+
+/// The start of each operand of the set operations in the query at `start`, after any WITH.
+fn branches(text: &Text, start: usize) -> Vec<usize> {
+    // A CTE ends with the only `)` that neither `AS` nor a comma follows.
+    let is_body = |index: &usize| {
+        !text.is(start, "with") || text.follows(*index, ")") && !text.is(*index, "as|,")
+    };
+    let first = text.level(start).find(is_body).unwrap_or(start);
+    let operators = text
+        .level(first)
+        .filter(|index| text.is_keyword(*index, SET_OPERATORS));
+    let others = operators.map(|index| index + 1 + usize::from(text.is(index + 1, "all|distinct")));
+    [first].into_iter().chain(others).collect()
+}
+
+fn add_condition(text: &Text, select: usize, condition: &Text) -> Result<Vec<Edit>, String> {
+    let later_clauses = [
+        "group|order by",
+        "having",
+        "window * as",
+        SET_OPERATORS,
+        limit_keywords(text),
+    ];
+    let end = find(text, select, &later_clauses);
+    let start = find(text, select, &["where"]);
+    let mut edits = if start < end {
+        vec![
+            text.edit(at(start + 1), "(")?,
+            text.edit(at(end), ") AND (")?,
+        ]
+    } else {
+        vec![text.edit(at(end), "WHERE (")?]
+    };
+    edits.extend([(at(end), condition.clone()), text.edit(at(end), ")")?]);
+    Ok(edits)
+}
+
+/// The first of `keywords` on the level of `start`, or the end of that level.
+fn find(text: &Text, start: usize, keywords: &[&str]) -> usize {
+    let is_wanted = |index: &usize| keywords.iter().any(|word| text.is_keyword(*index, word));
+    text.level(start)
+        .find(is_wanted)
+        .unwrap_or_else(|| text.level_end(start))
+}
+
+/// In SQLite, `offset` and `fetch` can be names.
+const fn limit_keywords(text: &Text) -> &'static str {
+    match text.dialect {
+        Dialect::Postgres => "limit|offset|fetch",
+        Dialect::Sqlite => "limit",
+    }
+}

@@ -1,0 +1,266 @@
+//! Compiles the conditions whose result outside the database is certain to equal the database's.
+//!
+//! A column can be compared with any expression that does not depend on the row. Postgres reads
+//! `due < :t` for `t = 'Jan 5 2026 EST'` in ways that we do not imitate. It therefore evaluates
+//! such a *constant* along with each read, and prints it as it prints the column's values.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use database::{Catalog, Column, Comparison, Dialect, Type};
+use serde_json::Value as Json;
+
+use crate::bind::{Expr, OccurrenceId, Op, Query};
+use crate::convert;
+use crate::infer::has_numeric_affinity;
+use crate::input::Inputs;
+use crate::planner::Prepared;
+use crate::predicate::{Collation, Node, Operand};
+
+/// Compiles conditions on the rows of one occurrence.
+pub(crate) struct Compiler<'a> {
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) prepared: &'a Prepared,
+    pub(crate) inputs: &'a Inputs,
+    pub(crate) occurrence: OccurrenceId,
+    /// Collects the operands that the database evaluates, if they are allowed.
+    pub(crate) subqueries: Option<Vec<Subquery<'a>>>,
+}
+
+pub(crate) enum Subquery<'a> {
+    /// An expression, which must turn out to have the type of this column.
+    Constant(String, &'a Column),
+    /// The right side of IN.
+    Members(String),
+}
+
+/// A column on one side of a comparison.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    index: usize,
+    column: &'a Column,
+    /// The type in which it is compared.
+    kind: Type,
+}
+
+impl<'a> Compiler<'a> {
+    pub(crate) fn compile(&mut self, expr: &Expr) -> Option<Node> {
+        Some(match (&expr.op, &expr.args[..]) {
+            (Op::Not, [operand]) => self.compile(operand)?.negated(true),
+            (Op::And, [left, right]) => Node::All(vec![self.compile(left)?, self.compile(right)?]),
+            (Op::Or, [left, right]) => Node::Any(vec![self.compile(left)?, self.compile(right)?]),
+            // ORMs write `1 = 1` for an empty filter.
+            (Op::Compare(Ordering::Equal, false), _) if expr.sql == "1 = 1" => {
+                Node::All(Vec::new())
+            }
+            (Op::Compare(wanted, is_negated), [left, right]) => {
+                self.compare(left, *wanted, right)?.negated(*is_negated)
+            }
+            (Op::IsNull(is_negated), [operand]) => {
+                let subject = self.subject(operand, Comparison::None)?;
+                // A composite value is NULL if all of its fields are.
+                (subject.kind != Type::Other)
+                    .then_some(Node::IsNull(subject.index))?
+                    .negated(*is_negated)
+            }
+            (Op::IsTruth { wanted, is_negated }, [operand]) => {
+                let index = self.subject(operand, Comparison::None)?.index;
+                let tests = vec![
+                    Node::IsNull(index).negated(true),
+                    Node::IsSet(index).negated(!wanted),
+                ];
+                Node::All(tests).negated(*is_negated)
+            }
+            (Op::Between(is_negated), [operand, low, high]) => {
+                let is_below = self.compare(operand, Ordering::Less, low)?;
+                let is_above = self.compare(operand, Ordering::Greater, high)?;
+                Node::Any(vec![is_below, is_above]).negated(!is_negated)
+            }
+            (Op::In(is_negated), [operand, items @ ..]) => {
+                let nodes = items
+                    .iter()
+                    .map(|item| self.compare(operand, Ordering::Equal, item));
+                let nodes = nodes.collect::<Option<_>>()?;
+                // The items of a list have no affinity, so SQLite converts only for the left side.
+                let is_exact = items
+                    .iter()
+                    .all(|item| item.column().is_none() || item.ty.kind != Type::Any);
+                is_exact.then_some(Node::Any(nodes))?.negated(*is_negated)
+            }
+            _ => match self.subject(expr, Comparison::None) {
+                Some(subject) => Node::IsSet(subject.index),
+                None => Node::Constant(self.value(expr, Type::Bool)?),
+            },
+        })
+    }
+
+    fn compare(&mut self, left: &Expr, wanted: Ordering, right: &Expr) -> Option<Node> {
+        if let (Op::Row, Op::Row) = (&left.op, &right.op) {
+            return self.compare_rows(&left.args, wanted, &right.args);
+        }
+        let needed = if wanted.is_eq() {
+            Comparison::Equality
+        } else {
+            Comparison::Order
+        };
+        let (subject, wanted, other) = match self.subject(left, needed) {
+            Some(subject) => (subject, wanted, right),
+            None => (self.subject(right, needed)?, wanted.reverse(), left),
+        };
+        let collation = match subject.kind {
+            Type::Time => Collation::Time,
+            _ if has_numeric_affinity(subject.column) => Collation::Numeric,
+            kind if is_plain(kind) => Collation::Plain,
+            _ => return None,
+        };
+        let operand = match &other.op {
+            Op::Rows(query) => self.members(other, query, subject)?,
+            _ => self
+                .value(other, subject.kind)
+                .or_else(|| self.constant(other, subject))?,
+        };
+        Some(Node::Compare(subject.index, wanted, collation, operand))
+    }
+
+    /// `(a, b) < (x, y)` is `a < x OR a = x AND b < y`.
+    fn compare_rows(
+        &mut self,
+        left: &[Arc<Expr>],
+        wanted: Ordering,
+        right: &[Arc<Expr>],
+    ) -> Option<Node> {
+        const COLUMNS_MAX: usize = 32;
+        let first = self.compare(left.first()?, wanted, right.first()?)?;
+        match (&first, left.len()) {
+            (_, 1) => Some(first),
+            (Node::Compare(column, _, collation, operand), ..=COLUMNS_MAX) => {
+                let is_tie = Node::Compare(*column, Ordering::Equal, *collation, operand.clone());
+                let rest = Node::All(vec![
+                    is_tie,
+                    self.compare_rows(&left[1..], wanted, &right[1..])?,
+                ]);
+                Some(if wanted.is_eq() {
+                    rest
+                } else {
+                    Node::Any(vec![first, rest])
+                })
+            }
+            _ => None,
+        }
+    }
+
+    fn subject(&self, expr: &Expr, needed: Comparison) -> Option<Subject<'a>> {
+        if matches!(&expr.op, Op::Cast(name) if name == "text")
+            && expr.args[0].ty.kind == Type::Enum
+        {
+            return Some(Subject {
+                kind: Type::Text,
+                ..self.subject(&expr.args[0], needed)?
+            });
+        }
+        let index = expr
+            .column()
+            .filter(|column| column.occurrence == self.occurrence)?
+            .column;
+        let column = expr.ty.stored_column(self.catalog)?;
+        let subject = Subject {
+            index,
+            column,
+            kind: column.kind,
+        };
+        (column.is_captured && column.comparison >= needed).then_some(subject)
+    }
+
+    /// An input or a literal that needs no conversion by the database.
+    fn value(&self, expr: &Expr, kind: Type) -> Option<Operand> {
+        let json = match (&expr.op, kind) {
+            (_, Type::Time) => return None,
+            (Op::Input(index, _), _) => {
+                return (self.inputs.all[*index].kind == kind).then_some(Operand::Input(*index));
+            }
+            (Op::String(text), Type::Text | Type::Uuid | Type::Enum | Type::Any) => {
+                Json::String(text.clone())
+            }
+            (Op::Literal | Op::Other, Type::Bool | Type::Int) => expr.sql.parse().ok()?,
+            // Databases may round longer literals differently.
+            (_, Type::Float | Type::Any) => expr.sql.parse::<i32>().ok()?.into(),
+            _ => return None,
+        };
+        convert::to_value(&json, kind, self.catalog.dialect)
+            .ok()
+            .map(Operand::Literal)
+    }
+
+    fn constant(&mut self, expr: &Expr, subject: Subject<'a>) -> Option<Operand> {
+        let is_excluded = |op: &Op| match op {
+            Op::Input(index, _) => self.inputs.all[*index].is_list,
+            _ => matches!(op, Op::Collate | Op::Column(_) | Op::Name | Op::Rows(_)),
+        };
+        if self.catalog.dialect != Dialect::Postgres
+            || subject.kind != subject.column.kind
+            || expr.contains(&is_excluded)
+        {
+            return None;
+        }
+        let sql = self.standalone(expr)?;
+        let sql = match subject.kind {
+            Type::Time => format!("coalesce({sql}, NULL::{})", subject.column.type_name),
+            _ => sql,
+        };
+        self.add(Subquery::Constant(sql, subject.column))
+    }
+
+    /// A subquery that reads one table and nothing of the outer row.
+    fn members(&mut self, expr: &Expr, query: &Query, subject: Subject<'_>) -> Option<Operand> {
+        let select = query
+            .select
+            .as_ref()
+            .filter(|_| !query.has_ctes && !query.is_correlated)?;
+        let ([table], [item]) = (&select.from[..], &select.items[..]) else {
+            return None;
+        };
+        let table = &self.catalog.tables[self.prepared.tree.occurrences[*table].table?];
+        let member = item
+            .column()
+            .and_then(|_| item.ty.stored_column(self.catalog))?;
+        let is_exact = member.kind == subject.kind
+            && is_plain(member.kind)
+            && member.comparison >= Comparison::Equality;
+        // Its values are kept in memory, so it must not be the whole table.
+        if !is_exact || table.view.is_some() || select.conditions.is_empty() {
+            return None;
+        }
+        self.add(Subquery::Members(self.standalone(expr)?))
+    }
+
+    /// The SQL of `expr`, in which the inputs have the types that they have in the whole statement.
+    fn standalone(&self, expr: &Expr) -> Option<String> {
+        let Prepared {
+            text,
+            template,
+            description,
+            ..
+        } = self.prepared;
+        Some(text.excerpt(&expr.sql)?.render(|index, _| {
+            let mut types = template.inputs.iter().zip(&description.param_type_names);
+            match types.find(|(input, _)| **input == index) {
+                Some((_, type_name)) => format!("(${index}::{type_name})"),
+                None => format!("${index}"),
+            }
+        }))
+    }
+
+    fn add(&mut self, subquery: Subquery<'a>) -> Option<Operand> {
+        let subqueries = self.subqueries.as_mut()?;
+        subqueries.push(subquery);
+        Some(Operand::Subquery(subqueries.len() - 1))
+    }
+}
+
+/// True if equal values of this type have one representation, and need no conversion.
+const fn is_plain(kind: Type) -> bool {
+    matches!(
+        kind,
+        Type::Bool | Type::Int | Type::Float | Type::Text | Type::Uuid | Type::Enum
+    )
+}
