@@ -19,9 +19,10 @@ with recursive object (class, id, attribute, in_view) as (
     union
     select used.*, case when object.class = 'pg_class' then object.id else in_view end
     from object, lateral (
-        select tableoid, oid, prosqlbody::text from pg_proc
-        where class = 'pg_proc' and oid = id and id >= 16384
-            and (provolatile <> 'i' or prokind = 'a')
+        select tableoid, oid,
+            concat(proargdefaults, case when provolatile <> 'i' then prosqlbody end)
+        from pg_proc where class = 'pg_proc' and oid = id and id >= 16384
+            and (provolatile <> 'i' or prokind = 'a' or pronargdefaults > 0)
         union all
         select tableoid, oid, ev_action::text from pg_rewrite
         where class = 'pg_class' and ev_class = id and ev_type = '1' and attribute = 0

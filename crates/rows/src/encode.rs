@@ -40,8 +40,8 @@ fn write_value(value: &Value, kind: Type, out: &mut Vec<u8>) {
     }
 }
 
-/// Converts `2026-01-02 03:04:05+09`. A timestamp without a zone is taken as UTC, as ORMs do. A date
-/// needs no change, and RFC 3339 has no form for `infinity` or a year BC.
+/// Converts `2026-01-02 03:04:05+09`. A timestamp without a zone is taken as UTC, as ORMs do.
+/// A date needs no change, and RFC 3339 has no form for `infinity` or a year BC.
 fn write_time(text: &str, out: &mut Vec<u8>) {
     let Some((date, time)) = text.split_once(' ').filter(|_| !text.ends_with("BC")) else {
         return write_json(&text, out);

@@ -332,7 +332,7 @@ impl Matcher {
         stopped.fold(self.head.load(Ordering::Acquire), u64::min)
     }
 
-    /// Reads can outpace the encoding of their snapshots, so those that are still to come count too.
+    /// Reads can outpace the encoding of their snapshots, so those still to come count too.
     fn is_memory_full(&mut self) -> bool {
         let instances = &self.instances;
         self.unsent.retain(|id| {

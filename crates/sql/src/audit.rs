@@ -218,6 +218,6 @@ impl Planner<'_> {
 fn reads_clock(construct: &str) -> String {
     format!(
         "`{construct}` reads the clock, and so can change without a write; set the query's \
-         `refresh` to an interval such as \"1m\" or, outside a policy, pass the value as a parameter"
+         `refresh`, as in \"1m\", or, outside a policy, pass the value as a parameter"
     )
 }

@@ -14,9 +14,9 @@ pub(crate) fn check_select(text: &Text) -> Result<(), PlanError> {
     let updates = text.has_keyword("set")
         && (0..text.len()).any(|index| text.is(index, "as|materialized ( update"))
         || text.has_keyword(") update");
-    let writes = updates || text.has_keyword("into") || text.has_keyword("delete from");
+    let writes = updates || text.has_keyword("into") || text.has_keyword("(|) delete from");
     if writes || !text.is(0, "select|with|values|table|(") {
-        let message = "a query must be a SELECT; declare writes under [mutations]";
+        let message = "a query must be a SELECT; check its spelling, or declare it in [mutations]";
         return Err(PlanError::malformed(message));
     }
     for lock in [

@@ -1,6 +1,6 @@
 //! Compiles the conditions whose result outside the database is certain to equal the database's.
 //!
-//! A column can be compared with any expression that does not depend on the row. Postgres reads
+//! A column can be compared with an expression that does not depend on the row. Postgres reads
 //! `due < :t` for `t = 'Jan 5 2026 EST'` in ways that we do not imitate. It therefore evaluates
 //! such a *constant* along with each read, and prints it as it prints the column's values.
 
@@ -70,6 +70,15 @@ impl<'a> Compiler<'a> {
                     Node::IsSet(index).negated(!wanted),
                 ];
                 Node::All(tests).negated(*is_negated)
+            }
+            (Op::Is(is_negated), [operand, value])
+                if matches!(value.op, Op::Literal | Op::String(_)) && !value.ty.is_nullable =>
+            {
+                let is_null = Node::IsNull(self.subject(operand, Comparison::None)?.index);
+                let is_equal = self
+                    .compare(operand, Ordering::Equal, value)
+                    .filter(|_| value.ty.kind != Type::Bool)?;
+                Node::All(vec![is_null.negated(true), is_equal]).negated(*is_negated)
             }
             (Op::Between(is_negated), [operand, low, high]) => {
                 let is_below = self.compare(operand, Ordering::Less, low)?;
@@ -192,13 +201,9 @@ impl<'a> Compiler<'a> {
     }
 
     fn constant(&mut self, expr: &Expr, subject: Subject<'a>) -> Option<Operand> {
-        let is_excluded = |op: &Op| match op {
-            Op::Input(index, _) => self.inputs.all[*index].is_list,
-            _ => matches!(op, Op::Collate | Op::Column(_) | Op::Name | Op::Rows(_)),
-        };
         if self.catalog.dialect != Dialect::Postgres
             || subject.kind != subject.column.kind
-            || expr.contains(&is_excluded)
+            || !self.is_safe_constant(expr, subject.kind)
         {
             return None;
         }
@@ -208,6 +213,25 @@ impl<'a> Compiler<'a> {
             _ => sql,
         };
         self.add(Subquery::Constant(sql, subject.column))
+    }
+
+    /// False for `10 / :n` and others that can fail where the whole statement would skip them.
+    fn is_safe_constant(&self, expr: &Expr, kind: Type) -> bool {
+        let is_string = |arg: &Arc<Expr>| matches!(arg.op, Op::String(_));
+        let are_args_safe = || expr.args.iter().all(|arg| self.is_safe_constant(arg, kind));
+        match &expr.op {
+            Op::Input(index, _) => !self.inputs.all[*index].is_list,
+            Op::Cast(_) if let Some(index) = expr.args[0].input() => {
+                let from = self.inputs.all[index].kind;
+                from == expr.ty.kind || (from, expr.ty.kind) == (Type::Other, Type::Any)
+            }
+            Op::Cast(_) | Op::Literal | Op::Other | Op::String(_) => {
+                expr.args.iter().all(is_string)
+            }
+            Op::Add => kind == Type::Time && are_args_safe(),
+            Op::Call(name) => (name == "lower" || name == "upper") && are_args_safe(),
+            _ => false,
+        }
     }
 
     /// A subquery that reads one table and nothing of the outer row.

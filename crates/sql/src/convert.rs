@@ -1,6 +1,7 @@
 //! Converts parameters and claims from JSON to the types that the database expects.
 
 use database::{Dialect, Type, Value};
+use jiff::fmt::temporal::Pieces;
 use serde_json::Value as Json;
 
 /// Reads a parameter from a URL, where everything is text.
@@ -120,6 +121,11 @@ pub(crate) fn check_spelling(
         }
         _ => Ok(()),
     }
+}
+
+/// True for an ISO 8601 date or timestamp.
+pub(crate) fn is_iso_time(value: &Value) -> bool {
+    matches!(value, Value::Text(text) if Pieces::parse(&**text).is_ok())
 }
 
 /// True if Postgres, rather than [`to_value`], decides what a parameter of this type means.

@@ -8,11 +8,12 @@ use sqlparser::tokenizer::Token;
 
 use crate::bind::{Expr, Op, Tree};
 use crate::clause::at;
+use crate::clock::TextSource;
 use crate::input::{Inputs, Source};
 use crate::text::{Edit, Text};
 use crate::value_type::Structure;
 
-pub(crate) fn infer(tree: &Tree, catalog: &Catalog, inputs: &mut Inputs) {
+pub(crate) fn infer(tree: &Tree, inputs: &mut Inputs) {
     // In `meta ->> 'zip' = coalesce(:zip, '')`, the default says nothing about the other side.
     let is_untyped_test = |test: &&Arc<Expr>| {
         let is_untyped = |arg: &Arc<Expr>| arg.ty.kind == Type::Any && arg.ty.origin.is_none();
@@ -38,7 +39,10 @@ pub(crate) fn infer(tree: &Tree, catalog: &Catalog, inputs: &mut Inputs) {
                 [first, rest @ ..],
             ) => {
                 for other in rest {
-                    unify(first, other, catalog, inputs);
+                    unify(first, other, inputs);
+                    if let (Op::Is(_), Some(index)) = (&expr.op, other.input()) {
+                        inputs.all[index].is_nullable = true;
+                    }
                 }
             }
             (Op::Cast(_), [operand]) => expect(operand, expr.ty.kind, inputs),
@@ -50,7 +54,7 @@ pub(crate) fn infer(tree: &Tree, catalog: &Catalog, inputs: &mut Inputs) {
             (Op::Call(name), [first, second, ..])
                 if is_coalesce(name) && !untyped.iter().any(|other| Arc::ptr_eq(other, expr)) =>
             {
-                unify(first, second, catalog, inputs);
+                unify(first, second, inputs);
             }
             (Op::Call(name), [.., text]) if ["lower", "upper", "instr"].contains(&&**name) => {
                 expect(text, Type::Text, inputs);
@@ -81,14 +85,17 @@ pub(crate) fn accept_text_too(
             .iter()
             .filter_map(|arg| arg.ty.stored_column(catalog));
         let params = Vec::from_iter(test.args.iter().flat_map(|arg| untyped_params(arg, inputs)));
-        if params.is_empty() || columns.any(has_numeric_affinity) {
+        // The tests of a simple CASE have no text of their own.
+        if params.is_empty() || test.sql.is_empty() || columns.any(has_numeric_affinity) {
             continue;
         }
         let mut ranges = text.find(&test.sql).into_iter();
-        let Some(range) =
-            ranges.find(|range| params.iter().all(|param| range.contains(&param.position)))
-        else {
-            continue;
+        let range = ranges.find(|range| params.iter().all(|param| range.contains(&param.position)));
+        let Some(range) = range else {
+            let name = &params[0].name;
+            return Err(format!(
+                "`:{name}` can be a number or text; write `cast(:{name} as TYPE)`"
+            ));
         };
         let mut copy = text.slice(range.clone());
         for param in params {
@@ -142,19 +149,28 @@ fn untyped_params(operand: &Expr, inputs: &Inputs) -> Vec<UntypedParam> {
     }
 }
 
-fn unify(left: &Expr, right: &Expr, catalog: &Catalog, inputs: &mut Inputs) {
+fn unify(left: &Expr, right: &Expr, inputs: &mut Inputs) {
     if let (Op::Row, Op::Row) = (&left.op, &right.op) {
         for (left, right) in left.args.iter().zip(&right.args) {
-            unify(left, right, catalog, inputs);
+            unify(left, right, inputs);
         }
     }
     for (operand, other) in [(left, right), (right, left)] {
         expect(operand, implied_kind(other), inputs);
-        if let Some(index) = operand.input()
-            && let Some(column) = other.ty.stored_column(catalog)
-            && column.collation.is_some()
+        let collation = operand
+            .ty
+            .collation
+            .as_ref()
+            .or(other.ty.collation.as_ref());
+        for source in operand
+            .ty
+            .text_sources
+            .iter()
+            .filter(|_| collation.is_some())
         {
-            inputs.all[index].collation.clone_from(&column.collation);
+            if let TextSource::Input(index) = source {
+                inputs.all[*index].collation = collation.cloned();
+            }
         }
     }
 }
@@ -164,6 +180,11 @@ fn unify(left: &Expr, right: &Expr, catalog: &Catalog, inputs: &mut Inputs) {
 fn implied_kind(expr: &Expr) -> Type {
     match (&expr.op, expr.ty.kind) {
         (Op::Collate, Type::Any) => Type::Text,
+        (Op::Call(name), _) if name == "abs" => Type::Any,
+        (Op::Call(name), Type::Any) if is_coalesce(name) || name == "min" || name == "max" => {
+            let mut kinds = expr.args.iter().map(|arg| implied_kind(arg));
+            kinds.find(|kind| *kind != Type::Any).unwrap_or(Type::Any)
+        }
         (_, Type::Json) if expr.ty.structure != Structure::Unknown => Type::Any,
         (Op::Add | Op::Literal | Op::Other, Type::Bool | Type::Int | Type::Float) => Type::Any,
         (_, kind) => kind,

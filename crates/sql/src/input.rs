@@ -48,7 +48,7 @@ pub(crate) struct Input {
     pub(crate) is_compared: bool,
     /// The collation of a column that it is compared with, if that makes different strings equal.
     pub(crate) collation: Option<String>,
-    /// True if it becomes a time in a result that does not follow the clock, and so cannot be `now`.
+    /// True if it becomes a time in a result without `refresh`, and so cannot be `now`.
     pub(crate) is_fixed_time: bool,
 }
 
@@ -129,6 +129,7 @@ impl Inputs {
         input.kind = convert::declared_type(element)?;
         input.is_list = element != required;
         input.is_optional = required != declaration.trim();
+        input.is_nullable = input.is_optional;
         Ok(())
     }
 
@@ -170,6 +171,13 @@ impl Inputs {
                 Some(json) => json,
             };
             let values = input.convert(json, self.dialect)?;
+            // No database checks the time that an action declares.
+            if input.kind == Type::Time
+                && !input.is_bound
+                && !values.iter().all(convert::is_iso_time)
+            {
+                return Err(input.error("must be an ISO 8601 date or time"));
+            }
             if input.is_compared && input.is_bound {
                 let checked = convert::check_spelling(json, input.kind, self.dialect);
                 checked.map_err(|expected| input.error(&format!("must be {expected}")))?;

@@ -135,7 +135,7 @@ impl Planner<'_> {
                 "use INSERT, UPDATE, DELETE, MERGE, SELECT or CALL; they run in one transaction",
             ));
         }
-        let tree = bind(text, self.catalog)?;
+        let tree = bind(text, self.catalog, &[])?;
         let Some(Target {
             occurrence,
             assigned,

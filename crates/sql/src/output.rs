@@ -61,13 +61,16 @@ impl Planner<'_> {
             let ty = &mut fields[index].ty;
             let kind =
                 declared_type(declared).map_err(|error| PlanError::Malformed("types", error))?;
-            let is_convertible = self.catalog.dialect == Dialect::Sqlite
-                || matches!(
-                    (ty.kind, kind),
-                    (Type::Text, Type::Json) | (Type::Int, Type::Bool)
-                );
+            let is_convertible = matches!(
+                (ty.kind, kind),
+                (Type::Any, _)
+                    | (Type::Text, Type::Json)
+                    | (Type::Json, Type::Text)
+                    | (Type::Int, Type::Bool | Type::Float)
+                    | (Type::Float, Type::Int)
+            );
             if kind != ty.kind && !is_convertible {
-                let message = format!("Postgres gives `{name}` another type; cast it in the SQL");
+                let message = format!("`{name}` has another type; cast it in the SQL");
                 return Err(PlanError::Invalid("types", message));
             }
             ty.kind = kind;
@@ -101,7 +104,8 @@ impl Planner<'_> {
             };
         };
         // SQLite names an expression by its text. The parser's print does not depend on spacing.
-        let is_expression = field.name.contains([' ', '(']) || field.name == "NULL";
+        let is_expression =
+            field.name.contains([' ', '(']) || ["NULL", "true", "false"].contains(&&*field.name);
         if !is_expression || name.contains('?') {
             field.name = name;
         }

@@ -35,7 +35,12 @@ pub(crate) fn substitute(
                 edits.push(text.edit(start..start + len, &format!("${}", inputs.add(source)))?);
                 start += len;
             }
-            None => start += 1,
+            None => {
+                if let Some((len, standard)) = standard_form(&text, start) {
+                    edits.push(text.edit(start..start + len, standard)?);
+                }
+                start += 1;
+            }
         }
     }
     text.apply(edits);
@@ -56,6 +61,7 @@ pub(crate) fn interpret(
         };
         let input = &mut inputs.all[index];
         let Range { start, end } = with_parentheses(text, position);
+        let with_cast = with_integer_cast(text, start..end);
         if text.follows(start, "=|== any|some") && start < position {
             input.is_list = true;
             if text.dialect == Dialect::Sqlite {
@@ -63,7 +69,10 @@ pub(crate) fn interpret(
             }
         } else if text.follows(start, "coalesce|ifnull (") && text.is(end, ",") {
             input.is_optional = true;
-        } else if let Some(max) = row_count_max(text, start..end, limit_max) {
+        } else if let Some(max) = row_count_max(text, with_cast.clone(), limit_max) {
+            if with_cast.end > end {
+                edits.push(text.edit(with_cast, &format!("${index}"))?);
+            }
             input.kind = Type::Int;
             input.max = Some(max);
         } else if let Some((operator, len)) = null_test(text, start..end)
@@ -86,6 +95,18 @@ fn with_parentheses(text: &Text, position: usize) -> Range<usize> {
         range = range.start - 1..range.end + 1;
     }
     range
+}
+
+/// SQLAlchemy writes `LIMIT :n::INTEGER`.
+fn with_integer_cast(text: &Text, Range { start, end }: Range<usize>) -> Range<usize> {
+    let is_integer = text.is(end + 1, "int|int2|int4|int8|integer|bigint|smallint");
+    if is_integer && text.is(end, "::") {
+        start..end + 2
+    } else if is_integer && text.follows(start, "cast (") && text.is(end, "as * )") {
+        start - 2..end + 3
+    } else {
+        start..end
+    }
 }
 
 /// The ceiling of the operand, if it is a whole LIMIT or OFFSET.
@@ -122,6 +143,25 @@ fn null_test(text: &Text, operand: Range<usize>) -> Option<(&'static str, usize)
         .into_iter()
         .find(|(words, _)| text.is(operand.end, words))?;
     Some((operator, words.split(' ').count()))
+}
+
+/// The length and the standard spelling of a synonym that the parser lacks or prints differently.
+fn standard_form(text: &Text, start: usize) -> Option<(usize, &'static str)> {
+    let synonyms = [
+        ("isnull", "IS NULL"),
+        ("notnull", "IS NOT NULL"),
+        ("full outer join", "FULL JOIN"),
+    ];
+    let (words, standard) = synonyms
+        .into_iter()
+        .find(|(words, _)| text.is_keyword(start, words))?;
+    // In SQLite, an operator after `IS NULL` would apply to the NULL.
+    let len = words.split(' ').count();
+    let ends_operand = matches!(
+        text.token(start + len),
+        Token::Word(_) | Token::RParen | Token::Comma | Token::EOF
+    );
+    ends_operand.then_some((len, standard))
 }
 
 /// The colons of `tags[1:n]` and `json_object('a': id)`, which start no parameter.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use database::{Catalog, Database, Description, Error, Type, quote};
 
 use crate::audit::Audit;
-use crate::bind::{Field, Tree, bind};
+use crate::bind::{Field, Select, Tree, bind};
 use crate::convert::is_parsed_by_postgres;
 use crate::error::PlanError;
 use crate::infer::infer;
-use crate::input::{Inputs, Template};
+use crate::input::{Input, Inputs, Source, Template};
 use crate::output::Values;
 use crate::policy::{self, CallerPolicy};
 use crate::text::Text;
@@ -24,6 +24,7 @@ pub struct Planner<'a> {
     pub(crate) options: Options<'a>,
     pub(crate) inputs: Inputs,
     pub(crate) movable_columns: BTreeSet<String>,
+    pub(crate) is_query: bool,
     limit_max: i64,
 }
 
@@ -74,6 +75,7 @@ impl<'a> Planner<'a> {
                 labels: BTreeMap::new(),
             },
             movable_columns: BTreeSet::new(),
+            is_query: false,
             limit_max: limit_max.try_into().unwrap_or(i64::MAX),
         }
     }
@@ -99,6 +101,34 @@ impl<'a> Planner<'a> {
         policy: &str,
         select: &Text,
     ) -> Result<(CallerPolicy, Option<Prepared>), PlanError> {
+        let needs_database =
+            |input: &&Input| input.parsed_as.is_some() || input.collation.is_some();
+        let known = Vec::from_iter(
+            self.inputs
+                .all
+                .iter()
+                .filter(needs_database)
+                .map(Input::path),
+        );
+        let applied = self.add_condition(policy, select).await?;
+        // In `params.day >= '2026-01-01' and day = params.day`, only the second condition reveals
+        // how the first must compare.
+        let mut typed = self.inputs.all.iter().filter(needs_database);
+        if typed.any(|input| {
+            input.is_compared
+                && matches!(input.source, Source::Param(_))
+                && !known.contains(&input.path())
+        }) {
+            return self.add_condition(policy, select).await;
+        }
+        Ok(applied)
+    }
+
+    async fn add_condition(
+        &mut self,
+        policy: &str,
+        select: &Text,
+    ) -> Result<(CallerPolicy, Option<Prepared>), PlanError> {
         let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
         let Some(condition) = condition else {
             return Ok((callers, None));
@@ -110,7 +140,7 @@ impl<'a> Planner<'a> {
         }
         let mut text = select.clone();
         let is_restricted = clause::restrict(&mut text, &condition);
-        let tree = bind(&text, self.catalog)?;
+        let tree = bind(&text, self.catalog, &[])?;
         if let Some(unresolved) = tree.unresolved.filter(|_| !tree.is_parsed) {
             let fix = "move that part into a view, or use only claims and parameters in the policy";
             return Err(format!(
@@ -122,6 +152,14 @@ impl<'a> Planner<'a> {
         is_restricted?;
         if let Some(message) = tree.policy_error {
             return Err(message.into());
+        }
+        if !tree
+            .root
+            .branches
+            .iter()
+            .all(|branch| ends_with_policy(branch, &text))
+        {
+            return Err("the policy cannot be added to this SQL; move the SQL into a view".into());
         }
         self.movable_columns = tree.movable_columns;
         let edits = tree.qualifiers.iter().map(|(position, qualifier)| {
@@ -138,7 +176,14 @@ impl<'a> Planner<'a> {
 
     /// Binds `text`, has the database validate it, and learns the types of its inputs.
     pub(crate) async fn prepare(&mut self, text: Text) -> Result<Prepared, PlanError> {
-        let tree = bind(&text, self.catalog)?;
+        // A mutation's JSON body can give null for any parameter, but a URL cannot.
+        let is_required = |index: &usize| {
+            let input = &self.inputs.all[*index];
+            matches!(input.source, Source::Param(_)) && !input.is_optional && !input.is_list
+        };
+        let required = (0..self.inputs.all.len()).filter(is_required);
+        let required = Vec::from_iter(required.filter(|_| self.is_query));
+        let tree = bind(&text, self.catalog, &required)?;
         let template = self.inputs.template(&text);
         let description = match self.database.describe(&template.sql).await {
             Ok(description) => description,
@@ -147,7 +192,7 @@ impl<'a> Planner<'a> {
             }
             Err(error) => return Err(PlanError::Database(error)),
         };
-        infer(&tree, self.catalog, &mut self.inputs);
+        infer(&tree, &mut self.inputs);
         for (number, (index, kind)) in template.inputs.iter().zip(&description.params).enumerate() {
             let input = &mut self.inputs.all[*index];
             if input.parsed_as.is_none() {
@@ -194,12 +239,27 @@ impl<'a> Planner<'a> {
             let number: usize = word.strip_prefix('$')?.parse().ok()?;
             self.inputs.all[*template.inputs.get(number.checked_sub(1)?)?].path()
         });
-        if let Some(path) = untyped {
+        if words.contains(&"syntax") && template.sql.contains(['$', '?', '%']) {
+            format!(
+                "{message}; parameters are written `:name`, `= any(:ids)` or `cast(:n as TYPE)`"
+            )
+        } else if let Some(path) = untyped {
             format!("{message}; give {path} a type, as in `cast(:name as text)`")
-        } else if words.contains(&"operator") && !template.inputs.is_empty() {
-            format!("{message}; a parameter may need a type, as in `cast(:name as date)`")
+        } else if (words.contains(&"operator") || words.starts_with(&["function"]))
+            && !template.inputs.is_empty()
+        {
+            format!("{message}; a parameter may need a type, as in `cast(:name as TYPE)`")
         } else {
             message
         }
     }
+}
+
+/// Confirms with the parser that the policy, which was placed by keywords, restricts `select`.
+fn ends_with_policy(select: &Select, text: &Text) -> bool {
+    let last = select.conditions.last();
+    let mut ranges = last
+        .into_iter()
+        .flat_map(|condition| text.find(&condition.sql));
+    ranges.any(|range| text.lexemes[range.start].is_policy)
 }

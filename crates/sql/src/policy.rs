@@ -222,6 +222,16 @@ fn depends_on_spelling(comparison: &Expr, grants_if: bool) -> bool {
 /// any has one that we do not implement.
 fn cast_params(comparison: &mut Expr, inputs: &mut Inputs) -> bool {
     let mut has_cast = false;
+    // A list has no collation, so `list contains value` gives it to the value.
+    if let Expr::BinaryOp { left, right, .. } = comparison
+        && let Some(list) = index_of(left)
+            .map(|index| &inputs.all[index])
+            .filter(|input| input.is_list)
+        && let Some(collation) = &list.collation
+    {
+        **right = Expr::Identifier(Ident::new(format!("({right} COLLATE {collation})")));
+        has_cast = true;
+    }
     let _: ControlFlow<()> = visit_expressions_mut(comparison, |expr| {
         if let Some(index) = index_of(expr) {
             let input = &mut inputs.all[index];

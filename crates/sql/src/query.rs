@@ -59,6 +59,7 @@ impl Planner<'_> {
         policy: &str,
         key: Option<&[String]>,
     ) -> Result<QueryPlan, PlanError> {
+        self.is_query = true;
         let text = self.text(sql)?;
         clause::check_select(&text)?;
         let declared = self.prepare(text).await?;
@@ -74,7 +75,7 @@ impl Planner<'_> {
                 || occurrences.any(|occurrence| occurrence.table == Some(*table))
         };
         let source_tables = audit.tables.iter().copied().filter(is_source).collect();
-        let columns = self.output_columns(&declared)?;
+        let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
         let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
         let table_wide = audit.tables.iter().map(|&table| Dependency {
             table,

@@ -102,7 +102,7 @@ async fn a_name_belongs_to_the_innermost_scope_that_has_it() {
             "docs.team",
         ),
     ] {
-        let tree = bind(&Text::new(sql, catalog.dialect).unwrap(), &catalog).unwrap();
+        let tree = bind(&Text::new(sql, catalog.dialect).unwrap(), &catalog, &[]).unwrap();
         let (table, column) = tree.root.fields[0].ty.origin.expect(sql);
         let table = &catalog.tables[table];
         assert_eq!(
@@ -179,15 +179,15 @@ async fn nesting_does_not_multiply_the_work() {
         catalog.dialect = dialect;
         for sql in [
             "select * from v29".to_owned(),
-            nest("cast(", "1 isnull isnull", " as int)"),
-            nest("(case when ", "1 isnull isnull", " then 1 end)"),
+            nest("cast(", "1 1 1", " as int)"),
+            nest("(case when ", "1 1 1", " then 1 end)"),
             nest("case ", "1", " when 1 then 1 when 2 then 2 end"),
             nest("* from ((select ", "1 1", "))"),
             chain("*, *"),
             chain("json_build_object('a', x, 'b', x) as x"),
         ] {
             assert!(
-                bind(&Text::new(&sql, dialect).unwrap(), &catalog).is_ok(),
+                bind(&Text::new(&sql, dialect).unwrap(), &catalog, &[]).is_ok(),
                 "{sql}"
             );
         }
@@ -231,8 +231,8 @@ async fn damaged_statements_keep_their_tokens_and_do_not_panic() {
             let whole = 0..text.len();
             assert!(text.find(&text.to_string()).contains(&whole), "{text}");
             let _ = clause::restrict(&mut text, &Text::new("team = 1", dialect).unwrap());
-            let tree = bind(&text, &catalog).unwrap();
-            infer::infer(&tree, &catalog, &mut planner.inputs);
+            let tree = bind(&text, &catalog, &[]).unwrap();
+            infer::infer(&tree, &mut planner.inputs);
             infer::accept_text_too(&tree, &text, &catalog, &mut planner.inputs).unwrap();
             clock::conversions(&tree, dialect);
             clock::possible_conversions(&[text]);

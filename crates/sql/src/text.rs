@@ -42,7 +42,7 @@ impl Text {
         let mut skipped = String::new();
         for spanned in tokens {
             let next = || Some(characters.next_if(|(at, _)| *at < spanned.span.end)?.1);
-            let spelling: String = std::iter::from_fn(next).collect();
+            let mut spelling: String = std::iter::from_fn(next).collect();
             let token = match spanned.token {
                 Token::Whitespace(_) => {
                     skipped += &spelling;
@@ -51,6 +51,10 @@ impl Text {
                 // sqlparser reads the integer 0x04 as the blob X'04'.
                 Token::HexStringLiteral(_) if spelling.starts_with('0') => {
                     Token::Number(spelling.clone(), false)
+                }
+                Token::DoubleEq if dialect == Dialect::Postgres => {
+                    spelling.pop();
+                    Token::DoubleEq
                 }
                 token => token,
             };
@@ -134,7 +138,8 @@ impl Text {
 
     /// Like [`is`](Self::is), but false for a name such as `t.limit` or `AS from`.
     pub(crate) fn is_keyword(&self, index: usize, pattern: &str) -> bool {
-        self.is(index, pattern) && !self.follows(index, ".|as")
+        let is_alias = || self.follows(index, "as") && !self.follows(index, ".|as as");
+        self.is(index, pattern) && !self.follows(index, ".") && !is_alias()
     }
 
     pub(crate) fn has_keyword(&self, pattern: &str) -> bool {

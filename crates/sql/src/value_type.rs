@@ -19,6 +19,8 @@ pub(crate) struct ValueType {
     pub(crate) structure: Structure,
     /// The column of a table whose value it is, also through subqueries and views.
     pub(crate) origin: Option<(TableId, usize)>,
+    /// The collation in which it is compared, if that may make different strings equal.
+    pub(crate) collation: Option<String>,
     /// What its text may come from, which matters if it is then read as a time.
     pub(crate) text_sources: BTreeSet<TextSource>,
 }
@@ -50,6 +52,7 @@ impl ValueType {
             is_nullable: false,
             structure: Structure::Unknown,
             origin: None,
+            collation: None,
             text_sources: BTreeSet::new(),
         }
     }
@@ -91,6 +94,7 @@ impl ValueType {
         Self {
             is_nullable: column.is_nullable,
             origin: Some((table, index)),
+            collation: column.collation.clone(),
             ..Self::described(catalog, column.kind, &column.type_name)
         }
     }
@@ -151,6 +155,11 @@ impl ValueType {
         Self {
             is_nullable: self.is_nullable || other.is_nullable,
             origin: self.origin.filter(|_| self.origin == other.origin),
+            collation: self
+                .collation
+                .as_ref()
+                .or(other.collation.as_ref())
+                .cloned(),
             text_sources: &self.text_sources | &other.text_sources,
             ..common.unwrap_or_else(|| Self::of(kind))
         }

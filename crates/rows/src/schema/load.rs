@@ -68,6 +68,16 @@ impl Schema {
                 )?;
             }
         }
+        if !loader.schema.problems.is_empty() {
+            // The fix can be in a function that the SQL does not name.
+            let Capture { catalog, names, .. } = &mut loader.schema.capture;
+            let functions = catalog.volatile_functions.iter();
+            names.extend(
+                functions
+                    .filter(|name| catalog.definitions.contains_key(*name))
+                    .cloned(),
+            );
+        }
         Ok(loader.schema)
     }
 }
@@ -215,7 +225,7 @@ impl Loader<'_> {
             ));
         }
         let unconfirmed = "Postgres cannot be asked what a query reads, so tables behind your own \
-            operators and casts are not noticed; grant the role TEMP on the database"
+            operators and casts are not noticed; let the role create temporary functions (TEMP)"
             .to_owned();
         if !plan.audit.is_confirmed && !self.schema.warnings.contains(&unconfirmed) {
             self.schema.warnings.push(unconfirmed);

@@ -53,7 +53,12 @@ impl Binder<'_> {
         sql: String,
     ) -> Arc<Expr> {
         if !matches!(ty.kind, Type::Bool | Type::Int | Type::Float | Type::Time) {
-            for arg in &args {
+            let count = if matches!(op, Op::Member) {
+                1
+            } else {
+                args.len()
+            };
+            for arg in &args[..count] {
                 ty.text_sources.extend(&arg.ty.text_sources);
             }
         }
@@ -104,7 +109,8 @@ impl Binder<'_> {
         let (op, ty) = match &literal.value {
             Value::SingleQuotedString(text) => return self.string(text.replace("''", "'"), sql),
             Value::Placeholder(name) if let Some(index) = input_index(name) => {
-                let mut ty = ValueType::UNKNOWN;
+                let is_required = self.required_inputs.contains(&index);
+                let mut ty = ValueType::of(Type::Any).or_null_if(!is_required);
                 ty.text_sources.insert(clock::TextSource::Input(index));
                 (Op::Input(index, parse::position(literal.span)), ty)
             }
@@ -206,10 +212,6 @@ impl Binder<'_> {
                 op: UnaryOperator::Not,
                 ..
             } => (Op::Not, strict(Type::Bool, args)),
-            Ast::UnaryOp {
-                op: UnaryOperator::Minus,
-                ..
-            } => (Op::Other, self.arithmetic(args)),
             Ast::IsNull(_) => (Op::IsNull(false), test),
             Ast::IsNotNull(_) => (Op::IsNull(true), test),
             Ast::IsNotDistinctFrom(..) => (Op::Is(false), test),
@@ -244,6 +246,17 @@ impl Binder<'_> {
             Ast::Like { any: false, .. } | Ast::ILike { any: false, .. } => {
                 (Op::Textual, strict(Type::Bool, args))
             }
+            _ => self.computation(expr, args),
+        }
+    }
+
+    /// An operation that is not a condition.
+    fn computation(&self, expr: &Ast, args: &[Arc<Expr>]) -> (Op, ValueType) {
+        match expr {
+            Ast::UnaryOp {
+                op: UnaryOperator::Minus,
+                ..
+            } => (Op::Other, self.arithmetic(args)),
             Ast::Trim { .. } => (Op::Textual, strict(Type::Text, args)),
             // With a pattern in place of a position, it can find nothing.
             Ast::Substring { .. } => {
@@ -251,17 +264,24 @@ impl Binder<'_> {
                 (Op::Other, strict(Type::Text, args).or_null_if(has_pattern))
             }
             Ast::Position { .. } => (Op::Other, strict(Type::Int, args)),
-            Ast::Ceil { .. }
-            | Ast::Floor { .. }
-            | Ast::Extract { .. }
-            | Ast::Interval(_)
-            | Ast::AtTimeZone { .. } => (Op::Other, strict(Type::Any, args)),
+            Ast::Ceil { .. } | Ast::Floor { .. } | Ast::Interval(_) | Ast::AtTimeZone { .. } => {
+                (Op::Other, strict(Type::Any, args))
+            }
             Ast::TypedString(typed) => (Op::Other, self.data_type(&typed.data_type)),
             Ast::Cast { data_type, .. } => (
                 Op::Cast(type_name(data_type)),
                 self.cast(&args[0].ty, data_type),
             ),
-            Ast::Collate { .. } => (Op::Collate, self.common(args)),
+            Ast::Collate { collation, .. } => {
+                let collation = Some(collation.to_string());
+                (
+                    Op::Collate,
+                    ValueType {
+                        collation,
+                        ..self.common(args)
+                    },
+                )
+            }
             Ast::Tuple(_) => (Op::Row, ValueType::UNKNOWN),
             Ast::Array(_) => (Op::Other, self.common(args).into_array(Type::Array)),
             Ast::Subquery(_) => {
@@ -305,10 +325,13 @@ impl Binder<'_> {
                 )
             }
             Binary::Arrow if self.is_sqlite() => {
-                (Op::Other, ValueType::UNKNOWN.into_json().or_null_if(true))
+                (Op::Member, ValueType::UNKNOWN.into_json().or_null_if(true))
             }
             Binary::LongArrow if !self.is_sqlite() => {
-                (Op::Other, ValueType::of(Type::Text).or_null_if(true))
+                (Op::Member, ValueType::of(Type::Text).or_null_if(true))
+            }
+            Binary::Arrow | Binary::LongArrow | Binary::HashArrow | Binary::HashLongArrow => {
+                (Op::Member, ValueType::UNKNOWN)
             }
             _ => (Op::Other, ValueType::UNKNOWN),
         }
@@ -326,6 +349,10 @@ impl Binder<'_> {
         let mut to = self.data_type(data_type);
         if to.kind == Type::Json && matches!(from.kind, Type::Json | Type::Text) {
             to.structure = from.structure.clone();
+        }
+        if let Structure::Array(element) = &mut to.structure {
+            Arc::make_mut(element).is_nullable =
+                !matches!(&from.structure, Structure::Array(source) if !source.is_nullable);
         }
         // JSON's null can become NULL.
         let unwraps_json = from.kind == Type::Json && !matches!(to.kind, Type::Json | Type::Text);

@@ -1,5 +1,7 @@
 //! Binds a FROM clause, which fills the current scope.
 
+use std::sync::Arc;
+
 use database::{Catalog, TableId, Type};
 use sqlparser::ast::{
     self, FunctionArg, Ident, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias,
@@ -7,7 +9,7 @@ use sqlparser::ast::{
 };
 
 use super::scope::{Scope, is_same_name, spelling};
-use super::{Binder, ColumnRef, Field, Occurrence, OccurrenceId, Op, Query};
+use super::{Binder, ColumnRef, Expr, Field, Occurrence, OccurrenceId, Op, Query};
 use crate::error::suggest;
 use crate::parse;
 use crate::value_type::ValueType;
@@ -128,6 +130,7 @@ impl Binder<'_> {
             alias: alias.map(|alias| self.spelling(alias)).unwrap_or_default(),
             table,
             fields: query.fields,
+            text_sources: query.text_sources,
             is_open: query.is_open,
             has_one_row: query.has_one_row,
             ..Occurrence::default()
@@ -143,6 +146,9 @@ impl Binder<'_> {
             .map(|column| self.spelling(&column.name));
         if query.is_open && !alias.columns.is_empty() {
             query.fields = names.map(Field::unknown).collect();
+            for field in &mut query.fields {
+                field.ty.text_sources.clone_from(&query.text_sources);
+            }
             return;
         }
         for (field, name) in query.fields.iter_mut().zip(names) {
@@ -152,6 +158,7 @@ impl Binder<'_> {
 
     fn factor(&mut self, factor: &TableFactor) {
         let mut table = None;
+        let unnest = Ident::new("unnest");
         let (mut query, alias, name) = match factor {
             TableFactor::Table {
                 name,
@@ -187,14 +194,11 @@ impl Binder<'_> {
             TableFactor::UNNEST { alias, .. }
             | TableFactor::JsonTable { alias, .. }
             | TableFactor::XmlTable { alias, .. } => {
-                self.children(factor);
+                let args = self.children(factor);
                 (
-                    Query {
-                        is_open: true,
-                        ..Query::default()
-                    },
+                    self.function_rows(String::new(), args),
                     alias,
-                    None,
+                    matches!(factor, TableFactor::UNNEST { .. }).then_some(&unnest),
                 )
             }
             TableFactor::NestedJoin { alias, .. } => {
@@ -223,9 +227,12 @@ impl Binder<'_> {
     }
 
     fn table_function(&mut self, name: &ObjectName, args: &[FunctionArg]) -> Query {
-        let name = lower(name);
-        let is_json = self.is_sqlite() && name.starts_with("json");
         let args = self.arguments(args);
+        self.function_rows(lower(name), args)
+    }
+
+    fn function_rows(&mut self, name: String, args: Vec<Arc<Expr>>) -> Query {
+        let is_json = self.is_sqlite() && name.starts_with("json");
         let call = self.node(Op::Call(name), args, ValueType::UNKNOWN, String::new());
         let field = |name: &str| Field {
             name: name.to_owned(),
@@ -238,6 +245,7 @@ impl Binder<'_> {
                 Vec::new()
             },
             is_open: !is_json,
+            text_sources: call.ty.text_sources.clone(),
             ..Query::default()
         }
     }
@@ -260,8 +268,12 @@ impl Binder<'_> {
         };
         let occurrences = self.scope().occurrences.clone();
         // ORMs write a nested list as `LEFT JOIN LATERAL (SELECT json_agg(…) …) ON true`.
-        let always_matches = matches!(constraint, JoinConstraint::On(on) if on.to_string() == "true")
-            && matches!(occurrences[right.occurrence..], [id] if self.tree.occurrences[id].has_one_row);
+        let always_matches = match (constraint, &occurrences[right.occurrence..]) {
+            (JoinConstraint::On(on), [id]) => {
+                self.tree.occurrences[*id].has_one_row && on.to_string() == "true"
+            }
+            _ => false,
+        };
         for id in &occurrences[left.occurrence..right.occurrence] {
             self.tree.occurrences[*id].is_optional |= keeps_right;
         }

@@ -16,14 +16,22 @@ use crate::value_type::{Structure, ValueType};
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &Function, sql: String) -> Arc<Expr> {
         let name = lower(&function.name);
+        // A window has other rows than the one that a CASE around it has tested.
+        let required = self.scope().required.clone();
+        if function.over.is_some() {
+            self.scope().required.clear();
+        }
         let filter = self.children(&function.filter).pop();
         let args = self.assuming(filter.as_ref(), |binder| match &function.args {
             FunctionArguments::List(list) => {
                 binder.children(&list.clauses);
-                binder.arguments(&list.args)
+                // Its second argument is a keyword.
+                let is_normalize = name == "normalize" && list.args.len() == 2;
+                binder.arguments(&list.args[..list.args.len() - usize::from(is_normalize)])
             }
             other => binder.children(other),
         });
+        self.scope().required = required;
         self.children(&function.within_group);
         self.children(&function.over);
         let has_rows = filter.is_none()
@@ -96,13 +104,13 @@ impl Binder<'_> {
     fn scalar(&self, name: &str, args: &[Arc<Expr>]) -> ValueType {
         let has_text = args.first().is_some_and(|arg| arg.ty.kind == Type::Text);
         match (name, args) {
+            _ if self.catalog.definitions.contains_key(name) => ValueType::UNKNOWN,
             ("coalesce" | "ifnull" | "greatest" | "least", _) => self.coalesce(args),
             ("nullif" | "first_value" | "last_value" | "nth_value", [first, ..])
             | ("lag" | "lead", [first] | [first, _]) => self.common([first]).or_null_if(true),
             ("row_number" | "rank" | "dense_rank" | "ntile", _)
-            | ("length" | "char_length" | "octet_length" | "cardinality" | "instr" | "strpos", _) => {
-                strict(Type::Int, args)
-            }
+            | ("length" | "char_length" | "octet_length", _)
+            | ("cardinality" | "instr" | "strpos", _) => strict(Type::Int, args),
             ("percent_rank" | "cume_dist", _) => ValueType::of(Type::Float),
             ("abs", _) => self.arithmetic(args),
             ("round", _) => self.number(args),
@@ -118,7 +126,7 @@ impl Binder<'_> {
             ("date" | "date_trunc", [.., time]) if time.ty.kind == Type::Time => {
                 strict(Type::Time, args)
             }
-            ("to_char", _) => strict(Type::Text, args),
+            ("to_char", _) => ValueType::of(Type::Text).or_null_if(true),
             ("array", [rows]) => rows.ty.clone().into_array(Type::Array),
             ("json_build_object" | "jsonb_build_object", _) => self.json_object(args),
             ("json_build_array" | "jsonb_build_array", _) => self.json_array(args),

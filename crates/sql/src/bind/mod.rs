@@ -44,11 +44,13 @@ const VIEW_DEPTH_MAX: usize = 16;
 /// Enough for the deepest syntax tree at each level of views, in an unoptimised build.
 const STACK_BYTES: usize = 64 << 20;
 
-/// Parses and binds one statement. Fails only if it exceeds a limit.
-pub(crate) fn bind(text: &Text, catalog: &Catalog) -> Result<Tree, String> {
+/// Parses and binds one statement, in which the `required` inputs are never NULL. Fails only if it
+/// exceeds a limit.
+pub(crate) fn bind(text: &Text, catalog: &Catalog, required: &[usize]) -> Result<Tree, String> {
     let run = || {
         let mut binder = Binder {
             catalog,
+            required_inputs: required,
             tree: Tree::default(),
             context: Context::default(),
             views: BTreeMap::new(),
@@ -69,6 +71,7 @@ pub(crate) fn bind(text: &Text, catalog: &Catalog) -> Result<Tree, String> {
 
 struct Binder<'a> {
     catalog: &'a Catalog,
+    required_inputs: &'a [usize],
     tree: Tree,
     context: Context,
     views: BTreeMap<TableId, Query>,
@@ -249,6 +252,7 @@ impl Binder<'_> {
         Query {
             fields,
             is_open: first.is_open,
+            branches: [&first.branches[..], &second.branches].concat(),
             ..Query::default()
         }
     }

@@ -113,7 +113,7 @@ impl Binder<'_> {
     pub(super) fn whole_row(&mut self, id: OccurrenceId) -> ValueType {
         let occurrence = &self.tree.occurrences[id];
         if occurrence.is_open {
-            return ValueType::UNKNOWN;
+            return occurrence.unknown_type();
         }
         if let Some(table) = occurrence.table {
             self.tree
@@ -193,7 +193,7 @@ impl Binder<'_> {
                 [sources] => Found::Column(sources.clone()),
                 [_, ..] => return None,
                 [] => match (candidates.iter().find(is_open), &candidates[..], alias) {
-                    (Some(id), ..) => Found::Hidden(*id, ValueType::UNKNOWN),
+                    (Some(id), ..) => Found::Hidden(*id, self.tree.occurrences[*id].unknown_type()),
                     (_, [id], _) if rowid && self.is_sqlite() => {
                         Found::Hidden(*id, ValueType::of(Type::Int))
                     }
@@ -245,7 +245,9 @@ impl Binder<'_> {
 
     /// Applies the rules for a policy to a name that was found in the scope at `level`.
     fn pin(&mut self, qualifier: Option<&Ident>, name: &Ident, level: usize, found: &Found) {
+        let scope = &self.context.scopes[level];
         let (owner, needs_qualifier) = match found {
+            Found::Alias(_) if scope.is_policy && level + 1 == self.context.scopes.len() => return,
             Found::Alias(_) => {
                 let message = format!("`{name}` is an alias in the select list; use the column");
                 return self.not_found(name, message);
@@ -255,6 +257,13 @@ impl Binder<'_> {
             Found::Row(id) => (*id, false),
         };
         let alias = self.tree.occurrences[owner].alias.clone();
+        let open = scope
+            .occurrences
+            .iter()
+            .filter(|id| self.tree.occurrences[**id].is_open);
+        let is_owner_unknown = matches!(found, Found::Hidden(..)) && open.count() > 1;
+        // On SQLite, a read under another schema is discarded.
+        let lacks_alias = alias.is_empty() && scope.is_policy && !self.is_sqlite();
         let mut skipped = self.context.scopes[level + 1..].iter();
         if skipped.any(|scope| !self.candidates(scope, qualifier).is_empty()) {
             let fix = match qualifier {
@@ -264,6 +273,11 @@ impl Binder<'_> {
             let message =
                 format!("the subquery's tables have no column `{name}`; for the outer row, {fix}");
             self.not_found(name, message);
+        } else if qualifier.is_none() && (is_owner_unknown || lacks_alias) {
+            self.not_found(
+                name,
+                format!("qualify `{name}` with the alias of its subquery or function"),
+            );
         } else if needs_qualifier && qualifier.is_none() && !alias.is_empty() {
             if self.context.scopes[level].occurrences.len() > 1 {
                 self.tree.movable_columns.insert(format!("{alias}.{name}"));
@@ -289,7 +303,9 @@ impl Binder<'_> {
                 self.tree.occurrences[column.occurrence].alias
             )
         }));
-        if !qualified.is_empty() {
+        if let Some((root @ ("claim" | "param"), _)) = sql.split_once('.') {
+            format!("unknown column `{sql}`; did you mean `{root}s.{name}`?")
+        } else if !qualified.is_empty() {
             format!(
                 "`{sql}` is unknown or ambiguous; write {}",
                 qualified.join(" or ")

@@ -11,6 +11,7 @@ use super::from::{last, lower};
 use super::scope::{Grouping, Scope};
 use super::tree::SortTerm;
 use super::{Binder, ColumnRef, Expr, Field, Op, Query, Select};
+use crate::value_type::ValueType;
 
 /// A select list or a RETURNING clause.
 #[derive(Default)]
@@ -22,19 +23,7 @@ pub(super) struct Projection {
 
 impl Binder<'_> {
     pub(super) fn select(&mut self, select: &ast::Select, order: &[OrderByExpr]) -> Query {
-        self.context.select_count += 1;
-        let is_policy = self.is_policy(select.select_token.0.span);
-        self.context.scopes.push(Scope {
-            is_policy,
-            ..Scope::default()
-        });
-        // SQLite lets earlier clauses use the aliases, whose types are not known yet.
-        let aliases = select.projection.iter().filter_map(|item| match item {
-            SelectItem::ExprWithAlias { alias, .. } => Some(Field::unknown(self.spelling(alias))),
-            _ => None,
-        });
-        self.scope().outputs = Vec::from_iter(aliases);
-        self.from(&select.from);
+        self.enter(select);
         let condition = select
             .selection
             .as_ref()
@@ -91,7 +80,10 @@ impl Binder<'_> {
         Query {
             fields: projection.fields,
             is_open: projection.is_open,
-            has_one_row: is_one_group && select.having.is_none(),
+            has_one_row: is_one_group
+                && select.having.is_none()
+                && !bound.items.iter().any(|item| can_return_set(item)),
+            branches: vec![bound.clone()],
             select: Some(bound),
             ..Query::default()
         }
@@ -112,6 +104,23 @@ impl Binder<'_> {
             }
         }
         projection
+    }
+
+    /// Opens the scope of a SELECT.
+    fn enter(&mut self, select: &ast::Select) {
+        self.context.select_count += 1;
+        let is_policy = self.is_policy(select.select_token.0.span);
+        self.context.scopes.push(Scope {
+            is_policy,
+            ..Scope::default()
+        });
+        // SQLite lets earlier clauses use the aliases, whose types are not known yet.
+        let aliases = select.projection.iter().filter_map(|item| match item {
+            SelectItem::ExprWithAlias { alias, .. } => Some(Field::unknown(self.spelling(alias))),
+            _ => None,
+        });
+        self.scope().outputs = Vec::from_iter(aliases);
+        self.from(&select.from);
     }
 
     fn expand(&mut self, wildcard: &SelectItem, projection: &mut Projection) {
@@ -164,6 +173,12 @@ impl Binder<'_> {
             (ast::Expr::Cast { expr, .. } | ast::Expr::Collate { expr, .. }, _) => {
                 self.default_name(expr, &bound.args[0])
             }
+            (ast::Expr::Subquery(_), _)
+                if let Op::Rows(query) = &bound.args[0].op
+                    && let Some(first) = query.fields.first() =>
+            {
+                first.name.clone()
+            }
             (ast::Expr::Function(function), _) => lower(&function.name),
             _ => Field::UNNAMED.to_owned(),
         }
@@ -198,7 +213,18 @@ impl Binder<'_> {
     fn output_or_expr(&mut self, term: &ast::Expr, projection: &Projection) -> Arc<Expr> {
         let index = match term {
             ast::Expr::Nested(inner) => return self.output_or_expr(inner, projection),
-            ast::Expr::Identifier(name) => self.position(name, &projection.fields),
+            ast::Expr::Identifier(name) => {
+                let fields = projection.fields.iter();
+                // SQLite has rules of its own for a name that several columns have.
+                if fields
+                    .filter(|field| self.is_name(name, &field.name))
+                    .count()
+                    > 1
+                {
+                    return self.node(Op::Name, Vec::new(), ValueType::UNKNOWN, term.to_string());
+                }
+                self.position(name, &projection.fields)
+            }
             ast::Expr::Value(number) if !projection.is_open => number
                 .to_string()
                 .parse()
@@ -245,5 +271,14 @@ fn has_plain_column(expr: &Expr) -> bool {
         Op::Aggregate(_) => false,
         Op::Column(_) | Op::Name => true,
         _ => expr.args.iter().any(|arg| has_plain_column(arg)),
+    }
+}
+
+/// True if `expr` calls an unknown function outside an aggregate. It may return no row.
+fn can_return_set(expr: &Expr) -> bool {
+    match expr.op {
+        Op::Aggregate(_) => false,
+        Op::Call(_) if expr.ty.has_same_values(&ValueType::UNKNOWN) => true,
+        _ => expr.args.iter().any(|arg| can_return_set(arg)),
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use database::{TableId, quote};
 
+use crate::clock::TextSource;
 use crate::value_type::ValueType;
 
 /// An index into [`Tree::occurrences`].
@@ -54,10 +55,20 @@ pub(crate) struct Occurrence {
     pub(crate) is_open: bool,
     /// True if an outer join can replace its row with NULLs.
     pub(crate) is_optional: bool,
+    /// What the text in its unknown columns may come from.
+    pub(crate) text_sources: BTreeSet<TextSource>,
     pub(crate) has_one_row: bool,
 }
 
 impl Occurrence {
+    /// The type of a column that only the database knows.
+    pub(crate) fn unknown_type(&self) -> ValueType {
+        ValueType {
+            text_sources: self.text_sources.clone(),
+            ..ValueType::UNKNOWN
+        }
+    }
+
     /// The qualified name of a column.
     pub(crate) fn column_sql(&self, column: usize) -> String {
         format!(
@@ -103,6 +114,10 @@ pub(crate) struct Query {
     /// True if it may read a row of an enclosing query.
     pub(crate) is_correlated: bool,
     pub(crate) has_ctes: bool,
+    /// The SELECTs whose rows it returns: several for a set operation.
+    pub(crate) branches: Vec<Arc<Select>>,
+    /// What the text in its unknown columns may come from.
+    pub(crate) text_sources: BTreeSet<TextSource>,
     /// Its body, unless that is a set operation, VALUES or a write.
     pub(crate) select: Option<Arc<Select>>,
     /// `None` for an OFFSET, a FETCH or a computed LIMIT.
@@ -189,6 +204,8 @@ pub(crate) enum Op {
     },
     /// A number, a boolean or NULL.
     Literal,
+    /// `->` and its relatives.
+    Member,
     /// A name of something else than a known column, such as a whole row.
     Name,
     Not,

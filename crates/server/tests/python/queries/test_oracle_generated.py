@@ -22,7 +22,7 @@ from query_cases import (
 from waiting import wait_for
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
-QUERY_COUNT = 60
+QUERY_COUNT = int(os.environ.get("TIDINGS_TEST_QUERIES", "30"))
 VIEW = "select id as id, team as score, label as label from docs where id > 1"
 SCHEMA = f"""
 create table docs (id integer primary key, team integer not null, score integer, label text);

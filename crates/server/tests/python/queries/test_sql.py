@@ -93,7 +93,24 @@ def test_a_policy_cannot_use_an_outer_column_or_an_alias_by_accident(app):
             "mine",
         ),
     ]
+    if app.is_postgres:
+        beside_function = "team in (select team from teams, unnest(array[1]))"
+        refusals.append((Case(IDS, policy=beside_function), "team"))
     assert_refused(app, refusals)
+
+
+@only("postgres")
+def test_a_policy_is_not_disturbed_by_keywords_as_names_or_by_skipped_errors(app):
+    app.sql('alter table docs add "as" int, add delete int')
+    union = "select max(title) from docs d {0} group by d.as union select title from docs {0} "
+    union += "order by 1"
+    skipped = "claims.sub == 'ann' or team = split_part(claims.sub, ':', 1)::int"
+    cases = [
+        Case(union.format(""), policy=MEMBER, reference=union.format(f"where {ANNS_TEAMS}")),
+        Case("select id, delete from docs order by id", policy=skipped),
+        Case(f"{IDS} where id == 1", reference=f"{IDS} where id = 1"),
+    ]
+    assert_live(app, cases, WRITES)
 
 
 def test_a_query_cannot_change_what_its_policy_refers_to(app):
@@ -158,7 +175,10 @@ def test_a_result_that_can_change_without_a_write_is_refused(app):
     unstable = ["random() > 0", "random() isnull"]
     if app.is_postgres:
         app.sql(f"""create view overdue as {IDS} where due < now();
-                    create function present() returns timestamptz stable return now()""")
+                    create function present() returns timestamptz stable return now();
+                    create function given(t date default current_date) returns date immutable
+                        return t""")
+        clocks += ["day = given()", "day in (select x::date from unnest(array['today']) x)"]
         clocks += [
             *["due < now()", "due < pg_catalog.now()", "due < localtimestamp", "due < present()"],
             *["due < statement_timestamp()", "age(due) > interval '1 day'", "due < ' NOW '"],
@@ -309,6 +329,11 @@ def test_redefined_functions_and_types_update_subscribers(app):
         print(change)
         app.sql(change)
         wait_for(lambda: not subscriber.differences())
+    redefine = "create or replace function returned(int) returns bigint stable"
+    app.sql(f"{redefine} language sql as 'select 1'")
+    wait_for(lambda: subscriber.results()[1] == FAILED)
+    app.sql(f"{redefine} return 2")
+    wait_for(lambda: not subscriber.differences())
 
 
 def rare_syntax(app):

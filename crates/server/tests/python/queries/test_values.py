@@ -168,6 +168,8 @@ def test_keys_and_parameters_are_compared_as_sqlite_compares_them(app):
             "select replies.id from agents join replies using (email) where email = :e",
             {"e": "ada@x"},
         ),
+        Case("select year, id, at as year from t order by year desc, id limit 1"),
+        Case("select id from t where coalesce(meta ->> 'a', '1') >= :x", {"x": "2027"}),
         Case("select k, v from named order by v"),
         Case("select k, v from untyped order by v"),
         Case(
@@ -196,13 +198,21 @@ def test_keys_and_parameters_are_compared_as_sqlite_compares_them(app):
 def test_a_policy_compares_a_parameter_in_the_collation_of_its_column(app):
     app.sql("""create table users (id integer primary key, name text collate nocase);
                insert into users values (1, 'admin'), (2, 'ann')""")
-    app.start(
-        declare([Case("select id from users where name = :name", policy="params.name != 'admin'")])
-    )
-    assert app.rows("q0?name=ANN") == [{"id": 2}]
-    for name in ["admin", "ADMIN"]:
-        response = app.get(f"q0?name={name}")
-        assert response.status_code == 403 or response.json()["rows"] == [], name
+    users = "select id from users"
+    not_admin = "params.name != 'admin'"
+    cases = [
+        Case(f"{users} where name = :name", policy=not_admin),
+        Case(f"{users} where name = coalesce(:name, '')", policy=not_admin),
+        Case(f"{users} where lower(name) collate nocase = :name", policy=not_admin),
+        Case(f"{users} where name = any(:name)", policy="not (params.name contains 'admin')"),
+        Case(users, policy=f"{not_admin} and name = params.name"),
+    ]
+    app.start(declare(cases))
+    for number, case in enumerate(cases):
+        assert app.rows(f"q{number}?name=ANN") == [{"id": 2}], case
+        for name in ["admin", "ADMIN"]:
+            response = app.get(f"q{number}?name={name}")
+            assert response.status_code == 403 or response.json()["rows"] == [], (case, name)
 
 
 def test_contains_ignores_elements_of_another_type(app):
@@ -248,7 +258,8 @@ def test_times_and_keyset_pagination_are_incremental(app):
                                 due {plain}, sent {zoned})""")
     noon = "2026-01-02 12:00:00"
     conditions = [
-        *["done is true", "done is not true", "day = :day", "day > '2026-01-01'", "due <= :t"],
+        *["done is true", "done is not true", "a is distinct from 1"],
+        *["day = :day", "day > '2026-01-01'", "due <= :t"],
         *["due = :t", ":t < sent", "sent <> :t", "due >= '2026-01-02'", "sent < :zoned"],
         *["due < :zoned", "due between '2026-01-01' and :t", "(a, id) < (:a, :id)"],
         *["(a, id) >= (:a, :id)", "not ((a, id) < (:a, :id))", "a < :a or (a = :a and id < :id)"],
@@ -289,7 +300,9 @@ def test_times_and_keyset_pagination_are_incremental(app):
     ]
     if app.is_postgres:
         app.sql("set timezone = 'UTC'")
+    cases.append(Case("select id from t order by id limit cast(:n as integer)", {"n": 2}))
     assert_live(app, cases, writes)
+    assert app.get(f"q{len(cases) - 1}?n=1000000").status_code == 400
     queries = describe(app)
     assert_none(
         [
