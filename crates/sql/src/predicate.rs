@@ -41,7 +41,7 @@ pub(crate) enum Operand {
 /// The values that a predicate compares rows with.
 #[derive(Clone, Copy, Debug)]
 pub struct Bindings<'a> {
-    /// The result of [`Inputs::bind`].
+    /// The result of [`Inputs::bind`](crate::Inputs::bind).
     pub inputs: &'a [Row],
     /// The values that each subquery returned.
     pub subqueries: &'a [Row],
