@@ -125,8 +125,8 @@ fn holder(settings: &Settings, found: &mut Vec<Finding>) -> Option<u32> {
             return None;
         }
         let what = format!("cannot create the data directory {data}");
-        let mend = "tidings serve --data DIR   # a directory that this user can write";
-        found.push(Finding::bad(SUBJECT, what, mend));
+        let fix = "tidings serve --data DIR   # a directory that this user can write";
+        found.push(Finding::bad(SUBJECT, what, fix));
         return None;
     }
     match Holder::of(&settings.private_dir().join("lock")) {
