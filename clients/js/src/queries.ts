@@ -30,7 +30,7 @@ export class QueryGroup {
     this.#host = host;
   }
 
-  /** Commits what the queries have received, once every incremental one has reached `seq`. */
+  /** Commits what the queries have received, once every awaited one has reached `seq`. */
   commit(seq = 0): void {
     this.#awaitedSeq = Math.max(this.#awaitedSeq, seq);
     if ([...this.queries].some((query) => query.isBehind(this.#awaitedSeq))) {
@@ -63,14 +63,23 @@ export class Query implements Resource<QueryState> {
   #error: TidingsError | undefined;
   /** False while a snapshot is due. */
   #isSynced = false;
-  #isIncremental = false;
+  /** True once the query is known to be incremental, or if it is live and `grouped`. */
+  #isAwaited: boolean;
   #lastFrame: RowsFrame | undefined;
   #stop: (() => void) | undefined;
 
   /** The rows of `placeholder` are shown until this query has its own. */
-  constructor(host: Host, group: QueryGroup, scope: string, live: boolean, placeholder?: List) {
+  constructor(
+    host: Host,
+    group: QueryGroup,
+    scope: string,
+    live: boolean,
+    grouped: boolean,
+    placeholder?: List,
+  ) {
     this.#host = host;
     this.#group = group;
+    this.#isAwaited = live && grouped;
     const versions = live ? undefined : new Map();
     this.list = { type: scope, synced: NO_ROWS, seq: 0, ...placeholder, scope, versions };
     host.records.lists.add(this.list);
@@ -99,7 +108,7 @@ export class Query implements Resource<QueryState> {
   }
 
   isBehind(seq: number): boolean {
-    return this.#isIncremental && this.#status === "ready" && this.#seq < seq;
+    return this.#isAwaited && this.#status === "ready" && this.#seq < seq;
   }
 
   flush(): void {
@@ -162,7 +171,7 @@ export class Query implements Resource<QueryState> {
     try {
       if (frame.kind === "snapshot") {
         this.#replace(body, cursor);
-        this.#isIncremental = body.plan === "incremental";
+        this.#isAwaited ||= body.plan === "incremental";
       } else if (this.#isSynced && !equal(frame, this.#lastFrame)) {
         this.#receive(patch(this.#rows, body.set, body.drop), cursor);
       }

@@ -39,6 +39,8 @@ export interface QueryOptions {
   enabled?: boolean;
   /** When only this parameter changes, the previous rows stay until the new ones arrive. */
   limitParam?: string;
+  /** The page waits up to 100 ms for this re-executed query, to render a transaction once. */
+  grouped?: boolean;
 }
 
 export interface QueryResult<R = Row> extends QueryState<R> {
@@ -122,10 +124,10 @@ export class Store {
   query<R = Row, P = object>(
     query: string | QueryRef<P, R>,
     params?: NoInfer<P>,
-    { live = true, enabled = true, limitParam }: QueryOptions = {},
+    { live = true, enabled = true, grouped = false, limitParam }: QueryOptions = {},
   ): Observable<QueryResult<R>> {
     const scope = ofQuery(nameOf(query), { ...params });
-    const id = [scope, live, enabled].join();
+    const id = [scope, live, enabled, grouped].join();
     const family = limitParam && ofQuery(nameOf(query), { ...params, [limitParam]: null });
     const previous = () =>
       [...this.#leases.values()].findLast((lease) => family && lease.family === family)?.resource as
@@ -140,7 +142,7 @@ export class Store {
         ...initial,
         ...(current()?.state() ?? { rows: previous()?.state().rows ?? [] }),
       }) as QueryResult<R>;
-    const create = () => new Query(this.#host, this.#group, scope, live, previous()?.list);
+    const create = () => new Query(this.#host, this.#group, scope, live, grouped, previous()?.list);
     return this.observe(id, initial, read, () => this.#acquire(id, create, family));
   }
 

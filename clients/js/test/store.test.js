@@ -41,6 +41,45 @@ test("a transaction is one update, or is shown after 100 ms", async () => {
   assert.deepEqual(updates, ["0,1", "0,2"]);
 });
 
+test("the page waits for a re-executed query while a subscriber sets `grouped`", async () => {
+  const page = new Page();
+  const list = await page.open("list", []);
+  const count = observe(page.store.query("count"));
+  const grouped = observe(page.store.query("count", {}, { grouped: true }));
+  await settle();
+  const total = (n) => [entry({ id: 0, n })];
+  const shown = () => [list.get().rows.length, count.get().rows[0].n];
+  const add = (id) => page.patch("list", id, { set: [entry({ id }, 0)], grouped: true });
+  const snapshot = { t: "snapshot", type: "query:count", plan: "re-executed", rows: total(0) };
+  page.patch("count", 1, snapshot);
+
+  add(2);
+  assert.deepEqual(shown(), [0, 0]);
+  page.patch("count", 2, { set: total(1), grouped: true });
+  assert.deepEqual(shown(), [1, 1]);
+
+  add(3);
+  page.last.say({ t: "beat", cursors: { "query:count": "h.r:3" } });
+  await settle();
+  assert.deepEqual(shown(), [2, 1], "an unchanged result ends the wait");
+
+  add(4);
+  await page.clock.advance(99);
+  assert.deepEqual(shown(), [2, 1]);
+  await page.clock.advance(1);
+  assert.deepEqual(shown(), [3, 1], "the wait is bounded");
+
+  grouped.stop();
+  await page.clock.advance(500);
+  add(5);
+  assert.deepEqual(shown(), [4, 1]);
+});
+
+test("the bindings see a change of `grouped` as another observable", () => {
+  const { store } = new Page();
+  assert.notEqual(store.query("count").id, store.query("count", {}, { grouped: true }).id);
+});
+
 test("a rejected or throwing write is removed, and later ones are replayed", async () => {
   const page = new Page();
   const list = await page.open("one", [A]);
