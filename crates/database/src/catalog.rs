@@ -62,7 +62,8 @@ pub struct Table {
     pub key: Vec<usize>,
     /// For a view, its `SELECT` or `CREATE VIEW` statement.
     pub view: Option<String>,
-    /// Why its changes cannot be captured, and the fix.
+    /// Why its changes cannot be captured, and the fix. While a lock hides the definition of a
+    /// view, it is the message of [`Error::Locked`](crate::Error::Locked).
     pub problem: Option<String>,
     /// Differs after any schema change that can affect results.
     pub revision: String,

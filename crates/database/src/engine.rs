@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Table};
 use crate::error::{Error, ScriptError};
 use crate::reads::Reads;
 use crate::stream::{Capture, Sink, Visibility};
@@ -19,11 +19,20 @@ pub const RECEIPT_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// table, whose index on the expiry finds the entries.
 pub const OUTBOX_RETENTION: Duration = Duration::from_hours(365 * 24);
 
+/// How often [`Database::read`] starts again, as it must after a concurrent TRUNCATE.
+const READ_RETRIES: usize = 4;
+
 /// A SQL database. Every future can be dropped, and all but `follow` complete in bounded time.
 #[async_trait]
 pub trait Database: Debug + Send + Sync {
     /// Reads the schema, with the tables in a stable order.
     async fn catalog(&self) -> Result<Catalog, Error>;
+
+    /// The columns of each valid index of `table`, up to its first expression. The primary key
+    /// counts as an index.
+    async fn indexes(&self, _table: &Table) -> Result<Vec<Vec<String>>, Error> {
+        Ok(Vec::new())
+    }
 
     /// Validates a statement without running it.
     async fn describe(&self, sql: &str) -> Result<Description, Error>;
@@ -49,19 +58,38 @@ pub trait Database: Debug + Send + Sync {
     /// returns a position at or after them. Fails if no stream is running.
     async fn sync(&self) -> Result<u64, Error>;
 
-    /// Runs `statements` in one read-only snapshot. Fails if no stream is running.
+    /// Takes a connection and a read-only snapshot. Fails if no stream is running.
     ///
     /// The snapshot includes every commit that was passed to the sink before the call. On return,
     /// the sink has received every commit that the snapshot includes.
+    async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error>;
+
+    /// Runs `statements` in a [transaction](Self::begin_read) of their own.
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error>;
 
     /// Like [`read`](Self::read), with `bytes_max` in place of [`Options::result_bytes`].
     async fn read_up_to(
         &self,
         statements: Vec<Statement>,
-        _bytes_max: usize,
+        bytes_max: usize,
     ) -> Result<Snapshot, Error> {
-        self.read(statements).await
+        let mut retries = 0;
+        loop {
+            let mut transaction = self.begin_read().await?;
+            let visibility = transaction.visibility().clone();
+            let attempt = async {
+                let results = transaction.run(statements.clone(), bytes_max).await?;
+                transaction.finish().await?;
+                Ok(Snapshot {
+                    results,
+                    visibility,
+                })
+            };
+            match attempt.await {
+                Err(Error::Unavailable(_)) if retries < READ_RETRIES => retries += 1,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Runs a write in one transaction. Of concurrent writes with one key, only one is applied.
@@ -119,6 +147,25 @@ pub trait Database: Debug + Send + Sync {
     fn generation(&self) -> Option<String> {
         None
     }
+}
+
+/// A read-only snapshot. It can be dropped at any time, but on Postgres, dropping one that is still
+/// open closes its connection.
+#[async_trait]
+pub trait ReadTransaction: Send {
+    /// The commits that the snapshot includes.
+    fn visibility(&self) -> &Visibility;
+
+    /// Returns the rows of each statement. `bytes_max` and the timeout apply to each separately.
+    /// An error or a cancellation ends the transaction, and later calls fail.
+    async fn run(
+        &mut self,
+        statements: Vec<Statement>,
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<Row>>, Error>;
+
+    /// Ends the transaction. Its rows are valid only if this succeeds.
+    async fn finish(self: Box<Self>) -> Result<(), Error>;
 }
 
 /// Limits that protect the database and the server.

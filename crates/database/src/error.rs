@@ -7,6 +7,10 @@ pub enum Error {
     /// A retry may succeed: the connection failed, or the database is locked.
     #[error("{0}")]
     Unavailable(String),
+    /// Another Postgres transaction has locked a relation. Retry later, without holding a
+    /// connection meanwhile.
+    #[error("a table is locked by another transaction")]
+    Locked,
     /// A cluster's stream has been silent for longer than a failover takes.
     #[error("{0}")]
     Stalled(String),

@@ -15,8 +15,8 @@ mod value;
 
 pub use catalog::{Catalog, Column, Comparison, Dialect, Table, TableId, quote};
 pub use engine::{
-    Database, Description, Health, OUTBOX_RETENTION, Options, RECEIPT_RETENTION, Receipt, Render,
-    Snapshot, Statement, Write, Written,
+    Database, Description, Health, OUTBOX_RETENTION, Options, RECEIPT_RETENTION, ReadTransaction,
+    Receipt, Render, Snapshot, Statement, Write, Written,
 };
 pub use error::{Error, ScriptError, ScriptPlace};
 pub use reads::{Call, Reads, Volatility};

@@ -63,6 +63,9 @@ pub struct Change {
     pub table: TableId,
     /// The previous primary key, even if it is the same. `None` only for a certain insert.
     pub old_key: Option<Row>,
+    /// The previous row, if the Postgres table or partition has `REPLICA IDENTITY FULL`. Columns
+    /// that are not captured are [`Value::Unchanged`].
+    pub old_row: Option<Row>,
     /// Every column of the table, or `None` for a delete. A key column is never
     /// [`Value::Unchanged`].
     pub row: Option<Row>,
@@ -71,7 +74,7 @@ pub struct Change {
 impl Change {
     /// The approximate memory that it uses.
     pub fn bytes(&self) -> usize {
-        let rows = self.old_key.iter().chain(&self.row);
+        let rows = self.old_key.iter().chain(&self.old_row).chain(&self.row);
         size_of::<Self>() + rows.map(|row| Value::bytes(row)).sum::<usize>()
     }
 }

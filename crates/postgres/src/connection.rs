@@ -1,8 +1,10 @@
 //! One connection, for SQL or replication: message framing and pipelined statements.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -14,6 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 
 use crate::failure::Failure;
+use crate::prepared::Prepared;
 use crate::reader::{Malformed, Reader};
 use crate::text;
 use crate::tls::Transport;
@@ -63,6 +66,25 @@ impl Response {
     }
 }
 
+/// A message of the extended query protocol that the server has yet to complete.
+enum Pending {
+    /// With the SQL, if the statement is named.
+    Parse(Option<Arc<str>>),
+    Bind {
+        is_reused: bool,
+    },
+    Execute,
+}
+
+/// Why the prepared statements of a connection cannot be used any more.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stale {
+    /// A migration changed the types of parameters or results.
+    Schema,
+    /// The server's session is not the one that prepared them.
+    Session,
+}
+
 pub(crate) struct Connection {
     socket: Box<dyn Transport>,
     input: BytesMut,
@@ -74,6 +96,15 @@ pub(crate) struct Connection {
     pub(crate) timeout: Duration,
     /// True if no response is outstanding and no transaction is open.
     pub(crate) is_idle: bool,
+    /// The process ID in BackendKeyData. A pooler makes one up.
+    pub(crate) announced_pid: u32,
+    /// True if settings and prepared statements are kept between transactions.
+    pub(crate) has_session: bool,
+    /// A replication slot that the session's server is known to have.
+    pub(crate) verified_slot: Option<String>,
+    pub(crate) stale: Option<Stale>,
+    prepared: Prepared,
+    pending: VecDeque<Pending>,
 }
 
 pub(crate) fn statement(sql: &str, params: &[Value]) -> Statement {
@@ -92,6 +123,12 @@ impl Connection {
             discard: 0,
             timeout: Duration::MAX,
             is_idle: true,
+            announced_pid: 0,
+            has_session: false,
+            verified_slot: None,
+            stale: None,
+            prepared: Prepared::default(),
+            pending: VecDeque::new(),
         }
     }
 
@@ -179,18 +216,46 @@ impl Connection {
 
     /// Queues statements for the next [`run`](Self::run).
     pub(crate) fn queue(&mut self, statements: &[Statement]) -> Result<(), Failure> {
+        statements
+            .iter()
+            .try_for_each(|statement| self.queue_one(statement, false))
+    }
+
+    /// Like [`queue`](Self::queue), but a session parses each statement only once.
+    pub(crate) fn queue_prepared(&mut self, statements: &[Statement]) -> Result<(), Failure> {
+        // Only at the start of a pipeline, because the server skips messages after an error.
+        while self.is_idle
+            && let Some(name) = self.prepared.evict()
+        {
+            frontend::close(b'S', &name, &mut self.output)?;
+        }
+        statements
+            .iter()
+            .try_for_each(|statement| self.queue_one(statement, self.has_session))
+    }
+
+    fn queue_one(&mut self, statement: &Statement, is_named: bool) -> Result<(), Failure> {
         self.is_idle = false;
+        let Statement { sql, params } = statement;
         let encode = |value: &Value, output: &mut BytesMut| {
-            let written = text::encode(value).map(|it| output.extend_from_slice(it.as_bytes()));
+            let written = text::encode(value).map(|text| output.extend_from_slice(text.as_bytes()));
             Ok(written.map_or(IsNull::Yes, |()| IsNull::No))
         };
+        let known = is_named.then(|| self.prepared.get(sql)).flatten();
+        let is_reused = known.is_some();
+        let name = known.or_else(|| is_named.then(|| self.prepared.insert(sql))?);
+        let name = name.as_deref().unwrap_or_default();
         let output = &mut self.output;
-        for Statement { sql, params } in statements {
-            frontend::parse("", sql, [], output).map_err(unencodable)?;
-            frontend::bind("", "", [], params, encode, [], output).map_err(unencodable)?;
-            frontend::describe(b'P', "", output)?;
-            frontend::execute("", 0, output)?;
+        if !is_reused {
+            frontend::parse(name, sql, [], output).map_err(unencodable)?;
+            self.pending
+                .push_back(Pending::Parse(is_named.then(|| sql.clone())));
         }
+        frontend::bind("", name, [], params, encode, [], output).map_err(unencodable)?;
+        frontend::describe(b'P', "", output)?;
+        frontend::execute("", 0, output)?;
+        self.pending
+            .extend([Pending::Bind { is_reused }, Pending::Execute]);
         Ok(())
     }
 
@@ -198,6 +263,7 @@ impl Connection {
     pub(crate) fn queue_describe(&mut self, sql: &str) -> Result<(), Failure> {
         self.is_idle = false;
         frontend::parse("", sql, [], &mut self.output).map_err(unencodable)?;
+        self.pending.push_back(Pending::Parse(None));
         Ok(frontend::describe(b'S', "", &mut self.output)?)
     }
 
@@ -227,10 +293,34 @@ impl Connection {
         Ok(self.run(usize::MAX).await?.pop())
     }
 
+    /// Handles an ErrorResponse, after which the server skips the rest of the pipeline.
+    fn fail(&mut self, body: &[u8], completed: usize) -> Failure {
+        let failed = self.pending.front();
+        let is_binding = matches!(failed, Some(Pending::Bind { .. }));
+        let is_reused = matches!(failed, Some(Pending::Bind { is_reused: true }));
+        let mut failure = Failure::parse(body, completed, is_binding);
+        // After a migration, Postgres analyses the SQL again, but with the old parameter types.
+        let is_analysis_error = failure.code.starts_with("42") && failure.position.is_some();
+        if self.has_session && matches!(&*failure.code, "26000" | "42P05") {
+            self.stale = Some(Stale::Session);
+        } else if is_reused && (failure.has_result_changed || is_analysis_error) {
+            self.stale = Some(Stale::Schema);
+        }
+        if self.stale.is_some() {
+            failure.error = Error::Unavailable(format!("Postgres: {}", failure.error));
+        }
+        for skipped in self.pending.drain(..) {
+            if let Pending::Parse(Some(sql)) = skipped {
+                self.prepared.remove(&sql);
+            }
+        }
+        failure
+    }
+
     async fn response(&mut self, limit: usize, overflow: Overflow) -> Result<Response, Failure> {
         let mut response = Response::default();
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        let (mut failure, mut is_binding) = (None, false);
+        let mut failure = None;
         loop {
             let message = match self.receive(limit).await {
                 Ok(message) => message,
@@ -239,7 +329,7 @@ impl Connection {
             let mut body = Reader(&message.body);
             match message.tag {
                 // ParseComplete and BindComplete.
-                b'1' | b'2' => is_binding = message.tag == b'1',
+                b'1' | b'2' => drop(self.pending.pop_front()),
                 b't' => response.params = (0..body.u16()?).flat_map(|_| body.u32()).collect(),
                 b'T' => response.columns = columns(body)?,
                 b'n' => response.columns.clear(),
@@ -252,11 +342,12 @@ impl Connection {
                 }
                 // CommandComplete and EmptyQueryResponse.
                 b'C' | b'I' => {
+                    self.pending.pop_front();
                     response.changed_rows += changed_rows(body).unwrap_or(0);
                     response.results.push(std::mem::take(&mut rows));
                     bytes = 0;
                 }
-                b'E' => failure = Some(Failure::parse(body.0, response.results.len(), is_binding)),
+                b'E' => failure = Some(self.fail(body.0, response.results.len())),
                 b'G' => return Err(Error::Sql("COPY FROM STDIN requires psql".into()).into()),
                 // ReadyForQuery, or CopyBothResponse at the start of replication.
                 b'Z' | b'W' => {

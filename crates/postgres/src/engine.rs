@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Reads, Receipt, Row,
-    ScriptError, Sink, Snapshot, Statement, Write, Written,
+    Capture, Catalog, Database, Description, Error, Health, Options, ReadTransaction, Reads,
+    Receipt, Row, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
 };
 use tokio::sync::watch;
 
 use crate::address::Address;
 use crate::cluster::Member;
 use crate::connection::Connection;
+use crate::failure::Failure;
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
 use crate::pool::{Pool, lock};
@@ -24,7 +25,19 @@ use crate::publication::{self, Coverage};
 use crate::replication::{Replication, Stream};
 use crate::schema::{self, Schema};
 use crate::snapshot::{Progress, flush, not_running};
+use crate::views::Views;
 use crate::{reads, receipts, setup, text, write};
+
+/// The stream ignores row-level security, so a read that it would filter must fail. A read that
+/// waited for a lock would keep its connection from the queries on other tables.
+const READ_SETTINGS: &[(&str, &str)] = &[("row_security", "off"), ("lock_timeout", "10ms")];
+
+/// Planning the monitor's catalog queries costs more than running them. The catalogs are in memory,
+/// where index scans are cheaper than the planner assumes.
+const CONTROL_SETTINGS: &[(&str, &str)] = &[
+    ("plan_cache_mode", "force_generic_plan"),
+    ("random_page_cost", "1"),
+];
 
 /// A Postgres database.
 pub struct Postgres {
@@ -35,6 +48,7 @@ pub struct Postgres {
     pub(crate) control: Pool,
     pub(crate) progress: Mutex<Option<Arc<Progress>>>,
     health: Mutex<Health>,
+    views: Views,
     /// The slot of a stream that a schema change ended. A new one would wait for every open write
     /// transaction in the cluster.
     parked: Mutex<Option<Slot>>,
@@ -78,13 +92,13 @@ impl Postgres {
             ..options
         };
         Ok(Self {
-            // The stream ignores row-level security, so a read that it would filter must fail.
-            reads: Pool::new(&address, options, &[("row_security", "off")]),
+            reads: Pool::new(&address, options, READ_SETTINGS).with_sessions(),
             writes: Pool::new(&address, options, &[]),
-            control: Pool::new(&address, control, &[]),
+            control: Pool::new(&address, control, CONTROL_SETTINGS).with_sessions(),
             replication: address,
             progress: Mutex::default(),
             health: Mutex::default(),
+            views: Views::default(),
             parked: Mutex::default(),
             member: None,
         })
@@ -116,7 +130,7 @@ impl Postgres {
     }
 
     async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
-        let schema = Schema::load(&self.control, Some(&capture.names)).await?;
+        let schema = Schema::load(&self.control, &self.views, Some(&capture.names)).await?;
         let coverage = Coverage::new(capture, &schema)?;
         let mut definitions = capture.catalog.definitions.clone();
         definitions.retain(|name, _| capture.names.contains(name));
@@ -131,6 +145,7 @@ impl Postgres {
             coverage,
             names: text::array(&capture.names),
             schema: schema.fingerprint,
+            locked_views: schema.locked_views,
             must_unpublish: false.into(),
         })
     }
@@ -139,6 +154,8 @@ impl Postgres {
         self.check_server().await?;
         let replication = Replication::connect(&self.replication).await?;
         let monitor = self.install(capture).await?;
+        // A prepared statement keeps the parameter types of the schema that it was parsed for.
+        self.reads.clear();
         let delivery = async {
             match &self.member {
                 Some(member) => member.follow(self, replication, &monitor, sink).await,
@@ -203,10 +220,9 @@ impl Postgres {
         sink: &dyn Sink,
     ) -> Result<Infallible, Error> {
         let (position, receiver) = watch::channel(slot.start.unwrap_or(0));
-        let relations = text::array(monitor.coverage.targets.keys());
         let progress = Arc::new(Progress::new(
             slot.name.clone(),
-            relations,
+            monitor.coverage.targets.keys(),
             receiver,
             slot.unseen.clone(),
         ));
@@ -219,7 +235,7 @@ impl Postgres {
         };
         if slot.start.take().is_none() {
             // Skips everything that was written under the old schema.
-            let now = flush(&self.control, i64::MAX).await?;
+            let now = flush(&self.control).await?;
             slot.decoder.retarget(BTreeMap::new());
             stream
                 .run(&mut slot.connection, &mut slot.decoder, monitor, now)
@@ -248,19 +264,27 @@ fn parse(key: &str, url: &str) -> Result<Address, Error> {
 #[async_trait]
 impl Database for Postgres {
     async fn catalog(&self) -> Result<Catalog, Error> {
-        match Schema::load(&self.control, None).await {
+        match Schema::load(&self.control, &self.views, None).await {
             // Older versions lack some of the catalog columns.
             Err(error @ Error::Sql(_)) => self.check_server().await.and(Err(error)),
             schema => Ok(schema?.catalog),
         }
     }
 
+    async fn indexes(&self, table: &Table) -> Result<Vec<Vec<String>>, Error> {
+        schema::indexes(&self.control, table).await
+    }
+
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
-        schema::describe(&self.reads, sql).await
+        schema::describe(&self.reads, sql)
+            .await
+            .map_err(Failure::into_read_error)
     }
 
     async fn reads(&self, sql: &str, description: &Description) -> Result<Option<Reads>, Error> {
-        reads::probe(&self.reads, sql, description).await
+        reads::probe(&self.reads, sql, description)
+            .await
+            .map_err(Failure::into_read_error)
     }
 
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error> {
@@ -268,7 +292,7 @@ impl Database for Postgres {
         let replication = Replication::connect(&self.replication).await;
         problems.extend(replication.err().map(|it| it.to_string()));
         let objects = async {
-            let schema = Schema::load(&self.control, Some(&capture.names)).await?;
+            let schema = Schema::load(&self.control, &self.views, Some(&capture.names)).await?;
             let coverage = Coverage::new(capture, &schema)?;
             setup::check(&self.control, &coverage, capture.needs_receipts).await
         };
@@ -306,14 +330,9 @@ impl Database for Postgres {
             .await
     }
 
-    async fn read_up_to(
-        &self,
-        statements: Vec<Statement>,
-        bytes_max: usize,
-    ) -> Result<Snapshot, Error> {
-        self.progress()?
-            .read(&self.reads, &self.control, &statements, bytes_max)
-            .await
+    async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
+        let transaction = self.progress()?.begin_read(&self.reads, &self.control);
+        Ok(Box::new(transaction.await?))
     }
 
     async fn write(&self, write: Write) -> Result<Written, Error> {
@@ -362,7 +381,7 @@ impl Database for Postgres {
     }
 
     async fn unused_tables(&self, capture: &Capture) -> Result<Vec<String>, Error> {
-        let schema = Schema::load(&self.control, Some(&capture.names)).await?;
+        let schema = Schema::load(&self.control, &self.views, Some(&capture.names)).await?;
         publication::unused(&self.control, &Coverage::new(capture, &schema)?).await
     }
 

@@ -16,6 +16,8 @@ pub(crate) struct Failure {
     pub(crate) completed: usize,
     /// Where the error is in the SQL, in characters from 1.
     pub(crate) position: Option<usize>,
+    /// True if a migration changed the result columns of a prepared statement.
+    pub(crate) has_result_changed: bool,
 }
 
 impl Failure {
@@ -55,6 +57,7 @@ impl Failure {
         };
         Self {
             error,
+            has_result_changed: code == "0A000" && routine == "RevalidateCachedQuery",
             code,
             completed,
             position: position.parse().ok(),
@@ -67,6 +70,19 @@ impl Failure {
             *statement = statement.saturating_sub(from) + to;
         }
         self
+    }
+
+    pub(crate) fn is_lock_timeout(&self) -> bool {
+        self.code == "55P03"
+    }
+
+    /// Converts a failure on the read pool, whose lock timeout is short.
+    pub(crate) fn into_read_error(self) -> Error {
+        if self.is_lock_timeout() {
+            Error::Locked
+        } else {
+            self.into()
+        }
     }
 
     /// True for a serialization failure or a deadlock.
@@ -101,6 +117,7 @@ impl From<Error> for Failure {
             code: String::new(),
             completed: 0,
             position: None,
+            has_result_changed: false,
         }
     }
 }

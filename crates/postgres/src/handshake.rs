@@ -97,6 +97,7 @@ impl Handshake<'_> {
             match message.tag {
                 b'E' => return Err(Failure::parse(&message.body, 0, false)),
                 b'S' => self.is_standby |= *message.body == *b"in_hot_standby\0on\0",
+                b'K' => connection.announced_pid = Reader(&message.body).u32()?,
                 b'Z' => return Ok(connection),
                 _ => {}
             }

@@ -1,13 +1,14 @@
 //! PostgreSQL 15 to 18 as the database of live queries.
 //!
 //! Changes arrive by logical replication, through the publication `tidings` and a temporary slot.
-//! SQL uses only unnamed statements and transaction-local settings, so it works through a
-//! transaction pooler. Both receive values as text with the same settings, so a row from a snapshot
-//! equals the same row from the stream. The servers of a [`cluster`] share one permanent slot.
+//! Behind a pooler, SQL uses only unnamed statements and transaction-local settings. SQL and
+//! replication receive values as text with the same settings, so a row from a snapshot equals the
+//! same row from the stream. The servers of a [`cluster`] share one permanent slot.
 
 mod address;
 pub mod cluster;
 mod connection;
+mod delivered;
 mod engine;
 mod failure;
 mod handshake;
@@ -15,6 +16,7 @@ mod monitor;
 pub mod notify;
 pub mod pgoutput;
 mod pool;
+mod prepared;
 mod publication;
 mod reader;
 mod reads;
@@ -25,6 +27,8 @@ mod setup;
 mod snapshot;
 mod text;
 mod tls;
+mod transaction;
+mod views;
 mod write;
 
 pub use engine::Postgres;

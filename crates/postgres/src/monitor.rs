@@ -11,9 +11,9 @@ use tokio::time::{Instant, sleep};
 
 use crate::pool::{Pool, lock};
 use crate::publication::{self, Coverage};
-use crate::schema;
 use crate::snapshot::Progress;
 use crate::text::{self, Fields};
+use crate::{schema, views};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -37,6 +37,8 @@ pub(crate) struct Monitor<'a> {
     pub(crate) schema: Vec<Row>,
     pub(crate) definitions: BTreeMap<String, String>,
     pub(crate) publication: [Vec<Row>; 2],
+    /// The OIDs of the views whose definitions are unknown because of a lock.
+    pub(crate) locked_views: Vec<u32>,
     /// True while a table without a replica identity cannot be unpublished.
     pub(crate) must_unpublish: AtomicBool,
 }
@@ -76,6 +78,19 @@ impl Monitor<'_> {
         Ok(())
     }
 
+    /// Fails if the definition of a locked view has become readable.
+    async fn check_locked_views(&self) -> Result<(), Error> {
+        if self.locked_views.is_empty() {
+            return Ok(());
+        }
+        let [views] = self.pool.read([views::list(self.names.clone())]).await?;
+        let mut readable = views.iter().filter(|view| !view.text(1).is_empty());
+        if readable.any(|view| self.locked_views.contains(&view.oid(0))) {
+            return Err(Error::SchemaChanged);
+        }
+        Ok(())
+    }
+
     /// Runs beside the stream.
     pub(crate) async fn run(&self, progress: &Progress) -> Result<Infallible, Error> {
         let mut checked = None;
@@ -84,11 +99,12 @@ impl Monitor<'_> {
             let sample = progress.probe(self.pool).await?;
             lock(self.health).retained_wal_bytes = sample.retained_bytes;
             // The catalogs can change only when a transaction completes.
-            let current = Some(sample.snapshot.visibility);
+            let current = Some(sample.visibility);
             if checked != current || self.must_unpublish.load(Ordering::Relaxed) {
                 self.check().await?;
                 checked = current;
             }
+            self.check_locked_views().await?;
         }
     }
 

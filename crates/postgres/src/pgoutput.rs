@@ -182,7 +182,8 @@ impl Target {
 
     /// Decodes an Insert, Update or Delete. Returns `None` if it lacks a part of the key.
     fn change(&self, tag: u8, mut body: Reader<'_>) -> Result<Option<Change>, Malformed> {
-        let (old, mut row) = match (tag, body.u8()?, self.tuple(&mut body)?) {
+        let tuple_kind = body.u8()?;
+        let (old, mut row) = match (tag, tuple_kind, self.tuple(&mut body)?) {
             (b'I' | b'U', b'N', new) => (None, Some(new)),
             (b'D', b'K' | b'O', old) => (Some(old), None),
             (b'U', b'K' | b'O', old) if body.u8()? == b'N' => {
@@ -209,6 +210,7 @@ impl Target {
         Ok(Some(Change {
             table: self.id,
             old_key,
+            old_row: old.filter(|_| tuple_kind == b'O'),
             row,
         }))
     }

@@ -1,7 +1,7 @@
 //! A bounded pool of SQL connections, and the settings of every transaction.
 
 use std::ops::{Deref, DerefMut};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
 use crate::address::Address;
-use crate::connection::{Connection, statement};
+use crate::connection::{Connection, Stale, statement};
 use crate::failure::Failure;
 use crate::handshake::connect;
+use crate::text::Fields;
 
 pub(crate) const READ: &str = "begin isolation level repeatable read, read only";
 pub(crate) const MAINTAIN: &str = "begin isolation level read committed, read write";
 
-/// The number of statements that [`Pool::begin`] queues.
+/// The number of statements that [`Pool::begin`] queues on a connection without a session.
 pub(crate) const PREAMBLE: usize = 2;
 
 /// How much longer than the statement timeout a working server may take to respond.
@@ -69,32 +70,44 @@ pub(crate) struct Pool {
     pub(crate) address: Address,
     pub(crate) options: Options,
     settings: Statement,
+    session_settings: String,
+    /// True if direct connections keep their settings and prepared statements.
+    uses_sessions: AtomicBool,
+    /// The number of calls of [`clear`](Self::clear).
+    generation: AtomicU64,
     permits: Semaphore,
     idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
 impl Pool {
+    /// The settings in `more` override the defaults.
     pub(crate) fn new(address: &Address, options: Options, more: &[(&str, &str)]) -> Self {
         let millis = |limit: Duration| limit.as_millis().clamp(1, i32::MAX as u128).to_string();
         let statement_limit = millis(options.timeout);
         // Shorter, so that waiting for a migration is not taken for a slow statement.
         let lock_limit = millis(options.timeout / 2);
-        let more = [
-            more,
-            &[
-                ("statement_timeout", &statement_limit),
-                ("lock_timeout", &lock_limit),
-                ("idle_in_transaction_session_timeout", "30s"),
-            ],
-        ]
-        .concat();
+        let limits = [
+            ("statement_timeout", &*statement_limit),
+            ("lock_timeout", &*lock_limit),
+            ("idle_in_transaction_session_timeout", "30s"),
+        ];
+        let more = [&limits[..], more].concat();
         Self {
             address: address.clone(),
             options,
             settings: statement(&settings(address, true, &more), &[]),
+            session_settings: settings(address, false, &more),
+            uses_sessions: false.into(),
+            generation: 0.into(),
             permits: Semaphore::new(options.connections.clamp(1, Semaphore::MAX_PERMITS)),
             idle: Mutex::default(),
         }
+    }
+
+    /// Keeps settings and prepared statements on connections that do not lead to a pooler.
+    pub(crate) fn with_sessions(mut self) -> Self {
+        self.uses_sessions = true.into();
+        self
     }
 
     /// The limit for a wait that the server's statement timeout does not cover.
@@ -117,51 +130,63 @@ impl Pool {
         Ok(connection)
     }
 
-    /// Closes the idle connections, which may lead to a former primary.
-    pub(crate) fn clear(&self) {
-        lock(&self.idle).clear();
+    async fn connect_for_pool(&self) -> Result<Connection, Failure> {
+        let mut connection = self.connect().await?;
+        if self.uses_sessions.load(Ordering::Relaxed) {
+            let backend = connection.query("select pg_backend_pid()", &[]).await?;
+            if backend.concat().int(0) == u64::from(connection.announced_pid) {
+                connection.query(&self.session_settings, &[]).await?;
+                connection.has_session = true;
+            }
+        }
+        Ok(connection)
     }
 
-    /// Takes a connection and queues `begin` and the settings on it.
+    /// Closes each connection as soon as it is idle. It may lead to a former primary, or have
+    /// statements that were prepared for an old schema.
+    pub(crate) fn clear(&self) {
+        let mut idle = lock(&self.idle);
+        self.generation.fetch_add(1, Ordering::Relaxed);
+        idle.clear();
+    }
+
+    /// Takes a connection and queues `begin` on it, and the settings unless its session has them.
     pub(crate) async fn begin(&self, begin: &str) -> Result<Lease<'_>, Failure> {
         let Ok(Ok(permit)) = timeout(self.wait_limit(), self.permits.acquire()).await else {
             let message = "all Postgres connections are busy; raise `database.connections`";
             return Err(Error::Unavailable(message.into()).into());
         };
+        let generation = self.generation.load(Ordering::Relaxed);
         let reused = std::iter::from_fn(|| lock(&self.idle).pop())
             .find_map(|(mut it, since)| (since.elapsed() < IDLE_MAX && it.is_open()).then_some(it));
         let mut connection = match reused {
             Some(connection) => connection,
-            None => self.connect().await?,
+            None => self.connect_for_pool().await?,
         };
-        connection.queue(&[statement(begin, &[]), self.settings.clone()])?;
+        connection.queue_prepared(&[statement(begin, &[])])?;
+        if !connection.has_session {
+            connection.queue(std::slice::from_ref(&self.settings))?;
+        }
         Ok(Lease {
             pool: self,
+            generation,
             connection: Some(connection),
             _permit: permit,
         })
     }
 
     /// Runs a whole transaction in one round trip, and returns the rows of each statement.
-    pub(crate) async fn transact(
+    async fn transact(
         &self,
         begin: &str,
         statements: &[Statement],
-        limit: usize,
     ) -> Result<Vec<Vec<Row>>, Failure> {
         let mut connection = self.begin(begin).await?;
-        connection.queue(statements)?;
-        connection.queue(&[statement("commit", &[])])?;
-        let response = connection
-            .run(limit)
-            .await
-            .map_err(|it| it.renumber(PREAMBLE, 0))?;
-        Ok(response
-            .results
-            .into_iter()
-            .skip(PREAMBLE)
-            .take(statements.len())
-            .collect())
+        connection.queue_prepared(statements)?;
+        connection.queue_prepared(&[statement("commit", &[])])?;
+        let mut results = connection.run(usize::MAX).await?.results;
+        results.pop();
+        Ok(results.split_off(results.len().saturating_sub(statements.len())))
     }
 
     /// Runs our own queries in one snapshot.
@@ -169,18 +194,13 @@ impl Pool {
         &self,
         statements: [Statement; N],
     ) -> Result<[Vec<Row>; N], Failure> {
-        let mut results = self
-            .transact(READ, &statements, usize::MAX)
-            .await?
-            .into_iter();
+        let mut results = self.transact(READ, &statements).await?.into_iter();
         Ok(std::array::from_fn(|_| results.next().unwrap_or_default()))
     }
 
     /// Runs one of our own statements, which may write.
     pub(crate) async fn query(&self, sql: &str, params: &[Value]) -> Result<Vec<Row>, Failure> {
-        let mut results = self
-            .transact(MAINTAIN, &[statement(sql, params)], usize::MAX)
-            .await?;
+        let mut results = self.transact(MAINTAIN, &[statement(sql, params)]).await?;
         Ok(results.pop().unwrap_or_default())
     }
 
@@ -201,6 +221,7 @@ impl Pool {
 /// A connection that returns to its pool if it is idle, and is closed otherwise.
 pub(crate) struct Lease<'a> {
     pool: &'a Pool,
+    generation: u64,
     connection: Option<Connection>,
     _permit: SemaphorePermit<'a>,
 }
@@ -221,8 +242,18 @@ impl DerefMut for Lease<'_> {
 
 impl Drop for Lease<'_> {
     fn drop(&mut self) {
-        if let Some(connection) = self.connection.take().filter(|it| it.is_idle) {
-            lock(&self.pool.idle).push((connection, Instant::now()));
+        let Some(connection) = self.connection.take() else {
+            return;
+        };
+        if connection.stale == Some(Stale::Session) {
+            self.pool.uses_sessions.store(false, Ordering::Relaxed);
+        }
+        if connection.stale.is_some() {
+            self.pool.clear();
+        }
+        let mut idle = lock(&self.pool.idle);
+        if connection.is_idle && self.generation == self.pool.generation.load(Ordering::Relaxed) {
+            idle.push((connection, Instant::now()));
         }
     }
 }

@@ -8,6 +8,7 @@
 use database::{Call, Description, Error, Reads, Row, Volatility};
 
 use crate::connection::statement;
+use crate::failure::Failure;
 use crate::pool::Pool;
 use crate::text::Fields;
 
@@ -84,7 +85,7 @@ pub(crate) async fn probe(
     pool: &Pool,
     sql: &str,
     description: &Description,
-) -> Result<Option<Reads>, Error> {
+) -> Result<Option<Reads>, Failure> {
     let create = format!(
         "create function pg_temp._tidings_probe({}) returns void begin atomic {sql}; end",
         description.param_type_names.join(", ")
@@ -94,7 +95,11 @@ pub(crate) async fn probe(
         statement("set local check_function_bodies = off", &[]),
         statement(&create, &[]),
     ])?;
-    match connection.run(usize::MAX).await.map_err(Error::from) {
+    match connection
+        .run(usize::MAX)
+        .await
+        .map_err(Failure::into_read_error)
+    {
         Err(Error::Sql(_) | Error::Setup(_)) => return Ok(None),
         created => created?,
     };

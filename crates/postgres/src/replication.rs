@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::handshake::connect;
 use crate::monitor::Monitor;
 use crate::pgoutput::{Decoder, Event};
-use crate::pool::settings;
+use crate::pool::{lock, settings};
 use crate::reader::{Malformed, Reader};
 use crate::snapshot::Progress;
 use crate::text::Fields;
@@ -245,15 +245,18 @@ impl Stream<'_> {
     }
 
     fn deliver(&self, commit: Commit) -> Result<(), Malformed> {
-        let seq = commit.seq;
+        let Commit { seq, xid, .. } = commit;
         if seq <= self.position() {
             return Err(Malformed);
         }
-        if commit.xid != 0 {
-            self.progress.record(commit.xid);
+        if xid != 0 {
+            self.progress.record(xid);
         }
         if let Some(sink) = self.sink {
             sink.commit(commit);
+        }
+        if xid != 0 {
+            lock(&self.progress.delivered).record(xid);
         }
         self.position.send_replace(seq);
         Ok(())

@@ -7,10 +7,13 @@ use database::{
     Catalog, Column, Comparison, Description, Dialect, Error, Row, Statement, Table, Type, Value,
 };
 use sha2::{Digest, Sha256};
+use tokio::time::Instant;
 
 use crate::connection::statement;
+use crate::failure::Failure;
 use crate::pool::{Pool, READ};
 use crate::text::{self, Fields};
+use crate::views::{self, Views};
 
 /// True if UPDATE and DELETE on the table `c` keep working when it is published.
 pub(crate) const HAS_IDENTITY: &str = "exists (
@@ -27,7 +30,7 @@ pub(crate) const HAS_IDENTITY: &str = "exists (
             and (columns is null or attnum = any(columns))))";
 
 /// The relations with the names in `$1`, or all for NULL, and their descendants.
-const SELECTED: &str = "with recursive selected (oid) as (
+pub(crate) const SELECTED: &str = "with recursive selected (oid) as (
     select c.oid from pg_class c join pg_namespace n on n.oid = relnamespace
     where relkind in ('r', 'p', 'v', 'm', 'f')
         and nspname !~ '^(pg_|information_schema$|_tidings$)'
@@ -77,8 +80,13 @@ const COLUMNS: &str = "
     left join pg_collation l on l.oid = attcollation
     where attnum > 0 and not attisdropped order by attrelid, attnum";
 
-const VIEWS: &str =
-    "select oid, pg_get_viewdef(oid) from selected join pg_class using (oid) where relkind = 'v'";
+/// Each index's columns, with NULL for an expression.
+const INDEXES: &str = "
+    select indexrelid, attname
+    from pg_index cross join unnest(indkey::int2[]) with ordinality part (number, place)
+    left join pg_attribute on attrelid = indrelid and attnum = number
+    where indrelid = to_regclass($1) and indisvalid and place <= indnkeyatts
+    order by indexrelid, place";
 
 /// OIDs below 16384 are built in.
 const VOLATILE_FUNCTIONS: &str = "
@@ -148,26 +156,48 @@ pub(crate) struct Schema {
     pub(crate) catalog: Catalog,
     /// The rows of [`relations`], in the order of the catalog's tables.
     pub(crate) fingerprint: Vec<Row>,
+    /// The OIDs of the views whose definitions are unknown because of a lock.
+    pub(crate) locked_views: Vec<u32>,
     relations: BTreeMap<u32, Relation>,
 }
 
 impl Schema {
     /// Loads the relations with these names, or all of them.
-    pub(crate) async fn load(pool: &Pool, names: Option<&BTreeSet<String>>) -> Result<Self, Error> {
+    pub(crate) async fn load(
+        pool: &Pool,
+        known_views: &Views,
+        names: Option<&BTreeSet<String>>,
+    ) -> Result<Self, Error> {
         let names = names.map_or(Value::Null, text::array);
         let selected =
             |sql: &str| statement(&format!("{SELECTED} {sql}"), std::slice::from_ref(&names));
         let functions = statement(VOLATILE_FUNCTIONS, &[]);
         let queries = [
+            statement("set local lock_timeout = '100ms'", &[]),
             relations(names.clone()),
             selected(&COLUMNS.replace("BASE_TYPE", BASE_TYPE)),
-            selected(VIEWS),
+            views::list(names.clone()),
             functions,
             statement(ENUMS, &[]),
             definitions(names.clone()),
         ];
-        let [fingerprint, columns, views, functions, labels, definitions] =
-            pool.read(queries).await?;
+        let began = Instant::now();
+        let [
+            _,
+            fingerprint,
+            columns,
+            views,
+            functions,
+            labels,
+            definitions,
+        ] = loop {
+            match pool.read(queries.clone()).await {
+                // A view was locked after the query had looked for locks.
+                Err(failure)
+                    if failure.is_lock_timeout() && began.elapsed() < pool.options.timeout => {}
+                results => break results?,
+            }
+        };
         let mut enums = BTreeMap::<_, Vec<_>>::new();
         for row in &labels {
             let labels = enums.entry(row.text(0).to_owned()).or_default();
@@ -175,11 +205,15 @@ impl Schema {
         }
         let columns = columns.chunk_by(|a, b| a.text(0) == b.text(0));
         let columns = BTreeMap::from_iter(columns.map(|it| (it[0].oid(0), it)));
-        let views = BTreeMap::from_iter(views.iter().map(|it| (it.oid(0), it.text(1))));
+        let views = known_views.resolve(&views, names == Value::Null);
+        let locked_views = views.iter().filter(|(_, sql)| sql.is_empty());
         let relations = fingerprint.iter().map(|row| {
             let oid = row.oid(0);
             let columns = columns.get(&oid).copied().unwrap_or_default();
-            (oid, relation(row, columns, views.get(&oid).copied()))
+            (
+                oid,
+                relation(row, columns, views.get(&oid).map(String::as_str)),
+            )
         });
         let relations = relations.collect();
         let tables = fingerprint
@@ -195,6 +229,7 @@ impl Schema {
         Ok(Self {
             catalog,
             fingerprint,
+            locked_views: locked_views.map(|(oid, _)| *oid).collect(),
             relations,
         })
     }
@@ -255,6 +290,7 @@ fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
     let (may_select, has_row_security, role) = (row.flag(10), row.flag(11), row.text(12));
     let (name, schema) = (table.sql_name(), database::quote(&table.schema));
     table.problem = match kind {
+        "v" if view == Some("") => Some(Error::Locked.to_string()),
         "m" => Some(format!(
             "{name} is a materialized view, which is not replicated; use a plain view"
         )),
@@ -348,7 +384,17 @@ fn classify(output: &str) -> (Type, Comparison) {
     }
 }
 
-pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Error> {
+pub(crate) async fn indexes(pool: &Pool, table: &Table) -> Result<Vec<Vec<String>>, Error> {
+    let name = table.sql_name().as_str().into();
+    let [columns] = pool.read([statement(INDEXES, &[name])]).await?;
+    Ok(columns
+        .chunk_by(|left, right| left.text(0) == right.text(0))
+        .map(|index| Vec::from_iter(index.iter().map_while(|row| row.optional_text(1))))
+        .filter(|names| !names.is_empty())
+        .collect())
+}
+
+pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Failure> {
     let types = format!(
         "select t.oid, proname, format_type(t.oid, -1), {BASE_TYPE}
         from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)"

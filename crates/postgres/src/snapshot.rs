@@ -1,27 +1,30 @@
 //! Reads snapshots that are consistent with the change stream.
 //!
 //! A commit reaches the log before it becomes visible, so either the stream or a snapshot can see
-//! it first. A read is repeated if it lacks a streamed commit, and then waits for the stream to
-//! pass the end of the log.
+//! it first. A snapshot is taken again if it lacks a streamed commit. The reader then waits for
+//! the stream to pass the end of the log, or only its flushed part if [`Delivered`] proves that
+//! the rest has no commit of the snapshot.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use database::{Error, Snapshot, Statement, Value, Visibility};
+use database::{Error, Row, Statement, Value, Visibility};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connection::statement;
-use crate::pool::{Pool, READ, lock};
+use crate::delivered::{Delivered, XidSnapshot};
+use crate::pool::{Lease, Pool, READ, lock};
 use crate::reader::Malformed;
 use crate::text::Fields;
+use crate::transaction::{Transaction, rewrite_check};
 
-/// After TRUNCATE or a rewrite, a table looks empty to an older snapshot. `pg_class` shows the
-/// table's file as of the snapshot, and `pg_relation_filenode` the current one.
+const SNAPSHOT: &str =
+    "select pg_current_snapshot(), pg_current_wal_insert_lsn(), pg_current_wal_flush_lsn()";
+
+/// Like [`SNAPSHOT`], but returns a row only on the server that has the slot.
 const PROBE: &str = "
-    select pg_current_snapshot(), pg_current_wal_insert_lsn(),
-        exists (select from pg_class
-            where oid = any($2) and relfilenode <> pg_relation_filenode(oid)),
+    select pg_current_snapshot(), pg_current_wal_insert_lsn(), pg_current_wal_flush_lsn(),
         (pg_current_wal_lsn() - restart_lsn)::int8
     from pg_replication_slots where slot_name = $1 and database = current_database()";
 
@@ -29,6 +32,7 @@ const PROBE: &str = "
 const FLUSH: &str = "
     select case when pg_current_wal_flush_lsn() - '0/0' < $1
         then pg_logical_emit_message(true, 'tidings', '') else pg_current_wal_flush_lsn() end,
+        pg_current_xact_id_if_assigned()::xid::text::int8,
         set_config('synchronous_commit', 'local', true)";
 
 /// How long a read waits for the stream before it has the log flushed.
@@ -36,28 +40,26 @@ const FLUSH_DELAY: Duration = Duration::from_millis(3);
 
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 
-/// Leaves room for the row of [`PROBE`] under a very small result limit.
-const RESULT_BYTES_MIN: usize = 64 << 10;
-
 /// What readers know about a stream.
 pub(crate) struct Progress {
     pub(crate) slot: String,
-    /// The OIDs of the captured relations, as an array.
-    relations: Value,
+    pub(crate) rewrite_check: Statement,
     /// The last position delivered to the sink. It closes when the stream ends.
     position: watch::Receiver<u64>,
     /// Streamed transactions that no snapshot has included yet.
     unseen: Arc<Mutex<Vec<u32>>>,
+    pub(crate) delivered: Mutex<Delivered>,
     /// A position that is known to be flushed. The lock coalesces flushes.
     flushed: tokio::sync::Mutex<u64>,
 }
 
 /// A snapshot and the state of the server after it.
 pub(crate) struct Sample {
-    pub(crate) snapshot: Snapshot,
+    pub(crate) visibility: Visibility,
+    snapshot: XidSnapshot,
     pub(crate) retained_bytes: u64,
     wal_end: u64,
-    was_rewritten: bool,
+    wal_flushed: u64,
 }
 
 pub(crate) fn not_running() -> Error {
@@ -65,15 +67,16 @@ pub(crate) fn not_running() -> Error {
 }
 
 impl Progress {
-    pub(crate) fn new(
+    pub(crate) fn new<'a>(
         slot: String,
-        relations: Value,
+        relations: impl Iterator<Item = &'a u32>,
         position: watch::Receiver<u64>,
         unseen: Arc<Mutex<Vec<u32>>>,
     ) -> Self {
         Self {
             slot,
-            relations,
+            rewrite_check: rewrite_check(relations),
+            delivered: Mutex::default(),
             position,
             unseen,
             flushed: 0.into(),
@@ -91,77 +94,74 @@ impl Progress {
 
     /// Takes a snapshot without reading a table.
     pub(crate) async fn probe(&self, pool: &Pool) -> Result<Sample, Error> {
-        self.sample(pool, &[], 0).await
+        let probe = statement(PROBE, &[self.slot.as_str().into()]);
+        let [rows] = pool.read([probe]).await?;
+        self.sample(&rows)
     }
 
-    async fn sample(
-        &self,
-        pool: &Pool,
-        statements: &[Statement],
-        limit: usize,
-    ) -> Result<Sample, Error> {
-        let relations = if statements.is_empty() {
-            Value::Null
+    /// Fixes the snapshot of a new transaction.
+    async fn take_snapshot(&self, connection: &mut Lease<'_>) -> Result<Sample, Error> {
+        let is_verified = connection.verified_slot.as_ref() == Some(&self.slot);
+        let query = if is_verified {
+            statement(SNAPSHOT, &[])
         } else {
-            self.relations.clone()
+            statement(PROBE, &[self.slot.as_str().into()])
         };
-        let probe = statement(PROBE, &[self.slot.as_str().into(), relations]);
-        let all = [statements, &[probe]].concat();
-        let mut results = pool
-            .transact(READ, &all, limit.max(RESULT_BYTES_MIN))
-            .await?;
-        let Some(row) = results.pop().and_then(|mut rows| rows.pop()) else {
+        connection.queue_prepared(&[query])?;
+        let sample = self.sample(&connection.run(usize::MAX).await?.pop())?;
+        if connection.has_session && !is_verified {
+            connection.verified_slot = Some(self.slot.clone());
+        }
+        Ok(sample)
+    }
+
+    fn sample(&self, rows: &[Row]) -> Result<Sample, Error> {
+        let Some(row) = rows.first() else {
             let message = "the replication slot is gone, or `database.url` and \
                 `database.replication_url` lead to different databases";
             return Err(Error::Unavailable(message.into()));
         };
-        if results
-            .iter()
-            .any(|rows| rows.iter().map(|it| Value::bytes(it)).sum::<usize>() > limit)
-        {
-            return Err(Error::TooLarge);
-        }
-        let visibility = parse_snapshot(row.text(0)).ok_or(Malformed)?;
+        let snapshot = XidSnapshot::parse(row.text(0)).ok_or(Malformed)?;
+        let visibility = snapshot.visibility();
         lock(&self.unseen).retain(|&xid| !visibility.includes(0, xid));
         Ok(Sample {
-            snapshot: Snapshot {
-                results,
-                visibility,
-            },
+            visibility,
+            snapshot,
             wal_end: row.lsn(1)?,
-            was_rewritten: row.flag(2),
+            wal_flushed: row.lsn(2)?,
             retained_bytes: row.int(3),
         })
     }
 
-    pub(crate) async fn read(
-        &self,
-        reads: &Pool,
+    pub(crate) async fn begin_read<'a>(
+        self: Arc<Self>,
+        reads: &'a Pool,
         control: &Pool,
-        statements: &[Statement],
-        bytes_max: usize,
-    ) -> Result<Snapshot, Error> {
+    ) -> Result<Transaction<'a>, Error> {
         // A copy, because a later snapshot than ours may remove entries.
         let required = lock(&self.unseen).clone();
         let (mut first_miss, mut delay) = (None, Duration::from_millis(1));
         loop {
-            let sample = self.sample(reads, statements, bytes_max).await?;
-            let visibility = &sample.snapshot.visibility;
-            let problem = match required.iter().find(|&&xid| !visibility.includes(0, xid)) {
-                Some(xid) => format!(
+            let mut connection = reads.begin(READ).await?;
+            let sample = self.take_snapshot(&mut connection).await?;
+            let is_missing = |xid: &&u32| !sample.visibility.includes(0, **xid);
+            let Some(xid) = required.iter().find(is_missing) else {
+                // Another node of a cluster may have reported any flushed position to a client.
+                self.reach(control, &sample, sample.wal_flushed).await?;
+                return Ok(Transaction {
+                    connection: Some(connection),
+                    visibility: sample.visibility,
+                    progress: self,
+                    has_read: false,
+                });
+            };
+            connection.rollback().await?;
+            drop(connection);
+            if first_miss.get_or_insert_with(Instant::now).elapsed() > reads.options.timeout {
+                return Err(Error::Unavailable(format!(
                     "transaction {xid} is committed but not visible; check that the standbys in \
                      `synchronous_standby_names` are connected"
-                ),
-                None if sample.was_rewritten => "a table was truncated during each read".into(),
-                None => {
-                    return self
-                        .reach(control, sample.wal_end)
-                        .await
-                        .map(|_| sample.snapshot);
-                }
-            };
-            if first_miss.get_or_insert_with(Instant::now).elapsed() > reads.options.timeout {
-                return Err(Error::Unavailable(problem));
+                )));
             }
             sleep(delay).await;
             delay = RETRY_DELAY_MAX.min(delay * 2);
@@ -169,22 +169,29 @@ impl Progress {
     }
 
     pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
-        let target = self.probe(control).await?.wal_end;
-        self.reach(control, target).await
+        let sample = self.probe(control).await?;
+        self.reach(control, &sample, sample.wal_end).await
     }
 
-    /// Waits until the sink has received everything before `target`.
-    async fn reach(&self, control: &Pool, target: u64) -> Result<u64, Error> {
-        if let Ok(reached) = timeout(FLUSH_DELAY, self.wait_for(target)).await {
+    /// Waits until the sink has every commit of the snapshot, and everything before `minimum`.
+    async fn reach(&self, control: &Pool, sample: &Sample, minimum: u64) -> Result<u64, Error> {
+        let target = sample.wal_end;
+        if let Ok(reached) = timeout(FLUSH_DELAY, self.wait_for(sample, minimum)).await {
             return reached;
         }
         let flush_and_wait = async {
             let mut flushed = self.flushed.lock().await;
             if target > *flushed && target > *self.position.borrow() {
-                *flushed = flush(control, target.cast_signed()).await?;
+                let params = [Value::Int(target.cast_signed())];
+                let row = control.query(FLUSH, &params).await?.concat();
+                *flushed = row.lsn(0)?;
+                // This transaction is not streamed, and has nothing for the sink.
+                if let xid @ 1.. = row.int(1) {
+                    lock(&self.delivered).record(xid as u32);
+                }
             }
             drop(flushed);
-            self.wait_for(target).await
+            self.wait_for(sample, minimum).await
         };
         timeout(control.wait_limit(), flush_and_wait)
             .await
@@ -194,29 +201,24 @@ impl Progress {
             })?
     }
 
-    async fn wait_for(&self, target: u64) -> Result<u64, Error> {
+    async fn wait_for(&self, sample: &Sample, minimum: u64) -> Result<u64, Error> {
+        let is_reached = |&seq: &u64| {
+            seq >= sample.wal_end
+                || (seq >= minimum && lock(&self.delivered).covers(&sample.snapshot))
+        };
         let mut position = self.position.clone();
-        let reached = position.wait_for(|&it| it >= target).await.map(|it| *it);
-        reached
+        let reached = position.wait_for(is_reached).await.map(|seq| *seq);
+        let seq = reached
             .ok()
             .filter(|_| self.is_running())
-            .ok_or_else(not_running)
+            .ok_or_else(not_running)?;
+        lock(&self.delivered).advance(&sample.snapshot);
+        Ok(seq)
     }
 }
 
-/// Writes to the log unless it is flushed up to `target`, and returns a flushed position.
-pub(crate) async fn flush(control: &Pool, target: i64) -> Result<u64, Error> {
-    let rows = control.query(FLUSH, &[Value::Int(target)]).await?;
+/// Writes to the log, and returns a flushed position.
+pub(crate) async fn flush(control: &Pool) -> Result<u64, Error> {
+    let rows = control.query(FLUSH, &[Value::Int(i64::MAX)]).await?;
     Ok(rows.concat().lsn(0)?)
-}
-
-/// Parses `xmin:xmax:xip,...` and drops the epochs.
-fn parse_snapshot(text: &str) -> Option<Visibility> {
-    let mut ids = text
-        .split_terminator([':', ','])
-        .map(|it| Some(it.parse::<u64>().ok()? as u32));
-    Some(Visibility::Transactions {
-        xmax: ids.nth(1)??,
-        in_progress: ids.collect::<Option<_>>()?,
-    })
 }

@@ -93,6 +93,22 @@ fn inspect(db: &Connection, table: &mut Table) -> Result<()> {
     Ok(())
 }
 
+/// The columns of each index, up to its first expression. An alias of the rowid comes first.
+pub(crate) fn indexes(db: &Connection, table: &str) -> Result<Vec<Vec<String>>> {
+    let sql = "SELECT -1, 0, name FROM pragma_table_info(?1)
+        WHERE pk AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk')
+        UNION ALL
+        SELECT seq, seqno, info.name FROM pragma_index_list(?1) list,
+            pragma_index_info(list.name) info
+        ORDER BY 1, 2";
+    let columns = select::<(i64, i64, Option<String>)>(db, sql, [table])?;
+    Ok(columns
+        .chunk_by(|left, right| left.0 == right.0)
+        .map(|index| Vec::from_iter(index.iter().map_while(|(.., name)| name.clone())))
+        .filter(|names| !names.is_empty())
+        .collect())
+}
+
 /// Reports a trigger that can keep a row change and yet skip the triggers that log it.
 fn suppressing_trigger(db: &Connection, table: &str) -> Result<Option<String>> {
     let sql = "SELECT name, lower(sql) FROM sqlite_schema

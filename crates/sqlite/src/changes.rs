@@ -137,6 +137,7 @@ impl Source {
                 table: self.id,
                 row: statement::run(db, &lookup, usize::MAX)?.pop(),
                 old_key: Some(lookup.params.into()),
+                old_row: None,
             };
             bytes += change.bytes();
             if bytes > *budget {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use database::Error;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::Result;
 use crate::file::{Connector, Handle};
@@ -76,24 +76,28 @@ impl Pool {
         self: &Arc<Self>,
         job: impl FnOnce(&mut Handle) -> Result<T> + Send + 'static,
     ) -> Result<T, Error> {
+        self.lease(|mut lease| job(lease.start_timeout()?)).await
+    }
+
+    /// Passes a connection to `job` on a blocking thread. The job may keep it.
+    pub(crate) async fn lease<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(Lease) -> Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
         let acquire = Arc::clone(&self.permits).acquire_owned();
         let Ok(Ok(permit)) = tokio::time::timeout(self.timeout, acquire).await else {
             let message = "no SQLite connection became free within `database.timeout_ms`";
             return Err(Error::Unavailable(message.into()));
         };
         let pool = Arc::clone(self);
-        let task = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            let mut db = pool.check_out()?;
-            let result = job(&mut db);
-            if db.is_autocommit() && pool.access != Access::Script && db.files().check().is_ok() {
-                lock(&pool.idle).push(db);
-            }
-            result
-        });
-        Ok(task
-            .await
-            .map_err(|error| Error::Unavailable(format!("SQLite: {error}")))??)
+        blocking(move || {
+            job(Lease {
+                db: Some(pool.check_out()?),
+                pool,
+                _permit: permit,
+            })
+        })
+        .await
     }
 
     pub(crate) async fn close_idle(&self) {
@@ -103,15 +107,49 @@ impl Pool {
 
     fn check_out(&self) -> Result<Handle> {
         let mut idle = std::iter::from_fn(|| lock(&self.idle).pop());
-        let mut db = if let Some(db) = idle.find(|db| db.files().check().is_ok()) {
-            db
-        } else {
-            let db = self.connector.connect()?;
-            db.pragma_update(None, "query_only", self.access == Access::Read)?;
-            db
-        };
-        let (started, timeout) = (Instant::now(), self.timeout);
+        if let Some(db) = idle.find(|db| db.files().check().is_ok()) {
+            return Ok(db);
+        }
+        let db = self.connector.connect()?;
+        db.pragma_update(None, "query_only", self.access == Access::Read)?;
+        Ok(db)
+    }
+}
+
+/// A connection that returns to its pool if it can be reused.
+pub(crate) struct Lease {
+    db: Option<Handle>,
+    pool: Arc<Pool>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Lease {
+    /// Returns the connection, whose statements are interrupted once the pool's timeout has passed.
+    pub(crate) fn start_timeout(&mut self) -> Result<&mut Handle> {
+        let db = self.db.as_mut().expect("present until dropped");
+        let started = Instant::now();
+        let timeout = self.pool.timeout;
         db.progress_handler(1000, Some(move || started.elapsed() > timeout))?;
         Ok(db)
     }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let Some(db) = self.db.take() else { return };
+        if self.pool.access == Access::Read && !db.is_autocommit() {
+            // This only releases a lock, so it needs no blocking thread.
+            let _ = db.execute_batch("ROLLBACK");
+        }
+        if db.is_autocommit() && self.pool.access != Access::Script && db.files().check().is_ok() {
+            lock(&self.pool.idle).push(db);
+        }
+    }
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    job: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T, Error> {
+    let joined = tokio::task::spawn_blocking(job).await;
+    Ok(joined.map_err(|error| Error::Unavailable(format!("SQLite: {error}")))??)
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Database, Description, Error, Health, Options, Reads, Receipt, ScriptError,
-    Sink, Snapshot, Statement, Visibility, Write, Written,
+    Capture, Catalog, Database, Description, Error, Health, Options, ReadTransaction, Reads,
+    Receipt, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
 };
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
@@ -18,9 +18,10 @@ use crate::connection::{Access, Pool, cannot_open};
 use crate::error::Result;
 use crate::file::{Connector, Handle, require_one_name};
 use crate::follower::Follower;
-use crate::log::{self, Position};
+use crate::log::Position;
 use crate::quiet::Quiet;
 use crate::stream::Streams;
+use crate::transaction::Transaction;
 use crate::{catalog, install, reads, script, statement, tools, write};
 
 /// How long a stopping server waits for a quiet moment to remove its triggers.
@@ -72,6 +73,13 @@ impl Database for Sqlite {
     async fn catalog(&self) -> Result<Catalog, Error> {
         self.readers
             .run(|db| catalog::read(&*db.transaction()?))
+            .await
+    }
+
+    async fn indexes(&self, table: &Table) -> Result<Vec<Vec<String>>, Error> {
+        let name = table.name.clone();
+        self.readers
+            .run(move |db| catalog::indexes(&*db.transaction()?, &name))
             .await
     }
 
@@ -127,27 +135,12 @@ impl Database for Sqlite {
         self.read_up_to(statements, self.options.result_bytes).await
     }
 
-    async fn read_up_to(
-        &self,
-        statements: Vec<Statement>,
-        bytes_max: usize,
-    ) -> Result<Snapshot, Error> {
+    async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
         let stream = self.streams.current()?;
-        let unlogged = stream.unlogged_position();
-        let read = move |db: &mut Handle| {
-            let db = db.transaction()?;
-            let results = statements
-                .iter()
-                .map(|it| statement::run(&db, it, bytes_max));
-            Ok(Snapshot {
-                visibility: Visibility::UpTo(unlogged.map_or_else(|| log::last_id(&db), Ok)?),
-                results: results.collect::<Result<_>>()?,
-            })
-        };
-        let snapshot = self.readers.run(read).await;
+        let transaction = Transaction::begin(&self.readers, stream.unlogged_position()).await;
         // A later poll by the same stream also proves that it accepts the snapshot's schema.
         stream.sync(self.options.timeout).await?;
-        snapshot
+        Ok(Box::new(transaction?))
     }
 
     async fn write(&self, write: Write) -> Result<Written, Error> {

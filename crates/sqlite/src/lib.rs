@@ -24,6 +24,7 @@ mod script;
 mod statement;
 mod stream;
 mod tools;
+mod transaction;
 mod write;
 
 pub use backup::{backup, reset_history};

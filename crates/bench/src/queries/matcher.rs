@@ -140,6 +140,7 @@ fn apply_changes(
         let changes = vec![Change {
             table: 0,
             old_key: Some(row[..1].into()),
+            old_row: None,
             row: Some(row),
         }];
         sink.commit(Commit {

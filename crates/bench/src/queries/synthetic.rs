@@ -4,8 +4,9 @@ use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use database::{
-    Capture, Catalog, Column, Comparison, Database, Description, Dialect, Error, Health, Receipt,
-    Row, Sink, Snapshot, Statement, Table, Type, Value, Visibility, Write, Written,
+    Capture, Catalog, Column, Comparison, Database, Description, Dialect, Error, Health,
+    ReadTransaction, Receipt, Row, Sink, Snapshot, Statement, Table, Type, Value, Visibility,
+    Write, Written,
 };
 
 /// The position of the stream's start and of every read.
@@ -85,16 +86,11 @@ impl Database for Synthetic {
     }
 
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
-        let select = |statement: &Statement| match statement.params[..] {
-            [Value::Int(list), ..] => Ok((0..self.list_rows)
-                .map(|it| self.row(list, it, START))
-                .collect()),
-            _ => unsupported(),
-        };
-        Ok(Snapshot {
-            results: statements.iter().map(select).collect::<Result<_, _>>()?,
-            visibility: Visibility::UpTo(START),
-        })
+        self.read_up_to(statements, usize::MAX).await
+    }
+
+    async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
+        Ok(Box::new(self))
     }
 
     async fn write(&self, _: Write) -> Result<Written, Error> {
@@ -115,6 +111,27 @@ impl Database for Synthetic {
 
     fn health(&self) -> Health {
         Health::default()
+    }
+}
+
+#[async_trait]
+impl ReadTransaction for &Synthetic {
+    fn visibility(&self) -> &Visibility {
+        &Visibility::UpTo(START)
+    }
+
+    async fn run(&mut self, statements: Vec<Statement>, _: usize) -> Result<Vec<Vec<Row>>, Error> {
+        let select = |statement: &Statement| match statement.params[..] {
+            [Value::Int(list), ..] => Ok((0..self.list_rows)
+                .map(|index| self.row(list, index, START))
+                .collect()),
+            _ => unsupported(),
+        };
+        statements.iter().map(select).collect()
+    }
+
+    async fn finish(self: Box<Self>) -> Result<(), Error> {
+        Ok(())
     }
 }
 

@@ -85,7 +85,7 @@ impl Follower {
             unseen: Arc::default(),
         };
         // The leader publishes this at once, which saves waiting for its heartbeat.
-        flush(monitor.pool, i64::MAX).await?;
+        flush(monitor.pool).await?;
         follower.seq = tokio::select! {
             record = follower.receive() => record?.to,
             failed = monitor.report_blockers(slot) => match failed? {},
@@ -110,14 +110,13 @@ impl Follower {
         sink: &dyn Sink,
     ) -> Result<Infallible, Error> {
         // Skips everything that may have been written under another schema.
-        let now = flush(monitor.pool, i64::MAX).await?;
+        let now = flush(monitor.pool).await?;
         while self.seq < now {
             self.next().await?;
         }
         let (position, receiver) = watch::channel(self.seq);
         let targets = monitor.coverage.targets.clone();
-        let relations = text::array(targets.keys());
-        let progress = Progress::new(slot, relations, receiver, self.unseen.clone());
+        let progress = Progress::new(slot, targets.keys(), receiver, self.unseen.clone());
         let progress = Arc::new(progress);
         // Verifies that both addresses lead to the same database.
         progress.probe(monitor.pool).await?;

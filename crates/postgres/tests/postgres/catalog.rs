@@ -155,3 +155,34 @@ async fn the_suggested_statements_fix_missing_privileges() {
         assert_mentions(&problems, part);
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn indexes_end_at_their_first_expression() {
+    let (cluster, db) = start(TABLE);
+    cluster.sql("create index on t (n, id); create index on t (n) include (id)");
+    cluster.sql("create index on t (n, abs(n), id); create index on t (abs(n))");
+    let table = &db.catalog().await.unwrap().tables[0];
+    assert_eq!(
+        db.indexes(table).await.unwrap(),
+        [&["id"][..], &["n", "id"], &["n"], &["n"]]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_restarts_while_the_table_of_a_view_is_locked() {
+    let (cluster, db) = start(TABLE);
+    cluster.sql("create view kept as select id from t; create view renamed as select n from t");
+    let names = ["kept", "renamed", "t"];
+    let mut first = Follower::start(&db, &names).await;
+    cluster.sql("alter table t rename n to m");
+    let mut session = Session::begin(&cluster, "lock t");
+    assert_eq!(first.end().await, Error::SchemaChanged);
+
+    let mut second = Follower::start(&db, &names).await;
+    let tables = &second.capture.catalog.tables;
+    assert_eq!(tables[0], first.capture.catalog.tables[0]);
+    assert_eq!(tables[1].problem, Some(Error::Locked.to_string()));
+    session.send("rollback");
+    assert_eq!(second.end().await, Error::SchemaChanged);
+    assert_eq!(db.catalog().await.unwrap().tables[1].problem, None);
+}

@@ -106,6 +106,10 @@ async fn sql_works_through_a_transaction_pooler() {
     let (bad, good) = tokio::join!(select(&db, "select 1 / 0"), select(&db, "table t"));
     assert_mentions(&bad.unwrap_err(), "division by zero");
     assert_eq!(good.unwrap().pop(), stream.commit("").await.changes[0].row);
+    assert_eq!(
+        select(&db, "table pg_prepared_statements").await,
+        Ok(vec![])
+    );
     let unchanged = "do $$ begin assert current_setting('row_security')::bool; end $$";
     assert_eq!(db.execute(unchanged).await, Ok(0));
 }

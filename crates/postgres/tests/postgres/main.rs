@@ -8,4 +8,5 @@ mod decoder;
 mod fixture;
 mod reads;
 mod stream;
+mod transactions;
 mod writes;

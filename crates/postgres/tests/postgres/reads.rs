@@ -86,12 +86,14 @@ async fn reads_handle_unflushed_truncated_and_invisible_writes() {
     session.send("rollback");
     wait_for_read_without_a_write(&db).await;
 
-    let mut session = Session::begin(&cluster, "truncate t; insert into t values (2), (3)");
-    let reader = db.clone();
-    let read = tokio::spawn(async move { select(&reader, "table t").await });
-    wait_until(&cluster, "count(*) > 0 from pg_locks where not granted");
-    session.send("commit");
-    assert_eq!(read.await.unwrap().unwrap().len(), 2);
+    let mut transaction = db.begin_read().await.unwrap();
+    cluster.sql("truncate t; insert into t values (2), (3)");
+    transaction
+        .run(vec![sql("table t", &[])], 1000)
+        .await
+        .unwrap();
+    assert_mentions(&transaction.finish().await.unwrap_err(), "truncated");
+    assert_eq!(select(&db, "table t").await.unwrap().len(), 2);
 
     let options = Options {
         timeout: Duration::from_secs(1),

@@ -52,12 +52,15 @@ async fn streamed_values_equal_selected_values() {
             .changes
             .remove(0);
         assert_eq!(change.old_key, Some([key.clone()].into()));
+        assert_eq!(change.old_row, None);
         assert_eq!(change.row, Some([id, Unchanged, Int(2), Unchanged].into()));
     }
     cluster.sql("alter table v replica identity full, set (toast_tuple_target = 128)");
     stream.commit("update v set l = repeat('x', 1000000)").await;
+    let previous = select(&db, "table v").await.unwrap().pop();
     let change = stream.commit("update v set id = 2").await.changes.remove(0);
     assert_eq!(change.old_key, Some([Int(1)].into()));
+    assert!(change.old_row == previous);
     assert!(change.row == select(&db, "table v").await.unwrap().pop());
 }
 
@@ -233,4 +236,15 @@ async fn concurrent_starts_wait_for_an_earlier_writer() {
     wait_for("the stream", || stream.position().1 > 0);
     assert_eq!(select(&db, "table t").await.unwrap().len(), 1);
     assert_eq!(db.health().waiting_for, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_rows_follow_the_identity_of_each_partition() {
+    let (cluster, db) = start(PARTITIONS);
+    cluster.sql("alter table p replica identity full; alter table high replica identity full");
+    cluster.sql("insert into p values (1, 7), (11, 8)");
+    let stream = Follower::start(&db, &["p"]).await;
+    let changes = stream.commit("delete from p").await.changes;
+    assert_eq!(changes[0].old_row, None);
+    assert_eq!(changes[1].old_row, Some([Int(11), Int(8)].into()));
 }

@@ -131,7 +131,7 @@ impl From<serde_json::Error> for Failure {
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
         let code = match error.downcast_ref() {
-            Some(database::Error::Unavailable(_)) => Code::Unreachable,
+            Some(database::Error::Unavailable(_) | database::Error::Locked) => Code::Unreachable,
             _ if error.is::<ConfigError>() => Code::Usage,
             _ => Code::No,
         };

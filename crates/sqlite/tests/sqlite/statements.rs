@@ -136,3 +136,37 @@ async fn writes_recover_once_a_dropped_log_is_restored() {
     let _stream = Stream::start(&app.db).await;
     write().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_transaction_keeps_its_snapshot_until_an_error() {
+    let app = App::new("CREATE TABLE t (k INTEGER PRIMARY KEY)");
+    let _stream = Stream::start(&app.db).await;
+    let all = "SELECT * FROM t";
+    let mut transaction = app.db.begin_read().await.unwrap();
+    for _ in 0..2 {
+        app.run("INSERT INTO t DEFAULT VALUES");
+        let seq = app.db.sync().await.unwrap();
+        assert!(!transaction.visibility().includes(seq, 0));
+        assert_eq!(
+            transaction.run(vec![statement(all)], 0).await,
+            Ok(vec![vec![]])
+        );
+    }
+    let failed = transaction.run(vec![statement("SELECT 1")], 0).await;
+    assert_eq!(failed, Err(Error::TooLarge));
+    assert!(transaction.finish().await.is_err());
+    drop(app.db.begin_read().await.unwrap());
+    app.run("INSERT INTO t DEFAULT VALUES");
+    assert_eq!(read(&app.db, all).await.unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn indexes_include_the_key_and_end_at_their_first_expression() {
+    let app = App::new(
+        "CREATE TABLE a (k INTEGER PRIMARY KEY, n); CREATE TABLE b (k, n, PRIMARY KEY (n, k));
+        CREATE INDEX mixed ON a (n, abs(n), k); CREATE INDEX computed ON a (abs(n))",
+    );
+    let tables = app.db.catalog().await.unwrap().tables;
+    assert_eq!(app.db.indexes(&tables[0]).await.unwrap(), [["k"], ["n"]]);
+    assert_eq!(app.db.indexes(&tables[1]).await.unwrap(), [["n", "k"]]);
+}

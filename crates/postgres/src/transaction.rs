@@ -1,0 +1,76 @@
+//! A read transaction whose snapshot the change stream has passed.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use database::{Error, ReadTransaction, Row, Statement, Visibility};
+
+use crate::connection::statement;
+use crate::failure::Failure;
+use crate::pool::Lease;
+use crate::snapshot::{Progress, not_running};
+
+pub(crate) struct Transaction<'a> {
+    /// `None` after an error or a cancellation.
+    pub(crate) connection: Option<Lease<'a>>,
+    pub(crate) visibility: Visibility,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) has_read: bool,
+}
+
+/// Lists the relations that look empty to the snapshot, because of a later TRUNCATE or rewrite.
+/// `pg_class` shows a table's file as of the snapshot, and `pg_relation_filenode` the current one.
+pub(crate) fn rewrite_check<'a>(oids: impl Iterator<Item = &'a u32>) -> Statement {
+    // With a parameter, Postgres might plan each execution.
+    let oids = Vec::from_iter(oids.map(u32::to_string)).join(",");
+    let sql = format!(
+        "select from unnest('{{{oids}}}'::oid[]) id
+        where (select relfilenode from pg_class where oid = id) <> pg_relation_filenode(id)"
+    );
+    statement(&sql, &[])
+}
+
+#[async_trait]
+impl ReadTransaction for Transaction<'_> {
+    fn visibility(&self) -> &Visibility {
+        &self.visibility
+    }
+
+    async fn run(
+        &mut self,
+        statements: Vec<Statement>,
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<Row>>, Error> {
+        if statements.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut connection = self.connection.take().ok_or_else(ended)?;
+        connection.queue_prepared(&statements)?;
+        let response = connection.run(bytes_max).await;
+        let results = response.map_err(Failure::into_read_error)?.results;
+        self.connection = Some(connection);
+        self.has_read = true;
+        Ok(results)
+    }
+
+    async fn finish(self: Box<Self>) -> Result<(), Error> {
+        let mut connection = self.connection.ok_or_else(ended)?;
+        if self.has_read {
+            connection.queue_prepared(std::slice::from_ref(&self.progress.rewrite_check))?;
+        }
+        connection.queue_prepared(&[statement("commit", &[])])?;
+        let results = connection.run(usize::MAX).await?.results;
+        if results.iter().any(|rows| !rows.is_empty()) {
+            let message = "a table was truncated or rewritten during the read";
+            return Err(Error::Unavailable(message.into()));
+        }
+        if !self.progress.is_running() {
+            return Err(not_running());
+        }
+        Ok(())
+    }
+}
+
+fn ended() -> Error {
+    Error::Unavailable("the read transaction has already failed".into())
+}

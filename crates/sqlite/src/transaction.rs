@@ -1,0 +1,68 @@
+//! A read transaction, which occupies a thread only while it runs statements.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use database::{Error, ReadTransaction, Row, Statement, Visibility};
+
+use crate::connection::{Lease, Pool, blocking};
+use crate::{log, statement};
+
+pub(crate) struct Transaction {
+    /// `None` after an error or a cancellation.
+    lease: Option<Lease>,
+    visibility: Visibility,
+}
+
+impl Transaction {
+    pub(crate) async fn begin(
+        pool: &Arc<Pool>,
+        unlogged_position: Option<u64>,
+    ) -> Result<Self, Error> {
+        let begin = move |mut lease: Lease| {
+            let db = lease.start_timeout()?;
+            db.execute_batch("BEGIN")?;
+            // The first read fixes the snapshot.
+            statement::integer(db, "SELECT EXISTS (SELECT 1 FROM sqlite_schema)")?;
+            let position = unlogged_position.map_or_else(|| log::last_id(db), Ok)?;
+            Ok(Self {
+                lease: Some(lease),
+                visibility: Visibility::UpTo(position),
+            })
+        };
+        pool.lease(begin).await
+    }
+}
+
+#[async_trait]
+impl ReadTransaction for Transaction {
+    fn visibility(&self) -> &Visibility {
+        &self.visibility
+    }
+
+    async fn run(
+        &mut self,
+        statements: Vec<Statement>,
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<Row>>, Error> {
+        let mut lease = self.lease.take().ok_or_else(ended)?;
+        let run = move || {
+            let mut results = Vec::with_capacity(statements.len());
+            for query in &statements {
+                results.push(statement::run(lease.start_timeout()?, query, bytes_max)?);
+            }
+            Ok((lease, results))
+        };
+        let (lease, results) = blocking(run).await?;
+        self.lease = Some(lease);
+        Ok(results)
+    }
+
+    async fn finish(self: Box<Self>) -> Result<(), Error> {
+        self.lease.map(drop).ok_or_else(ended)
+    }
+}
+
+fn ended() -> Error {
+    Error::Unavailable("the read transaction has already failed".into())
+}
