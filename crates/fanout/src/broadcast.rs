@@ -132,6 +132,14 @@ impl Broadcaster {
 
     /// Sends the current batch, which follows `before`, and detaches the members it did not reach.
     async fn send_batch(&mut self, key: Key, frame: &Bytes, before: &Cursor, tables: &mut Tables) {
+        if self.batch.is_grouped {
+            let has_several = |key: &Key| tables.connections.slab[*key].state().watches.len() > 1;
+            let connections = tables.watches.cohorts[key]
+                .members
+                .iter()
+                .map(|member| member.connection);
+            self.grouped.extend(connections.filter(has_several));
+        }
         let Some((first, last)) = self.batch.span().map(|(first, last)| (first, last.seq)) else {
             return;
         };
@@ -141,11 +149,6 @@ impl Broadcaster {
         let has_part = |member: &&Member| (first..last).contains(&member.joined_at);
         let cohort = &tables.watches.cohorts[key];
         self.behind.extend(cohort.members.iter().filter(has_part));
-        if self.batch.is_grouped {
-            let has_several = |key: &Key| tables.connections.slab[*key].state().watches.len() > 1;
-            let connections = cohort.members.iter().map(|member| member.connection);
-            self.grouped.extend(connections.filter(has_several));
-        }
         self.detach_behind(before, tables);
     }
 

@@ -135,6 +135,8 @@ pub struct Limits {
     pub tenant_claim: String,
     /// How long a small result without subscribers is kept up to date.
     pub linger: Duration,
+    /// How long a request waits for its turn to read.
+    pub request_timeout: Duration,
     /// The limits that the database engine applies.
     pub database: database::Options,
 }
@@ -151,6 +153,7 @@ impl Default for Limits {
             per_tenant: 65_536,
             tenant_claim: "tenant".to_owned(),
             linger: Duration::from_secs(15),
+            request_timeout: Duration::from_secs(10),
             database: database::Options::default(),
         }
     }

@@ -20,6 +20,10 @@ pub(crate) fn undeclared(section: &str, name: &str) -> Fault {
     )
 }
 
+pub(crate) fn busy() -> Fault {
+    Fault::new(Code::Busy).retry_after(RETRY_SOON)
+}
+
 pub(crate) fn unavailable() -> Fault {
     Fault::new(Code::DatabaseUnavailable).retry_after(RETRY_SOON)
 }
@@ -33,7 +37,9 @@ pub(crate) fn failed(
     templates: &[&Template],
 ) -> Fault {
     match error {
-        Error::Unavailable(_) | Error::Stalled(_) | Error::SchemaChanged => unavailable(),
+        Error::Unavailable(_) | Error::Stalled(_) | Error::SchemaChanged | Error::Locked => {
+            unavailable()
+        }
         Error::TooLarge => Code::ResultTooLarge.into(),
         Error::Constraint(detail) if code == Code::MutationFailed => {
             Fault::detailed(Code::MutationRejected, detail)

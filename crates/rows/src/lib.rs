@@ -4,54 +4,50 @@
 //! policy, at the frame's cursor. Subscribers with equal inputs share one *result*.
 //!
 //! ```text
-//! database ── commits ──▶ matcher ──▶ instance ──▶ output ──▶ readers
-//!     ▲                      │        (window)     (history)
-//!     └─────── reads ──── service
+//! database ── commits ──▶ matcher ──▶ routing: which results, and which of their rows?
+//!     ▲                      ├──────▶ scheduling: when, and with which statements?
+//!     └── refresh ◀─ rounds ─┴──────▶ results ──▶ readers
 //! ```
 //!
 //! The matcher routes each change to the instances that it can affect. An instance updates its
 //! result from the changed row if it can. Otherwise the result becomes *stale*: its position stops,
-//! the service reads it again, and the difference is sent. A broken stream, a schema change and a
-//! restart all make every result stale, and need no recovery of their own.
+//! a round reads the affected rows again, and the difference is sent. A broken stream, a schema
+//! change and a restart all make every result stale, and need no recovery of their own.
 
-mod change_log;
 mod config;
-mod diff;
 mod encode;
+mod explain;
 mod fault;
-mod frame;
-mod history;
-mod index;
-mod instance;
 mod manifest;
 mod matcher;
 mod metrics;
 mod mutation;
 mod outbox;
-mod output;
 mod publish;
 mod quota;
 mod record;
 mod record_channels;
 mod refresh;
+mod results;
+mod resume;
+mod routing;
+mod scheduling;
 mod schema;
 mod scope;
 mod service;
 mod shape;
 mod shared;
 mod subscribe;
-mod window;
 
-pub use change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use config::{
     ChannelSpec, Config, EntitySpec, Limits, MemoryBudget, MutationSpec, PublishSpec, QuerySpec,
 };
-pub use manifest::{
-    ColumnInfo, Explanation, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema,
-};
+pub use explain::Explanation;
+pub use manifest::{ColumnInfo, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema};
 pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
 pub use record::{KeySecret, Record, text};
 pub use record_channels::{RecordChannels, TopicRecords};
+pub use results::change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use schema::{Problem, Schema};
 pub use service::{QueryResult, Rows};
 pub use shape::{LiveRows, Select, ShapeTable};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use database::{TableId, Type};
+use database::Type;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -91,23 +91,6 @@ pub struct ColumnInfo {
     pub schema: Value,
 }
 
-/// How a query is kept live.
-#[derive(Clone, Debug, Serialize)]
-pub struct Explanation {
-    /// `incremental` or `re-executed`.
-    pub plan: String,
-    /// Why it is not incremental.
-    pub reason: Option<String>,
-    /// What the database runs.
-    pub sql: String,
-    /// The tables that it depends on.
-    pub tables: Vec<String>,
-    /// The columns of a row's key.
-    pub key: Vec<String>,
-    /// The columns whose values route a change to the results that it affects.
-    pub indexed: Vec<String>,
-}
-
 impl Schema {
     /// The declarations that have a problem, each as `SECTION.NAME`.
     pub(crate) fn disabled(&self) -> BTreeSet<String> {
@@ -126,45 +109,6 @@ impl Schema {
             queries: queries.map(|it| QueryInfo::of(it)).collect(),
             mutations: mutations.collect(),
         }
-    }
-
-    /// Explains a query's plan.
-    pub fn explain(&self, name: &str) -> Option<Explanation> {
-        let query = self.queries.get(name)?;
-        let (plan, info) = (&query.plan, QueryInfo::of(query));
-        let table = |id: TableId| &query.catalog.tables[id];
-        let filters = plan
-            .dependencies
-            .iter()
-            .filter_map(|it| Some((it.table, &it.filter.as_ref()?.predicate)));
-        let indexed = plan
-            .window
-            .iter()
-            .map(|it| (it.table, &it.predicate))
-            .chain(filters)
-            .flat_map(|(id, predicate)| {
-                let name = move |column: usize| {
-                    format!("{}.{}", table(id).name, table(id).columns[column].name)
-                };
-                predicate.equalities().into_iter().map(name)
-            });
-        let limit = if plan.window.is_ok() {
-            " LIMIT …"
-        } else {
-            ""
-        };
-        Some(Explanation {
-            plan: info.plan,
-            reason: plan.window.as_ref().err().cloned(),
-            sql: format!("{}{limit}", plan.select.sql),
-            tables: Vec::from_iter(
-                plan.tables()
-                    .map(|it| table(it).name.clone())
-                    .collect::<BTreeSet<_>>(),
-            ),
-            key: info.key,
-            indexed: Vec::from_iter(indexed.collect::<BTreeSet<_>>()),
-        })
     }
 }
 

@@ -7,6 +7,7 @@ use prometheus_client::registry::Registry;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) changes: Counter,
+    pub(crate) checks: Counter,
     pub(crate) connected: Gauge,
     pub(crate) disabled: Gauge,
     pub(crate) failures: Counter,
@@ -15,9 +16,12 @@ pub(crate) struct Metrics {
     pub(crate) leader: Gauge,
     pub(crate) mutations: Counter,
     pub(crate) reads: Counter,
+    pub(crate) refusals: Counter,
+    pub(crate) repairs: Counter,
     pub(crate) results: Gauge,
     pub(crate) retained_wal: Gauge,
     pub(crate) stale: Gauge,
+    pub(crate) untraced: Counter,
 }
 
 impl Metrics {
@@ -44,6 +48,10 @@ impl Metrics {
         queries.register("disabled", "Declarations that are disabled", it.disabled);
         queries.register("stale", "Results waiting for a database read", it.stale);
         queries.register("reads", "Database reads for results", it.reads);
+        queries.register("checks", "Current results read to verify them", it.checks);
+        queries.register("repairs", "Checks that found a difference", it.repairs);
+        queries.register("refusals", "Requests that got no turn to read", it.refusals);
+        queries.register("untraced", "Results whose trace failed", it.untraced);
         queries.register("failures", "Results ended by an error", it.failures);
         queries.register("gaps", "Cursors that could not be resumed", it.gaps);
         metrics

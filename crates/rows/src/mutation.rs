@@ -344,6 +344,7 @@ fn find(
     match schema.mutations.get(name) {
         Some(mutation) if mutation.plan.callers.admits(claims, None) => Ok(mutation.clone()),
         None if schema.is_broken("mutations", name) => Err(Code::MutationFailed.into()),
+        None if schema.locked > 0 => Err(fault::unavailable()),
         None if access.grants.is_dev() => Err(fault::undeclared("mutations", name)),
         _ => Err(Code::NotPermitted.into()),
     }

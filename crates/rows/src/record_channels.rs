@@ -24,7 +24,8 @@ use tokio::time::interval;
 use wire::{Cursor, GapReason, Scope};
 
 use crate::mutation::KeyedRow;
-use crate::output::{Output, OutputReader};
+use crate::results::output::{Output, OutputReader};
+use crate::scheduling::Caller;
 use crate::service::Rows;
 use crate::{fault, lock};
 
@@ -110,13 +111,16 @@ impl RecordChannels {
                 .schema
                 .queries
                 .get(&format!("{channel}/{entity}"))
-                .ok_or(Code::QueryFailed)?;
+                .ok_or_else(|| match stream.schema.locked {
+                    0 => Code::QueryFailed.into(),
+                    _ => fault::unavailable(),
+                })?;
             let bound = query
                 .plan
                 .inputs
                 .bind(&Claims::anonymous(), topic.params())
                 .map_err(fault::unbound)?;
-            let acquired = self.rows.0.acquire(query, bound)?;
+            let acquired = self.rows.0.acquire(query, bound, Caller::default())?;
             outputs.push(self.rows.current(acquired).await?);
         }
         Ok(outputs)

@@ -11,7 +11,7 @@ use auth::Claims;
 use database::{Capture, Catalog, Database, Error, TableId};
 use source::Access;
 use sql::{MutationPlan, QueryPlan};
-use tokio::sync::Semaphore;
+
 use wire::ChannelScope;
 
 use crate::config::Limits;
@@ -33,6 +33,8 @@ pub struct Schema {
     /// The entities that declare `shape`.
     pub(crate) shapes: Vec<Arc<ShapeEntity>>,
     pub(crate) key_secret: Option<KeySecret>,
+    /// The number of declarations that were left out, because a table of theirs was locked.
+    pub(crate) locked: usize,
     entities: BTreeMap<TableId, String>,
     /// The columns of each declared entity.
     exposed: BTreeMap<TableId, Vec<usize>>,
@@ -83,8 +85,8 @@ pub(crate) struct Query {
     pub(crate) key_secret: Option<KeySecret>,
     /// Only for a shape, which keeps a change log in place of a history: its own limits.
     pub(crate) shape_limits: Option<Arc<Limits>>,
-    /// Keeps one slow query from taking every connection.
-    pub(crate) reads: Arc<Semaphore>,
+    /// Its place in the queue for connections. The shapes of an entity share one.
+    pub(crate) lane: Arc<str>,
 }
 
 impl Query {

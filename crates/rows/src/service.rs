@@ -21,11 +21,12 @@ use crate::config::{Config, Limits, MemoryBudget, QuerySpec};
 use crate::manifest::{MutationInfo, QueryInfo};
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
-use crate::output::Output;
+use crate::results::output::Output;
+use crate::scheduling::Caller;
 use crate::schema::{Query, Schema};
 use crate::scope::QueryScope;
 use crate::shared::{Shared, Status};
-use crate::{fault, refresh};
+use crate::{fault, refresh, resume};
 
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
@@ -77,8 +78,9 @@ impl Rows {
     pub async fn run(&self) {
         tokio::join!(
             self.follow(),
-            refresh::run_jobs(&self.0),
-            refresh::run_saves(&self.0)
+            refresh::run_work(&self.0),
+            refresh::run_checks(&self.0),
+            resume::run_saves(&self.0)
         );
     }
 
@@ -126,7 +128,7 @@ impl Rows {
     /// Stores what subscribers need in order to resume after a restart.
     pub async fn save(&self) {
         let shared = self.0.clone();
-        let _ = tokio::task::spawn_blocking(move || refresh::save(&shared)).await;
+        let _ = tokio::task::spawn_blocking(move || resume::save(&shared)).await;
     }
 
     /// Saves, and leaves the database as it should be while no server runs.
@@ -179,6 +181,15 @@ impl Rows {
         claims: &Claims,
         access: &Access,
     ) -> Result<QueryResult, Fault> {
+        let count = |user| {
+            self.0
+                .quota
+                .acquire(format!("reads {user}"), self.0.limits.per_user)
+        };
+        let permit = claims.members().get("sub").map(count);
+        if matches!(permit, Some(None)) {
+            return Err(self.0.refuse());
+        }
         let acquired = self.acquire(
             &QueryScope::new(name, params.iter().copied())?,
             claims,
@@ -242,6 +253,7 @@ impl Rows {
             None if schema.is_broken("queries", &scope.name) => {
                 return Err(Code::QueryFailed.into());
             }
+            None if schema.locked > 0 => return Err(fault::unavailable()),
             None if access.grants.is_dev() => {
                 return Err(fault::undeclared("queries", &scope.name));
             }
@@ -256,7 +268,7 @@ impl Rows {
             return Err(Code::NotPermitted.into());
         }
         let bound = inputs.bind(claims, &params).map_err(fault::unbound)?;
-        self.0.acquire(query, bound)
+        self.0.acquire(query, bound, Caller::of(claims))
     }
 
     /// Waits until an acquired result includes every earlier commit.
@@ -272,7 +284,7 @@ impl Rows {
                 .await
                 .map_err(|_| Code::Internal)??;
         }
-        output.reached(seq).await?;
+        self.0.reached(&output, seq).await?;
         Ok(output)
     }
 
@@ -311,7 +323,7 @@ impl Rows {
 
     async fn stream(&self, config: &Config) -> Result<Infallible, Error> {
         let (shared, mut blocked) = (self.0.clone(), Vec::new());
-        let mut schema = Schema::load(&*shared.database, config, &shared.limits).await?;
+        let mut schema = Schema::load_unlocked(&*shared.database, config, &shared.limits).await?;
         // At start-up a missing privilege is fatal. Later it must not stop the other queries.
         if matches!(
             *shared.status.borrow(),
@@ -322,6 +334,7 @@ impl Rows {
         ) {
             blocked = schema.exclude_blocked(&*shared.database).await?;
         }
+        let locked = schema.locked;
         let schema = Arc::new(schema);
         let (database, capture) = (shared.database.clone(), schema.capture.clone());
         let sink = Arc::new(StreamSink {
@@ -338,7 +351,24 @@ impl Rows {
                 ended.unwrap_or_else(|panic| Error::Unavailable(panic.to_string()))
             }
             () = self.unblocked(&blocked), if !blocked.is_empty() => Error::SchemaChanged,
+            () = self.unlocked(config, locked), if locked > 0 => Error::SchemaChanged,
         })
+    }
+
+    /// Waits until fewer than `count` declarations use a locked table.
+    async fn unlocked(&self, config: &Config, count: usize) {
+        loop {
+            sleep(RECONNECT_MAX / 2).await;
+            let schema = Box::pin(Schema::load_unlocked(
+                &*self.0.database,
+                config,
+                &self.0.limits,
+            ))
+            .await;
+            if schema.is_ok_and(|schema| schema.locked < count) {
+                return;
+            }
+        }
     }
 
     /// Waits until one of `blocked` can be captured.

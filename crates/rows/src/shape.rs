@@ -10,18 +10,18 @@ use auth::Claims;
 use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, identity, quote};
 use source::{Access, Code, Fault};
 use sql::{Options, Params, PlanError, Planner, QueryPlan};
-use tokio::sync::Semaphore;
+
 use wire::ContentHash;
 
-use crate::change_log::ChangeLog;
 use crate::config::Limits;
 use crate::fault;
-use crate::matcher::Stream;
-use crate::output::Output;
+use crate::matcher::{RESTART_WAIT, Stream};
 use crate::quota::Permit;
+use crate::results::change_log::ChangeLog;
+use crate::results::output::{Output, Waiter};
+use crate::scheduling::Caller;
 use crate::schema::{Query, Schema};
 use crate::service::Rows;
-use crate::shared::RESTART_WAIT;
 use crate::subscribe::permits;
 
 /// An entity that declares `shape`.
@@ -35,7 +35,7 @@ pub(crate) struct ShapeEntity {
     policy: String,
     limits: Arc<Limits>,
     /// Shared by its shapes, so that they cannot take every connection.
-    reads: Arc<Semaphore>,
+    lane: Arc<str>,
 }
 
 impl ShapeEntity {
@@ -79,7 +79,7 @@ impl ShapeEntity {
             columns: columns.to_vec(),
             policy: policy.to_owned(),
             limits: Arc::new(own),
-            reads: Semaphore::new(limits.database.connections.div_ceil(2)).into(),
+            lane: format!("shape {name}").into(),
         })
     }
 
@@ -147,6 +147,7 @@ pub struct Select {
 /// A shape's rows, which are kept up to date until this is dropped.
 #[derive(Debug)]
 pub struct LiveRows {
+    rows: Rows,
     output: Arc<Output>,
     _permits: Box<[Arc<Permit>]>,
 }
@@ -160,6 +161,7 @@ impl LiveRows {
 
     /// Waits until the log satisfies `condition`. Cancel-safe.
     pub async fn wait_for(&self, condition: impl Fn(&ChangeLog) -> bool) -> Result<(), Fault> {
+        let _waiter = self.wait();
         loop {
             let changed = self.output.changed();
             if self.read(|log, _| condition(log))? {
@@ -172,7 +174,23 @@ impl LiveRows {
     /// Waits until the rows are loaded and include every commit up to `seq`, which is 0 or a result
     /// of [`Rows::visibility`]. Cancel-safe.
     pub async fn reached(&self, seq: u64) -> Result<(), Fault> {
-        self.output.reached(seq).await.map_err(explain)
+        let _waiter = self.wait();
+        self.rows
+            .0
+            .reached(&self.output, seq)
+            .await
+            .map_err(explain)
+    }
+
+    /// A stale shape is read only while a request waits for it.
+    fn wait(&self) -> Waiter<'_> {
+        let waiter = self.output.waiter();
+        if self.output.is_stale() {
+            self.rows
+                .0
+                .matcher(|matcher| matcher.unpark(self.output.id));
+        }
+        waiter
     }
 }
 
@@ -193,6 +211,7 @@ impl Rows {
             None if self.is_broken_shape(&stream.schema, &name) => {
                 return Err(Code::QueryFailed.into());
             }
+            None if stream.schema.locked > 0 => return Err(fault::unavailable()),
             None if access.grants.is_dev() => {
                 let detail = format!("no entity on the table `{name}` sets `shape = \"POLICY\"`");
                 return Err(Fault::detailed(Code::NotFound, detail));
@@ -249,10 +268,14 @@ impl Rows {
             refresh: None,
             key_secret: None,
             shape_limits: Some(entity.limits.clone()),
-            reads: entity.reads.clone(),
+            lane: entity.lane.clone(),
         };
         Ok(LiveRows {
-            output: self.0.acquire(&Arc::new(query), inputs)?.0,
+            rows: self.clone(),
+            output: self
+                .0
+                .acquire(&Arc::new(query), inputs, Caller::of(&table.claims))?
+                .0,
             _permits: permits,
         })
     }
@@ -272,7 +295,7 @@ impl Rows {
             .min(entity.limits.shape_rows as u64);
         let offset = offset.min(u32::MAX.into());
         statement.sql = format!("{} LIMIT {limit} OFFSET {offset}", statement.sql).into();
-        let _permits = (entity.reads.acquire().await, self.0.reads.acquire().await);
+        let _turn = self.0.turn(&entity.lane, Caller::of(&table.claims)).await?;
         let read = self
             .0
             .database
@@ -315,7 +338,7 @@ impl Rows {
             ..Options::default()
         };
         let planner = Planner::new(database, catalog, entity.limits.shape_rows).with(options);
-        let _share = entity.reads.acquire().await;
+        let _turn = self.0.turn(&entity.lane, Caller::of(claims)).await?;
         let plan = match planner.query(&select.sql, &entity.policy, None).await {
             Ok(plan) => plan,
             // The message may name hidden columns. A running migration is not the client's fault.

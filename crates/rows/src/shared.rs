@@ -5,23 +5,20 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use database::{Database, Error, ResumeId, ResumeStore, Row, identity};
+use database::{Database, Error, ResumeId, ResumeStore, Row};
 use source::Fault;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
-use wire::ContentHash;
 
 use crate::config::{Config, Limits};
-use crate::matcher::{Matcher, Stream};
+use crate::matcher::{Grant, Matcher, RESTART_WAIT, Stream, resume_id};
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
-use crate::output::Output;
 use crate::quota::Quota;
+use crate::results::output::Output;
+use crate::scheduling::Caller;
 use crate::schema::Query;
 use crate::{fault, lock};
-
-/// How long a request waits for a broken stream to start again.
-pub(crate) const RESTART_WAIT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(crate) struct Status {
@@ -40,11 +37,10 @@ pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) head: Arc<AtomicU64>,
-    pub(crate) reads: Semaphore,
     /// Subscriptions by user and tenant, and running actions by idempotency key.
     pub(crate) quota: Quota,
     pub(crate) outbox: Outbox,
-    pub(crate) has_jobs: Notify,
+    pub(crate) has_work: Notify,
     pub(crate) has_unsaved: Notify,
     /// The stored watermark, and the entries that a failed save left outdated. Locked while saving.
     pub(crate) saved: Mutex<(u64, BTreeSet<ResumeId>)>,
@@ -66,14 +62,13 @@ impl Shared {
             database,
             store,
             config: watch::Sender::new(config),
-            reads: Semaphore::new(limits.database.connections),
             limits,
             metrics,
             status: watch::Sender::default(),
             head: matcher.head.clone(),
             quota: Quota::default(),
             outbox: Outbox::default(),
-            has_jobs: Notify::new(),
+            has_work: Notify::new(),
             has_unsaved: Notify::new(),
             saved: Mutex::default(),
             matcher: Mutex::new(matcher),
@@ -85,8 +80,8 @@ impl Shared {
     pub(crate) fn matcher<T>(&self, run: impl FnOnce(&mut Matcher) -> T) -> T {
         let mut matcher = lock(&self.matcher);
         let result = run(&mut matcher);
-        if !matcher.jobs.is_empty() {
-            self.has_jobs.notify_one();
+        if std::mem::take(&mut matcher.has_work) {
+            self.has_work.notify_one();
         }
         if !matcher.unsaved.is_empty() {
             self.has_unsaved.notify_one();
@@ -99,11 +94,36 @@ impl Shared {
         &self,
         query: &Arc<Query>,
         inputs: Vec<Row>,
+        caller: Caller,
     ) -> Result<(Arc<Output>, bool), Fault> {
-        let text = format!("{} {}", query.name, identity::rows(&inputs));
-        let hash = ContentHash::of(text.as_bytes());
-        let resume_id = std::array::from_fn(|index| hash.as_bytes()[index]);
-        self.matcher(|it| it.acquire(query, inputs, resume_id))
+        let resume_id = resume_id(&query.name, &inputs);
+        self.matcher(|matcher| matcher.acquire(query, inputs, resume_id, caller))
+    }
+
+    /// Waits until `output` includes every commit up to `seq`, but not for long in the queue.
+    pub(crate) async fn reached(&self, output: &Output, seq: u64) -> Result<(), Fault> {
+        loop {
+            match timeout(self.limits.request_timeout, output.reached(seq)).await {
+                Ok(reached) => return reached,
+                Err(_) if self.matcher(|matcher| matcher.is_queued(output.id)) => {
+                    return Err(self.refuse());
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Waits for the caller's turn to run a statement of its own.
+    pub(crate) async fn turn(&self, lane: &Arc<str>, caller: Caller) -> Result<Grant, Fault> {
+        let grant = self.matcher(|matcher| matcher.request(lane, caller));
+        let grant = timeout(self.limits.request_timeout, grant).await;
+        grant.ok().and_then(Result::ok).ok_or_else(|| self.refuse())
+    }
+
+    /// Counts a request that gives up waiting for a connection.
+    pub(crate) fn refuse(&self) -> Fault {
+        self.metrics.refusals.inc();
+        fault::busy()
     }
 
     pub(crate) fn stream(&self) -> Result<Arc<Stream>, Fault> {

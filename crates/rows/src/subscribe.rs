@@ -12,8 +12,8 @@ use source::{
 };
 use wire::{Cursor, Epoch, Seq};
 
-use crate::output::Output;
 use crate::quota::Permit;
+use crate::results::output::Output;
 use crate::scope::QueryScope;
 use crate::service::Rows;
 use crate::shared::Shared;

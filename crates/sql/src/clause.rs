@@ -66,9 +66,7 @@ pub(crate) fn extend(
     let from = find(text, 0, &["from"]);
     let limit = find(text, from, &[limit_keywords(text)]);
     let mut edits = Vec::new();
-    for column in columns {
-        edits.push(text.edit(at(from), &format!(", {column}"))?);
-    }
+
     if !text.is(find(text, limit, &["with ties"]), "with") {
         let is_ordered = find(text, from, &["order by"]) < limit;
         let prefix = if is_ordered { "," } else { "ORDER BY" };
@@ -78,6 +76,21 @@ pub(crate) fn extend(
         edits.push(text.edit(limit..text.len(), "")?);
     }
     text.apply(edits);
+    add_columns(text, columns)
+}
+
+/// Adds to the select list of a query that is one SELECT.
+pub(crate) fn add_columns(text: &mut Text, columns: &[String]) -> Result<(), String> {
+    let is_clause =
+        |index: &usize| text.is_keyword(*index, "from") && !text.follows(*index, "distinct");
+    let from = text
+        .level(0)
+        .find(is_clause)
+        .ok_or("it has no FROM clause")?;
+    let edits = columns
+        .iter()
+        .map(|column| text.edit(at(from), &format!(", {column}")));
+    text.apply(edits.collect::<Result<_, _>>()?);
     Ok(())
 }
 

@@ -23,6 +23,8 @@ pub(crate) struct Compiler<'a> {
     pub(crate) prepared: &'a Prepared,
     pub(crate) inputs: &'a Inputs,
     pub(crate) occurrence: OccurrenceId,
+    /// The definition of the condition's only column, if the occurrence is not a stored table.
+    pub(crate) column: Option<&'a Column>,
     /// Collects the operands that the database evaluates, if they are allowed.
     pub(crate) subqueries: Option<Vec<Subquery<'a>>>,
 }
@@ -118,6 +120,7 @@ impl<'a> Compiler<'a> {
         };
         let collation = match subject.kind {
             Type::Time => Collation::Time,
+            Type::Text if subject.column.kind == Type::Enum => Collation::Label,
             _ if has_numeric_affinity(subject.column) => Collation::Numeric,
             kind if is_plain(kind) => Collation::Plain,
             _ => return None,
@@ -171,7 +174,9 @@ impl<'a> Compiler<'a> {
             .column()
             .filter(|column| column.occurrence == self.occurrence)?
             .column;
-        let column = expr.ty.stored_column(self.catalog)?;
+        let column = self
+            .column
+            .or_else(|| expr.ty.stored_column(self.catalog))?;
         let subject = Subject {
             index,
             column,
@@ -207,7 +212,7 @@ impl<'a> Compiler<'a> {
         {
             return None;
         }
-        let sql = self.standalone(expr)?;
+        let sql = self.prepared.standalone(expr)?;
         let sql = match subject.kind {
             Type::Time => format!("coalesce({sql}, NULL::{})", subject.column.type_name),
             _ => sql,
@@ -254,24 +259,7 @@ impl<'a> Compiler<'a> {
         if !is_exact || table.view.is_some() || select.conditions.is_empty() {
             return None;
         }
-        self.add(Subquery::Members(self.standalone(expr)?))
-    }
-
-    /// The SQL of `expr`, in which the inputs have the types that they have in the whole statement.
-    fn standalone(&self, expr: &Expr) -> Option<String> {
-        let Prepared {
-            text,
-            template,
-            description,
-            ..
-        } = self.prepared;
-        Some(text.excerpt(&expr.sql)?.render(|index, _| {
-            let mut types = template.inputs.iter().zip(&description.param_type_names);
-            match types.find(|(input, _)| **input == index) {
-                Some((_, type_name)) => format!("(${index}::{type_name})"),
-                None => format!("${index}"),
-            }
-        }))
+        self.add(Subquery::Members(self.prepared.standalone(expr)?))
     }
 
     fn add(&mut self, subquery: Subquery<'a>) -> Option<Operand> {

@@ -63,3 +63,11 @@ pub(crate) fn suggest<'a>(wrong: &str, names: impl IntoIterator<Item = &'a str>)
         None => "the database has none; run its migrations first".to_owned(),
     }
 }
+
+/// The outcome of an optimisation, which fails planning only if the database does not respond.
+pub(crate) fn optional<T>(outcome: Result<T, PlanError>) -> Result<Option<T>, PlanError> {
+    match outcome {
+        Err(error @ PlanError::Database(_)) => Err(error),
+        outcome => Ok(outcome.ok()),
+    }
+}

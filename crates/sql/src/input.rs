@@ -96,6 +96,13 @@ pub struct Template {
     pub(crate) inputs: Vec<usize>,
 }
 
+impl Template {
+    /// False if it is the same for all callers.
+    pub const fn has_inputs(&self) -> bool {
+        !self.inputs.is_empty()
+    }
+}
+
 impl Inputs {
     /// The parameters, in the order of their first use.
     pub fn params(&self) -> impl Iterator<Item = Param<'_>> {
@@ -209,7 +216,7 @@ impl Inputs {
 
     /// Fills `template` with the result of [`bind`](Self::bind).
     pub fn statement(&self, template: &Template, bound: &[Row]) -> Statement {
-        let value = |&index: &usize| match self.all[index].is_list {
+        let value = |&index: &usize| match self.is_list(index) {
             true => convert::list(&bound[index], self.dialect),
             false => bound[index][0].clone(),
         };
@@ -255,10 +262,12 @@ impl Inputs {
                 inputs.push(index);
             }
             let number = 1 + inputs.iter().take_while(|other| **other != index).count();
-            self.all[index].is_bound = true;
+            if let Some(input) = self.all.get_mut(index) {
+                input.is_bound = true;
+            }
             match self.dialect {
                 Dialect::Postgres => format!("${number}"),
-                Dialect::Sqlite if self.all[index].is_list && text.follows(position, "in (") => {
+                Dialect::Sqlite if self.is_list(index) && text.follows(position, "in (") => {
                     format!("SELECT value FROM json_each(?{number})")
                 }
                 Dialect::Sqlite => format!("?{number}"),
@@ -268,6 +277,11 @@ impl Inputs {
             sql: sql.into(),
             inputs,
         }
+    }
+
+    /// False also for the values that a derived statement takes after the caller's inputs.
+    fn is_list(&self, index: usize) -> bool {
+        self.all.get(index).is_some_and(|input| input.is_list)
     }
 
     /// Prints a part of a statement for a message, with its inputs by name.

@@ -9,9 +9,10 @@
 //! 2. `bind` resolves its names and types. Every later step reads that tree.
 //! 3. `policy` and `clause` add the policy to the author's text.
 //! 4. `audit` asks the database what the statement reads, and refuses what could go stale.
-//! 5. `scan` and `dependency` decide which changes affect the result. They evaluate a condition
+//! 5. `scan` and `routing` decide which changes affect the result. They evaluate a condition
 //!    only where the outcome is certain to equal the database's. If the binder and the database
 //!    disagree, they are skipped, and every change to a table counts.
+//! 6. `gate` separates the policy again, if callers can then share a result.
 
 mod audit;
 mod bind;
@@ -19,8 +20,8 @@ mod clause;
 mod clock;
 mod compile;
 mod convert;
-mod dependency;
 mod error;
+mod gate;
 mod infer;
 mod input;
 mod key;
@@ -32,14 +33,15 @@ mod planner;
 mod policy;
 mod predicate;
 mod query;
+mod routing;
 mod scan;
 mod text;
 mod value_type;
 mod window;
 
 pub use audit::Audit;
-pub use dependency::{Dependency, Filter, TRACKED_KEYS_MAX};
 pub use error::PlanError;
+pub use gate::Gate;
 pub use input::{BindError, Inputs, Param, Params, Template};
 pub use mutation::{MutationPlan, Returning, Step};
 pub use output::{Encoding, OutputColumn, Values};
@@ -48,6 +50,7 @@ pub use planner::{Options, Planner};
 pub use policy::CallerPolicy;
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
+pub use routing::{Link, Partitioning, Path, Reach, ReadPlan, Trace, can_look_up};
 pub use window::WindowPlan;
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use database::{Catalog, Database, Description, Error, Type, quote};
 
 use crate::audit::Audit;
-use crate::bind::{Field, Select, Tree, bind};
+use crate::bind::{Expr, Field, Select, Tree, bind};
 use crate::convert::is_parsed_by_postgres;
 use crate::error::PlanError;
 use crate::infer::infer;
@@ -54,6 +54,28 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
+    /// The SQL of `expr`, in which the inputs have the types that they have in the whole statement.
+    pub(crate) fn standalone(&self, expr: &Expr) -> Option<String> {
+        Some(
+            self.text
+                .excerpt(&expr.sql)?
+                .render(|index, _| match self.input_type(index) {
+                    Some(type_name) => format!("(${index}::{type_name})"),
+                    None => format!("${index}"),
+                }),
+        )
+    }
+
+    /// The type that Postgres has given an input.
+    pub(crate) fn input_type(&self, index: usize) -> Option<&String> {
+        let number = self
+            .template
+            .inputs
+            .iter()
+            .position(|input| *input == index)?;
+        self.description.param_type_names.get(number)
+    }
+
     /// The binder's columns, or none if they do not line up with the database's.
     pub(crate) fn fields(&self) -> &[Field] {
         let root = &self.tree.root;
@@ -221,6 +243,31 @@ impl<'a> Planner<'a> {
             template,
             description,
         })
+    }
+
+    /// Prepares a statement that was derived from `original`, and must read its inputs alike.
+    pub(crate) async fn prepare_variant(
+        &mut self,
+        text: Text,
+        original: &Prepared,
+    ) -> Result<Prepared, PlanError> {
+        let template = self.inputs.template(&text);
+        let description = self.database.describe(&template.sql).await;
+        let variant = Prepared {
+            description: description.map_err(PlanError::from_database)?,
+            tree: bind(&text, self.catalog, &[])?,
+            text,
+            template,
+        };
+        let is_retyped = |index: &usize| {
+            original
+                .input_type(*index)
+                .is_some_and(|known| variant.input_type(*index) != Some(known))
+        };
+        if variant.tree.unresolved.is_some() || variant.template.inputs.iter().any(is_retyped) {
+            return Err("a derived statement would have another meaning".into());
+        }
+        Ok(variant)
     }
 
     /// Adds the likely fix to the database's message.

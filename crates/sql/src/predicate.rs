@@ -1,6 +1,7 @@
 //! Conditions on one row that are evaluated without the database, in three-valued logic.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use database::{Row, Value};
 
@@ -25,6 +26,8 @@ pub(crate) enum Node {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Collation {
     Plain,
+    /// In Postgres, after converting an enum to text.
+    Label,
     /// In SQLite, after converting text to a number if it looks like one.
     Numeric,
     /// In Postgres, as dates or timestamps.
@@ -62,6 +65,12 @@ impl Predicate {
         Ok(self.0.truth(row, bindings)? == Some(true))
     }
 
+    /// True if it has `IS NULL`, for which [`matches`](Self::matches) assumes that a missing value
+    /// is a large one.
+    pub fn tests_null(&self) -> bool {
+        self.0.tests_null()
+    }
+
     /// Equalities of which every matching row satisfies at least one, at the lowest total `cost`.
     pub fn terms<'a>(
         &'a self,
@@ -69,6 +78,11 @@ impl Predicate {
         cost: &dyn Fn(&Term<'_>) -> usize,
     ) -> Option<Vec<Term<'a>>> {
         self.0.terms(bindings, cost)
+    }
+
+    /// The columns that it equates with an input.
+    pub fn input_columns(&self) -> BTreeSet<usize> {
+        self.0.input_columns().into_iter().collect()
     }
 
     /// The columns that [`terms`](Self::terms) can use.
@@ -86,7 +100,7 @@ impl Predicate {
 }
 
 impl Node {
-    fn truth(&self, row: &[Value], bindings: Bindings<'_>) -> Truth {
+    pub(crate) fn truth(&self, row: &[Value], bindings: Bindings<'_>) -> Truth {
         let truth = |node: &Self| node.truth(row, bindings);
         let not = |truth: Truth| Ok(truth?.map(|it| !it));
         let is_set = |value: &Value| match value {
@@ -141,6 +155,50 @@ impl Node {
         }
     }
 
+    /// This condition on one column, applied to another.
+    pub(crate) fn on_column(&self, column: usize) -> Self {
+        let convert = |nodes: &[Self]| nodes.iter().map(|node| node.on_column(column)).collect();
+        match self {
+            Self::All(nodes) => Self::All(convert(nodes)),
+            Self::Any(nodes) => Self::Any(convert(nodes)),
+            Self::Not(node) => node.on_column(column).negated(true),
+            Self::IsNull(_) => Self::IsNull(column),
+            Self::IsSet(_) => Self::IsSet(column),
+            Self::Constant(_) => self.clone(),
+            Self::Compare(_, wanted, collation, operand) => {
+                Self::Compare(column, *wanted, *collation, operand.clone())
+            }
+        }
+    }
+
+    /// The columns that it equates with an input. Each side of OR must have some.
+    pub(crate) fn input_columns(&self) -> Vec<usize> {
+        match self {
+            Self::All(nodes) => nodes.iter().flat_map(Self::input_columns).collect(),
+            Self::Any(nodes) => {
+                let on_rows = nodes
+                    .iter()
+                    .filter(|node| !matches!(node, Self::Constant(_)));
+                on_rows
+                    .map(Self::input_columns)
+                    .min_by_key(Vec::len)
+                    .unwrap_or_default()
+            }
+            Self::Compare(column, Ordering::Equal, _, Operand::Input(_) | Operand::Subquery(_)) => {
+                vec![*column]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn tests_null(&self) -> bool {
+        match self {
+            Self::All(nodes) | Self::Any(nodes) => nodes.iter().any(Self::tests_null),
+            Self::Not(node) => node.tests_null(),
+            node => matches!(node, Self::IsNull(_)),
+        }
+    }
+
     pub(crate) fn negated(self, is_negated: bool) -> Self {
         if is_negated {
             Self::Not(Box::new(self))
@@ -163,7 +221,7 @@ fn any(truths: impl Iterator<Item = Truth>) -> Truth {
 }
 
 impl Operand {
-    fn values<'a>(&'a self, bindings: Bindings<'a>) -> &'a [Value] {
+    pub(crate) fn values<'a>(&'a self, bindings: Bindings<'a>) -> &'a [Value] {
         match self {
             Self::Literal(value) => std::slice::from_ref(value),
             Self::Input(index) => &bindings.inputs[*index],

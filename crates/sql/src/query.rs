@@ -1,15 +1,18 @@
 //! Plans a live query.
 
+use std::sync::Arc;
+
 use database::{Dialect, TableId};
 
 use crate::audit::Audit;
 use crate::bind::Tree;
-use crate::dependency::Dependency;
-use crate::error::PlanError;
+use crate::error::{PlanError, optional};
+use crate::gate::Gate;
 use crate::input::{Inputs, Source, Template};
 use crate::output::{self, OutputColumn};
 use crate::planner::{Planner, Prepared};
 use crate::policy::CallerPolicy;
+use crate::routing::ReadPlan;
 use crate::scan::Scan;
 use crate::window::WindowPlan;
 use crate::{clause, infer, key};
@@ -36,7 +39,9 @@ pub struct QueryPlan {
     /// The incremental plan, or the reason why the query is re-executed.
     pub window: Result<WindowPlan, String>,
     /// The changes after which the result is read again.
-    pub dependencies: Vec<Dependency>,
+    pub read: Arc<ReadPlan>,
+    /// Replaces `read` if the policy either grants a caller all of a result's rows, or none.
+    pub gate: Option<Gate>,
     /// What it reads.
     pub audit: Audit,
     /// The columns of a join that the policy names without their table, in qualified form.
@@ -44,10 +49,9 @@ pub struct QueryPlan {
 }
 
 impl QueryPlan {
-    /// Every table that the result depends on, possibly more than once.
+    /// Every table that the result depends on.
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
-        let dependencies = self.dependencies.iter().map(|it| it.table);
-        self.window.iter().map(|it| it.table).chain(dependencies)
+        self.audit.tables.iter().copied()
     }
 }
 
@@ -76,11 +80,10 @@ impl Planner<'_> {
         };
         let source_tables = audit.tables.iter().copied().filter(is_source).collect();
         let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
+        let unrestricted = restricted.is_some().then(|| declared.text.clone());
+        let input_count = self.inputs.all.len();
         let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
-        let table_wide = audit.tables.iter().map(|&table| Dependency {
-            table,
-            filter: None,
-        });
+        let unrestricted = unrestricted.filter(|_| self.inputs.all.len() == input_count);
         let mut plan = QueryPlan {
             inputs: self.inputs.clone(),
             callers,
@@ -91,21 +94,37 @@ impl Planner<'_> {
             record_table: None,
             source_tables,
             window: Err(audit.fallback.clone().unwrap_or_default()),
-            dependencies: table_wide.collect(),
+            read: self.table_wide(&prepared, &audit).into(),
+            gate: None,
             audit,
             movable_columns: self.movable_columns.iter().cloned().collect(),
         };
-        self.optimize(&mut plan, &prepared, key).await?;
+        let is_scan = self.optimize(&mut plan, &prepared, key).await?;
+        if plan.audit.fallback.is_none() {
+            let root = prepared.tree.root.select.as_ref();
+            let windowed = root
+                .filter(|_| plan.window.is_ok())
+                .map(|select| select.from[0]);
+            let read = self.read_plan(&prepared, &plan.audit, windowed, is_scan);
+            plan.read = read.await?.into();
+            if let Some(text) = unrestricted.filter(|_| windowed.is_none()) {
+                plan.gate =
+                    optional(Box::pin(self.gate(text, &prepared, &plan.audit, is_scan)).await)?;
+            }
+        }
+        let read = Arc::make_mut(&mut plan.read);
+        read.select = plan.select.clone();
+        read.width = plan.columns.len() + plan.hidden.len();
         Ok(plan)
     }
 
-    /// Chooses the key, and replaces the table-wide plan with a cheaper one where that is safe.
+    /// Chooses the key, and an incremental plan if there is one. Returns true for a [`Scan`].
     async fn optimize(
         &mut self,
         plan: &mut QueryPlan,
         prepared: &Prepared,
         key: Option<&[String]>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<bool, PlanError> {
         let names = Vec::from_iter(plan.columns.iter().map(|column| &*column.name));
         let position =
             |name: &String| output::position(name, &names).map_err(|error| error.at("key"));
@@ -125,12 +144,10 @@ impl Planner<'_> {
                     window => Ok(window?),
                 },
             };
-            let windowed = scan.as_ref().ok().filter(|_| plan.window.is_ok());
-            plan.dependencies = self.dependencies(prepared, windowed.map(|scan| scan.occurrence));
         }
         let Ok(scan) = scan else {
             plan.key = key.unwrap_or_else(|| key::infer(&prepared.tree, &names, self.catalog));
-            return Ok(());
+            return Ok(false);
         };
         let stored = Vec::from_iter(scan.columns.iter().map(|index| &scan.table.columns[*index]));
         // Clients share a record among queries, so its columns must be the same in all of them.
@@ -144,7 +161,7 @@ impl Planner<'_> {
             .collect();
         plan.select = self.inputs.template(&scan.text(plan.window.is_err())?);
         plan.key = scan.key;
-        Ok(())
+        Ok(true)
     }
 
     /// Attributes a refusal to the policy if the SQL alone passes.

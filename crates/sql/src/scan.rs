@@ -125,6 +125,7 @@ impl Planner<'_> {
             prepared: scan.prepared,
             inputs: &inputs,
             occurrence: scan.occurrence,
+            column: None,
             subqueries: Some(Vec::new()),
         };
         let mut nodes = Vec::new();
@@ -170,7 +171,11 @@ impl Planner<'_> {
     }
 
     /// Selects a constant, if Postgres compares it with `column` without converting the column.
-    async fn constant(&mut self, sql: &str, column: &Column) -> Result<Template, PlanError> {
+    pub(crate) async fn constant(
+        &mut self,
+        sql: &str,
+        column: &Column,
+    ) -> Result<Template, PlanError> {
         let template = self.template(&format!("SELECT {sql}"))?;
         let description = self.database.describe(&template.sql).await;
         let description = description.map_err(PlanError::from_database)?;

@@ -47,24 +47,23 @@ impl WindowPlan {
 
     /// The LIMIT, or `usize::MAX`.
     pub fn limit(&self, inputs: &[Row]) -> usize {
-        match self.limit {
-            Limit::Fixed(limit) => limit,
-            Limit::Input(index) => match inputs[index][..] {
-                [Value::Int(limit)] => limit.try_into().unwrap_or(0),
-                _ => 0,
-            },
-        }
+        self.limit.rows(inputs)
     }
 
     /// Orders two rows as the database does. The primary key breaks ties.
     pub fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
-        let mut orders = self.order.iter().map(|key| {
-            let (order, is_reversed) = match (&a[key.column], &b[key.column]) {
-                (a @ Value::Null, b) | (a, b @ Value::Null) => (a.cmp(b), !key.nulls_first),
-                (a, b) => (key.collation.compare(a, b), key.is_descending),
-            };
-            if is_reversed { order.reverse() } else { order }
-        });
+        let mut orders = self.order.iter().map(|key| key.compare(a, b));
         orders.find(|it| it.is_ne()).unwrap_or(Ordering::Equal)
+    }
+}
+
+impl SortKey {
+    #[inline]
+    pub(crate) fn compare(&self, a: &[Value], b: &[Value]) -> Ordering {
+        let (order, is_reversed) = match (&a[self.column], &b[self.column]) {
+            (a @ Value::Null, b) | (a, b @ Value::Null) => (a.cmp(b), !self.nulls_first),
+            (a, b) => (self.collation.compare(a, b), self.is_descending),
+        };
+        if is_reversed { order.reverse() } else { order }
     }
 }

@@ -2,23 +2,24 @@
 
 use std::sync::Mutex;
 
-use database::{Database, ResumeStore, Saved, Value};
+use database::{Change, Database, ResumeStore, Saved, Value, Visibility};
 use serde_json::json;
 
 use super::*;
 use crate::config::Config;
-use crate::refresh;
+use crate::resume;
+use crate::scheduling::Round;
 use crate::shared::Shared;
 
 const WINDOW: &str = "select id from t where team = :team";
 const RE_EXECUTED: &str = "select distinct id from t where team = :team";
 
 /// A matcher at position 10, with a read under way for team 1.
-async fn reading(sql: &str) -> (Matcher, Arc<Output>) {
+async fn reading(sql: &str) -> (Matcher, Arc<Output>, Round) {
     reading_in(None, sql).await
 }
 
-async fn reading_in(generation: Option<&str>, sql: &str) -> (Matcher, Arc<Output>) {
+async fn reading_in(generation: Option<&str>, sql: &str) -> (Matcher, Arc<Output>, Round) {
     let (folder, limits) = (tempfile::tempdir().unwrap(), Limits::default());
     let db = sqlite::Sqlite::create(&folder.path().join("db"), limits.database).unwrap();
     db.execute("create table t (id integer primary key, team integer)")
@@ -28,7 +29,12 @@ async fn reading_in(generation: Option<&str>, sql: &str) -> (Matcher, Arc<Output
     let schema = Arc::new(Schema::load(&db, &config.unwrap(), &limits).await.unwrap());
     let mut matcher = Matcher::new(limits, Metrics::default());
     let (output, _) = matcher
-        .acquire(&schema.queries["q"], vec![row(&[1])], [0; 16])
+        .acquire(
+            &schema.queries["q"],
+            vec![row(&[1])],
+            [0; 16],
+            Caller::default(),
+        )
         .unwrap();
     matcher.start(
         Arc::new(Stream {
@@ -38,8 +44,16 @@ async fn reading_in(generation: Option<&str>, sql: &str) -> (Matcher, Arc<Output
         }),
         10,
     );
-    matcher.begin_read(1).unwrap();
-    (matcher, output)
+    let round = begin(&mut matcher);
+    (matcher, output, round)
+}
+
+fn begin(matcher: &mut Matcher) -> Round {
+    let Some((lane, Work::Round(round))) = matcher.next_work(Instant::now()) else {
+        panic!("no result is queued");
+    };
+    matcher.release(&lane);
+    round
 }
 
 fn row(values: &[i64]) -> Row {
@@ -50,6 +64,7 @@ fn set(matcher: &mut Matcher, seq: u32, id: i64, team: i64) {
     let changes = vec![Change {
         table: 0,
         old_key: Some(row(&[id])),
+        old_row: None,
         row: Some(row(&[id, team])),
     }];
     matcher.commit(Commit {
@@ -60,19 +75,21 @@ fn set(matcher: &mut Matcher, seq: u32, id: i64, team: i64) {
     });
 }
 
-fn finish(matcher: &mut Matcher, ids: &[&[i64]], visibility: Visibility) -> Result<bool, Error> {
-    let results = ids
-        .iter()
-        .map(|it| it.chunks(1).map(row).collect())
-        .collect();
-    matcher.finish_read(
-        1,
-        Ok(Snapshot {
-            results,
-            visibility,
-        }),
-        &mut None,
-    )
+/// Completes a round whose snapshot has these rows in team 1. Returns true if the result is stale.
+fn finish(matcher: &mut Matcher, mut round: Round, ids: &[i64], visibility: Visibility) -> bool {
+    round.start(
+        &matcher.recent.since(round.number).unwrap_or_default(),
+        &visibility,
+    );
+    while let [statement] = &round.statements(&matcher.limits)[..] {
+        let is_trace = statement.sql.starts_with("SELECT");
+        let rows = ids
+            .iter()
+            .map(|id| row(&[*id, 1][..1 + usize::from(is_trace)]));
+        round.advance(vec![rows.collect()], &matcher.limits);
+    }
+    matcher.finish_round(round, &Ok((visibility, Duration::ZERO)), Instant::now());
+    matcher.stale.contains_key(&1)
 }
 
 fn shown(output: &Output) -> (u64, String) {
@@ -88,7 +105,7 @@ fn shown(output: &Output) -> (u64, String) {
 
 #[tokio::test]
 async fn a_commit_that_was_logged_first_but_became_visible_last_is_replayed() {
-    let (mut matcher, output) = reading(WINDOW).await;
+    let (mut matcher, output, round) = reading(WINDOW).await;
     set(&mut matcher, 11, 1, 1);
     set(&mut matcher, 12, 2, 1);
     set(&mut matcher, 13, 3, 9);
@@ -96,19 +113,16 @@ async fn a_commit_that_was_logged_first_but_became_visible_last_is_replayed() {
         xmax: 13,
         in_progress: vec![11],
     };
-    assert_eq!(finish(&mut matcher, &[&[2, 3]], visibility), Ok(false));
+    assert!(!finish(&mut matcher, round, &[2, 3], visibility));
     assert_eq!(shown(&output), (13, "12".into()));
 }
 
 #[tokio::test]
 async fn an_outdated_read_is_published_at_the_last_position_where_it_held() {
-    let (mut matcher, output) = reading(RE_EXECUTED).await;
+    let (mut matcher, output, round) = reading(RE_EXECUTED).await;
     set(&mut matcher, 11, 5, 9);
     set(&mut matcher, 12, 1, 9);
-    assert_eq!(
-        finish(&mut matcher, &[&[1], &[1]], Visibility::UpTo(10)),
-        Ok(true)
-    );
+    assert!(finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
     assert_eq!(
         (shown(&output), matcher.watermark()),
         ((11, "1".into()), 11)
@@ -117,37 +131,42 @@ async fn an_outdated_read_is_published_at_the_last_position_where_it_held() {
 
 #[tokio::test]
 async fn a_row_that_only_a_read_saw_is_not_kept() {
-    let (mut matcher, _output) = reading(RE_EXECUTED).await;
-    assert_eq!(
-        finish(&mut matcher, &[&[], &[]], Visibility::UpTo(10)),
-        Ok(false)
-    );
+    let (mut matcher, _output, round) = reading(RE_EXECUTED).await;
+    assert!(!finish(&mut matcher, round, &[], Visibility::UpTo(10)));
     set(&mut matcher, 11, 1, 1);
-    matcher.begin_read(1).unwrap();
+    let round = begin(&mut matcher);
     // Row 2 enters at 12 and leaves at 13, and SQLite reports only the net effect.
     set(&mut matcher, 13, 2, 9);
-    assert_eq!(
-        finish(&mut matcher, &[&[1, 2]], Visibility::UpTo(12)),
-        Ok(true)
-    );
+    assert!(finish(&mut matcher, round, &[1, 2], Visibility::UpTo(12)));
+}
+
+#[tokio::test]
+async fn a_commit_during_a_round_is_applied_once_whether_or_not_its_snapshot_has_it() {
+    let (mut matcher, output, round) = reading(RE_EXECUTED).await;
+    assert!(!finish(&mut matcher, round, &[], Visibility::UpTo(10)));
+    set(&mut matcher, 11, 1, 1);
+    let round = begin(&mut matcher);
+    set(&mut matcher, 12, 2, 1);
+    set(&mut matcher, 13, 2, 1);
+    assert!(!finish(&mut matcher, round, &[1, 2], Visibility::UpTo(12)));
+    set(&mut matcher, 14, 2, 9);
+    assert_eq!(shown(&output), (13, "12".into()));
 }
 
 #[tokio::test]
 async fn a_read_does_not_outlive_its_stream() {
-    let (mut matcher, _output) = reading(WINDOW).await;
+    let (mut matcher, _output, round) = reading(WINDOW).await;
     let stream = matcher.stream.clone().unwrap();
     matcher.stop();
     matcher.start(stream, 20);
-    assert_eq!(
-        finish(&mut matcher, &[&[1]], Visibility::UpTo(10)),
-        Err(interrupted())
-    );
+    assert!(finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
+    assert_eq!(matcher.instances[&1].output.saved(true).until, 0);
 }
 
 #[tokio::test]
 async fn an_unused_result_is_stored_and_forgotten() {
-    let (mut matcher, output) = reading(WINDOW).await;
-    finish(&mut matcher, &[&[1]], Visibility::UpTo(10)).unwrap();
+    let (mut matcher, output, round) = reading(WINDOW).await;
+    assert!(!finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
     matcher.limits.linger = Default::default();
     matcher.sweep(Instant::now());
     assert_eq!(matcher.instances.len(), 1);
@@ -170,20 +189,20 @@ fn invalidate(matcher: &mut Matcher, seq: u32) {
 /// Nodes of different versions resume each other's cursors only if they compute the same epoch.
 #[tokio::test]
 async fn a_shared_epoch_has_a_known_value() {
-    let (mut matcher, output) = reading_in(Some("g"), WINDOW).await;
-    finish(&mut matcher, &[&[1]], Visibility::UpTo(10)).unwrap();
+    let (mut matcher, output, round) = reading_in(Some("g"), WINDOW).await;
+    assert!(!finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
     let history = History::decode(&output.saved(true).data).unwrap();
     assert_eq!(history.epoch.as_str(), "d.c88c4afe3d53");
 }
 
 #[tokio::test]
 async fn a_cluster_resumes_no_cursor_from_between_two_reads() {
-    let (mut matcher, output) = reading_in(Some("g"), WINDOW).await;
-    finish(&mut matcher, &[&[1]], Visibility::UpTo(10)).unwrap();
+    let (mut matcher, output, round) = reading_in(Some("g"), WINDOW).await;
+    assert!(!finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
     invalidate(&mut matcher, 11);
     set(&mut matcher, 12, 2, 9);
-    matcher.begin_read(1).unwrap();
-    finish(&mut matcher, &[&[1]], Visibility::UpTo(12)).unwrap();
+    let round = begin(&mut matcher);
+    assert!(!finish(&mut matcher, round, &[1], Visibility::UpTo(12)));
     let history = History::decode(&output.saved(true).data).unwrap();
     assert_eq!(
         [10, 11, 12].map(|it| history.covers(it)),
@@ -193,14 +212,14 @@ async fn a_cluster_resumes_no_cursor_from_between_two_reads() {
 
 #[tokio::test]
 async fn a_cluster_does_not_publish_rows_that_match_no_position() {
-    let (mut matcher, output) = reading_in(Some("g"), WINDOW).await;
+    let (mut matcher, output, round) = reading_in(Some("g"), WINDOW).await;
     invalidate(&mut matcher, 11);
     set(&mut matcher, 12, 2, 1);
     let visibility = Visibility::Transactions {
         xmax: 13,
         in_progress: vec![11],
     };
-    assert_eq!(finish(&mut matcher, &[&[2]], visibility), Ok(true));
+    assert!(finish(&mut matcher, round, &[2], visibility));
     assert_eq!(output.saved(true).until, 0);
 }
 
@@ -215,7 +234,7 @@ async fn a_queued_shape_is_not_read_once_memory_is_full() {
         }
     }
 
-    let (mut matcher, _output) = reading(WINDOW).await;
+    let (mut matcher, _output, _round) = reading(WINDOW).await;
     let query = &matcher.instances[&1].query;
     let shape = Arc::new(Query {
         name: "shape".into(),
@@ -230,11 +249,13 @@ async fn a_queued_shape_is_not_read_once_memory_is_full() {
         refresh: None,
         key_secret: None,
         shape_limits: Some(Arc::default()),
-        reads: query.reads.clone(),
+        lane: query.lane.clone(),
     });
-    let (output, _) = matcher.acquire(&shape, vec![row(&[1])], [1; 16]).unwrap();
+    let (output, _) = matcher
+        .acquire(&shape, vec![row(&[1])], [1; 16], Caller::default())
+        .unwrap();
     matcher.memory = Some(Box::new(Full));
-    assert!(matcher.begin_read(2).unwrap().is_none());
+    assert!(matcher.next_work(Instant::now()).is_none());
     assert_eq!(output.read_log(|_, _| ()).unwrap_err().code, Code::Busy);
 }
 
@@ -260,7 +281,7 @@ impl ResumeStore for RecordingStore {
 
 #[tokio::test]
 async fn the_watermark_rises_only_once_every_changed_history_is_stored_or_deleted() {
-    let (_, output) = reading(WINDOW).await;
+    let (_, output, _) = reading(WINDOW).await;
     let (folder, limits) = (tempfile::tempdir().unwrap(), Limits::default());
     let db = sqlite::Sqlite::create(&folder.path().join("db"), limits.database).unwrap();
     let store = Arc::new(RecordingStore::default());
@@ -275,7 +296,7 @@ async fn the_watermark_rises_only_once_every_changed_history_is_stored_or_delete
     for count in [2_500_u128, 1_100] {
         let changed = (0..count).map(|id| (id.to_le_bytes(), (output.clone(), true)));
         shared.matcher(|it| it.unsaved.extend(changed));
-        refresh::save(&shared);
+        resume::save(&shared);
     }
     assert_eq!(
         *store.0.lock().unwrap(),

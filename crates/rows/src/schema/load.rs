@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use database::identity::Digest;
 use database::{Capture, Catalog, Database, Error, TableId, quote};
 use sql::{Encoding, Options, PlanError, Planner, QueryPlan};
-use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
 use wire::{ChannelScope, is_channel_name};
 
 use super::{Mutation, Problem, Query, Schema, placeholder};
@@ -14,9 +15,29 @@ use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, Query
 use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
 
+const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(250);
+
 impl Schema {
     /// Plans `config`. Changes nothing in the database.
     pub async fn load(
+        database: &dyn Database,
+        config: &Config,
+        limits: &Limits,
+    ) -> Result<Self, Error> {
+        let deadline = Instant::now() + limits.database.timeout / 2;
+        loop {
+            match Self::load_unlocked(database, config, limits).await {
+                Ok(Self { locked: 1.., .. }) | Err(Error::Locked) if Instant::now() >= deadline => {
+                    return Err(Error::Unavailable(Error::Locked.to_string()));
+                }
+                Ok(Self { locked: 1.., .. }) | Err(Error::Locked) => sleep(LOCK_RETRY_PAUSE).await,
+                schema => return schema,
+            }
+        }
+    }
+
+    /// Like [`load`](Self::load), but leaves out the declarations that use a locked table.
+    pub(crate) async fn load_unlocked(
         database: &dyn Database,
         config: &Config,
         limits: &Limits,
@@ -37,6 +58,7 @@ impl Schema {
             queries,
             mutations,
             shapes: Vec::new(),
+            locked: 0,
             entities,
             exposed,
         };
@@ -99,6 +121,7 @@ impl Loader<'_> {
         let is_fatal = matches!(result, Err(PlanError::Malformed(..)));
         match result {
             Ok(()) => {}
+            Err(PlanError::Database(Error::Locked)) => self.schema.locked += 1,
             Err(PlanError::Database(error)) => return Err(error),
             Err(PlanError::Invalid(key, message) | PlanError::Malformed(key, message)) => {
                 self.schema.problems.push(Problem {
@@ -201,7 +224,7 @@ impl Loader<'_> {
             is_ad_hoc: spec.is_ad_hoc,
             key_secret,
             shape_limits: None,
-            reads: Semaphore::new(self.limits.database.connections.div_ceil(2)).into(),
+            lane: name.into(),
         };
         self.schema.queries.insert(name.to_owned(), Arc::new(query));
         Ok(())

@@ -46,13 +46,16 @@ pub(super) async fn start(
         database,
         Arc::new(resume),
         settings.rows()?,
-        settings.query_limits.clone(),
+        rows::Limits {
+            request_timeout: settings.web_limits.request_timeout,
+            ..settings.query_limits.clone()
+        },
         &mut admin::lock(registry),
     );
     let follower = rows.clone();
     tokio::spawn(async move { follower.run().await });
     match tokio::time::timeout(START_WAIT, rows.started()).await {
-        Ok(Ok(()) | Err(Error::SchemaChanged)) => {}
+        Ok(Ok(()) | Err(Error::SchemaChanged | Error::Locked)) => {}
         // The node that reads the slot may be failing over.
         Ok(Err(error @ (Error::Unavailable(_) | Error::Stalled(_)))) if bus.is_some() => {
             tracing::warn!("live queries are not available yet: {error}");

@@ -23,6 +23,7 @@ impl Binder<'_> {
             Ast::Identifier(name) => self.name(std::slice::from_ref(name), sql),
             Ast::CompoundIdentifier(parts) => self.name(parts, sql),
             Ast::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain, sql),
+            Ast::QualifiedWildcard(name, _) => self.wildcard(name, sql),
             Ast::Value(literal) => self.literal(literal, sql),
             Ast::Function(function) => self.function(function, sql),
             Ast::Case {
@@ -64,6 +65,7 @@ impl Binder<'_> {
         }
         let expr = Arc::new(Expr { op, args, ty, sql });
         self.tree.exprs.push(expr.clone());
+        self.exprs.push(expr.clone());
         expr
     }
 
@@ -220,7 +222,7 @@ impl Binder<'_> {
             Ast::IsNotTrue(_) => (truth(true, true), test),
             Ast::IsFalse(_) => (truth(false, false), test),
             Ast::IsNotFalse(_) => (truth(false, true), test),
-            Ast::Exists { .. } => (Op::Other, test),
+            Ast::Exists { negated, .. } => (Op::Exists(*negated), test),
             Ast::Between { negated, .. } => (Op::Between(*negated), strict(Type::Bool, args)),
             Ast::In {
                 target: InTarget::Table { name, args: None },

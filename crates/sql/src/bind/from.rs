@@ -1,5 +1,6 @@
 //! Binds a FROM clause, which fills the current scope.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use database::{Catalog, TableId, Type};
@@ -9,7 +10,7 @@ use sqlparser::ast::{
 };
 
 use super::scope::{Scope, is_same_name, spelling};
-use super::{Binder, ColumnRef, Expr, Field, Occurrence, OccurrenceId, Op, Query};
+use super::{Binder, ColumnRef, Expr, Field, Occurrence, OccurrenceId, Op, Query, tree};
 use crate::error::suggest;
 use crate::parse;
 use crate::value_type::ValueType;
@@ -41,14 +42,16 @@ impl Binder<'_> {
             for join in &item.joins {
                 match self.join(left, join) {
                     // SQLite's ON can name any table of the clause, even a later one.
-                    Some(condition) if self.is_sqlite() => deferred.push(condition),
+                    Some(condition) if self.is_sqlite() => {
+                        deferred.push((self.scope().joins.len() - 1, condition))
+                    }
                     Some(condition) => self.join_condition(left, condition),
                     None => {}
                 }
             }
         }
-        for condition in deferred {
-            self.expr(condition);
+        for (join, condition) in deferred {
+            self.scope().joins[join].conditions = self.expr(condition).conjuncts();
         }
     }
 
@@ -92,11 +95,13 @@ impl Binder<'_> {
                 .qualifiers
                 .push((parse::position(ident.span), table.schema.clone()));
         }
-        let view = table.view.is_some().then(|| self.view(id));
-        let view = view.filter(|view| !view.is_open && view.fields.len() == table.columns.len());
+        let definition = table.view.is_some().then(|| self.view(id));
+        let view = definition
+            .as_ref()
+            .filter(|view| !view.is_open && view.fields.len() == table.columns.len());
         let fields = table.columns.iter().enumerate().map(|(index, column)| {
             let declared = ValueType::of_column(self.catalog, id, index);
-            let ty = match view.as_ref().map(|view| &view.fields[index].ty) {
+            let ty = match view.map(|view| &view.fields[index].ty) {
                 Some(bound) if self.is_sqlite() => bound.clone(),
                 Some(bound) => declared.refined(bound),
                 None => declared,
@@ -110,7 +115,9 @@ impl Binder<'_> {
             Some(id),
             Query {
                 fields: fields.collect(),
-                ..Query::default()
+                is_open: false,
+                is_transparent: view.is_some_and(|view| view.is_transparent),
+                ..definition.unwrap_or_default()
             },
         )
     }
@@ -119,7 +126,7 @@ impl Binder<'_> {
     pub(super) fn add(
         &mut self,
         table: Option<TableId>,
-        query: Query,
+        mut query: Query,
         alias: Option<&Ident>,
     ) -> OccurrenceId {
         let occurrence = self.tree.occurrences.len();
@@ -129,10 +136,10 @@ impl Binder<'_> {
         self.tree.occurrences.push(Occurrence {
             alias: alias.map(|alias| self.spelling(alias)).unwrap_or_default(),
             table,
-            fields: query.fields,
-            text_sources: query.text_sources,
+            fields: std::mem::take(&mut query.fields),
+            text_sources: query.text_sources.clone(),
             is_open: query.is_open,
-            has_one_row: query.has_one_row,
+            query,
             ..Occurrence::default()
         });
         occurrence
@@ -270,7 +277,7 @@ impl Binder<'_> {
         // ORMs write a nested list as `LEFT JOIN LATERAL (SELECT json_agg(…) …) ON true`.
         let always_matches = match (constraint, &occurrences[right.occurrence..]) {
             (JoinConstraint::On(on), [id]) => {
-                self.tree.occurrences[*id].has_one_row && on.to_string() == "true"
+                self.tree.occurrences[*id].query.has_one_row && on.to_string() == "true"
             }
             _ => false,
         };
@@ -280,6 +287,13 @@ impl Binder<'_> {
         for id in &occurrences[right.occurrence..] {
             self.tree.occurrences[*id].is_optional |= keeps_left && !always_matches;
         }
+        self.scope().joins.push(tree::Join {
+            left: occurrences[left.occurrence..right.occurrence].to_vec(),
+            right: occurrences[right.occurrence..].to_vec(),
+            keeps_left,
+            keeps_right,
+            conditions: Vec::new(),
+        });
         let names: Vec<String> = match constraint {
             JoinConstraint::On(condition) => return Some(condition),
             JoinConstraint::None => return None,
@@ -320,6 +334,16 @@ impl Binder<'_> {
                 continue;
             };
             let right_sources = right_columns.remove(in_right);
+            let operands = [&left_columns[in_left], &right_sources]
+                .map(|sources| self.merged_column(sources, name.clone()));
+            let equals = Op::Compare(Ordering::Equal, false);
+            let condition = self.node(
+                equals,
+                operands.into(),
+                ValueType::of(Type::Bool),
+                String::new(),
+            );
+            self.add_to_last_join(&condition);
             let pair = [left_columns[in_left][0], right_sources[0]];
             self.scope().merged.push(pair);
             let [first, second] = pair.map(|column| self.column(column, name.clone()));
@@ -355,8 +379,15 @@ impl Binder<'_> {
             ..Scope::default()
         };
         let whole = std::mem::replace(scope, sides);
-        self.expr(condition);
+        let condition = self.expr(condition);
         *self.scope() = whole;
+        self.add_to_last_join(&condition);
+    }
+
+    fn add_to_last_join(&mut self, condition: &Arc<Expr>) {
+        if let Some(join) = self.scope().joins.last_mut() {
+            join.conditions.extend(condition.conjuncts());
+        }
     }
 
     fn next_side(&mut self) -> Side {

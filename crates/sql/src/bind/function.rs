@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use database::Type;
 use sqlparser::ast::{
-    Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments, WindowType,
+    Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments, ObjectName,
+    WindowType,
 };
 
 use super::expr::strict;
@@ -16,6 +17,7 @@ use crate::value_type::{Structure, ValueType};
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &Function, sql: String) -> Arc<Expr> {
         let name = lower(&function.name);
+        let first_expr = self.tree.exprs.len();
         // A window has other rows than the one that a CASE around it has tested.
         let required = self.scope().required.clone();
         if function.over.is_some() {
@@ -33,7 +35,9 @@ impl Binder<'_> {
         });
         self.scope().required = required;
         self.children(&function.within_group);
-        self.children(&function.over);
+        if let Some(over) = &function.over {
+            self.window(over);
+        }
         let has_rows = filter.is_none()
             && match &function.over {
                 None => self.scope().grouping == Grouping::Plain,
@@ -43,7 +47,10 @@ impl Binder<'_> {
                 Some(WindowType::NamedWindow(_)) => false,
             };
         match self.aggregate(&name, &args, has_rows) {
-            Some(ty) if function.over.is_none() => self.node(Op::Aggregate(name), args, ty, sql),
+            Some(ty) if function.over.is_none() => {
+                self.record_aggregate(first_expr);
+                self.node(Op::Aggregate(name), args, ty, sql)
+            }
             windowed => {
                 let ty = windowed.unwrap_or_else(|| self.scalar(&name, &args));
                 self.node(Op::Call(name), args, ty, sql)
@@ -65,14 +72,42 @@ impl Binder<'_> {
                     bound.extend(self.children(arg));
                 }
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                    let found = last(name).and_then(|alias| self.occurrence(alias));
-                    let ty = found.map_or(ValueType::UNKNOWN, |(_, id)| self.whole_row(id));
-                    bound.push(self.node(Op::Name, Vec::new(), ty, arg.to_string()));
+                    bound.push(self.wildcard(name, arg.to_string()));
                 }
                 _ => bound.extend(self.children(arg)),
             }
         }
         bound
+    }
+
+    /// Binds `table.*` as a value.
+    pub(super) fn wildcard(&mut self, name: &ObjectName, sql: String) -> Arc<Expr> {
+        let found = last(name).and_then(|alias| self.occurrence(alias));
+        let ty = found.map_or(ValueType::UNKNOWN, |(_, id)| self.whole_row(id));
+        self.node(Op::Name, Vec::new(), ty, sql)
+    }
+
+    /// Records the columns by which a window function divides the rows.
+    fn window(&mut self, over: &WindowType) {
+        let terms = self.children(over);
+        let count = match over {
+            WindowType::WindowSpec(window) => window.partition_by.len(),
+            WindowType::NamedWindow(_) => 0,
+        };
+        let columns = terms[..count].iter().filter_map(|term| term.column());
+        self.scope().windows.push(columns.collect());
+    }
+
+    /// An aggregate belongs to the innermost SELECT whose columns it has, if it has any.
+    fn record_aggregate(&mut self, first_expr: usize) {
+        let exprs = self.tree.exprs[first_expr..].iter();
+        let used = Vec::from_iter(exprs.filter_map(|expr| Some(expr.column()?.occurrence)));
+        for scope in self.context.scopes.iter_mut().rev() {
+            scope.has_aggregate = true;
+            if used.is_empty() || used.iter().any(|id| scope.occurrences.contains(id)) {
+                break;
+            }
+        }
     }
 
     /// An input takes the type of the other arguments.
@@ -96,6 +131,12 @@ impl Binder<'_> {
             ("min" | "max", [_]) | ("bool_and" | "bool_or" | "every", _) => self.common(args),
             ("sum" | "avg", _) => self.number(args),
             ("string_agg" | "group_concat", [_, ..]) => strict(Type::Text, &args[..1]),
+            ("jsonb_group_array" | "jsonb_group_object" | "median", _)
+            | ("percentile" | "percentile_cont" | "percentile_disc", _)
+                if self.is_sqlite() =>
+            {
+                ValueType::UNKNOWN
+            }
             _ => return None,
         };
         Some(ty.or_null_if(!has_rows))

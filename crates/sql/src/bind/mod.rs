@@ -23,7 +23,8 @@ mod select;
 mod tree;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::thread;
 
 use database::{Catalog, Dialect, TableId};
@@ -54,6 +55,7 @@ pub(crate) fn bind(text: &Text, catalog: &Catalog, required: &[usize]) -> Result
             tree: Tree::default(),
             context: Context::default(),
             views: BTreeMap::new(),
+            exprs: Vec::new(),
         };
         binder.tree.root = binder.text(text).map_err(|error| error.to_string())?;
         Ok(binder.tree)
@@ -75,6 +77,8 @@ struct Binder<'a> {
     tree: Tree,
     context: Context,
     views: BTreeMap<TableId, Query>,
+    /// The expressions of the innermost query or SELECT so far.
+    exprs: Vec<Arc<Expr>>,
 }
 
 /// The state for one text: the statement, or a view's definition.
@@ -140,6 +144,7 @@ impl Binder<'_> {
     /// `cte` is the index and the column list of a CTE that this query defines and can refer to.
     fn query_of(&mut self, query: &ast::Query, cte: Option<(usize, &ast::TableAlias)>) -> Query {
         let cte_count = self.context.ctes.len();
+        let enclosing_exprs = std::mem::take(&mut self.exprs);
         let first_expr = self.tree.exprs.len();
         let first_occurrence = self.tree.occurrences.len();
         if let Some(with) = &query.with {
@@ -150,15 +155,25 @@ impl Binder<'_> {
             _ => &[],
         };
         let mut bound = self.body(&query.body, order, cte);
-        bound.limit = self.limit(query);
+        let counts = self.children(&query.limit_clause);
+        self.children(&query.fetch);
+        bound.page_size = page_size(query, &counts);
+        let starts_at_zero = counts.iter().skip(1).all(|offset| offset.sql == "0");
+        bound.limit = bound.page_size.filter(|_| starts_at_zero);
+        bound.is_sliced |= !matches!(bound.limit, Some(Limit::Fixed(usize::MAX)));
+        bound
+            .exprs
+            .extend(std::mem::replace(&mut self.exprs, enclosing_exprs));
         bound.has_one_row &= matches!(bound.limit, Some(Limit::Fixed(1..)));
         bound.has_ctes = query.with.is_some();
-        bound.is_correlated = self.tree.exprs[first_expr..]
+        let exprs = &self.tree.exprs[first_expr..];
+        let outer = exprs
             .iter()
-            .any(|expr| match expr.op {
-                Op::Column(column) => column.occurrence < first_occurrence,
-                _ => matches!(expr.op, Op::Name),
-            });
+            .filter_map(|expr| Some(expr.column()?.occurrence));
+        let outer = BTreeSet::from_iter(outer.filter(|id| *id < first_occurrence));
+        let has_other_names = exprs.iter().any(|expr| matches!(expr.op, Op::Name));
+        bound.is_correlated = has_other_names || !outer.is_empty();
+        bound.outer = (!has_other_names).then_some(outer);
         self.context.ctes.truncate(cte_count);
         bound
     }
@@ -193,10 +208,14 @@ impl Binder<'_> {
     ) -> Query {
         match body {
             SetExpr::Select(select) => self.select(select, order),
-            SetExpr::Query(query) => Query {
-                select: None,
-                ..self.query_of(query, cte)
-            },
+            SetExpr::Query(query) => {
+                // An order after the parentheses is not bound.
+                self.tree.has_opaque_names |= !order.is_empty();
+                Query {
+                    select: None,
+                    ..self.query_of(query, cte)
+                }
+            }
             SetExpr::SetOperation {
                 left, op, right, ..
             } => {
@@ -204,7 +223,12 @@ impl Binder<'_> {
                 first.has_one_row = false;
                 if let Some((index, alias)) = cte {
                     self.rename(&mut first, alias);
-                    self.context.ctes[index].query = Some(first.clone());
+                    self.context.ctes[index].query = Some(Query {
+                        select: None,
+                        branches: Vec::new(),
+                        is_transparent: false,
+                        ..first.clone()
+                    });
                 }
                 let second = self.body(right, &[], None);
                 let is_recursive = cte.is_some_and(|(index, _)| self.context.ctes[index].is_used);
@@ -253,27 +277,10 @@ impl Binder<'_> {
             fields,
             is_open: first.is_open,
             branches: [&first.branches[..], &second.branches].concat(),
+            is_transparent: first.is_transparent && second.is_transparent && !is_recursive,
+            is_sliced: first.is_sliced || second.is_sliced,
+            exprs: [&first.exprs[..], &second.exprs].concat(),
             ..Query::default()
-        }
-    }
-
-    fn limit(&mut self, query: &ast::Query) -> Option<Limit> {
-        let counts = self.children(&query.limit_clause);
-        self.children(&query.fetch);
-        match &query.limit_clause {
-            _ if query.fetch.is_some() => None,
-            None => Some(Limit::Fixed(usize::MAX)),
-            Some(LimitClause::LimitOffset { limit: Some(_), .. }) => {
-                let (limit, offset) = counts.split_first()?;
-                let fixed = || limit.sql.parse().ok().map(Limit::Fixed);
-                let starts_at_zero = offset.iter().all(|offset| offset.sql == "0");
-                limit
-                    .input()
-                    .map(Limit::Input)
-                    .or_else(fixed)
-                    .filter(|_| starts_at_zero)
-            }
-            Some(_) => None,
         }
     }
 
@@ -296,5 +303,19 @@ impl Binder<'_> {
 
     fn is_sqlite(&self) -> bool {
         self.catalog.dialect == Dialect::Sqlite
+    }
+}
+
+/// `counts` are the expressions of LIMIT and OFFSET.
+fn page_size(query: &ast::Query, counts: &[Arc<Expr>]) -> Option<Limit> {
+    match &query.limit_clause {
+        _ if query.fetch.is_some() => None,
+        None => Some(Limit::Fixed(usize::MAX)),
+        Some(LimitClause::LimitOffset { limit: Some(_), .. }) => {
+            let limit = counts.first()?;
+            let fixed = || limit.sql.parse().ok().map(Limit::Fixed);
+            limit.input().map(Limit::Input).or_else(fixed)
+        }
+        Some(_) => None,
     }
 }

@@ -17,6 +17,7 @@ use database::{Dialect, Type};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Span;
 
+use super::tree::Join;
 use super::{Binder, ColumnRef, Expr, Field, OccurrenceId, Op, Unresolved};
 use crate::error::suggest;
 use crate::parse;
@@ -29,6 +30,9 @@ pub(super) struct Scope {
     /// The columns of `*`. One that USING has merged is the first of its sources that is not NULL.
     pub(super) columns: Vec<Vec<ColumnRef>>,
     pub(super) merged: Vec<[ColumnRef; 2]>,
+    pub(super) joins: Vec<Join>,
+    pub(super) windows: Vec<Vec<ColumnRef>>,
+    pub(super) has_aggregate: bool,
     /// The select list, whose aliases SQLite allows in the other clauses.
     pub(super) outputs: Vec<Field>,
     /// The columns that a condition keeps from being NULL.
@@ -73,6 +77,7 @@ impl Binder<'_> {
         if self.is_policy(name.span) {
             self.pin(qualifier, name, level, &found);
         }
+        self.tree.has_opaque_names |= matches!(found, Found::Alias(_) | Found::Hidden(..));
         let ty = match found {
             Found::Column(sources) => return self.merged_column(&sources, sql),
             Found::Alias(ty) => ty,
@@ -111,6 +116,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn whole_row(&mut self, id: OccurrenceId) -> ValueType {
+        self.tree.occurrences[id].is_read_whole = true;
         let occurrence = &self.tree.occurrences[id];
         if occurrence.is_open {
             return occurrence.unknown_type();

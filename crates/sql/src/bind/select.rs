@@ -21,8 +21,17 @@ pub(super) struct Projection {
     exprs: Vec<Arc<Expr>>,
 }
 
+/// The clauses of a SELECT that its scope does not have.
+struct Terms {
+    items: Vec<Arc<Expr>>,
+    condition: Option<Arc<Expr>>,
+    groups: Vec<Arc<Expr>>,
+    order: Vec<SortTerm>,
+}
+
 impl Binder<'_> {
     pub(super) fn select(&mut self, select: &ast::Select, order: &[OrderByExpr]) -> Query {
+        let enclosing_exprs = std::mem::take(&mut self.exprs);
         self.enter(select);
         let condition = select
             .selection
@@ -64,25 +73,21 @@ impl Binder<'_> {
             .map(|term| self.sort_term(term, &projection))
             .collect();
 
-        let scope = self.context.scopes.pop().unwrap_or_default();
-        let bound = Arc::new(Select {
-            from: scope.occurrences,
-            merged: scope.merged,
+        let terms = Terms {
             items: projection.exprs,
-            conditions: condition.iter().flat_map(Expr::conjuncts).collect(),
-            combines_rows: !groups.is_empty()
-                || select.having.is_some()
-                || select.distinct.is_some(),
+            condition,
             groups,
             order,
-        });
-        self.tree.selects.push(bound.clone());
+        };
+        let bound = self.leave(select, terms, enclosing_exprs);
         Query {
             fields: projection.fields,
             is_open: projection.is_open,
+            is_transparent: !projection.is_open,
+            is_sliced: matches!(select.distinct, Some(Distinct::On(_))),
             has_one_row: is_one_group
                 && select.having.is_none()
-                && !bound.items.iter().any(|item| can_return_set(item)),
+                && !bound.items.iter().any(|item| item.has_unknown_call()),
             branches: vec![bound.clone()],
             select: Some(bound),
             ..Query::default()
@@ -121,6 +126,51 @@ impl Binder<'_> {
         });
         self.scope().outputs = Vec::from_iter(aliases);
         self.from(&select.from);
+    }
+
+    /// Closes the scope of a SELECT.
+    fn leave(
+        &mut self,
+        select: &ast::Select,
+        terms: Terms,
+        enclosing_exprs: Vec<Arc<Expr>>,
+    ) -> Arc<Select> {
+        let Terms {
+            items,
+            condition,
+            groups,
+            order,
+        } = terms;
+        let scope = self.context.scopes.pop().unwrap_or_default();
+        let has_having = select.having.is_some();
+        let is_distinct = select.distinct.is_some();
+        // Postgres has aggregates that we do not know, but allows no plain column beside them.
+        let mut columns = items.iter().filter_map(|item| item.column());
+        let mut outputs = items.iter().chain(order.iter().map(|term| &term.expr));
+        let may_aggregate = !self.is_sqlite()
+            && !columns.any(|column| scope.occurrences.contains(&column.occurrence))
+            && outputs.any(|expr| expr.has_unknown_call());
+        let bound = Arc::new(Select {
+            from: scope.occurrences,
+            joins: scope.joins,
+            merged: scope.merged,
+            items,
+            conditions: condition.iter().flat_map(Expr::conjuncts).collect(),
+            combines_rows: !groups.is_empty() || has_having || is_distinct,
+            is_distinct,
+            has_having,
+            has_totals: match scope.grouping {
+                Grouping::None => scope.has_aggregate || has_having || may_aggregate,
+                Grouping::Plain => false,
+                Grouping::Sets => true,
+            },
+            windows: scope.windows,
+            groups,
+            order,
+            exprs: std::mem::replace(&mut self.exprs, enclosing_exprs),
+        });
+        self.tree.selects.push(bound.clone());
+        bound
     }
 
     fn expand(&mut self, wildcard: &SelectItem, projection: &mut Projection) {
@@ -221,6 +271,7 @@ impl Binder<'_> {
                     .count()
                     > 1
                 {
+                    self.tree.has_opaque_names = true;
                     return self.node(Op::Name, Vec::new(), ValueType::UNKNOWN, term.to_string());
                 }
                 self.position(name, &projection.fields)
@@ -271,14 +322,5 @@ fn has_plain_column(expr: &Expr) -> bool {
         Op::Aggregate(_) => false,
         Op::Column(_) | Op::Name => true,
         _ => expr.args.iter().any(|arg| has_plain_column(arg)),
-    }
-}
-
-/// True if `expr` calls an unknown function outside an aggregate. It may return no row.
-fn can_return_set(expr: &Expr) -> bool {
-    match expr.op {
-        Op::Aggregate(_) => false,
-        Op::Call(_) if expr.ty.has_same_values(&ValueType::UNKNOWN) => true,
-        _ => expr.args.iter().any(|arg| can_return_set(arg)),
     }
 }

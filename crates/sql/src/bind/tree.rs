@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use database::{TableId, quote};
+use database::{Row, TableId, Value, quote};
 
 use crate::clock::TextSource;
 use crate::value_type::ValueType;
@@ -24,6 +24,8 @@ pub(crate) struct Tree {
     pub(crate) exprs: Vec<Arc<Expr>>,
     /// The columns of tables and views that it names.
     pub(crate) columns: BTreeSet<(TableId, usize)>,
+    /// True if it has names that may stand for any column, such as those of a function's rows.
+    pub(crate) has_opaque_names: bool,
     /// The first thing that was not understood. The tree may then lack tables.
     pub(crate) unresolved: Option<Unresolved>,
     /// Why a name in the policy has no meaning of its own.
@@ -57,7 +59,10 @@ pub(crate) struct Occurrence {
     pub(crate) is_optional: bool,
     /// What the text in its unknown columns may come from.
     pub(crate) text_sources: BTreeSet<TextSource>,
-    pub(crate) has_one_row: bool,
+    /// True if an expression uses its row as a whole or, in SQLite, its `rowid`.
+    pub(crate) is_read_whole: bool,
+    /// The definition of a subquery, a CTE or a view, without its fields.
+    pub(crate) query: Query,
 }
 
 impl Occurrence {
@@ -113,15 +118,25 @@ pub(crate) struct Query {
     pub(crate) has_one_row: bool,
     /// True if it may read a row of an enclosing query.
     pub(crate) is_correlated: bool,
+    /// The enclosing queries' occurrences that it reads, if those are known.
+    pub(crate) outer: Option<BTreeSet<OccurrenceId>>,
     pub(crate) has_ctes: bool,
     /// The SELECTs whose rows it returns: several for a set operation.
     pub(crate) branches: Vec<Arc<Select>>,
+    /// True if each of its rows has the items of one of `branches`, and none of them is recursive.
+    pub(crate) is_transparent: bool,
+    /// True if LIMIT, OFFSET, FETCH or DISTINCT ON picks some of the rows of a branch.
+    pub(crate) is_sliced: bool,
+    /// Its expressions outside `branches`, as in LIMIT and VALUES.
+    pub(crate) exprs: Vec<Arc<Expr>>,
     /// What the text in its unknown columns may come from.
     pub(crate) text_sources: BTreeSet<TextSource>,
     /// Its body, unless that is a set operation, VALUES or a write.
     pub(crate) select: Option<Arc<Select>>,
     /// `None` for an OFFSET, a FETCH or a computed LIMIT.
     pub(crate) limit: Option<Limit>,
+    /// Its LIMIT, also beside an OFFSET.
+    pub(crate) page_size: Option<Limit>,
     pub(crate) target: Option<Target>,
 }
 
@@ -129,6 +144,19 @@ pub(crate) struct Query {
 pub(crate) enum Limit {
     Fixed(usize),
     Input(usize),
+}
+
+impl Limit {
+    /// The number of rows, or `usize::MAX`.
+    pub(crate) fn rows(self, inputs: &[Row]) -> usize {
+        match self {
+            Self::Fixed(limit) => limit,
+            Self::Input(index) => match inputs[index][..] {
+                [Value::Int(limit)] => limit.try_into().unwrap_or(0),
+                _ => 0,
+            },
+        }
+    }
 }
 
 /// The table that a statement changes.
@@ -144,6 +172,7 @@ pub(crate) struct Target {
 #[derive(Debug)]
 pub(crate) struct Select {
     pub(crate) from: Vec<OccurrenceId>,
+    pub(crate) joins: Vec<Join>,
     /// The pairs of columns that USING or NATURAL equates.
     pub(crate) merged: Vec<[ColumnRef; 2]>,
     /// The select list, with `*` expanded.
@@ -153,7 +182,40 @@ pub(crate) struct Select {
     pub(crate) groups: Vec<Arc<Expr>>,
     /// True if it has GROUP BY, HAVING or DISTINCT.
     pub(crate) combines_rows: bool,
+    pub(crate) is_distinct: bool,
+    pub(crate) has_having: bool,
+    /// True if it may aggregate without GROUP BY, or has grouping sets. It can then return a row
+    /// although none has passed WHERE.
+    pub(crate) has_totals: bool,
+    /// The PARTITION BY columns of each window function.
+    pub(crate) windows: Vec<Vec<ColumnRef>>,
     pub(crate) order: Vec<SortTerm>,
+    /// The expressions of all its clauses and their parts, but not those inside subqueries.
+    pub(crate) exprs: Vec<Arc<Expr>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Join {
+    pub(crate) left: Vec<OccurrenceId>,
+    pub(crate) right: Vec<OccurrenceId>,
+    /// True if rows of the left side remain without a match, as in LEFT JOIN and FULL JOIN.
+    pub(crate) keeps_left: bool,
+    pub(crate) keeps_right: bool,
+    /// The conditions that ON joins with AND, or those that USING stands for.
+    pub(crate) conditions: Vec<Arc<Expr>>,
+}
+
+impl Select {
+    /// The conditions of WHERE and of the inner joins.
+    pub(crate) fn filters(&self) -> impl Iterator<Item = &Arc<Expr>> {
+        let inner = self
+            .joins
+            .iter()
+            .filter(|join| !join.keeps_left && !join.keeps_right);
+        self.conditions
+            .iter()
+            .chain(inner.flat_map(|join| &join.conditions))
+    }
 }
 
 #[derive(Debug)]
@@ -190,6 +252,7 @@ pub(crate) enum Op {
     Column(ColumnRef),
     /// `a >= b` is the negation of `Less`.
     Compare(Ordering, bool),
+    Exists(bool),
     /// A value, and then a list, a list input or a subquery.
     In(bool),
     /// The input's index, and the position of its token.
@@ -237,6 +300,42 @@ impl Expr {
     /// True if `test` holds for it or for any of its parts outside subqueries.
     pub(crate) fn contains(&self, test: &impl Fn(&Op) -> bool) -> bool {
         test(&self.op) || self.args.iter().any(|arg| arg.contains(test))
+    }
+
+    /// It and all its parts outside subqueries.
+    pub(crate) fn parts(&self) -> Vec<&Self> {
+        let mut parts = vec![self];
+        let mut next = 0;
+        while let Some(&part) = parts.get(next) {
+            parts.extend(part.args.iter().map(Arc::as_ref));
+            next += 1;
+        }
+        parts
+    }
+
+    pub(crate) fn subquery(&self) -> Option<&Query> {
+        match &self.op {
+            Op::Rows(query) => Some(query),
+            _ => None,
+        }
+    }
+
+    /// True if it calls an unknown function outside an aggregate. That may be an aggregate itself,
+    /// or return any number of rows.
+    pub(crate) fn has_unknown_call(&self) -> bool {
+        match self.op {
+            Op::Aggregate(_) => false,
+            Op::Call(_) if self.ty.has_same_values(&ValueType::UNKNOWN) => true,
+            _ => self.args.iter().any(|arg| arg.has_unknown_call()),
+        }
+    }
+
+    /// The conditions that it joins with OR.
+    pub(crate) fn disjuncts(self: &Arc<Self>) -> Vec<Arc<Self>> {
+        match self.op {
+            Op::Or => self.args.iter().flat_map(Self::disjuncts).collect(),
+            _ => vec![self.clone()],
+        }
     }
 
     /// The conditions that it joins with AND.

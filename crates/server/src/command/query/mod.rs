@@ -227,20 +227,35 @@ async fn explain(name: &str, database: &DatabaseFlags, json: bool) -> Result<(),
     let checked = Checked::plan(&settings, is_fatal)
         .await?
         .ok_or(ConfigError::NoDatabase)?;
-    let Some(explanation) = checked.schema.explain(name) else {
+    let Some(mut explanation) = checked.schema.explain(name) else {
         let names: Vec<_> = settings.rows()?.queries.into_keys().collect();
         let failure = Failure::no(format!("query `{name}` is not declared"));
         return Err(failure.fix(format!("declared queries: {}", names.join(", "))));
     };
+    let missing = checked
+        .schema
+        .missing_indexes(name, &*checked.database)
+        .await;
+    explanation
+        .warnings
+        .extend(missing.map_err(anyhow::Error::from)?);
     let mut output = Output::new(json);
     if json {
         return output.line(&explanation, &[]);
     }
-    let explanation = serde_json::to_value(explanation)?;
-    for field in ["plan", "reason", "tables", "key", "indexed", "sql"] {
-        let text = plain(&explanation[field]);
+    let fields = serde_json::to_value(&explanation)?;
+    for field in ["plan", "reason", "tables", "key", "reads", "sql", "gate"] {
+        let text = plain(&fields[field]);
         if !text.is_empty() {
             output.line(&(), &[field, &text])?;
+        }
+    }
+    for (label, lines) in [
+        ("route", explanation.routes),
+        ("warning", explanation.warnings),
+    ] {
+        for line in lines {
+            output.line(&(), &[label, &line])?;
         }
     }
     Ok(())

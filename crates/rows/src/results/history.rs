@@ -10,8 +10,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use wire::Epoch;
 
-use crate::diff;
 use crate::record::{Record, write_json};
+use crate::results::diff;
 
 const FORMAT: u32 = 1;
 
@@ -133,11 +133,7 @@ impl History {
             &records[start..records.len() - tail],
         );
 
-        let mut gone: HashMap<&str, usize> =
-            old.iter().map(|it| &*it.record.key).zip(0..).collect();
-        let origins: Vec<_> = new.iter().map(|it| gone.remove(&*it.key)).collect();
-        let mut displaced: Vec<_> = gone.into_values().collect();
-        displaced.sort_unstable();
+        let (origins, mut displaced) = match_rows(old, new);
         let drop = displaced
             .iter()
             .map(|it| old[*it].record.key.clone())
@@ -240,6 +236,31 @@ impl Serialize for Tombstones {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_seq(self.iter())
     }
+}
+
+/// Returns each new row's index among the old ones, and the indexes of those that are gone.
+fn match_rows(old: &[Entry], new: &[Arc<Record>]) -> (Vec<Option<usize>>, Vec<usize>) {
+    const LOOKAHEAD: usize = 16;
+    // When a row moves far, those in between are the same records, and need no hashing.
+    let mut skipped = Vec::new();
+    let mut next = 0;
+    let mut origins = Vec::from_iter(new.iter().map(|record| {
+        let mut near = old[next..].iter().take(LOOKAHEAD);
+        let index = next + near.position(|entry| Arc::ptr_eq(&entry.record, record))?;
+        skipped.extend(next..index);
+        next = index + 1;
+        Some(index)
+    }));
+    let unmatched = skipped.into_iter().chain(next..old.len());
+    let mut by_key: HashMap<_, _> = unmatched
+        .map(|index| (&old[index].record.key, index))
+        .collect();
+    for (origin, record) in origins.iter_mut().zip(new) {
+        *origin = origin.or_else(|| by_key.remove(&record.key));
+    }
+    let mut gone = Vec::from_iter(by_key.into_values());
+    gone.sort_unstable();
+    (origins, gone)
 }
 
 fn write_epoch<S: Serializer>(epoch: &Epoch, serializer: S) -> Result<S::Ok, S::Error> {

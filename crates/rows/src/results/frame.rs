@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use database::Value;
 
-use crate::history::{Entry, History, Patch};
 use crate::record::{write_json, write_list, write_row};
+use crate::results::history::{Entry, History, Patch};
 use crate::schema::Query;
 
 /// All rows at `seq`.

@@ -18,17 +18,21 @@ use source::{Access, Batch, Code, Fault, Item, Kind, ReadStatus, Reader, Since, 
 use tokio::sync::Notify;
 use wire::{Cursor, Epoch, GapReason, Seq};
 
-use crate::change_log::{ChangeLog, Edit};
-use crate::history::{History, Patch};
+use crate::lock;
 use crate::record::Record;
+use crate::results::change_log::{ChangeLog, Edit};
+use crate::results::frame;
+use crate::results::history::{History, Patch};
+use crate::routing::Id;
 use crate::schema::Query;
-use crate::{frame, lock};
 
 /// A cohort that is further behind gets a snapshot.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug)]
 pub(crate) struct Output {
+    /// Its instance.
+    pub(crate) id: Id,
     state: Mutex<State>,
     changed: Notify,
 }
@@ -45,6 +49,8 @@ struct State {
     failure: Option<Box<Fault>>,
     /// The length of the last [`Output::snapshot`].
     snapshot_len: u32,
+    /// The requests that wait for a shape.
+    waiters: u32,
     readers: BTreeMap<u32, Box<Slot>>,
 }
 
@@ -55,6 +61,8 @@ struct Slot {
     is_shared: bool,
     /// True if `queue` has every patch after `position`.
     is_following: bool,
+    /// True if a commit that affected other results too has turned out not to change this one.
+    is_position_due: bool,
     queue: VecDeque<Queued>,
     queue_bytes: usize,
 }
@@ -76,12 +84,13 @@ pub(crate) struct Loaded<'a> {
     pub(crate) records: &'a [Arc<Record>],
     pub(crate) seq: u64,
     pub(crate) is_stale: bool,
+    pub(crate) is_grouped: bool,
     /// The stored history and the position up to which it is complete.
     pub(crate) saved: Option<(History, u64)>,
 }
 
 impl Output {
-    pub(crate) fn new(query: Arc<Query>, head: Arc<AtomicU64>) -> Self {
+    pub(crate) fn new(id: Id, query: Arc<Query>, head: Arc<AtomicU64>) -> Self {
         let state = State {
             head,
             log: query
@@ -92,9 +101,11 @@ impl Output {
             stale_at: Some(0),
             failure: None,
             snapshot_len: 0,
+            waiters: 0,
             readers: BTreeMap::new(),
         };
         Self {
+            id,
             state: Mutex::new(state),
             changed: Notify::new(),
         }
@@ -133,14 +144,16 @@ impl Output {
     }
 
     /// Applies a read. Cursors stay valid unless the definition or the database is another.
-    pub(crate) fn load(&self, loaded: Loaded<'_>) {
+    /// Returns false if the history is as it was.
+    pub(crate) fn load(&self, loaded: Loaded<'_>) -> bool {
         let (state, seq) = (&mut *lock(&self.state), loaded.seq);
         let mut before = state.position();
         if let Some(log) = &mut state.log {
             log.replace(loaded.records, seq.max(before));
             state.stale_at = loaded.is_stale.then_some(seq.max(before));
-            return;
+            return false;
         }
+        let may_have_hole = loaded.saved.is_some() || loaded.identity.is_some();
         if let Some((history, until)) = loaded.saved {
             (state.history, before) = (history, until);
             state.history.add_hole(until, seq);
@@ -160,8 +173,12 @@ impl Output {
         // One cursor must never stand for two different lists.
         let patch = patch.filter(|patch| seq > before || patch.is_empty());
         state.query = loaded.query.clone();
+        let is_unchanged = patch.as_ref().is_some_and(Patch::is_empty);
+        for slot in state.readers.values_mut() {
+            slot.is_position_due |= loaded.is_grouped && is_unchanged;
+        }
         match patch {
-            Some(patch) => state.enqueue(&patch, before, seq, false),
+            Some(patch) => state.enqueue(&patch, before, seq, loaded.is_grouped),
             None => {
                 // Rows that contradict the history of a shared epoch must leave that epoch.
                 let is_shared = loaded.identity.is_some() && state.history.definition != definition;
@@ -174,6 +191,21 @@ impl Output {
             }
         }
         state.stale_at = loaded.is_stale.then_some(seq);
+        may_have_hole || !is_unchanged
+    }
+
+    /// Counts a request that waits for a shape, until the guard is dropped.
+    pub(crate) fn waiter(&self) -> Waiter<'_> {
+        lock(&self.state).waiters += 1;
+        Waiter(self)
+    }
+
+    pub(crate) fn is_awaited(&self) -> bool {
+        lock(&self.state).waiters > 0
+    }
+
+    pub(crate) fn is_stale(&self) -> bool {
+        lock(&self.state).stale_at.is_some()
     }
 
     /// Stops the position, and returns it.
@@ -298,6 +330,7 @@ impl Output {
             notifier,
             position,
             is_shared,
+            is_position_due: false,
             is_following,
             queue: VecDeque::new(),
             queue_bytes: 0,
@@ -308,6 +341,14 @@ impl Output {
             id,
             token,
         }
+    }
+}
+
+pub(crate) struct Waiter<'a>(&'a Output);
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.state).waiters -= 1;
     }
 }
 
@@ -380,6 +421,7 @@ impl State {
                 return ReadStatus::More;
             }
         }
+        batch.is_grouped |= std::mem::take(&mut slot.is_position_due);
         if let Some(fault) = &self.failure {
             return ReadStatus::Denied(fault.code);
         }

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use database::{Change, Row, Value};
 use sql::{Bindings, QueryPlan, Undecidable, WindowPlan};
 
-use crate::change_log::Edit;
 use crate::config::Limits;
-use crate::index::{Id, Index};
 use crate::record::Record;
+use crate::results::change_log::Edit;
+use crate::routing::{Id, Index};
 use crate::schema::Query;
 
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Window {
         inputs: &[Row],
         index: &mut Index,
     ) -> Result<bool, Undecidable> {
-        let key = change.old_key.as_ref().map(|it| index.key(plan.table, it));
+        let key = change.old_key.as_ref().map(|it| Index::key(plan.table, it));
         let key = key.filter(|it| index.held.contains(*it, self.id));
         let at = key.and_then(|key| match &self.shape {
             Some(shape) => shape.positions.get(&key).copied(),
@@ -191,7 +191,7 @@ impl Window {
         (query, plan): (&QueryPlan, &WindowPlan),
         index: &mut Index,
     ) {
-        let key = index.key(plan.table, query.key.iter().map(|it| &record.values[*it]));
+        let key = Index::key(plan.table, query.key.iter().map(|it| &record.values[*it]));
         index.held.insert(key, self.id);
         let key_types = query.key.iter().fold(0_u32, |types, column| {
             types

@@ -3,8 +3,9 @@
 //! A change has no old values. A row that enters a result is found by the values that it has now,
 //! and a row that leaves by its key.
 
-use std::collections::{BTreeSet, HashMap};
-use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher, DefaultHasher, Hash, Hasher, RandomState};
+use std::sync::LazyLock;
 
 use database::{Change, TableId, Value};
 use sql::{Bindings, Predicate};
@@ -23,6 +24,36 @@ pub(crate) enum Term<'a> {
     Removed(TableId),
     /// A new row with this value in this column.
     Value(TableId, usize, &'a Value),
+}
+
+impl Term<'_> {
+    pub(crate) fn id(self) -> u64 {
+        hash(&self)
+    }
+}
+
+/// Its key is secret, so that nobody can choose values that collide.
+pub(super) fn hasher() -> DefaultHasher {
+    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    KEY.build_hasher()
+}
+
+pub(super) fn hash(value: &impl Hash) -> u64 {
+    let mut hasher = hasher();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Stands for the rows of `table` whose `columns` have `values`: a key, or a join value.
+pub(super) fn tuple_term<'a>(
+    table: TableId,
+    columns: &[usize],
+    values: impl IntoIterator<Item = &'a Value>,
+) -> u64 {
+    let mut hasher = hasher();
+    (table, columns).hash(&mut hasher);
+    values.into_iter().for_each(|value| value.hash(&mut hasher));
+    hasher.finish()
 }
 
 /// Sets of instances by a keyed hash. Most have one member.
@@ -76,24 +107,31 @@ pub(crate) struct Index {
     pub(crate) terms: Postings,
     /// The keys of the rows in windows.
     pub(crate) held: Postings,
-    /// The keys of the rows that passed a dependency's filter.
-    pub(crate) tracked: Postings,
+    /// The keys and join values of read sets.
+    pub(super) read_sets: Postings,
+    /// The columns of those keys.
+    keys: BTreeMap<TableId, Vec<usize>>,
+    /// The columns of those join values.
+    joins: BTreeMap<TableId, BTreeSet<Vec<usize>>>,
     /// The columns that terms refer to.
     columns: BTreeSet<(TableId, usize)>,
-    hasher: RandomState,
 }
 
 impl Index {
-    pub(crate) fn hash(&self, term: Term<'_>) -> u64 {
-        self.hasher.hash_one(term)
+    pub(super) fn add_key(&mut self, table: TableId, columns: &[usize]) {
+        self.keys.entry(table).or_insert_with(|| columns.to_vec());
     }
 
-    pub(crate) fn key<'a>(
-        &self,
-        table: TableId,
-        values: impl IntoIterator<Item = &'a Value>,
-    ) -> u64 {
-        let mut hasher = self.hasher.build_hasher();
+    pub(super) fn add_join(&mut self, table: TableId, columns: &[usize]) {
+        self.joins
+            .entry(table)
+            .or_default()
+            .insert(columns.to_vec());
+    }
+
+    /// The hash of a key in [`held`](Self::held).
+    pub(crate) fn key<'a>(table: TableId, values: impl IntoIterator<Item = &'a Value>) -> u64 {
+        let mut hasher = hasher();
         table.hash(&mut hasher);
         values.into_iter().for_each(|it| it.hash(&mut hasher));
         hasher.finish()
@@ -109,7 +147,7 @@ impl Index {
         let cost = |&(column, value): &(usize, &Value)| {
             1 + self
                 .terms
-                .get(self.hash(Term::Value(table, column, value)))
+                .get(Term::Value(table, column, value).id())
                 .take(64)
                 .count()
         };
@@ -125,7 +163,7 @@ impl Index {
     }
 
     pub(crate) fn get(&self, term: Term<'_>) -> impl Iterator<Item = Id> {
-        self.terms.get(self.hash(term))
+        self.terms.get(term.id())
     }
 
     /// Sets `found` to the instances that `change` can affect.
@@ -133,12 +171,22 @@ impl Index {
         let table = change.table;
         found.clear();
         if let Some(key) = &change.old_key {
-            let key = self.key(table, key);
-            found.extend(self.held.get(key).chain(self.tracked.get(key)));
+            found.extend(self.held.get(Self::key(table, key)));
+            if let Some(columns) = self.keys.get(&table) {
+                found.extend(self.read_sets.get(tuple_term(table, columns, key)));
+            }
             found.extend(self.get(Term::Removed(table)));
         }
         if let Some(row) = &change.row {
             found.extend(self.get(Term::Added(table)));
+            for columns in self.joins.get(&table).into_iter().flatten() {
+                let values = columns.iter().map(|column| &row[*column]);
+                if values.clone().any(|value| *value == Value::Unchanged) {
+                    found.extend(self.get(Term::Table(table)));
+                } else if values.clone().all(|value| *value != Value::Null) {
+                    found.extend(self.read_sets.get(tuple_term(table, columns, values)));
+                }
+            }
             for &(_, column) in self.columns.range((table, 0)..=(table, usize::MAX)) {
                 found.extend(self.get(match &row[column] {
                     Value::Unchanged => Term::Table(table),

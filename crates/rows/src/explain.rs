@@ -1,0 +1,247 @@
+//! Describes how a query is kept live, for `tidings query explain`.
+
+use std::collections::BTreeSet;
+
+use database::{Database, Error, Table, quote};
+use serde::Serialize;
+use sql::{Path, Predicate, Reach, ReadPlan};
+
+use crate::manifest::QueryInfo;
+use crate::schema::{Query, Schema};
+
+/// How a query is kept live.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Explanation {
+    /// `incremental` or `re-executed`.
+    pub plan: String,
+    /// Why it is not incremental.
+    pub reason: Option<String>,
+    /// What the database runs.
+    pub sql: String,
+    /// The tables that it depends on.
+    pub tables: Vec<String>,
+    /// The columns of a row's key.
+    pub key: Vec<String>,
+    /// The columns that a table's own conditions equate with a value.
+    pub indexed: Vec<String>,
+    /// For each use of a table, how a change finds the results that it affects.
+    pub routes: Vec<String>,
+    /// What the database reads again after such a change.
+    pub reads: Option<String>,
+    /// The statement that evaluates the policy for each caller, if they share a result.
+    pub gate: Option<String>,
+    /// The tables whose changes affect all results, and the indexes that are missing.
+    pub warnings: Vec<String>,
+}
+
+impl Schema {
+    /// Explains a query's plan.
+    pub fn explain(&self, name: &str) -> Option<Explanation> {
+        let query = self.queries.get(name)?;
+        let plan = &query.plan;
+        let info = QueryInfo::of(query);
+        let limit = if plan.window.is_ok() {
+            " LIMIT …"
+        } else {
+            ""
+        };
+        let tables = BTreeSet::from_iter(
+            plan.tables()
+                .map(|id| query.catalog.tables[id].name.clone()),
+        );
+        let mut explanation = Explanation {
+            plan: info.plan,
+            reason: plan.window.as_ref().err().cloned(),
+            sql: format!("{}{limit}", plan.select.sql),
+            tables: tables.into_iter().collect(),
+            key: info.key,
+            reads: plan.window.is_err().then(|| extent(read_plans(query)[0])),
+            gate: plan
+                .gate
+                .as_ref()
+                .map(|gate| gate.verdict.select.sql.to_string()),
+            ..Explanation::default()
+        };
+        if let Ok(window) = &plan.window {
+            let table = &query.catalog.tables[window.table];
+            explanation.add_equalities(table, &window.predicate);
+            explanation.routes.push(format!(
+                "{}: {}, without a read",
+                table.name,
+                by_filter(table, &window.predicate)
+            ));
+        }
+        for (read, place) in read_plans(query).into_iter().zip(["", " in the gate"]) {
+            for reach in &read.reaches {
+                explanation.add_reach(query, read, reach, place);
+            }
+        }
+        Some(explanation)
+    }
+
+    /// A warning for each join or condition on an input that no index of the database supports.
+    pub async fn missing_indexes(
+        &self,
+        name: &str,
+        database: &dyn Database,
+    ) -> Result<BTreeSet<String>, Error> {
+        let mut warnings = BTreeSet::new();
+        for (table, columns) in self
+            .queries
+            .get(name)
+            .map(|query| lookups(query))
+            .unwrap_or_default()
+        {
+            let names = Vec::from_iter(columns.iter().map(|column| &table.columns[*column].name));
+            let indexes = database.indexes(table).await?;
+            if !names.is_empty()
+                && !indexes
+                    .iter()
+                    .filter_map(|index| index.first())
+                    .any(|first| names.contains(&first))
+            {
+                warnings.insert(format!(
+                    "no index finds the rows of `{}`; run: CREATE INDEX {} ON {} ({});",
+                    table.name,
+                    quote(&format!("{}_{}_idx", table.name, names[0])),
+                    if table.is_visible {
+                        quote(&table.name)
+                    } else {
+                        table.sql_name()
+                    },
+                    Vec::from_iter(names.iter().map(|name| quote(name))).join(", "),
+                ));
+            }
+        }
+        Ok(warnings)
+    }
+}
+
+impl Explanation {
+    fn add_reach(&mut self, query: &Query, plan: &ReadPlan, reach: &Reach, place: &str) {
+        let table = &reach.table;
+        let mut name = table.name.clone();
+        if !reach.alias.eq_ignore_ascii_case(&name) {
+            name = format!("{name} {}", reach.alias);
+        }
+        let mut ways = Vec::new();
+        for path in &reach.paths {
+            self.add_equalities(table, &path.filter);
+            ways.push(match &path.link {
+                Some(link) => {
+                    let parent = &plan.reaches[link.parent];
+                    let parent_columns = list(
+                        &parent.table,
+                        &link.parent_columns,
+                        &format!("{}.", parent.alias),
+                    );
+                    format!("by {} = {parent_columns}", list(table, &link.columns, ""))
+                }
+                None => by_filter(table, &path.filter),
+            });
+        }
+        let is_wide = |path: &Path| path.link.is_none() && !path.is_selective;
+        let cause = if table.key.is_empty() {
+            ways = vec![TO_ALL.to_owned()];
+            Some("it has no primary key")
+        } else if reach.paths.iter().any(is_wide) {
+            query.plan.audit.fallback.as_deref().or(Some(NO_EQUALITY))
+        } else {
+            None
+        };
+        self.routes
+            .push(format!("{name}{place}: {}", ways.join(", or ")));
+        // Without inputs there is only one result.
+        if let Some(cause) = cause.filter(|_| plan.select.has_inputs()) {
+            self.warnings.push(format!(
+                "a change to `{name}`{place} can cause a read of all results, because {cause}"
+            ));
+        }
+    }
+
+    fn add_equalities(&mut self, table: &Table, predicate: &Predicate) {
+        let name = |column: usize| format!("{}.{}", table.name, table.columns[column].name);
+        self.indexed
+            .extend(predicate.equalities().into_iter().map(name));
+        self.indexed.sort_unstable();
+        self.indexed.dedup();
+    }
+}
+
+const TO_ALL: &str = "to all results";
+
+const NO_EQUALITY: &str = "no usable equality ties it to a parameter, a claim or a narrowed table; \
+    see \"Routing\" in docs/sql.md";
+
+/// The plan of the rows, followed by that of the gate.
+fn read_plans(query: &Query) -> Vec<&ReadPlan> {
+    match &query.plan.gate {
+        Some(gate) => vec![&gate.shared, &gate.verdict],
+        None => vec![&query.plan.read],
+    }
+}
+
+/// The columns by which the rows of each table are looked up.
+fn lookups(query: &Query) -> Vec<(&Table, BTreeSet<usize>)> {
+    let windows = query.plan.window.iter();
+    let windows = windows.map(|window| {
+        (
+            &*query.catalog.tables[window.table],
+            window.predicate.input_columns(),
+        )
+    });
+    let reaches = read_plans(query).into_iter().flat_map(|plan| &plan.reaches);
+    let paths = reaches.flat_map(|reach| {
+        reach.paths.iter().map(|path| {
+            let mut columns = path.filter.input_columns();
+            columns.extend(path.link.iter().flat_map(|link| &link.columns));
+            (&*reach.table, columns)
+        })
+    });
+    windows.chain(paths).collect()
+}
+
+fn extent(plan: &ReadPlan) -> String {
+    let Some(partitioning) = plan
+        .partitioning
+        .as_ref()
+        .filter(|plan| plan.select_one.is_some())
+    else {
+        return "the whole result".to_owned();
+    };
+    let anchor = &plan.reaches[partitioning.anchor];
+    format!(
+        "the rows of one {}",
+        list(
+            &anchor.table,
+            &partitioning.columns,
+            &format!("{}.", anchor.alias)
+        )
+    )
+}
+
+fn by_filter(table: &Table, filter: &Predicate) -> String {
+    if filter.input_columns().is_empty() {
+        return TO_ALL.to_owned();
+    }
+    format!(
+        "by {}",
+        list(
+            table,
+            &Vec::from_iter(BTreeSet::from_iter(filter.equalities())),
+            ""
+        )
+    )
+}
+
+fn list(table: &Table, columns: &[usize], prefix: &str) -> String {
+    let names = Vec::from_iter(
+        columns
+            .iter()
+            .map(|column| format!("{prefix}{}", table.columns[*column].name)),
+    );
+    match &names[..] {
+        [only] => only.clone(),
+        _ => format!("({})", names.join(", ")),
+    }
+}

@@ -1,0 +1,242 @@
+//! One query with one set of inputs, and what a change means to it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use database::{Change, Commit, ResumeId, Row};
+use sql::Bindings;
+
+use crate::config::Limits;
+use crate::results::merge::Rows;
+use crate::results::output::Output;
+use crate::results::window::Window;
+use crate::routing::{Index, ReadSet, Term};
+use crate::scheduling::{Caller, Contents, Read, Role};
+use crate::schema::Query;
+
+/// Beyond this many changes to a window in one commit, a read is cheaper.
+const CHANGES_MAX: u32 = 2_000;
+
+/// What the current commit means to a result so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Effect {
+    #[default]
+    None,
+    /// The window took this many changes.
+    Changed(u32),
+    Stale,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// It needs no read of its own.
+    Idle,
+    Queued,
+    /// A round has its contents, and will apply the commits that arrive meanwhile.
+    Reading,
+    /// A stale shape that is read when it is next requested.
+    Parked,
+}
+
+#[derive(Debug)]
+pub(super) struct Instance {
+    pub(super) resume_id: ResumeId,
+    pub(super) query: Arc<Query>,
+    pub(super) inputs: Arc<[Row]>,
+    /// The first to ask for it, whose turns its reads take.
+    pub(super) caller: Caller,
+    pub(super) output: Arc<Output>,
+    pub(super) window: Option<Window>,
+    pub(super) contents: Option<Box<Contents>>,
+    pub(super) state: State,
+    pub(super) effect: Effect,
+    pub(super) unused_since: Option<Instant>,
+    /// The size of its rows at the last read.
+    pub(super) bytes: usize,
+    /// True if it has no subscribers of its own, but supplies those behind a gate.
+    pub(super) is_shared: bool,
+    /// True until a subscriber could have received its rows.
+    pub(super) is_new: bool,
+    /// See [`Contents::is_plain`].
+    pub(super) is_plain: bool,
+    /// True if a commit that it waits for has affected other results too.
+    pub(super) is_grouped: bool,
+    /// True if its last read failed, so that the next must not affect others.
+    pub(super) runs_alone: bool,
+    terms: Box<[u64]>,
+}
+
+impl Instance {
+    pub(super) fn new(
+        resume_id: ResumeId,
+        query: Arc<Query>,
+        inputs: Vec<Row>,
+        caller: Caller,
+        output: Arc<Output>,
+    ) -> Self {
+        Self {
+            resume_id,
+            query,
+            inputs: inputs.into(),
+            caller,
+            output,
+            window: None,
+            contents: None,
+            state: State::Idle,
+            effect: Effect::None,
+            unused_since: None,
+            bytes: 0,
+            is_shared: false,
+            is_new: true,
+            is_plain: false,
+            is_grouped: false,
+            runs_alone: false,
+            terms: Box::default(),
+        }
+    }
+
+    /// True if its history is stored for subscribers who resume.
+    pub(super) fn is_saved(&self) -> bool {
+        !self.is_shared && !self.query.is_shape()
+    }
+
+    /// Hands its contents to a round.
+    pub(super) fn begin_read(&mut self) -> Read {
+        let role = match &self.query.plan.gate {
+            Some(_) if self.is_shared => Role::Shared,
+            Some(_) if !self.is_plain => Role::Gate,
+            _ => Role::Result,
+        };
+        let contents = self.contents.take().unwrap_or_else(|| {
+            let plan = role.plan(&self.query).clone();
+            Box::new(Contents {
+                rows: Rows::default(),
+                read_set: ReadSet::new(plan, self.inputs.clone(), !self.is_plain),
+                is_open: false,
+                is_plain: self.is_plain,
+            })
+        });
+        self.state = State::Reading;
+        Read::new(
+            self.output.id,
+            self.query.clone(),
+            role,
+            self.inputs.clone(),
+            contents,
+        )
+    }
+
+    /// Takes them back.
+    pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) {
+        let id = self.output.id;
+        let mut contents = read.contents;
+        let mut terms = contents.read_set.terms(index);
+        self.state = State::Idle;
+        self.bytes = contents.rows.bytes;
+        for term in &self.terms {
+            index.terms.remove(*term, id);
+        }
+        if let Ok(plan) = &self.query.plan.window {
+            let window =
+                self.window
+                    .insert(Window::new(id, plan.limit(&self.inputs), read.subqueries));
+            let rows = std::mem::take(&mut contents.rows);
+            window.fill(
+                &rows.records,
+                (&self.query.plan, plan),
+                self.query.limits(limits),
+                index,
+            );
+            let bindings = Bindings {
+                inputs: &self.inputs,
+                subqueries: &window.subqueries,
+            };
+            terms.push(Term::Table(plan.table));
+            terms.extend(index.cover(plan.table, &plan.predicate, bindings));
+        }
+        let hashes = terms.iter().map(|term| term.id());
+        self.terms = hashes
+            .filter(|term| index.terms.insert(*term, id))
+            .collect();
+        contents.read_set.publish(id, index);
+        let is_needed = self.window.is_none() || !contents.read_set.plan.reaches.is_empty();
+        self.contents = is_needed.then_some(contents);
+    }
+
+    /// Applies one change of the current commit.
+    pub(super) fn apply(&mut self, change: &Change, index: &mut Index) {
+        if let Some(contents) = &mut self.contents {
+            contents.read_set.apply(change);
+            contents.read_set.publish(self.output.id, index);
+            if !contents.read_set.is_clean() {
+                self.effect = Effect::Stale;
+            }
+        }
+        if self.state != State::Idle {
+            self.effect = Effect::Stale;
+        }
+        let count = match self.effect {
+            Effect::None => 0,
+            Effect::Changed(count) => count,
+            Effect::Stale => return,
+        };
+        if let (Some(window), Ok(plan)) = (&mut self.window, &self.query.plan.window)
+            && plan.table == change.table
+        {
+            match window.apply(change, (&self.query, plan), &self.inputs, index) {
+                Ok(false) => {}
+                Ok(true) if count < CHANGES_MAX => self.effect = Effect::Changed(count + 1),
+                Ok(true) | Err(_) => self.effect = Effect::Stale,
+            }
+        }
+    }
+
+    /// Notes that one of its tables changed in an unknown way.
+    pub(super) fn invalidate(&mut self) {
+        self.effect = Effect::Stale;
+        if let Some(contents) = &mut self.contents {
+            contents.read_set.invalidate();
+        }
+    }
+
+    /// Ends the current commit.
+    pub(super) fn settle(&mut self, limits: &Limits, index: &mut Index) -> Effect {
+        let effect = std::mem::take(&mut self.effect);
+        let limits = self.query.limits(limits);
+        let broken = self
+            .window
+            .take_if(|window| effect == Effect::Stale || window.settle(limits, index).is_err());
+        broken.map_or(effect, |window| {
+            window.unregister(index);
+            Effect::Stale
+        })
+    }
+
+    /// Applies a whole commit that a read did not include.
+    pub(super) fn replay(&mut self, commit: &Commit, limits: &Limits, index: &mut Index) -> Effect {
+        if commit
+            .invalidated
+            .iter()
+            .any(|table| self.terms.contains(&Term::Table(*table).id()))
+        {
+            self.invalidate();
+        }
+        for change in &commit.changes {
+            self.apply(change, index);
+        }
+        self.settle(limits, index)
+    }
+
+    pub(super) fn unregister(&mut self, index: &mut Index) {
+        let id = self.output.id;
+        for term in std::mem::take(&mut self.terms) {
+            index.terms.remove(term, id);
+        }
+        if let Some(contents) = self.contents.take() {
+            contents.read_set.unregister(id, index);
+        }
+        if let Some(window) = self.window.take() {
+            window.unregister(index);
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Takes back the results of a round, and publishes each at a position where it holds.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use database::identity::Digest;
+use database::{Error, Visibility};
+use tracing::warn;
+
+use super::instance::Effect;
+use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
+use crate::record::Record;
+use crate::results::output::Loaded;
+use crate::routing::Id;
+use crate::scheduling::{Logged, Read, Round};
+
+/// Under constant writes, a result pauses for as long as its read took, and at least this long.
+const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// Where some rows hold.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Version {
+    pub(super) seq: u64,
+    /// True if a later commit affects them.
+    pub(super) is_stale: bool,
+}
+
+impl Matcher {
+    /// `outcome` has the round's snapshot, and how long its statements took.
+    pub(crate) fn finish_round(
+        &mut self,
+        round: Round,
+        outcome: &Result<(Visibility, Duration), Error>,
+        now: Instant,
+    ) {
+        let Some(commits) = self.recent.end(round.number) else {
+            return;
+        };
+        let count = round.reads.len();
+        self.restored.extend(round.restored);
+        match outcome {
+            Ok((_, duration)) => self.queue.record(&round.lane, count, *duration),
+            Err(Error::Timeout | Error::TooLarge) => {
+                self.queue.record(&round.lane, count, Duration::MAX)
+            }
+            Err(_) => {}
+        }
+        for mut read in round.reads {
+            let id = read.id;
+            match (read.error.take(), outcome) {
+                (_, Err(error)) => self.read_failed(read, error, count == 1, now),
+                (Some(error), _) => self.read_failed(read, &error, true, now),
+                (None, Ok((visibility, duration))) => {
+                    let duration = *duration / count as u32;
+                    self.account(&read, duration, now);
+                    if self.finish_read(read, visibility, &commits) {
+                        self.enqueue_at(id, now + REREAD_PAUSE_MIN.max(duration));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends an instance's own rows to its subscribers or, if given, `records`.
+    pub(super) fn publish(&mut self, id: Id, records: Option<&[Arc<Record>]>, version: Version) {
+        let Some(stream) = &self.stream else { return };
+        let instance = get(&mut self.instances, id);
+        let window = instance.window.as_ref().map(|window| window.visible());
+        let own = instance
+            .contents
+            .as_ref()
+            .map(|contents| &contents.rows.records[..]);
+        // Only an incremental result has one order, and knows its rows at every position.
+        let generation = stream
+            .generation
+            .as_ref()
+            .filter(|_| instance.query.plan.window.is_ok());
+        let has_changed = instance.output.load(Loaded {
+            identity: generation.map(|generation| {
+                Digest::new()
+                    .string(generation)
+                    .bytes(&instance.resume_id)
+                    .finish()
+            }),
+            query: &instance.query,
+            database: &stream.database,
+            records: records.or(window).or(own).unwrap_or_default(),
+            seq: version.seq,
+            is_stale: version.is_stale,
+            is_grouped: instance.is_grouped,
+            saved: self.restored.remove(&id),
+        });
+        instance.output.wake();
+        instance.is_grouped &= version.is_stale;
+        let is_saved = instance.is_saved();
+        if std::mem::take(&mut instance.is_new) && is_saved && instance.bytes > SMALL_BYTES_MAX {
+            self.unsent.push(id);
+        }
+        if is_saved && has_changed {
+            self.unsaved
+                .insert(instance.resume_id, (instance.output.clone(), true));
+        }
+        if let Some(window) = instance.window.as_mut().filter(|_| !is_saved) {
+            window.record_edits();
+        }
+        if !version.is_stale {
+            self.stale.remove(&id);
+        } else if is_saved {
+            self.stale.insert(id, version.seq);
+        }
+    }
+
+    /// Updates the metrics, the memory budget and the timers after a successful read.
+    fn account(&mut self, read: &Read, duration: Duration, now: Instant) {
+        self.failing.remove(&read.id);
+        let instance = get(&mut self.instances, read.id);
+        if std::mem::take(&mut instance.runs_alone) && instance.is_plain {
+            self.metrics.untraced.inc();
+        }
+        if let Some(memory) = &self.memory {
+            let traced = if instance.is_new {
+                read.contents.read_set.bytes()
+            } else {
+                0
+            };
+            memory.charge(
+                traced
+                    + COPIES_PER_RESULT * read.contents.rows.bytes.saturating_sub(instance.bytes),
+            );
+        }
+        if let Some(interval) = read.query.refresh.filter(|_| instance.is_new) {
+            self.schedule(read.id, interval, now);
+        }
+        if read.is_check {
+            self.metrics.checks.inc();
+            self.check_duration = duration;
+        } else {
+            self.metrics.reads.inc();
+        }
+        if read.is_repair {
+            self.metrics.repairs.inc();
+            warn!(
+                name = read.query.name,
+                "repaired a result that differed from the database; check that the query's LIMITs \
+                 and aggregates have a complete ORDER BY and that its IMMUTABLE functions read no \
+                 table, and otherwise report this as a bug"
+            );
+        }
+    }
+
+    /// Applies the commits that a read did not include. Returns true if it is stale again already.
+    fn finish_read(&mut self, read: Read, visibility: &Visibility, commits: &[Logged]) -> bool {
+        let id = read.id;
+        let is_open = read.contents.is_open;
+        let mut version = Version {
+            seq: self.position(),
+            is_stale: false,
+        };
+        let instance = get(&mut self.instances, id);
+        instance.load(read, &self.limits, &mut self.index);
+        let is_included =
+            |logged: &&Logged| visibility.includes(logged.commit.seq, logged.commit.xid);
+        let window = instance.window.as_ref().filter(|_| !commits.is_empty());
+        let as_read = window.map(|window| window.visible().to_vec());
+        let mut valid_at = None;
+        for Logged { before, commit } in commits.iter().filter(|logged| !is_included(logged)) {
+            let effect = instance.replay(commit, &self.limits, &mut self.index);
+            valid_at = valid_at.or_else(|| (effect != Effect::None).then_some(*before));
+            version.is_stale |= effect == Effect::Stale;
+        }
+        // A result that is out of date is published too, or constant writes would starve it.
+        match (valid_at.filter(|_| version.is_stale), visibility) {
+            (Some(before), Visibility::UpTo(seq)) => version.seq = before.max(*seq),
+            (Some(before), _) => version.seq = before,
+            (None, _) => {}
+        }
+        let is_clustered = self
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.generation.is_some());
+        let mut included = commits
+            .iter()
+            .filter(is_included)
+            .map(|logged| &logged.commit);
+        if is_clustered
+            && as_read.is_some()
+            && included.any(|commit| commit.seq > version.seq && commit.xid != 0)
+        {
+            // Another server would resume this position from different rows.
+        } else if instance.is_shared {
+            self.publish_to_followers(id, version);
+        } else if !is_open {
+            self.gates.detach(id);
+            self.publish(id, as_read.as_deref().filter(|_| version.is_stale), version);
+        } else if !version.is_stale {
+            self.follow(id);
+        }
+        version.is_stale
+    }
+}

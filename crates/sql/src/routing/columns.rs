@@ -1,0 +1,100 @@
+//! Finds the columns whose values can affect a result.
+//!
+//! In `select u.name from (select * from users) u`, the subquery names every column, but nothing
+//! reads its `last_seen`. ORMs and views produce this often.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use database::{Catalog, TableId};
+
+use crate::bind::{Expr, Op, Select, Tree};
+
+/// For each table, its key and the columns of a change that the statement depends on.
+pub(super) fn used(tree: &Tree, catalog: &Catalog) -> BTreeMap<TableId, Vec<usize>> {
+    let read = read_columns(tree);
+    let mut used = BTreeMap::<_, BTreeSet<usize>>::new();
+    for (occurrence, read) in tree.occurrences.iter().zip(read) {
+        let Some(id) = occurrence.table else { continue };
+        let table = &catalog.tables[id];
+        let columns = used.entry(id).or_default();
+        // A generated column that changes lack may be computed from any other.
+        if read
+            .iter()
+            .any(|column| !table.columns[*column].is_captured)
+        {
+            columns.extend(
+                (0..table.columns.len()).filter(|column| table.columns[*column].is_captured),
+            );
+        } else {
+            columns.extend(read.iter().chain(&table.key));
+        }
+    }
+    used.into_iter()
+        .map(|(id, columns)| (id, Vec::from_iter(columns)))
+        .collect()
+}
+
+/// The columns of each occurrence that something reads.
+fn read_columns(tree: &Tree) -> Vec<BTreeSet<usize>> {
+    let mut read = Vec::new();
+    // The items of select lists that matter only if one of these columns of occurrences does.
+    let mut consumers = BTreeMap::<*const Expr, Vec<_>>::new();
+    for (id, occurrence) in tree.occurrences.iter().enumerate() {
+        read.push(BTreeSet::from_iter(
+            (0..occurrence.fields.len()).filter(|_| occurrence.is_read_whole),
+        ));
+        if let Some(select) = occurrence
+            .query
+            .select
+            .as_ref()
+            .filter(|_| occurrence.query.is_transparent)
+        {
+            for (column, item) in passed_through(select) {
+                consumers.entry(item).or_default().push((id, column));
+            }
+        }
+    }
+    for expr in tree
+        .exprs
+        .iter()
+        .filter(|expr| matches!(expr.op, Op::Exists(_)))
+    {
+        if let Some(select) = expr.args[0]
+            .subquery()
+            .and_then(|query| query.select.as_ref())
+        {
+            consumers.extend(passed_through(select).map(|(_, item)| (item, Vec::new())));
+        }
+    }
+    if tree.has_opaque_names {
+        consumers.clear();
+    }
+    // A subquery is bound before the expressions that read its columns.
+    for expr in tree.exprs.iter().rev() {
+        let is_read = |(id, column): &(usize, usize)| read[*id].contains(column);
+        if let Some(column) = expr.column()
+            && consumers
+                .get(&Arc::as_ptr(expr))
+                .is_none_or(|columns| columns.iter().any(is_read))
+        {
+            read[column.occurrence].insert(column.column);
+        }
+    }
+    read
+}
+
+/// The items that do not decide which rows `select` returns, with their positions.
+fn passed_through(select: &Select) -> impl Iterator<Item = (usize, *const Expr)> {
+    let items = select.items.iter().map(Arc::as_ptr).enumerate();
+    items.filter(|(_, item)| {
+        let mut terms = select
+            .groups
+            .iter()
+            .chain(select.order.iter().map(|term| &term.expr));
+        // `ORDER BY 1 COLLATE NOCASE` and grouping sets can refer to items without the binder.
+        !select.is_distinct
+            && !select.has_totals
+            && !terms.any(|term| Arc::as_ptr(term) == *item || term.column().is_none())
+    })
+}

@@ -1,0 +1,231 @@
+//! Writes the statements that list the rows of a reach.
+//!
+//! A trace reads one table. Its conditions are printed from the predicates that also judge changes,
+//! so the two agree, and it evaluates nothing that can fail.
+
+use std::cmp::Ordering;
+
+use database::{Column, Dialect, Row, Statement, Type, Value, quote};
+use serde_json::{Value as Json, json};
+
+use super::{Reach, ReadPlan};
+use crate::convert;
+use crate::predicate::{Bindings, Collation, Node, Predicate};
+
+/// Postgres omits values of about this size from a change that leaves them as they are.
+const POSTGRES_VALUE_BYTES_MAX: usize = 2_000;
+const SQLITE_VALUE_BYTES_MAX: usize = 16 << 10;
+
+/// A statement under construction.
+#[derive(Debug)]
+pub struct Trace<'a> {
+    plan: &'a ReadPlan,
+    reach: &'a Reach,
+    /// The columns whose values are left out if they are large.
+    optional: Vec<usize>,
+    conditions: Vec<String>,
+    params: Vec<Value>,
+}
+
+/// False for a value that might not find its row if it were sent back to the database.
+pub fn can_look_up(value: &Value) -> bool {
+    match value {
+        Value::Int(_) | Value::Blob(_) => true,
+        Value::Text(text) => !text.contains(['\0', char::REPLACEMENT_CHARACTER]),
+        Value::Null | Value::Float(_) | Value::Unchanged => false,
+    }
+}
+
+impl ReadPlan {
+    /// Starts a trace of all rows of the table of one reach.
+    pub fn trace(&self, index: usize) -> Trace<'_> {
+        let reach = &self.reaches[index];
+        let mut required = reach.table.key.clone();
+        for (child, _, link) in self.links() {
+            required.extend(link.columns.iter().filter(|_| child == index));
+            required.extend(link.parent_columns.iter().filter(|_| link.parent == index));
+        }
+        if let Some(partitioning) = self
+            .partitioning
+            .as_ref()
+            .filter(|plan| plan.anchor == index)
+        {
+            required.extend(&partitioning.columns);
+        }
+        let is_optional = |column: &usize| {
+            let kind = reach.table.columns[*column].kind;
+            matches!(
+                kind,
+                Type::Text | Type::Json | Type::Array | Type::Other | Type::Any
+            ) && !required.contains(column)
+        };
+        Trace {
+            plan: self,
+            reach,
+            optional: reach.columns.iter().copied().filter(is_optional).collect(),
+            conditions: Vec::new(),
+            params: Vec::new(),
+        }
+    }
+
+    /// Every link, after the indexes of its reach and its path.
+    pub fn links(&self) -> impl Iterator<Item = (usize, usize, &super::Link)> {
+        self.reaches.iter().enumerate().flat_map(|(index, reach)| {
+            let paths = reach.paths.iter().enumerate();
+            paths.filter_map(move |(number, path)| Some((index, number, path.link.as_ref()?)))
+        })
+    }
+}
+
+impl Trace<'_> {
+    /// Keeps the rows that match `predicate`.
+    pub fn filter(&mut self, predicate: &Predicate, bindings: Bindings<'_>) {
+        let condition = self.condition(&predicate.0, bindings);
+        self.conditions.push(condition);
+    }
+
+    /// Keeps the rows whose `columns` equal one of `tuples`, and other combinations of their values.
+    pub fn look_up(&mut self, columns: &[usize], tuples: &[&Row]) {
+        for (position, column) in columns.iter().enumerate() {
+            let mut values = Vec::from_iter(tuples.iter().map(|tuple| tuple[position].clone()));
+            values.sort_unstable();
+            values.dedup();
+            let condition = self.name(*column) + &self.comparison(*column, "=", &values);
+            self.conditions.push(condition);
+        }
+    }
+
+    /// The statement, which returns at most `limit` rows.
+    pub fn statement(self, limit: usize) -> Statement {
+        let is_large = |column: &usize| match self.plan.dialect {
+            Dialect::Postgres => format!(
+                "pg_column_size({}) > {POSTGRES_VALUE_BYTES_MAX}",
+                self.name(*column)
+            ),
+            Dialect::Sqlite => format!(
+                "octet_length({}) > {SQLITE_VALUE_BYTES_MAX}",
+                self.name(*column)
+            ),
+        };
+        let values = self.reach.columns.iter().map(|column| {
+            if self.optional.contains(column) {
+                format!(
+                    "CASE WHEN NOT {} THEN {} END",
+                    is_large(column),
+                    self.name(*column)
+                )
+            } else {
+                self.name(*column)
+            }
+        });
+        let sql = format!(
+            "SELECT {} FROM {} WHERE {} LIMIT {limit}",
+            Vec::from_iter(values.chain(self.optional.iter().map(is_large))).join(", "),
+            self.reach.table.sql_name(),
+            self.conditions.join(" AND "),
+        );
+        Statement {
+            sql: sql.into(),
+            params: self.params,
+        }
+    }
+
+    /// Converts a row of the statement to one of the table, as a change would have it.
+    pub fn table_row(&self, selected: Row) -> Row {
+        let mut row = vec![Value::Unchanged; self.reach.table.columns.len()];
+        let mut selected = selected.into_iter();
+        for (column, value) in self.reach.columns.iter().zip(&mut selected) {
+            row[*column] = value;
+        }
+        for (column, is_large) in self.optional.iter().zip(selected) {
+            if is_large == Value::Int(1) {
+                row[*column] = Value::Unchanged;
+            }
+        }
+        row.into()
+    }
+
+    fn condition(&mut self, node: &Node, bindings: Bindings<'_>) -> String {
+        let mut join = |nodes: &[Node], operator, neutral: &str| {
+            let parts = Vec::from_iter(nodes.iter().map(|node| self.condition(node, bindings)));
+            if parts.is_empty() {
+                neutral.to_owned()
+            } else {
+                format!("({})", parts.join(operator))
+            }
+        };
+        match node {
+            Node::All(nodes) => join(nodes, " AND ", "1 = 1"),
+            Node::Any(nodes) => join(nodes, " OR ", "1 = 0"),
+            Node::Not(node) => format!("NOT ({})", self.condition(node, bindings)),
+            Node::IsNull(column) => format!("{} IS NULL", self.name(*column)),
+            Node::IsSet(column) => self.name(*column),
+            Node::Constant(_) => match node.truth(&[], bindings) {
+                Ok(Some(truth)) => format!("1 = {}", u8::from(truth)),
+                _ => "NULL".to_owned(),
+            },
+            Node::Compare(column, wanted, collation, operand) => {
+                let operator = match wanted {
+                    Ordering::Less => "<",
+                    Ordering::Equal => "=",
+                    Ordering::Greater => ">",
+                };
+                let cast = if matches!(collation, Collation::Label) {
+                    "::text"
+                } else {
+                    ""
+                };
+                self.name(*column)
+                    + cast
+                    + &self.comparison(*column, operator, operand.values(bindings))
+            }
+        }
+    }
+
+    /// The operator and the right side of a comparison with any of `values`.
+    fn comparison(&mut self, column: usize, operator: &str, values: &[Value]) -> String {
+        let number = self.params.len() + 1;
+        // A parent's integers can be wider than its child's.
+        let is_integer = self.column(column).kind == Type::Int;
+        let cast = |name| if is_integer { name } else { "" };
+        let (param, sql) = match (self.plan.dialect, values) {
+            (Dialect::Postgres, [value]) => (
+                value.clone(),
+                format!(" {operator} ${number}{}", cast("::int8")),
+            ),
+            (Dialect::Postgres, _) => (
+                convert::list(values, Dialect::Postgres),
+                format!(" {operator} ANY(${number}{})", cast("::int8[]")),
+            ),
+            (Dialect::Sqlite, [value]) => (value.clone(), format!(" {operator} ?{number}")),
+            (Dialect::Sqlite, _) => {
+                let element = "iif(type = 'array', unhex(value ->> 0), value)";
+                let list = Json::from_iter(values.iter().map(sqlite_element)).to_string();
+                (
+                    list.as_str().into(),
+                    format!(" IN (SELECT {element} FROM json_each(?{number}))"),
+                )
+            }
+        };
+        self.params.push(param);
+        sql
+    }
+
+    fn column(&self, index: usize) -> &Column {
+        &self.reach.table.columns[index]
+    }
+
+    fn name(&self, column: usize) -> String {
+        quote(&self.column(column).name)
+    }
+}
+
+/// JSON has no blobs, so an array with the hex digits stands for one.
+fn sqlite_element(value: &Value) -> Json {
+    match value {
+        Value::Blob(blob) => json!([String::from_iter(
+            blob.iter().map(|byte| format!("{byte:02x}"))
+        )]),
+        _ => convert::to_json(value, Type::Any),
+    }
+}
