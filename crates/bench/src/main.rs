@@ -118,6 +118,8 @@ enum Part {
     Holds,
     /// Fifty thousand sockets whose servers are killed; runs when it is named.
     Herd,
+    /// One change in a joined result of 10,000 rows, beside one of 50.
+    LargeResult,
     /// Edits between browsers, shared renders, and pages of 50,000 documents.
     Library,
     Memory,
@@ -139,6 +141,8 @@ enum Part {
     Restore,
     /// Up to 100,000 watches on a relay.
     Relay,
+    /// A multi-tenant shop with the SQL of ORMs: 1,000 users, 100 commits per second.
+    Shop,
     /// All five sources for 30 minutes with client churn: memory, descriptors and disk use.
     Soak,
     Suspended,
@@ -149,6 +153,20 @@ enum Part {
     TlsRestart,
     /// Publishes to 10,000 topics with one subscriber each, beside Centrifugo.
     Topics,
+    /// An issue tracker with joins and aggregates: 100 users, beside Zero.
+    Tracker,
+    /// `tracker` without Zero.
+    TrackerAlone,
+    /// Renaming a label that 2,000 boards show.
+    TrackerLabel,
+    /// The tracker with 5,000 users and 300 commits per second.
+    TrackerLoad,
+    /// Database reads per commit with 100 and 2,000 users.
+    TrackerReads,
+    /// The recovery of `tracker-load` after the server is killed.
+    TrackerRestart,
+    /// `tracker-reads`, `tracker-load`, `tracker-restart` and `tracker-label`.
+    TrackerScale,
     Web,
 }
 
@@ -165,7 +183,8 @@ impl Part {
     ];
 
     /// The members of `all`, most important first.
-    const PAGE: &str = "tls documents topics tls-restart query-latency events-append peers \
+    const PAGE: &str = "tracker tracker-reads tracker-load tracker-restart tracker-label shop \
+        large-result tls documents topics tls-restart query-latency events-append peers \
         query-restart events-watch latency cluster-latency cluster-failover cluster-append \
         query-matcher comeback proxy throughput library restore events-embedded fan-out \
         cluster-channels query-replication relay";
@@ -183,6 +202,12 @@ impl Part {
                 Self::ClusterAppend,
                 Self::Relay,
                 Self::ClusterFailover,
+            ],
+            Self::TrackerScale => vec![
+                Self::TrackerReads,
+                Self::TrackerLoad,
+                Self::TrackerRestart,
+                Self::TrackerLabel,
             ],
             part => vec![part],
         }
@@ -266,8 +291,9 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Extent::WHOLE
     };
     let progress: &dyn Fn(&str) = &|text| eprintln!("  {text}");
+    let joins = queries::joins::Joins { binary, is_quick };
     let section = match part {
-        Part::All | Part::Cluster => unreachable!("`members` replaces it"),
+        Part::All | Part::Cluster | Part::TrackerScale => unreachable!("`members` replaces it"),
         Part::ClusterAppend => {
             on_one_thread(events::append::replicated::measure(binary, is_quick))?
         }
@@ -288,6 +314,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::FanOut => scenario::fan_out(binary, extent, progress).await?,
         Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,
         Part::Holds => web::holds(binary, extent.shapes, progress)?,
+        Part::LargeResult => on_one_thread(joins.large_result())?,
         Part::Library => browser::library(binary, is_quick)?,
         Part::Memory => scenario::memory(binary, extent).await?,
         Part::Peers => peers::measure(binary, is_quick, progress)?,
@@ -299,12 +326,18 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::QueryTransaction => queries::transaction::measure(binary, is_quick).await?,
         Part::Restore => browser::restore(binary, is_quick)?,
         Part::Relay => scenario::relay::measure(binary, extent).await?,
+        Part::Shop => on_one_thread(joins.shop())?,
         Part::Soak => on_one_thread(soak::measure(binary, is_quick))?,
         Part::Suspended => scenario::suspended(binary, extent).await?,
         Part::Throughput => scenario::throughput(binary, extent).await?,
         Part::Tls => tls::measure(binary, is_quick, progress)?,
         Part::TlsRestart => tls_restart::measure(binary, is_quick).await?,
         Part::Topics => topics::measure(binary, is_quick)?,
+        Part::Tracker | Part::TrackerAlone => on_one_thread(joins.tracker(part == Part::Tracker))?,
+        Part::TrackerLabel => on_one_thread(joins.tracker_label())?,
+        Part::TrackerLoad => on_one_thread(joins.tracker_load())?,
+        Part::TrackerReads => on_one_thread(joins.tracker_reads())?,
+        Part::TrackerRestart => on_one_thread(joins.tracker_restart())?,
         Part::Web => web::web(binary, extent.shapes, progress)?,
     };
     Ok(section)

@@ -1,6 +1,7 @@
 //! Benchmarks of live queries. `bench/README.md` describes the method of each.
 
 pub(crate) mod fixture;
+pub(crate) mod joins;
 pub(crate) mod latency;
 pub(crate) mod matcher;
 mod node;

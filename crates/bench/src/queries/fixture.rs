@@ -126,14 +126,23 @@ impl Fixture {
 
     /// Starts a server with [`settings`](Self::settings).
     pub(super) fn serve(&self, binary: &Path) -> anyhow::Result<ServerProcess> {
-        let config = self.directory.path().join("tidings.toml");
-        fs::write(&config, self.settings())?;
-        Ok(ServerProcess::start(
-            &binary.to_string_lossy(),
-            &self.directory.path().join("data"),
-            &["--dev", "--config", &config.to_string_lossy()],
-        ))
+        serve(binary, self.directory.path(), &self.settings())
     }
+}
+
+/// Starts a server in development mode, with its files in `directory`.
+pub(super) fn serve(
+    binary: &Path,
+    directory: &Path,
+    settings: &str,
+) -> anyhow::Result<ServerProcess> {
+    let config = directory.join("tidings.toml");
+    fs::write(&config, settings)?;
+    Ok(ServerProcess::start(
+        &binary.to_string_lossy(),
+        &directory.join("data"),
+        &["--dev", "--config", &config.to_string_lossy()],
+    ))
 }
 
 /// A WITH clause that defines `series(n)` as `0..count`, in both dialects.

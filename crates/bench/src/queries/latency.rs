@@ -37,7 +37,7 @@ pub(crate) async fn measure(
     let peer = {
         progress("Zero");
         let fixture = Fixture::new(Engine::Postgres, CLIENTS).await?;
-        let (zero, _endpoint) = node.zero(&fixture)?;
+        let (zero, _endpoint) = node.zero(fixture.directory.path(), &fixture.url, "zero.mjs")?;
         let clients = Clients::start(&node, "zero", zero.address()).await?;
         clients.measure(&fixture, &zero.pids()?, &commits).await?
     };

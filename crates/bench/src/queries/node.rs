@@ -8,7 +8,6 @@ use std::process::Command;
 use anyhow::ensure;
 use testkit::process::{ask, free_tcp_port, wait_for};
 
-use super::fixture::Fixture;
 use crate::peers::servers::Running;
 use crate::peers::{install, programs};
 
@@ -63,26 +62,32 @@ impl Node {
         command
     }
 
-    /// Starts Zero, and the application endpoint that resolves its named queries.
-    pub(super) fn zero(&self, fixture: &Fixture) -> anyhow::Result<(Running, Running)> {
-        let directory = fixture.directory.path();
+    /// Starts Zero, and the application endpoint that resolves the named queries of `module`.
+    pub(super) fn zero(
+        &self,
+        directory: &Path,
+        database_url: &str,
+        module: &str,
+    ) -> anyhow::Result<(Running, Running)> {
         let start = |command, address: SocketAddr| {
             Running::start(vec![command], &directory.join("zero.log"), address, address)
         };
         let [address, streamer, resolver] = std::array::from_fn(|_| free_tcp_port());
         let mut command = self.command("zero-endpoint.mjs");
-        command.arg(resolver.port().to_string());
+        command.arg(resolver.port().to_string()).arg(module);
         let endpoint = start(command, resolver)?;
         let mut command = self.command(&format!("{ZERO}/zero/src/cli.js"));
         command
             .env("ZERO_ENABLE_TELEMETRY", "false")
             .env("ZERO_ADMIN_PASSWORD", "bench")
-            .env("ZERO_UPSTREAM_DB", &fixture.url)
+            .env("ZERO_UPSTREAM_DB", database_url)
             .env("ZERO_REPLICA_FILE", directory.join("replica.db"))
             .env("ZERO_PORT", address.port().to_string())
             .env("ZERO_CHANGE_STREAMER_PORT", streamer.port().to_string())
             .env("ZERO_CHANGE_STREAMER_ADDRESS", streamer.to_string())
             .env("ZERO_QUERY_URL", format!("http://{resolver}/q"))
+            // Never called. With both URLs, Zero leaves tokens to the endpoint.
+            .env("ZERO_MUTATE_URL", format!("http://{resolver}/m"))
             .env("ZERO_NUM_SYNC_WORKERS", "1")
             .env("ZERO_LOG_LEVEL", "warn");
         let zero = start(command, address)?;

@@ -11,8 +11,8 @@ use super::fixture::{TIMEOUT, Todos};
 use crate::herd::link::{Dialled, Link};
 
 /// As in the JavaScript client.
-const BACKOFF_MIN: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = Duration::from_secs(4);
+pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(500);
+pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(4);
 
 pub(super) struct Subscriber {
     server: SocketAddr,
