@@ -54,6 +54,11 @@ pub trait Database: Debug + Send + Sync {
     /// reconnects or skips a change: the caller starts a new stream and reads its results again.
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error;
 
+    /// Has the stream end soon with [`Error::SchemaChanged`], after which the next one starts
+    /// without waiting for open transactions. Only an engine that reports [`Error::Locked`] needs
+    /// it.
+    fn replan(&self) {}
+
     /// Waits until the sink has received every commit that was visible before the call, and
     /// returns a position at or after them. Fails if no stream is running.
     async fn sync(&self) -> Result<u64, Error>;

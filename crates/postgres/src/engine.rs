@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::fmt::{self, Debug};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -48,6 +48,7 @@ pub struct Postgres {
     pub(crate) control: Pool,
     pub(crate) progress: Mutex<Option<Arc<Progress>>>,
     health: Mutex<Health>,
+    is_outdated: AtomicBool,
     views: Views,
     /// The slot of a stream that a schema change ended. A new one would wait for every open write
     /// transaction in the cluster.
@@ -67,6 +68,15 @@ struct Slot {
     /// The position of a slot that was never read.
     start: Option<u64>,
     unseen: Arc<Mutex<Vec<u32>>>,
+}
+
+impl Slot {
+    /// True if each captured table has been published for as long as the slot has existed.
+    fn covers(&self, monitor: &Monitor<'_>) -> bool {
+        let [state, members] = &self.publication;
+        let [current_state, needed] = &monitor.publication;
+        state == current_state && needed.iter().all(|member| members.contains(member))
+    }
 }
 
 impl Debug for Postgres {
@@ -98,6 +108,7 @@ impl Postgres {
             replication: address,
             progress: Mutex::default(),
             health: Mutex::default(),
+            is_outdated: AtomicBool::default(),
             views: Views::default(),
             parked: Mutex::default(),
             member: None,
@@ -142,6 +153,7 @@ impl Postgres {
             publication: setup::install(&self.control, &coverage, capture.needs_receipts).await?,
             pool: &self.control,
             health: &self.health,
+            is_outdated: &self.is_outdated,
             coverage,
             names: text::array(&capture.names),
             schema: schema.fingerprint,
@@ -176,7 +188,7 @@ impl Postgres {
     ) -> Result<Infallible, Error> {
         let parked = lock(&self.parked).take();
         let mut slot = match parked
-            .filter(|it| it.publication == monitor.publication && it.history == replication.history)
+            .filter(|slot| slot.covers(monitor) && slot.history == replication.history)
         {
             Some(slot) => {
                 drop(replication);
@@ -319,6 +331,10 @@ impl Database for Postgres {
                 .for_each(Pool::clear);
         }
         error
+    }
+
+    fn replan(&self) {
+        self.is_outdated.store(true, Ordering::Relaxed);
     }
 
     async fn sync(&self) -> Result<u64, Error> {

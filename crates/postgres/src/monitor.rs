@@ -30,6 +30,8 @@ const WRITERS: &str = "select pid, transactionid from pg_locks
 pub(crate) struct Monitor<'a> {
     pub(crate) pool: &'a Pool,
     pub(crate) health: &'a Mutex<Health>,
+    /// Set by [`database::Database::replan`].
+    pub(crate) is_outdated: &'a AtomicBool,
     pub(crate) coverage: Coverage,
     /// The names in use, as an array.
     pub(crate) names: Value,
@@ -105,6 +107,9 @@ impl Monitor<'_> {
                 checked = current;
             }
             self.check_locked_views().await?;
+            if self.is_outdated.swap(false, Ordering::Relaxed) {
+                return Err(Error::SchemaChanged);
+            }
         }
     }
 

@@ -125,6 +125,7 @@ impl Matcher {
             let instance = get(&mut self.instances, id);
             instance.unregister(&mut self.index);
             instance.is_plain = false;
+            instance.outdated_verdicts = 0;
             if instance.state == State::Reading {
                 instance.state = State::Idle;
             }

@@ -351,12 +351,12 @@ impl Rows {
                 ended.unwrap_or_else(|panic| Error::Unavailable(panic.to_string()))
             }
             () = self.unblocked(&blocked), if !blocked.is_empty() => Error::SchemaChanged,
-            () = self.unlocked(config, locked), if locked > 0 => Error::SchemaChanged,
+            never = self.replan_once_unlocked(config, locked), if locked > 0 => match never {},
         })
     }
 
-    /// Waits until fewer than `count` declarations use a locked table.
-    async fn unlocked(&self, config: &Config, count: usize) {
+    /// Ends the stream when fewer than `count` declarations use a locked table.
+    async fn replan_once_unlocked(&self, config: &Config, count: usize) -> Infallible {
         loop {
             sleep(RECONNECT_MAX / 2).await;
             let schema = Box::pin(Schema::load_unlocked(
@@ -366,7 +366,8 @@ impl Rows {
             ))
             .await;
             if schema.is_ok_and(|schema| schema.locked < count) {
-                return;
+                self.0.database.replan();
+                return std::future::pending().await;
             }
         }
     }

@@ -72,6 +72,10 @@ impl Planner<'_> {
                 .get_or_insert_with(|| "it declares `reads`".to_owned());
         }
         for table in audit.tables.iter().map(|id| &self.catalog.tables[*id]) {
+            // The catalog was read while this view was locked.
+            if table.view.as_deref() == Some("") {
+                return Err(PlanError::Database(database::Error::Locked));
+            }
             if let Some(problem) = &table.problem {
                 return Err(format!("`{}` cannot be kept live: {problem}", table.name).into());
             }

@@ -1,12 +1,13 @@
 //! Separates a policy from its query, so that callers can share one result.
 //!
 //! ```sql
-//! select i.title from issues i join projects p on p.id = i.project_id where i.project_id = :project
+//! select i.title from issues i join projects p on p.id = i.project_id
+//! where i.project_id = :project
 //! -- policy: p.team_id in (select team_id from members where user_id = claims.sub)
 //! ```
 //!
-//! Every row of one result has the same `p`, because the parameter fixes its primary key. The policy
-//! therefore grants all rows or none, and this *gate* says which:
+//! Every row of one result has the same `p`, because the parameter fixes its primary key. The
+//! policy therefore grants all rows or none, and this *gate* says which:
 //!
 //! ```sql
 //! select 1 from projects p where p.id = :project and p.team_id in (select …)
@@ -15,7 +16,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use database::{Column, Dialect, Row, Type};
+use database::{Catalog, Column, Dialect, Row, Type};
 use sqlparser::tokenizer::Token;
 
 use crate::audit::Audit;
@@ -74,7 +75,8 @@ impl Planner<'_> {
         is_scan: bool,
     ) -> Result<Gate, PlanError> {
         let used = Vec::from_iter((0..declared.len()).filter_map(|index| declared.input(index)));
-        let is_user = |index: &usize| matches!(&self.inputs.all[*index].source, Source::Claim(path) if path == &["sub"]);
+        let user = Source::Claim(vec!["sub".to_owned()]);
+        let is_user = |index: &usize| self.inputs.all[*index].source == user;
         let differs_by_caller = restricted
             .template
             .inputs
@@ -132,7 +134,8 @@ impl Planner<'_> {
                 &occurrence.fields[column.column].name,
             );
             if !places.is_empty() && !fixed.rows.contains(&column.occurrence) {
-                can_substitute(restricted, &policy, *column, places.len()).then_some(())?;
+                can_substitute(self.catalog, restricted, &policy, *column, places.len())
+                    .then_some(())?;
                 edits.extend(
                     places
                         .into_iter()
@@ -250,7 +253,13 @@ impl Planner<'_> {
 
 /// True if a value can take the place of `column` in its `count` uses in the policy. A value lacks
 /// the column's collation and affinity, which do not matter to an equality within one type.
-fn can_substitute(restricted: &Prepared, policy: &Text, column: ColumnRef, count: usize) -> bool {
+fn can_substitute(
+    catalog: &Catalog,
+    restricted: &Prepared,
+    policy: &Text,
+    column: ColumnRef,
+    count: usize,
+) -> bool {
     let tree = &restricted.tree;
     let kind = tree.occurrences[column.occurrence].fields[column.column]
         .ty
@@ -260,11 +269,26 @@ fn can_substitute(restricted: &Prepared, policy: &Text, column: ColumnRef, count
         .iter()
         .filter(|expr| expr.args.iter().any(|arg| arg.column() == Some(column)));
     let uses = Vec::from_iter(uses.filter(|expr| !policy.find(&expr.sql).is_empty()));
+    let is_exact = |arg: &Arc<Expr>| {
+        let is_literal = matches!(arg.op, Op::Literal | Op::String(_));
+        let stored = arg
+            .ty
+            .stored_column(catalog)
+            .filter(|_| arg.ty.collation.is_none());
+        let is_plain = is_literal || stored.is_some_and(|stored| are_comparable(stored, stored));
+        // Postgres may read a text input as another type, such as `char`.
+        let has_plain_type = |index| {
+            kind != Type::Text
+                || restricted.input_type(index).is_none_or(|name| {
+                    name.starts_with("text") || name.starts_with("character varying")
+                })
+        };
+        arg.input()
+            .map_or(arg.ty.kind == kind && is_plain, has_plain_type)
+    };
     let is_equality = |expr: &&Arc<Expr>| {
         matches!(expr.op, Op::Compare(Ordering::Equal, _) | Op::In(_))
-            && expr.args.iter().all(|arg| {
-                arg.input().is_some() || arg.ty.kind == kind && arg.ty.collation.is_none()
-            })
+            && expr.args.iter().all(is_exact)
     };
     // An alias in one of the policy's subqueries would capture a name.
     let outer = &tree.root.branches[0].from;

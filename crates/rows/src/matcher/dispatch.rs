@@ -210,7 +210,8 @@ impl Matcher {
         None
     }
 
-    /// Gives an instance the current plan of its query. Returns false if its inputs do not fit that.
+    /// Gives an instance the current plan of its query. Returns false if its inputs do not fit
+    /// that.
     fn update_query(&mut self, id: Id) -> Result<bool, Error> {
         let schema = &self.stream.as_ref().ok_or_else(interrupted)?.schema;
         let query = &mut get(&mut self.instances, id).query;

@@ -62,7 +62,8 @@ impl Matcher {
         let query = self.instances[&id].query.clone();
         let mut affected = vec![id];
         if is_outage(error) {
-            // The others would fail in the same way, so they wait for this one, without a connection.
+            // The others would fail in the same way, so they wait for this one, without a
+            // connection.
             affected.extend(
                 self.queue
                     .pause(&query.lane, now)

@@ -1,8 +1,8 @@
 //! Connects the callers whose gate is open to the result that they share.
 //!
 //! Each caller keeps an instance, which reads only the gate. While that is open, the instance is a
-//! *follower*: its history takes the shared rows, so its cursors never stand for rows that the caller
-//! was not granted. Its position stops while the gate or the shared result is stale:
+//! *follower*: its history takes the shared rows, so its cursors never stand for rows that the
+//! caller was not granted. Its position stops while the gate or the shared result is stale:
 //!
 //! ```text
 //! commit 11   removes Ann from the team, and adds an issue: both become stale

@@ -17,6 +17,10 @@ use crate::schema::Query;
 /// Beyond this many changes to a window in one commit, a read is cheaper.
 const CHANGES_MAX: u32 = 2_000;
 
+/// A gate that constant writes keep stale would deliver nothing. After this many attempts, the
+/// instance reads the query with its policy instead.
+pub(super) const OUTDATED_VERDICTS_MAX: u8 = 3;
+
 /// What the current commit means to a result so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Effect {
@@ -63,6 +67,8 @@ pub(super) struct Instance {
     pub(super) is_grouped: bool,
     /// True if its last read failed, so that the next must not affect others.
     pub(super) runs_alone: bool,
+    /// How many reads of its gate in a row were outdated when they ended.
+    pub(super) outdated_verdicts: u8,
     terms: Box<[u64]>,
 }
 
@@ -90,6 +96,7 @@ impl Instance {
             is_new: true,
             is_plain: false,
             is_grouped: false,
+            outdated_verdicts: 0,
             runs_alone: false,
             terms: Box::default(),
         }
@@ -104,7 +111,9 @@ impl Instance {
     pub(super) fn begin_read(&mut self) -> Read {
         let role = match &self.query.plan.gate {
             Some(_) if self.is_shared => Role::Shared,
-            Some(_) if !self.is_plain => Role::Gate,
+            Some(_) if !self.is_plain && self.outdated_verdicts < OUTDATED_VERDICTS_MAX => {
+                Role::Gate
+            }
             _ => Role::Result,
         };
         let contents = self.contents.take().unwrap_or_else(|| {
@@ -126,7 +135,7 @@ impl Instance {
         )
     }
 
-    /// Takes them back.
+    /// Takes its contents back from a round, and registers them in the index.
     pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) {
         let id = self.output.id;
         let mut contents = read.contents;

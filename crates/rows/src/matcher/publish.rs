@@ -7,7 +7,7 @@ use database::identity::Digest;
 use database::{Error, Visibility};
 use tracing::warn;
 
-use super::instance::Effect;
+use super::instance::{Effect, OUTDATED_VERDICTS_MAX};
 use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
 use crate::record::Record;
 use crate::results::output::Loaded;
@@ -17,11 +17,11 @@ use crate::scheduling::{Logged, Read, Round};
 /// Under constant writes, a result pauses for as long as its read took, and at least this long.
 const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// Where some rows hold.
+/// The position at which a result equals the database.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Version {
     pub(super) seq: u64,
-    /// True if a later commit affects them.
+    /// True if a later commit affects it.
     pub(super) is_stale: bool,
 }
 
@@ -192,7 +192,13 @@ impl Matcher {
         } else if !is_open {
             self.gates.detach(id);
             self.publish(id, as_read.as_deref().filter(|_| version.is_stale), version);
-        } else if !version.is_stale {
+        } else if version.is_stale {
+            instance.outdated_verdicts += 1;
+            if instance.outdated_verdicts == OUTDATED_VERDICTS_MAX {
+                instance.unregister(&mut self.index);
+            }
+        } else {
+            instance.outdated_verdicts = 0;
             self.follow(id);
         }
         version.is_stale

@@ -1,9 +1,10 @@
 //! Replaces the rows of some partitions in a sorted result.
 //!
 //! A result with `limit 3` has rows with the ranks 10, 20 and 30. If a partition now has a row with
-//! the rank 15, that evicts 30. If 20 becomes 40, only the database knows whether a row lies between
-//! 30 and 40, so the whole result must be read.
+//! the rank 15, that evicts 30. If 20 becomes 40, only the database knows whether a row lies
+//! between 30 and 40, so the whole result must be read.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use database::{Row, Value};
@@ -76,6 +77,13 @@ impl Rows {
         plan: Option<&Partitioning>,
         inputs: &[Row],
     ) -> bool {
+        let [own_keys, other_keys] = [self, other].map(|rows| {
+            rows.records
+                .iter()
+                .map(|record| &record.key)
+                .collect::<HashSet<_>>()
+        });
+        let common = &own_keys & &other_keys;
         let is_arbitrary = |record: &Record, plan: &Partitioning| {
             let first = self.records.first().filter(|_| plan.select_one.is_none());
             let last = self
@@ -89,7 +97,7 @@ impl Rows {
         };
         let digests = |rows: &Self| {
             let digest = |record: &Arc<Record>| {
-                plan.is_none_or(|plan| !is_arbitrary(record, plan))
+                plan.is_none_or(|plan| common.contains(&record.key) || !is_arbitrary(record, plan))
                     .then_some(record.digest)
             };
             let mut digests = Vec::from_iter(rows.records.iter().map(digest));

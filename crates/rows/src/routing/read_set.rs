@@ -10,7 +10,7 @@ use sql::{Bindings, Link, Partitioning, Predicate, Reach, ReadPlan, can_look_up}
 use super::index::{Id, Index, Term, hash, hasher, tuple_term};
 use super::store::{Entry, PartitionId, Role, Store, WHOLE};
 
-/// Beyond this many dirty partitions, they are no longer listed.
+/// After partitions were made dirty this many times, a new trace is cheaper than further changes.
 const DIRTY_MAX: usize = 1_000;
 
 /// How much of a result must be read again.
@@ -40,6 +40,8 @@ pub(crate) struct ReadSet {
     pub(super) size_max: usize,
     pub(super) extent: Extent,
     pub(super) dirty: BTreeSet<Row>,
+    /// How often a partition was made dirty since the last read.
+    pub(super) marks: usize,
 }
 
 impl ReadSet {
@@ -59,6 +61,7 @@ impl ReadSet {
             size_max: 0,
             extent: Extent::ReadSet,
             dirty: BTreeSet::new(),
+            marks: 0,
         }
     }
 
@@ -279,32 +282,21 @@ impl ReadSet {
     /// Without its key in the store, only a row's old values can show that it did not matter.
     fn apply_to_untraced(&mut self, index: usize, change: &Change) {
         let reach = &self.plan.reaches[index];
-        if let (Some(old), Some(new)) = (&change.old_row, &change.row)
+        let old = old_values(reach, change);
+        if let (Some(old), Some(new)) = (&old, &change.row)
             && !reach.has_hidden_columns
+            && reach
+                .columns
+                .iter()
+                .all(|column| old[*column] != Value::Unchanged)
             && digest(reach, old) == digest(reach, new)
         {
             return;
         }
-        let from_key = change
-            .old_key
-            .as_ref()
-            .filter(|_| change.old_row.is_none())
-            .map(|key| {
-                let mut row = Row::from(vec![Value::Unchanged; reach.table.columns.len()]);
-                for (column, value) in reach.table.key.iter().zip(key) {
-                    row[*column] = value.clone();
-                }
-                row
-            });
-        let complete = change
-            .old_row
-            .iter()
-            .chain(&change.row)
-            .map(|row| (row, false));
-        for (row, has_only_key) in from_key.iter().map(|row| (row, true)).chain(complete) {
+        for (row, is_old) in [(&old, true), (&change.row, false)] {
+            let Some(row) = row else { continue };
             let may_match = |filter: &Predicate| {
-                has_only_key && filter.tests_null()
-                    || filter.matches(row, self.bindings()) != Ok(false)
+                is_old && filter.tests_null() || filter.matches(row, self.bindings()) != Ok(false)
             };
             for partition in self
                 .parents_if(index, row, may_match)
@@ -318,7 +310,8 @@ impl ReadSet {
         }
     }
 
-    /// Makes a partition dirty. If its join values have changed, it is removed until its next trace.
+    /// Makes a partition dirty. If its join values have changed, it is removed until its next
+    /// trace.
     fn mark(&mut self, partition: PartitionId, has_other_joins: bool) {
         if partition == WHOLE {
             self.extent = self.extent.max(Extent::Result);
@@ -333,7 +326,8 @@ impl ReadSet {
     }
 
     fn mark_values(&mut self, values: Row) {
-        if self.dirty.len() < DIRTY_MAX {
+        self.marks += 1;
+        if self.marks <= DIRTY_MAX {
             self.dirty.insert(values);
         } else {
             self.invalidate();
@@ -374,6 +368,24 @@ pub(super) fn joins(plan: &ReadPlan, parent: usize, row: &[Value]) -> impl Itera
             values,
         }
     })
+}
+
+/// What is known of a row before `change`. Any other value is [`Value::Unchanged`], even NULL: some
+/// releases of Postgres send that for a column that was added with a default.
+fn old_values(reach: &Reach, change: &Change) -> Option<Row> {
+    let key = reach
+        .table
+        .key
+        .iter()
+        .copied()
+        .zip(change.old_key.as_ref()?);
+    let mut row = Row::from(vec![Value::Unchanged; reach.table.columns.len()]);
+    for (column, value) in key.chain(change.old_row.iter().flatten().enumerate()) {
+        if *value != Value::Null {
+            row[column] = value.clone();
+        }
+    }
+    Some(row)
 }
 
 pub(super) fn key_term(reach: &Reach, row: &[Value]) -> u64 {

@@ -64,6 +64,7 @@ impl Tracer {
         };
         let mut dirty = std::mem::take(&mut set.dirty);
         set.extent = Extent::Partitions;
+        set.marks = 0;
         if tracer.is_whole {
             set.store.clear();
             dirty.clear();

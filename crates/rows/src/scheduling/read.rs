@@ -18,8 +18,8 @@ use crate::results::window::Window;
 use crate::routing::{Id, ReadSet, Shown, Tracer};
 use crate::schema::Query;
 
-/// The most partitions that are read one by one.
-const PARTITIONS_MAX: usize = 64;
+/// The most partitions that are read one by one. Without an index, each costs as much as them all.
+const PARTITIONS_MAX: usize = 4;
 
 /// What is read for an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

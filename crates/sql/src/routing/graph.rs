@@ -213,7 +213,8 @@ impl<'a> Graph<'a> {
         Some(common)
     }
 
-    /// True if the output rows with one value of `column` depend only on input rows with that value.
+    /// True if the output rows with one value of `column` depend only on input rows with that
+    /// value.
     fn separates_rows(&self, select: &Select, column: ColumnRef) -> bool {
         // Postgres allows only columns that are the same throughout a group.
         let is_grouped = select.groups.is_empty()

@@ -6,9 +6,10 @@
 //! ```
 //!
 //! Each row belongs to one issue, so `issues` is the *anchor*. After a comment on issue 7, the same
-//! statement with `where i.id = 7` gives the only rows that can have changed. It also selects `i.id`
-//! and `i.rank`, which say what they replace and where they go. If the 25th row has the rank 40,
-//! `rank <= 40` is the *boundary*: no other issue, nor any of their comments, affects the result.
+//! statement with `where i.id = 7` gives the only rows that can have changed. It also selects
+//! `i.id` and `i.rank`, which say what they replace and where they go. If the 25th row has the rank
+//! 40, `rank <= 40` is the *boundary*: no other issue, nor any of their comments, affects the
+//! result.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

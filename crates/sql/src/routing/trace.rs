@@ -84,7 +84,8 @@ impl Trace<'_> {
         self.conditions.push(condition);
     }
 
-    /// Keeps the rows whose `columns` equal one of `tuples`, and other combinations of their values.
+    /// Keeps the rows whose `columns` equal one of `tuples`, and other combinations of their
+    /// values.
     pub fn look_up(&mut self, columns: &[usize], tuples: &[&Row]) {
         for (position, column) in columns.iter().enumerate() {
             let mut values = Vec::from_iter(tuples.iter().map(|tuple| tuple[position].clone()));

@@ -11,10 +11,9 @@ def counters(app):
 
 
 def reads(app):
-    """Counts reads of results, less the periodic checks. Compare it only with an upper bound."""
-    totals = counters(app)
-    return totals["reads"] - totals["checks"]
+    return counters(app)["reads"]
 
 
 def assert_no_repairs(app):
-    assert counters(app)["repairs"] == 0, app.log()
+    totals = counters(app)
+    assert (totals["repairs"], totals["untraced"]) == (0, 0), app.log()

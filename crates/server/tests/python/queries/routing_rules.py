@@ -271,9 +271,7 @@ COMMON = {
         OTHER_NOTES,
     ),
     "no inputs": Rule(VOTES.replace("= :team", "> 0"), "", OTHER_NOTES),
-    "a reach above the cap": Rule(
-        VOTES, "insert into notes values (8, 9, 8, 0)", BEYOND_CAP, MANY_NOTES
-    ),
+    "a reach above the cap": Rule(VOTES, "", BEYOND_CAP, MANY_NOTES),
     "a reach that grows above the cap": Rule(
         VOTES, "", " ".join(MANY_NOTES.split()) + "\n" + BEYOND_CAP
     ),
@@ -360,6 +358,10 @@ POSTGRES = {
         "delete from tasks where id = 9",
     ),
     "ROLLUP": Rule(VOTES.replace("by t.id", "by rollup (t.id)"), OTHER_NOTES, OWN_NOTES),
+    # In SQLite, any insert may have replaced a row.
+    "an insert beside a reach above the cap": Rule(
+        VOTES, "insert into notes values (8, 9, 8, 0)", OWN_NOTES, MANY_NOTES
+    ),
     "a reach above the cap, with old values": Rule(
         VOTES, OTHER_NOTES, BEYOND_CAP, f"alter table notes replica identity full; {MANY_NOTES}"
     ),

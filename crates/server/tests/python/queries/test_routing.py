@@ -192,3 +192,20 @@ def test_a_missed_dependency_is_repaired_counted_and_logged(app):
     wait_for(lambda: counters(app)["repairs"] == 1)
     assert counters(app)["checks"] >= 1
     wait_for(lambda: re.search(r"WARN.*\bq0\b", app.log()))
+
+
+def test_a_gate_compares_text_as_the_policy_does(app):
+    if app.is_postgres:
+        member_type, team, test = "char(4)", "a ", "not in (select team"
+    else:
+        member_type, team, test = "text collate nocase", "A", "in (select cast(team as text)"
+    app.sql(f"""
+        create table docs (id integer primary key, team varchar(9));
+        create table members (login text primary key, team {member_type});
+        insert into docs values (1, '{team}'); insert into members values ('u1', 'a')""")
+    app.start(f"""
+        [queries.total]
+        sql = "select count(*) as n from docs where team = :team"
+        policy = "team {test} from members where login = claims.sub)"
+    """)
+    assert app.rows(f"total?team={team.replace(' ', '%20')}", sub="u1") == [{"n": 0}]
