@@ -283,7 +283,9 @@ impl ReadSet {
     fn apply_to_untraced(&mut self, index: usize, change: &Change) {
         let reach = &self.plan.reaches[index];
         let old = old_values(reach, change);
+        // An old key alone does not prove that the row existed: SQLite gives an insert one too.
         if let (Some(old), Some(new)) = (&old, &change.row)
+            && change.old_row.is_some()
             && !reach.has_hidden_columns
             && reach
                 .columns

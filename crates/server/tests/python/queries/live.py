@@ -117,10 +117,12 @@ class App:
     def log(self):
         return (self.folder / "log").read_text()
 
+    def metrics(self):
+        # The admin listener closes a connection after ten seconds, even during a request.
+        return self.http.get(f"{self.admin}/metrics", headers={"Connection": "close"}).text
+
     def metric(self, name):
-        return int(
-            re.search(rf"\ntidings_{name} (\d+)", self.http.get(f"{self.admin}/metrics").text)[1]
-        )
+        return int(re.search(rf"\ntidings_{name} (\d+)", self.metrics())[1])
 
     def get(self, query, **claims):
         return self.http.get(f"/v1/queries/{query}", headers=bearer(claims))

@@ -5,7 +5,7 @@ from collections import Counter
 
 
 def counters(app):
-    text = app.http.get(f"{app.admin}/metrics").text
+    text = app.metrics()
     found = re.findall(r"\ntidings_queries_(\w+)_total (\d+)", text)
     return Counter({name: int(value) for name, value in found})
 
