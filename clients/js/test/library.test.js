@@ -12,6 +12,10 @@ import { LibraryServer } from "./support/library.js";
 
 const DOCS = fileURLToPath(new URL("../../../docs", import.meta.url));
 
+const SCREENS = Array.from({ length: 60 }, (_, index) => `Paragraph ${index}.`).join("\n\n");
+/** A page of the manual could have more links than the graph beside it shows. */
+const DESIGN = `# Design\n\nSee [[glossary]].\n\n${SCREENS}\n\n## Delivery\n\n${SCREENS}\n`;
+
 describe("the library", { skip }, () => {
   let browser;
   let origin;
@@ -51,13 +55,15 @@ describe("the library", { skip }, () => {
 
   for (const route of ["origin", "relay"]) {
     test(`an edit updates another browser in place, on the ${route}`, async (t) => {
+      const name = `design-${route}.md`;
+      await origin.request("PUT", `/${name}`, DESIGN);
       let server = origin;
       if (route === "relay") {
         server = await LibraryServer.start(["relay", "--upstream", origin.mark, "--insecure"]);
         t.after(() => server.stop());
       }
-      const writer = await open(t, `${origin.url}/library/architecture.md`);
-      const reader = await open(t, `${server.url}/library/architecture.md`);
+      const writer = await open(t, `${origin.url}/library/${name}`);
+      const reader = await open(t, `${server.url}/library/${name}`);
       const edit = reader.getByRole("link", { name: "Edit", exact: true });
       assert.equal(await edit.count(), route === "origin" ? 1 : 0);
       const heading = await reader.locator("#delivery").elementHandle();
@@ -75,7 +81,7 @@ describe("the library", { skip }, () => {
 
       await writer.getByRole("link", { name: `kettle-${route}` }).click();
       await writer.getByRole("link", { name: "Create it" }).click();
-      await save(writer, `# Kettle of the ${route}\n\nSee [the design](architecture.md).`);
+      await save(writer, `# Kettle of the ${route}\n\nSee [the design](${name}).`);
       await shown(reader, ".tree", `kettle-${route}`);
       await shown(reader, "[id='ui:backlinks']", `Kettle of the ${route}`);
       await reader.locator(`.graph a[href$='/kettle-${route}.md']`).waitFor();

@@ -290,6 +290,8 @@ fn nodes_that_share_the_access_files_keep_a_path_protected_after_its_token_is_re
     let server = site.start(&[]);
     let response = server.web("GET", "/v1/documents/private/plan.md", "", "");
     assert_eq!(response.unwrap().0, 401);
+    // A running server would write the file again.
+    drop(server);
     fs::remove_file(protected).unwrap();
     assert!(site.run(2, "serve --check").contains("auth.protected"));
 }

@@ -211,7 +211,8 @@ class Client:
                     assert frame["code"] == "database-unavailable", (frame, self.app.log())
                     self.pending.remove(frame["scope"])
             for scope in self.states:
-                if seq(self.cursors[scope]) < position:
+                # There is no cursor if the first request was refused.
+                if not self.cursors[scope] or seq(self.cursors[scope]) < position:
                     self.subscribe(scope)
             return not self.pending
 
