@@ -91,6 +91,11 @@ impl<'a> Client<'a> {
         if let Some(disconnect) = peer.lifetime.expired(&shared.context) {
             return self.disconnect(disconnect);
         }
+        if let Some(Err(end)) = peer.login().map(|login| login.check(now)) {
+            // Also after a sign-out: only a new connection has the browser's current cookies.
+            let delay = shared.context.reconnect_delay();
+            return self.disconnect(Disconnect::new(end.as_str(), Some(delay)));
+        }
         if now >= peer.next_check {
             let revalidate = peer.unvalidated_ms >= REVALIDATION_MS;
             self.check_permissions(revalidate);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gate::{Alarm, Key, Schedule, Slab, Wakes};
-use source::{BoxFuture, Credential};
+use source::{BoxFuture, Credential, Login};
 
 use crate::arrival::{Permits, WebSocket};
 use crate::connection::Connection;
@@ -31,6 +31,12 @@ pub(crate) struct Peer {
     pub(crate) _permits: Permits,
 }
 
+impl Peer {
+    pub(crate) fn login(&self) -> Option<&Login> {
+        self.credential.as_ref()?.login()
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Connections {
     pub(crate) slab: Slab<Connection<Peer>>,
@@ -55,6 +61,9 @@ impl Connections {
         let mut at = peer.next_check.min(peer.lifetime.deadline());
         if let Some(websocket) = &peer.websocket {
             at = at.min(websocket.session.deadline());
+        }
+        if let Some(login) = peer.login() {
+            at = at.min(login.next_check());
         }
         if let Some((timeout, _)) = timeout {
             at = if is_closing { timeout } else { at.min(timeout) };

@@ -16,6 +16,17 @@ pub fn values<'a>(
     })
 }
 
+/// The cookies with these `names`, as a `Cookie` header value.
+pub(crate) fn select<'a>(
+    headers: &'a HeaderMap,
+    names: impl IntoIterator<Item = &'a String>,
+) -> String {
+    let pairs = names
+        .into_iter()
+        .flat_map(|name| values(headers, name).map(move |value| format!("{name}={value}")));
+    pairs.collect::<Vec<_>>().join("; ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,8 @@ use std::time::Duration;
 use gate::TrustedProxies;
 use thiserror::Error;
 
+use crate::login::LoginResolver;
+
 /// How the server is deployed. The default suits clients that connect directly.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -17,6 +19,8 @@ pub struct Deployment {
     pub backend_rate_per_second: Option<u32>,
     /// How long an HTTP/1 connection may be idle between requests, if longer than the head timeout.
     pub keep_alive: Duration,
+    /// Resolves the login cookies of the application that the server runs beside.
+    pub logins: Option<Arc<dyn LoginResolver>>,
     /// The path under which a proxy serves the API.
     pub path_prefix: PathPrefix,
     /// Decides `/readyz`, which also fails during a drain.

@@ -13,6 +13,7 @@ pub mod cookie;
 pub mod held;
 pub mod http2;
 pub mod limits;
+pub mod login;
 pub mod metrics;
 pub mod origin;
 pub mod principal;

@@ -2,7 +2,7 @@
 //!
 //! An invalid token is rejected even where anonymous access is allowed, so that its owner notices.
 //! Browsers attach cookies to any page's requests, so a cookie counts only from an allowed origin,
-//! and only for reads and channels.
+//! and a token in a cookie only for reads and channels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,9 @@ use crate::{cookie, origin};
 
 /// Retry delays while signing keys are fetched. In total, what a healthy provider needs.
 const KEY_WAITS_MS: [u64; 5] = [50, 100, 200, 400, 800];
+
+/// In development mode, the token `dev-user:NAME` has the claims `{"sub": "NAME"}`.
+const DEV_USER_PREFIX: &str = "dev-user:";
 
 /// Authenticates by the query's token, `Authorization` or the cookie, in that order. Cancel-safe.
 pub(crate) async fn from_request(
@@ -98,6 +101,12 @@ pub(crate) fn sender(context: &Context, headers: &HeaderMap) -> Sender {
 /// Verifies a token of either kind.
 pub fn from_token(context: &Context, token: &str) -> Result<Principal, Fault> {
     let (caller, claims) = match &context.tokens.web_tokens {
+        _ if let Some(name) = token.strip_prefix(DEV_USER_PREFIX)
+            && context.authority.current().is_dev() =>
+        {
+            // As an unknown token, it loses its connections when development mode ends.
+            (Caller::with_token(token), dev_user(name)?)
+        }
         Some(keys) if jwt::is_token_shaped(token) => {
             (Caller::anonymous(), verify_jwt(keys, token, context)?)
         }
@@ -109,6 +118,15 @@ pub fn from_token(context: &Context, token: &str) -> Result<Principal, Fault> {
         token: Some(token.into()),
         ..Principal::anonymous()
     })
+}
+
+fn dev_user(name: &str) -> Result<Claims, Fault> {
+    if name.is_empty() {
+        let detail = "the token names no user; write `dev-user:NAME`";
+        return Err(Fault::detailed(Code::Unauthorized, detail));
+    }
+    let members = [("sub".to_owned(), name.into())];
+    Ok(Claims::new(members.into_iter().collect(), None))
 }
 
 fn verify_jwt(keys: &WebTokens, token: &str, context: &Context) -> Result<Claims, Fault> {
@@ -130,6 +148,10 @@ fn by_capability(context: &Context, token: &str) -> Result<(Caller, Claims), Fau
     match grants.label(&caller, context.now()) {
         Some(label) => Ok((caller, Claims::of_token(label))),
         None if grants.is_dev() => Ok((caller, Claims::anonymous())),
+        None if token.starts_with(DEV_USER_PREFIX) => {
+            let detail = "`dev-user:` tokens and `--as` require development mode (`--dev`)";
+            Err(Fault::detailed(Code::Unauthorized, detail))
+        }
         None => {
             let detail = "the token is unknown or has expired";
             Err(Fault::detailed(Code::Unauthorized, detail))
@@ -185,19 +207,20 @@ fn in_cookie<'a>(
 }
 
 /// The application's cookies that any channel forwards, as a `Cookie` header value.
-fn forwarded_cookies(context: &Context, head: &Parts) -> Result<Option<Arc<str>>, Fault> {
-    let pairs = context.tokens.forwarded_cookies.iter().flat_map(|name| {
-        cookie::values(&head.headers, name).map(move |value| format!("{name}={value}"))
-    });
-    let header = pairs.collect::<Vec<_>>().join("; ");
+fn forwarded_cookies(context: &Context, head: &Parts) -> Result<Option<Arc<String>>, Fault> {
+    let header = cookie::select(&head.headers, &context.tokens.forwarded_cookies);
     let is_accepted = !header.is_empty() && accepts_cookies(context, head, true)?;
     Ok(is_accepted.then(|| header.into()))
 }
 
 /// A write must name its origin, which browsers do, so that a forged form cannot pass.
-fn accepts_cookies(context: &Context, head: &Parts, for_channels: bool) -> Result<bool, Fault> {
+pub(crate) fn accepts_cookies(
+    context: &Context,
+    head: &Parts,
+    allows_writes: bool,
+) -> Result<bool, Fault> {
     let is_allowed = matches!(head.method, Method::GET | Method::HEAD)
-        || for_channels && head.headers.contains_key(ORIGIN);
+        || allows_writes && head.headers.contains_key(ORIGIN);
     let host = origin::host(head)?;
     Ok(is_allowed && origin::is_trusted(host.as_ref(), &head.headers, &context.origins))
 }

@@ -27,7 +27,7 @@ use crate::limits::Limit;
 use crate::query::{self, Query};
 use crate::request_body::RequestBody;
 use crate::route::Route;
-use crate::{origin, principal};
+use crate::{login, origin, principal};
 
 /// The metrics label of requests that match no route.
 const NO_ROUTE: &str = "none";
@@ -58,9 +58,13 @@ pub async fn serve<S: Routed>(
     if context.origins.blocks(&head) {
         context.refused_origins.warn(&head, &context.origins);
     }
+    let is_private = login::has_cookie(context, &head.headers);
     let result = answer(&app, peer, head, body, &common, &mut route).await;
     let wants_sse = wants_sse && route.is_none_or(|route| route.has_event_errors);
-    let answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
+    let mut answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
+    if is_private {
+        login::make_private(&mut answer, &mut common);
+    }
     if let Answer::Reply(response) = &answer {
         origin::expose_metadata(response.headers(), &mut common);
     }
@@ -179,6 +183,9 @@ async fn answer<S: Routed>(
     let in_query = query.one("token")?.filter(|_| route.admit.is_some());
     let mut principal =
         principal::from_request(&context, &head, in_query, route.serves_channels).await?;
+    if principal.token.is_none() && !route.is_probe {
+        login::authenticate(&context, &head, peer.client, &mut principal).await?;
+    }
     principal.address = Some(peer.client);
     let call = Call {
         admitted,

@@ -7,6 +7,7 @@ use rmcp::model::{
     GetMeta, ResourceListChangedNotification, ResourceUpdatedNotification,
     ResourceUpdatedNotificationParam, ServerNotification, ToolListChangedNotification,
 };
+use tidings_http::login;
 use tokio::time::sleep_until;
 
 use crate::api::Api;
@@ -37,6 +38,7 @@ pub(crate) async fn deliver<F: Future<Output = bool>>(
     tokio::select! {
         () = sending => {}
         () = ended(api) => {}
+        () = login::ended(api.principal.login.as_deref()) => {}
     }
 }
 
@@ -62,7 +64,9 @@ async fn ended(api: &Api) {
 
 fn is_authenticated(api: &Api) -> bool {
     let credential = api.principal.credential();
+    let login = api.principal.login.as_ref();
     credential.is_none_or(|it| it.is_valid(&api.server.context.access()))
+        && login.is_none_or(|login| login.check(Instant::now()).is_ok())
 }
 
 fn notification(topic: Topic, cause: Cause) -> ServerNotification {

@@ -7,6 +7,7 @@
 mod bucket;
 mod bus;
 mod capacity;
+mod changes;
 mod channels;
 mod database_url;
 mod deployment;
@@ -15,16 +16,18 @@ mod events;
 mod front;
 mod key;
 mod keys;
+mod live;
 mod location;
 mod queries;
 mod read;
 mod relay;
 mod secret;
+mod session;
 mod suggest;
 pub(crate) mod value;
 mod warnings;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::{Path, PathBuf};
@@ -48,6 +51,7 @@ use location::Locations;
 use queries::QueryTables;
 use relay::RelaySettings;
 pub(crate) use secret::Secret;
+use session::SessionSettings;
 
 /// The file that is read from the working directory if no other is named.
 pub(crate) const DEFAULT_FILE: &str = "tidings.toml";
@@ -98,10 +102,12 @@ pub(crate) struct Settings {
     /// The file of protected paths, if it is not in the data directory.
     pub(crate) protected: Option<PathBuf>,
     pub(crate) jwt: Jwt,
+    pub(crate) session: SessionSettings,
     pub(crate) split_claims: bool,
     pub(crate) time_zone: String,
     pub(crate) database_values: rows::Values,
     pub(crate) key_secret: Option<Secret>,
+    pub(crate) live: live::LiveSettings,
     /// The cookie that pages have their token in.
     pub(crate) token_cookie: Option<String>,
     pub(crate) ring_len: usize,
@@ -134,6 +140,8 @@ pub(crate) struct Settings {
     pub(crate) holds: Holds,
     /// The keys that somebody set, by their full names.
     pub(crate) configured: BTreeSet<String>,
+    /// Their values, which a reload compares. Any of them may be confidential.
+    pub(crate) values: BTreeMap<String, Option<Secret>>,
     pub(crate) locations: Locations,
 }
 
@@ -176,10 +184,12 @@ impl Default for Settings {
             tokens: None,
             protected: None,
             jwt: Jwt::default(),
+            session: SessionSettings::default(),
             split_claims: true,
             time_zone: "UTC".to_owned(),
             database_values: rows::Values::default(),
             key_secret: None,
+            live: live::LiveSettings::default(),
             token_cookie: None,
             ring_len: documents::Config::default().ring_len,
             documents_required: true,
@@ -202,6 +212,7 @@ impl Default for Settings {
             front: Front::default(),
             holds: Holds::default(),
             configured: BTreeSet::new(),
+            values: BTreeMap::new(),
             locations: Locations::default(),
         }
     }
@@ -281,8 +292,9 @@ impl Settings {
 
     /// The full name of a declaration that needs a database.
     fn database_user(&self) -> Option<String> {
-        let declared = self.queries.first_name();
-        declared.or_else(|| self.channels.first_records_key())
+        let live = self.live.tables.first().map(|_| "live.tables".to_owned());
+        let declared = self.queries.first_name().or(live);
+        declared.or_else(|| self.channels.first_database_key())
     }
 
     /// The configured database.
@@ -313,6 +325,8 @@ impl Settings {
                 .as_ref()
                 .map(|secret| rows::KeySecret::new(secret.as_str())),
             values: self.database_values,
+            live_tables: self.live.tables.clone(),
+            handle_keys: self.live.keys(self.bus.is_enabled())?,
             ..self.queries.config.clone()
         })
     }
@@ -399,6 +413,7 @@ impl Settings {
         self.limits.check()?;
         self.web_limits.check()?;
         self.origins()?;
+        self.login()?;
         self.deployment.http()?;
         self.webtransport()?;
         self.channels.declarations()?;

@@ -147,6 +147,9 @@ codes! {
     GrantInvalid "grant-invalid" UNAUTHORIZED
         "invalid signed URL"
         "use the URL unmodified, in the browser that it was issued to";
+    HandleExpired "handle-expired" GONE
+        "the handle has expired, was altered, or was issued with another key"
+        "ask the application for a new one, as the `renew` option does";
     HeadTooLarge "head-too-large" REQUEST_HEADER_FIELDS_TOO_LARGE
         "the request headers exceed the size or count limit"
         "send fewer or shorter headers, or raise `limits.web.head_bytes` or \
@@ -175,6 +178,9 @@ codes! {
     LogDamaged "log-damaged" INTERNAL_SERVER_ERROR
         "the event log's files are damaged"
         "ask the operator to repair them; see docs/guide/operating-the-event-log.md";
+    LoginUnavailable "login-unavailable" SERVICE_UNAVAILABLE
+        "the application could not confirm the login"
+        "retry after the time in Retry-After; if it persists, check the server log";
     ManyFeeds "many-feeds" BAD_REQUEST
         "one stream cannot watch scopes from different feeds"
         "open one stream per feed, or use the WebSocket at /v1/socket";

@@ -8,6 +8,7 @@
 
 mod batch;
 mod fault;
+mod login;
 mod principal;
 mod reader;
 mod replay;
@@ -17,6 +18,7 @@ mod subscription;
 
 pub use batch::{Batch, Item, Kind};
 pub use fault::{Code, ErrorBody, Fault, RETRY_SOON};
+pub use login::{Login, LoginEnd};
 pub use principal::{Access, Client, Credential, Principal};
 pub use reader::{Opened, ReadStatus, Reader, Since, Snapshot, Start, open_feed};
 pub use replay::{Entry, Replay, Step};

@@ -8,6 +8,8 @@ use std::sync::{Arc, LazyLock};
 use auth::{Caller, Claims, Grants};
 use jiff::Timestamp;
 
+use crate::login::Login;
+
 /// The grants and the time for one authorisation decision.
 #[derive(Clone, Debug)]
 pub struct Access {
@@ -29,7 +31,10 @@ pub struct Principal {
     /// True if the token is the application's own, which only an authorisation endpoint can verify.
     pub is_unverified: bool,
     /// The application's cookies that authorisation endpoints receive, as a `Cookie` header value.
-    pub cookies: Option<Arc<str>>,
+    /// A thin pointer, because every connection has the field.
+    pub cookies: Option<Arc<String>>,
+    /// The application's login that the claims come from, if there is no token.
+    pub login: Option<Arc<Login>>,
     /// The client's address, which limits count in place of an unknown user.
     pub address: Option<IpAddr>,
 }
@@ -44,16 +49,20 @@ impl Principal {
             token: None,
             is_unverified: false,
             cookies: None,
+            login: None,
             address: None,
         }
     }
 
-    /// The token's validity, if there is a token.
+    /// The validity of the token or login, if there is one.
     pub fn credential(&self) -> Option<Credential> {
+        if let Some(login) = &self.login {
+            return Some(Credential::Login(login.clone()));
+        }
         let (caller, expires) = (self.caller.clone(), self.claims.expires());
         self.token
             .is_some()
-            .then_some(Credential { caller, expires })
+            .then_some(Credential::Token { caller, expires })
     }
 }
 
@@ -63,20 +72,45 @@ impl fmt::Debug for Principal {
     }
 }
 
-/// What a connection keeps of its token in order to detect expiry and revocation.
+/// What a connection keeps of its token or login in order to detect expiry and revocation.
 #[derive(Clone, Debug)]
-pub struct Credential {
-    caller: Caller,
-    /// When a JWT expires.
-    pub expires: Option<Timestamp>,
+pub enum Credential {
+    /// A capability token or a JWT.
+    Token {
+        /// Anonymous for a JWT.
+        caller: Caller,
+        /// When a JWT expires.
+        expires: Option<Timestamp>,
+    },
+    /// The application's login.
+    Login(Arc<Login>),
 }
 
 impl Credential {
-    /// True unless the token has expired or was revoked.
+    /// True unless the token has expired or was revoked. The end of a [login](Self::login) is not
+    /// a denial: the transport checks for it, and asks the client to reconnect.
     pub fn is_valid(&self, Access { grants, now }: &Access) -> bool {
-        let is_known =
-            self.caller.is_anonymous() || grants.is_dev() || grants.knows(&self.caller, *now);
-        is_known && self.expires.is_none_or(|expires| *now < expires)
+        let Self::Token { caller, expires } = self else {
+            return true;
+        };
+        let is_known = caller.is_anonymous() || grants.is_dev() || grants.knows(caller, *now);
+        is_known && expires.is_none_or(|expires| *now < expires)
+    }
+
+    /// When a JWT expires.
+    pub const fn expires(&self) -> Option<Timestamp> {
+        match self {
+            Self::Token { expires, .. } => *expires,
+            Self::Login(_) => None,
+        }
+    }
+
+    /// The application's login, if this is one.
+    pub fn login(&self) -> Option<&Login> {
+        match self {
+            Self::Token { .. } => None,
+            Self::Login(login) => Some(login),
+        }
     }
 }
 

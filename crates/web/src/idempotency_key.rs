@@ -36,6 +36,10 @@ pub(crate) fn read(call: &Call) -> Result<Option<(String, &str)>, Fault> {
     ) {
         (Some(label), _) => format!("token {label}"),
         (None, Some(subject)) => format!("subject {subject}"),
+        (None, None) if call.principal.login.is_some() => {
+            let number = call.principal.claims.id("sub").unwrap_or_default();
+            format!("subject {number}")
+        }
         (None, None) => String::new(),
     };
     Ok(Some((owner, text)))

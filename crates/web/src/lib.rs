@@ -14,6 +14,8 @@ mod health;
 mod holds;
 mod idempotency_key;
 mod library;
+mod live;
+mod login;
 mod mcp;
 mod mutations;
 mod navigation;
@@ -31,6 +33,7 @@ mod whoami;
 
 pub use hold_proxy::{Front, SignedUrls};
 pub use idempotency::KeysError;
+pub use login::{LoginConfig, Logins};
 pub use server::{BindError, Config, OptionalSources, StreamConfig, WebServer};
 pub use tidings_http::limits::{Limits, LimitsError, StreamLimits};
 pub use tidings_http::origin::{Origins, OriginsError};

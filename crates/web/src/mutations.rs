@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, COOKIE, HeaderMap, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
 use rows::{Mutated, MutationRequest};
 use schemars::JsonSchema;
@@ -62,12 +62,26 @@ pub(crate) const ROUTES: &[Route] = &[Route {
         Code::ResultTooLarge,
         Code::TooLarge,
     ],
-    handler: |call| Box::pin(mutate(call)),
+    handler: |call| Box::pin(serve(call)),
     ..Route::BLANK
 }];
 
 #[derive(Default, Deserialize, JsonSchema)]
 struct Parameters(Map<String, Value>);
+
+/// Refuses a signed-out caller with 401, on which a client keeps its queued writes.
+async fn serve(call: Call) -> Result<Answer, Fault> {
+    let is_signed_out =
+        call.context.deployment.logins.is_some() && call.principal.credential().is_none();
+    mutate(call).await.map_err(|fault| {
+        if is_signed_out && fault.code == Code::NotPermitted {
+            let detail = "not signed in; a write needs a valid login cookie and an `Origin` \
+                          header that `serve.origins` allows";
+            return Fault::detailed(Code::Unauthorized, detail);
+        }
+        fault
+    })
+}
 
 async fn mutate(mut call: Call) -> Result<Answer, Fault> {
     let upload = upload::receive(&mut call, BODY_BYTES_MAX).await?;
@@ -122,12 +136,18 @@ fn forwarded_headers(call: &Call) -> HeaderMap {
         .token
         .as_ref()
         .and_then(|it| format!("Bearer {it}").try_into().ok());
+    let cookies = call.principal.login.as_ref().and_then(|login| {
+        let mut value = HeaderValue::from_str(&login.cookies).ok()?;
+        value.set_sensitive(true);
+        Some(value)
+    });
     let headers = [
         (
             CONTENT_TYPE,
             Some(HeaderValue::from_static("application/json")),
         ),
         (AUTHORIZATION, token),
+        (COOKIE, cookies),
         (KEY, call.headers().get(KEY).cloned()),
     ];
     headers
@@ -155,6 +175,7 @@ async fn call_action(
         log(&error);
         Fault::new(Code::ActionUnavailable).retry_after(RETRY_SOON)
     };
+    let has_login = headers.contains_key(COOKIE);
     let mut request = Request::new(Full::from(body));
     (
         *request.method_mut(),
@@ -176,6 +197,8 @@ async fn call_action(
     let json: Option<Box<RawValue>> = serde_json::from_slice(&body).ok();
     let code = match status.as_u16() {
         200..300 => return Ok(json),
+        // The login has ended since its last confirmation.
+        401 if has_login => Code::Unauthorized,
         401 | 403 => Code::NotPermitted,
         408 | 429 | 502..=504 => return Err(unavailable(format!("status {status}"))),
         ..=399 | 500.. => {

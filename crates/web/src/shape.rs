@@ -5,7 +5,7 @@ use std::future::pending;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{self, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gate::Phase;
@@ -15,10 +15,10 @@ use hyper::header::{ACCESS_CONTROL_EXPOSE_HEADERS, CACHE_CONTROL, CONTENT_TYPE, 
 use hyper::{Method, Response, StatusCode};
 use shapes::limits::VALUES_BYTES_MAX;
 use shapes::{Batch, Framing, Opened, Reader, Request, Subset};
-use source::{Code, Credential, Fault};
+use source::{Code, Credential, Fault, Login, RETRY_SOON};
 use tidings_http::answer::{self, Answer, Body, Cut, JSON};
 use tidings_http::route::{Content, Parameter, Reply, Shape};
-use tidings_http::{Context, upload};
+use tidings_http::{Context, login, upload};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until, timeout};
 
@@ -121,7 +121,7 @@ pub(crate) const ROUTES: &[Route] = &[
     },
 ];
 
-/// Ends a request when its token is no longer valid, or the server drains.
+/// Ends a request when its token or login is no longer valid, or the server drains.
 struct Guard {
     context: Arc<Context>,
     credential: Option<Credential>,
@@ -294,7 +294,15 @@ fn body(batch: Batch) -> Body {
 }
 
 impl Guard {
+    fn login(&self) -> Option<&Login> {
+        self.credential.as_ref()?.login()
+    }
+
     fn check(&self) -> Result<(), Fault> {
+        if let Some(Err(end)) = self.login().map(|login| login.check(Instant::now())) {
+            let fault = Fault::detailed(Code::LoginUnavailable, end.as_str());
+            return Err(fault.retry_after(RETRY_SOON));
+        }
         match self
             .credential
             .as_ref()
@@ -306,7 +314,7 @@ impl Guard {
     }
 
     async fn ended(&self) {
-        let expires = self.credential.as_ref().and_then(|it| it.expires);
+        let expires = self.credential.as_ref().and_then(Credential::expires);
         let mut expiry = pin!(async {
             let Some(expires) = expires else {
                 return pending().await;
@@ -333,6 +341,7 @@ impl Guard {
                 _ = signal.changed() => {}
                 () = drained => return,
                 () = &mut expiry => return,
+                () = login::ended(self.login()) => return,
             }
         }
     }

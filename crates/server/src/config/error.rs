@@ -59,6 +59,9 @@ pub(crate) enum ConfigError {
     /// The upstream server of a relay is invalid, or conflicts with another setting.
     #[error("relay.upstream {0}")]
     Relay(String),
+    /// An invalid setting of the application's login. The message starts with its key.
+    #[error("auth.session.{0}")]
+    Session(&'static str),
     /// An invalid setting of the event log.
     #[error("events.{key}: {message}")]
     Events { key: String, message: String },

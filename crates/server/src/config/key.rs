@@ -1,5 +1,6 @@
 //! One key: its place, what it may hold, how it is read, shown and documented.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -34,6 +35,8 @@ pub(super) enum Kind {
     List(Field<Vec<String>>),
     /// An address, or `off`.
     Listener(Field<Option<SocketAddr>>),
+    /// A table of strings, written as an inline table in a variable.
+    Map(Field<BTreeMap<String, String>>),
     Millis(u64, u64, Field<Duration>),
     OptionalCount(u64, u64, Field<Option<u64>>),
     /// One string or a list, kept comma-separated.
@@ -166,6 +169,10 @@ impl Key {
         }
     }
 
+    pub(super) const fn takes_table(&self) -> bool {
+        matches!(self.kind, Kind::Map(_))
+    }
+
     fn is_size(&self) -> bool {
         self.name.ends_with("_bytes")
     }
@@ -190,6 +197,9 @@ impl Key {
                 let is_off = value == OFF;
                 let address = (!is_off).then(|| value.parse()).transpose();
                 *field(settings) = address.ok()?;
+            }
+            Kind::Map(field) => {
+                *field(settings) = value.parse::<toml::Value>().ok()?.try_into().ok()?;
             }
             Kind::Millis(min, max, field) => {
                 *field(settings) = Duration::from_millis(whole(value, *min, *max)?);
@@ -256,6 +266,7 @@ impl Key {
                 let address = field(settings).map(|address| address.to_string());
                 quoted(address.unwrap_or_else(|| OFF.to_owned()))
             }
+            Kind::Map(field) => toml::Value::from(field(settings).clone()).to_string(),
             Kind::Millis(_, _, field) => field(settings).as_millis().to_string(),
             Kind::OptionalCount(_, _, field) => field(settings).as_ref()?.to_string(),
             Kind::OptionalPath(field) => quoted(field(settings).as_ref()?.display().to_string()),
@@ -299,6 +310,7 @@ impl Key {
             Kind::Format(_) | Kind::Values(_) => "\"text\" or \"json\"".to_owned(),
             Kind::List(_) => "a list of strings (comma-separated in a variable)".to_owned(),
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
+            Kind::Map(_) => "a table of strings".to_owned(),
             Kind::Millis(min, max, _) => {
                 format!("an integer from {min} to {max} (milliseconds)")
             }

@@ -11,6 +11,7 @@ mod events;
 mod holds;
 mod limits;
 mod relay;
+mod session;
 mod web;
 
 use super::LOG_VARIABLE;
@@ -20,11 +21,13 @@ use super::key::{Key, Kind, key};
 pub(super) fn all() -> impl Iterator<Item = &'static Key> {
     [
         SERVER,
+        session::KEYS,
         holds::KEYS,
         limits::KEYS,
         web::KEYS,
         channels::KEYS,
         database::KEYS,
+        super::live::KEYS,
         events::KEYS,
         bus::KEYS,
         bucket::KEYS,

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use super::key::Key;
 use super::location::Locations;
 use super::queries::{self, QueryTables};
-use super::{ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Settings};
+use super::{
+    ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
+};
 use super::{channels, keys, suggest, value};
 use crate::stderr::say;
 
@@ -75,7 +77,7 @@ impl Settings {
             let plain = match value {
                 toml::Value::Array(texts) => key.joined(texts).ok_or_else(refused)?,
                 toml::Value::String(text) => text.clone(),
-                toml::Value::Table(_) => return Err(refused()),
+                toml::Value::Table(_) if !key.takes_table() => return Err(refused()),
                 other => other.to_string(),
             };
             self.set(key, &plain, &location)?;
@@ -162,6 +164,7 @@ impl Settings {
             say!("warning: {location}: {} {warning}", key.full_name());
         }
         self.configured.insert(key.full_name());
+        self.values.insert(key.full_name(), Secret::shared(&plain));
         self.locations.insert(key.full_name(), location);
         Ok(())
     }

@@ -83,6 +83,9 @@ impl WebFaces {
         let optional = OptionalSources { events, rows };
         let mut deployment = settings.deployment.http()?;
         deployment.readiness = Some(status.readiness());
+        if let Some(login) = settings.login()? {
+            deployment.logins = Some(Arc::new(web::Logins::new(login, registry)));
+        }
         let bound =
             WebServer::bind_with_sources(config, store, authority, registry, optional, deployment);
         let server = bound.map_err(|error| {
@@ -120,8 +123,9 @@ impl WebFaces {
 
     /// Keeps leases and announcements going for ever.
     async fn look_after_channels(&self, leave: &CancellationToken) {
-        if self.hub.declarations().iter().next().is_none() {
-            return std::future::pending().await;
+        // A reload can add the first channel.
+        while self.hub.declarations().iter().next().is_none() {
+            tokio::time::sleep(auth::POLL_INTERVAL).await;
         }
         let mut ticks = interval(SWEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

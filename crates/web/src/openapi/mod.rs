@@ -68,6 +68,7 @@ pub(crate) const COMMON_ERRORS: &[Code] = &[
     Code::HeadTooLarge,
     Code::Internal,
     Code::KeysUnavailable,
+    Code::LoginUnavailable,
     Code::RateLimited,
     Code::Unauthorized,
     Code::UnknownParameter,

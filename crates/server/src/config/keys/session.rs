@@ -1,0 +1,39 @@
+//! The keys of the application's login.
+
+use super::super::key::{Key, Kind, key};
+
+/// `[auth.session]`.
+pub(super) const KEYS: &[Key] = &[
+    key(
+        "auth.session",
+        "url",
+        Kind::OptionalText(|settings| &mut settings.session.url),
+        "The application's URL that receives a GET with the caller's cookies and returns JSON.",
+    ),
+    key(
+        "auth.session",
+        "cookies",
+        Kind::List(|settings| &mut settings.session.cookies),
+        "The cookies that the endpoint and actions receive, also with a `__Secure-` or `__Host-` \
+         prefix.",
+    ),
+    key(
+        "auth.session",
+        "subject",
+        Kind::Text(|settings| &mut settings.session.subject),
+        "The member of the response that becomes `claims.sub`, such as `user.id`. A string or an \
+         integer.",
+    ),
+    key(
+        "auth.session",
+        "claims",
+        Kind::Map(|settings| &mut settings.session.claims),
+        "Further claims and their members, such as `{ role = \"user.role\" }`.",
+    ),
+    key(
+        "auth.session",
+        "ttl",
+        Kind::Text(|settings| &mut settings.session.ttl),
+        "How long a response is valid, from `100ms` to `24h`. A sign-out applies within this time.",
+    ),
+];

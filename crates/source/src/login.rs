@@ -1,0 +1,162 @@
+//! A login of the application, which is valid for a limited time after each confirmation.
+//!
+//! Requests and connections with the same cookies share one [`Login`]. It has no task or timer:
+//! each user calls [`Login::check`], and the first to do so when a refresh is due starts it. With a
+//! `ttl` of 60 s and an open connection:
+//!
+//! ```text
+//!   0 s  confirmed: refresh at 40 s, expiry at 60 s
+//!  40 s  confirmed: refresh at 80 s, expiry at 100 s
+//!  80 s  the application is down: retries at 86, 92 and 98 s
+//! 100 s  `check` returns `Unconfirmed`, and the connection ends
+//! ```
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use auth::Claims;
+
+/// Starts a request to the application, without waiting for it.
+type Refresh = Box<dyn Fn(&Login) + Send + Sync>;
+
+/// The cookies and claims of a signed-in user. Changed claims make a new login.
+pub struct Login {
+    /// The `Cookie` header value. Never logged.
+    pub cookies: Arc<str>,
+    /// What the application reported.
+    pub claims: Arc<Claims>,
+    ttl: Duration,
+    refresh: Refresh,
+    state: Mutex<State>,
+}
+
+struct State {
+    refresh_at: Instant,
+    expires_at: Instant,
+    end: Option<LoginEnd>,
+}
+
+/// Why a login is no longer valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoginEnd {
+    /// The application reported other claims.
+    Changed,
+    /// The application no longer accepts the cookies.
+    SignedOut,
+    /// The application has not confirmed it within the `ttl`.
+    Unconfirmed,
+}
+
+impl LoginEnd {
+    /// The reason for a disconnect, as sent to the client.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Changed => "login-changed",
+            Self::SignedOut => "signed-out",
+            Self::Unconfirmed => "login-unavailable",
+        }
+    }
+}
+
+impl Login {
+    /// A login that is not valid until it is [confirmed](Self::confirm).
+    pub fn new(
+        cookies: Arc<str>,
+        claims: Arc<Claims>,
+        ttl: Duration,
+        now: Instant,
+        refresh: Refresh,
+    ) -> Self {
+        Self {
+            cookies,
+            claims,
+            ttl,
+            refresh,
+            state: Mutex::new(State {
+                refresh_at: now,
+                expires_at: now,
+                end: None,
+            }),
+        }
+    }
+
+    /// Returns how long the login remains valid, and starts a refresh if one is due.
+    pub fn check(&self, now: Instant) -> Result<Duration, LoginEnd> {
+        let mut state = self.state();
+        if let Some(end) = state.end {
+            return Err(end);
+        }
+        if now >= state.expires_at {
+            return Err(LoginEnd::Unconfirmed);
+        }
+        let remaining = state.expires_at - now;
+        if now >= state.refresh_at {
+            state.refresh_at = now + self.ttl / 10;
+            drop(state);
+            (self.refresh)(self);
+        }
+        Ok(remaining)
+    }
+
+    /// When an open connection must next call [`check`](Self::check).
+    pub fn next_check(&self) -> Instant {
+        let state = self.state();
+        state.refresh_at.min(state.expires_at)
+    }
+
+    /// When the last confirmation expires.
+    pub fn expires_at(&self) -> Instant {
+        self.state().expires_at
+    }
+
+    /// Records a confirmation. It counts from when the request was sent, because the login may
+    /// have been deleted while the response was in transit.
+    pub fn confirm(&self, sent_at: Instant, refresh_after: Duration) {
+        let mut state = self.state();
+        state.refresh_at = sent_at + refresh_after;
+        state.expires_at = sent_at + self.ttl;
+    }
+
+    /// Ends the login permanently.
+    pub fn end(&self, reason: LoginEnd) {
+        self.state().end = Some(reason);
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for Login {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Login").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn an_unconfirmed_login_is_retried_and_ends_exactly_at_its_ttl() {
+        static REFRESHES: AtomicUsize = AtomicUsize::new(0);
+        let start = Instant::now();
+        let refresh = Box::new(|_: &Login| _ = REFRESHES.fetch_add(1, Ordering::Relaxed));
+        let ttl = Duration::from_secs(60);
+        let login = Login::new("sid=1".into(), Arc::default(), ttl, start, refresh);
+        login.confirm(start, Duration::from_secs(40));
+        for second in [40, 46, 52, 58] {
+            let now = login.next_check();
+            assert_eq!(now - start, Duration::from_secs(second));
+            // Two connections share each refresh.
+            assert!(login.check(now).is_ok());
+            assert!(login.check(now).is_ok());
+        }
+        assert_eq!(login.next_check(), start + ttl);
+        assert_eq!(login.check(start + ttl), Err(LoginEnd::Unconfirmed));
+        assert_eq!(REFRESHES.load(Ordering::Relaxed), 4);
+    }
+}

@@ -1,0 +1,130 @@
+//! The request to the application's session endpoint, and the claims in its response.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use auth::Claims;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::{ACCEPT, COOKIE, HeaderValue};
+use hyper::{Request, Uri};
+use serde_json::{Map, Value};
+use tidings_http::answer::JSON;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::lock;
+use crate::auth_client::{HttpClient, chain, http_client};
+
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A user's record can include a picture.
+const RESPONSE_LEN_MAX: usize = 1 << 20;
+
+/// Any caller may be able to provoke a failure, so the log reports one this often at most.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The checked settings of `[auth.session]`.
+#[derive(Clone, Debug)]
+pub struct LoginConfig {
+    /// The session endpoint.
+    pub url: Uri,
+    /// The names of the login cookies.
+    pub cookies: Vec<String>,
+    /// The dotted path in the response of each claim, including `sub`.
+    pub claims: BTreeMap<String, String>,
+    /// `auth.split_claims`.
+    pub split_claims: bool,
+    /// How long a confirmation is valid.
+    pub ttl: Duration,
+}
+
+/// What the application reported for a set of cookies.
+pub(super) enum Outcome {
+    SignedIn(Claims),
+    SignedOut,
+    Failed,
+}
+
+pub(super) struct Endpoint {
+    pub(super) config: LoginConfig,
+    client: OnceLock<HttpClient>,
+    /// Set by the first response that was not a failure.
+    responded: OnceLock<()>,
+    warned_at: Mutex<Option<Instant>>,
+}
+
+impl Endpoint {
+    pub(super) const fn new(config: LoginConfig) -> Self {
+        Self {
+            config,
+            client: OnceLock::new(),
+            responded: OnceLock::new(),
+            warned_at: Mutex::new(None),
+        }
+    }
+
+    pub(super) async fn call(&self, cookies: &str) -> Outcome {
+        let cause = match timeout(RESPONSE_TIMEOUT, self.request(cookies)).await {
+            Ok(Ok(claims)) => return claims.map_or(Outcome::SignedOut, Outcome::SignedIn),
+            Ok(Err(cause)) => cause,
+            Err(_) => format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs()),
+        };
+        let mut warned_at = lock(&self.warned_at);
+        if warned_at.is_none_or(|time| time.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
+            warn!(cause, "the request to auth.session.url failed");
+        }
+        Outcome::Failed
+    }
+
+    /// Errors never quote the response, which may contain the cookie.
+    async fn request(&self, cookies: &str) -> Result<Option<Claims>, String> {
+        let Ok(mut cookies) = HeaderValue::from_str(cookies) else {
+            return Ok(None);
+        };
+        cookies.set_sensitive(true);
+        let mut request = Request::new(Full::default());
+        *request.uri_mut() = self.config.url.clone();
+        request.headers_mut().insert(ACCEPT, JSON);
+        request.headers_mut().insert(COOKIE, cookies);
+        let response = self.client.get_or_init(http_client).request(request).await;
+        let (head, body) = response.map_err(|error| chain(&error))?.into_parts();
+        let claims = match head.status.as_u16() {
+            200..300 => {
+                let body = Limited::new(body, RESPONSE_LEN_MAX).collect().await;
+                let body = body.map_err(|_| {
+                    format!("the response is incomplete or exceeds {RESPONSE_LEN_MAX} bytes")
+                })?;
+                self.read_claims(&body.to_bytes())?
+            }
+            300..=399 | 401 | 403 => None,
+            _ => return Err(format!("unexpected status {}", head.status)),
+        };
+        if self.responded.set(()).is_ok() && claims.is_none() {
+            info!(
+                status = head.status.as_u16(),
+                "the first response from auth.session.url means \"signed out\"; if all do, check \
+                 that the URL does not redirect and that auth.session.subject is in its JSON"
+            );
+        }
+        Ok(claims)
+    }
+
+    fn read_claims(&self, body: &[u8]) -> Result<Option<Claims>, String> {
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
+        if body.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        let json: Value = serde_json::from_slice(body).map_err(|_| "the response is not JSON")?;
+        let mut members = Map::new();
+        for (name, path) in &self.config.claims {
+            let found = path
+                .split('.')
+                .try_fold(&json, |parent, key| parent.get(key));
+            members.extend(found.map(|value| (name.clone(), value.clone())));
+        }
+        let claims = Claims::new(members, None).splitting_only_scopes(!self.config.split_claims);
+        Ok(claims.id("sub").is_some().then_some(claims))
+    }
+}
