@@ -10,6 +10,7 @@ use std::time::Instant;
 use anyhow::ensure;
 
 use crate::deadline;
+use crate::failures::{self, Failure};
 
 /// A command, and its name in the report.
 #[derive(Debug)]
@@ -33,20 +34,20 @@ pub(crate) fn run(jobs: Vec<Job>) -> anyhow::Result<()> {
         for _ in 0..concurrency().min(JOBS_MAX) {
             scope.spawn(|| {
                 while let Some(job) = next() {
-                    if !run_one(&job.name, job.command) {
-                        failed.lock().expect("no worker panics").push(job.name);
+                    if let Err(failure) = run_one(job) {
+                        failed.lock().expect("no worker panics").push(failure);
                     }
                 }
             });
         }
     });
     let failed = failed.into_inner()?;
-    ensure!(failed.is_empty(), "failed: {}", failed.join(", "));
+    ensure!(failed.is_empty(), failures::summary(&failed));
     Ok(())
 }
 
 /// Prints the runner's summary if the command succeeds, and otherwise all its output.
-fn run_one(name: &str, command: Command) -> bool {
+fn run_one(Job { name, command }: Job) -> Result<(), Failure> {
     let started = Instant::now();
     let mut output = Vec::new();
     let result = deadline::run(command, deadline::SILENCE_MAX, &mut output);
@@ -57,7 +58,11 @@ fn run_one(name: &str, command: Command) -> bool {
         Err(error) => format!("FAILED {name} ({seconds} s): {error:#}\n{output}\n"),
     };
     let _ = io::stdout().write_all(report.as_bytes());
-    result.is_ok()
+    result.map_err(|error| Failure {
+        job: name,
+        error: format!("{error:#}"),
+        output: output.into_owned(),
+    })
 }
 
 /// The lines in which libtest, pytest and Node count the tests that passed.
@@ -84,7 +89,7 @@ mod tests {
         let jobs = vec![job("a", "false"), job("b", "true"), job("c", "/missing")];
         let error = run(jobs).unwrap_err().to_string();
         assert!(
-            matches!(&*error, "failed: a, c" | "failed: c, a"),
+            matches!(error.lines().next(), Some("failed: a, c" | "failed: c, a")),
             "{error}"
         );
     }

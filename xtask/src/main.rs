@@ -4,6 +4,7 @@ mod clients;
 mod cluster;
 mod deadline;
 mod dist;
+mod failures;
 mod jobs;
 mod macos;
 mod skipped;
@@ -11,6 +12,7 @@ mod steps;
 mod suites;
 
 use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
@@ -95,7 +97,7 @@ enum Command {
     },
 }
 
-fn main() -> anyhow::Result<()> {
+fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Bench { rest } => steps::bench(&rest),
         Command::Cluster => cluster::start(),
@@ -114,6 +116,10 @@ fn main() -> anyhow::Result<()> {
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),
     };
-    skipped::report()?;
-    result
+    if let Err(error) = result.and(skipped::report()) {
+        // Returning the error would print this program's backtrace after it.
+        eprintln!("error: {error:#}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
 }

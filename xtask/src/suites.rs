@@ -252,7 +252,8 @@ fn pytest_job(name: &str, dir: &str, arguments: &str) -> Job {
     let mut pytest = clients::python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
     // Importing the plugins of installed packages takes seconds, and only this one is used.
     pytest.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
-    pytest.args(["-p", "timeout"]).args(arguments.split(' '));
+    pytest.args(["-p", "timeout", "--tb=short"]);
+    pytest.args(arguments.split(' '));
     pytest.current_dir(root().join(dir));
     client_job(format!("Python {name}"), pytest)
 }
