@@ -63,6 +63,8 @@ pub(crate) struct Token {
     pub(crate) publish: Vec<Pattern>,
     /// Where it may read.
     pub(crate) read: Vec<Pattern>,
+    /// True if it can post SQL.
+    pub(crate) sql: bool,
     pub(crate) expires: Option<Timestamp>,
     /// Set by the first refusal for age, so that a clock set back revives nothing (D79).
     pub(crate) refused: AtomicBool,
@@ -252,6 +254,11 @@ impl Grants {
     /// True if the caller's token is in the file and hasn't run out. The anonymous are not known.
     pub fn knows(&self, caller: &Caller, now: Timestamp) -> bool {
         self.live_token(caller, now).is_some()
+    }
+
+    /// True if the caller can post SQL. No path pattern implies this.
+    pub fn allows_sql(&self, caller: &Caller, now: Timestamp) -> bool {
+        self.is_dev() || self.live_token(caller, now).is_some_and(|token| token.sql)
     }
 
     /// The label of the caller's token, for the log; none for unknown and expired ones.

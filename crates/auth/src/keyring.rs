@@ -57,6 +57,8 @@ pub struct NewToken {
     pub read: Vec<Pattern>,
     /// Where it may publish.
     pub publish: Vec<Pattern>,
+    /// True if it can post SQL.
+    pub sql: bool,
     /// The instant it ends.
     pub expires: Option<Timestamp>,
 }
@@ -88,6 +90,8 @@ pub struct Listed {
     pub read: Vec<Pattern>,
     /// Where it may publish.
     pub publish: Vec<Pattern>,
+    /// True if it can post SQL.
+    pub sql: bool,
     /// The instant it ends.
     pub expires: Option<Timestamp>,
 }
@@ -149,7 +153,7 @@ pub enum EditError {
     #[error(transparent)]
     Load(#[from] LoadError),
     /// A token would be good for nothing.
-    #[error("token has no permissions; pass --read GLOB, --publish GLOB or both")]
+    #[error("token has no permissions; pass --read GLOB, --publish GLOB or --sql")]
     Nothing,
     /// A label that can't stand in the file as it is.
     #[error("label must be 1 to {LABEL_LEN_MAX} characters of A-Z a-z 0-9 _ -")]
@@ -194,7 +198,7 @@ pub struct Keyring {
 impl Keyring {
     /// Makes a token and closes what it may read.
     pub fn add(&self, new: &NewToken) -> Result<Added, EditError> {
-        if new.read.is_empty() && new.publish.is_empty() {
+        if new.read.is_empty() && new.publish.is_empty() && !new.sql {
             return Err(EditError::Nothing);
         }
         if new.read.len().max(new.publish.len()) > tokens::PATTERNS_PER_TOKEN_MAX {
@@ -246,6 +250,7 @@ impl Keyring {
             label: token.label,
             read: token.read,
             publish: token.publish,
+            sql: token.sql,
             expires: token.expires,
         };
         Ok(Listing {
@@ -401,6 +406,9 @@ fn entry(digest: TokenDigest, new: &NewToken) -> Table {
     );
     if !operations.contains(&"read") && !new.read.is_empty() {
         table.insert("read_paths", value(list(&new.read)));
+    }
+    if new.sql {
+        table.insert("sql", value(true));
     }
     if let Some(expires) = new.expires {
         table.insert("expires", value(expires.to_string()));

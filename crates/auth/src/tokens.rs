@@ -9,7 +9,7 @@
 //! ```
 //!
 //! `read_paths` adds places that may be read and not published to; other servers of the format
-//! don't know it.
+//! don't know it. `sql = true` allows posting SQL.
 //!
 //! A file is taken whole or not at all, and a fault is named by its line and never by what stands
 //! there: people paste raw tokens into the wrong place. A file without a `[tokens]` table is a
@@ -86,7 +86,7 @@ pub enum Fault {
     Unknown(&'static str),
 }
 
-const TOKEN_FIELDS: &str = "hash, paths, operations, read_paths, expires";
+const TOKEN_FIELDS: &str = "hash, paths, operations, read_paths, expires, sql";
 
 /// A text and where it stands.
 type Placed<'a> = (&'a str, Option<Range<usize>>);
@@ -173,6 +173,7 @@ impl Reader<'_> {
             label: label.to_owned(),
             publish: Vec::new(),
             read: Vec::new(),
+            sql: false,
             expires: fields
                 .get("expires")
                 .map(|item| self.expires(item))
@@ -181,6 +182,10 @@ impl Reader<'_> {
         };
         if let Some(item) = fields.get("read_paths") {
             token.read = self.patterns("read_paths", item)?;
+        }
+        if let Some(item) = fields.get("sql") {
+            let invalid = || self.fault(item.span(), Fault::Shape("sql", "true or false"));
+            token.sql = item.as_bool().ok_or_else(invalid)?;
         }
         for operation in self.operations(operations)? {
             match operation {

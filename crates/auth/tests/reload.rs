@@ -67,6 +67,7 @@ impl Desk {
             label: Some(label.to_owned()),
             read: patterns(read),
             publish: patterns(publish),
+            sql: false,
             expires,
         });
         Caller::with_token(added.unwrap().token.expose())

@@ -133,7 +133,7 @@ impl Policies {
             "this needs a token with `{flag} '/{path}'`, or \
              claims that satisfy `events.policy.{key}`"
         );
-        Err(match principal.token {
+        Err(match principal.credential() {
             Some(_) => Fault::detailed(Code::NotPermitted, detail),
             None => Fault::detailed(Code::Unauthorized, detail),
         })

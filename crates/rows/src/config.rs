@@ -8,6 +8,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use sql::Values;
 
+use crate::live::handle::HandleKey;
 use crate::record::KeySecret;
 
 /// Everything that is declared, by name.
@@ -28,6 +29,12 @@ pub struct Config {
     /// The form of arrays, timestamps and SQLite's computed values.
     #[serde(skip)]
     pub values: Values,
+    /// The tables that posted statements can read. Without any, none is accepted.
+    #[serde(skip)]
+    pub live_tables: Vec<String>,
+    /// The keys that open handles. The first seals new ones.
+    #[serde(skip)]
+    pub handle_keys: Vec<HandleKey>,
 }
 
 /// Names the records of a table.
@@ -46,7 +53,7 @@ pub struct EntitySpec {
 }
 
 /// A live query.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Hash, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 pub struct QuerySpec {
     /// What it is for, in generated types, OpenAPI and MCP.
@@ -63,6 +70,8 @@ pub struct QuerySpec {
     /// How often a result is read without a write. It allows the clock in the SQL and the policy.
     #[serde(default, deserialize_with = "interval")]
     pub refresh: Option<Duration>,
+    /// The Postgres role to read as, under row-level security. It makes `policy` optional.
+    pub row_security: Option<String>,
     /// The tables that its functions read.
     #[serde(default, deserialize_with = "one_or_many")]
     pub reads: Option<Vec<String>>,
@@ -104,7 +113,7 @@ pub struct PublishSpec {
 }
 
 /// What planning needs to know about a channel.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct ChannelSpec {
     /// The names of its parameters.
     pub params: Vec<String>,
@@ -112,6 +121,9 @@ pub struct ChannelSpec {
     pub events: Vec<String>,
     /// The entities that it carries. Each parameter is a column of each.
     pub records: Vec<String>,
+    /// Its policies that query the database, by label.
+    #[serde(default)]
+    pub policies: BTreeMap<String, String>,
 }
 
 /// The limits of live queries.
@@ -121,6 +133,8 @@ pub struct Limits {
     pub result_rows: usize,
     /// Distinct results on this server.
     pub results: usize,
+    /// Distinct posted statements on this server.
+    pub statements: usize,
     /// Distinct shapes on this server.
     pub shapes: usize,
     /// Rows in one shape.
@@ -146,6 +160,7 @@ impl Default for Limits {
         Self {
             result_rows: 50_000,
             results: 200_000,
+            statements: 2_000,
             shapes: 50_000,
             shape_rows: 500_000,
             shape_bytes: 128 << 20,
@@ -173,7 +188,7 @@ pub trait MemoryBudget: std::fmt::Debug + Send {
     fn charge(&self, _bytes: usize) {}
 }
 
-fn interval<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
+pub(crate) fn interval<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
     let parse = |text: String| {
         let span: Span = text.trim().to_ascii_lowercase().parse().ok()?;
         span.to_duration(SpanRelativeTo::days_are_24_hours())
@@ -189,7 +204,9 @@ fn interval<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::E
     }
 }
 
-fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Vec<String>>, D::Error> {
+pub(crate) fn one_or_many<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Option<Vec<String>>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected a string or a list of strings")]
     enum Strings {

@@ -145,14 +145,26 @@ impl Explanation {
             ways = vec![TO_ALL.to_owned()];
             Some("it has no primary key")
         } else if reach.paths.iter().any(is_wide) {
-            query.plan.audit.fallback.as_deref().or(Some(NO_EQUALITY))
+            let audit = &query.plan.audit;
+            Some(match &audit.fallback {
+                Some(cause) => cause,
+                None if !plan.is_analyzed => {
+                    "the query has an unused CTE, or too many joins to analyse"
+                }
+                None if audit.policy_tables.contains(&reach.id) && reach.columns.is_empty() => {
+                    "a row-level security policy reads it"
+                }
+                None => NO_EQUALITY,
+            })
         } else {
             None
         };
         self.routes
             .push(format!("{name}{place}: {}", ways.join(", or ")));
         // Without inputs there is only one result.
-        if let Some(cause) = cause.filter(|_| plan.select.has_inputs()) {
+        if let Some(cause) =
+            cause.filter(|_| plan.select.has_inputs() || query.plan.inputs.role().is_some())
+        {
             self.warnings.push(format!(
                 "a change to `{name}`{place} can cause a read of all results, because {cause}"
             ));

@@ -14,10 +14,13 @@
 //! a round reads the affected rows again, and the difference is sent. A broken stream, a schema
 //! change and a restart all make every result stale, and need no recovery of their own.
 
+mod capture;
+mod channel_policy;
 mod config;
 mod encode;
 mod explain;
 mod fault;
+mod live;
 mod manifest;
 mod matcher;
 mod metrics;
@@ -28,6 +31,7 @@ mod quota;
 mod record;
 mod record_channels;
 mod refresh;
+mod reload;
 mod results;
 mod resume;
 mod routing;
@@ -43,10 +47,13 @@ pub use config::{
     ChannelSpec, Config, EntitySpec, Limits, MemoryBudget, MutationSpec, PublishSpec, QuerySpec,
 };
 pub use explain::Explanation;
+pub use live::handle::{HandleKey, LIVE_REQUEST_BYTES_MAX};
+pub use live::post::{LiveHandle, LiveRequest};
 pub use manifest::{ColumnInfo, Manifest, MutationInfo, ParamInfo, QueryInfo, params_schema};
 pub use mutation::{Action, KeyedRow, Mutated, MutationRequest};
 pub use record::{KeySecret, Record, text};
 pub use record_channels::{RecordChannels, TopicRecords};
+pub use reload::ReloadError;
 pub use results::change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use schema::{Problem, Schema};
 pub use service::{QueryResult, Rows};

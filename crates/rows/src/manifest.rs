@@ -207,7 +207,7 @@ fn params(inputs: &Inputs) -> Vec<ParamInfo> {
     params.collect()
 }
 
-fn type_name(kind: Type) -> String {
+pub(crate) fn type_name(kind: Type) -> String {
     let name = match kind {
         Type::Bool => "bool",
         Type::Int => "int",

@@ -5,6 +5,7 @@ mod dispatch;
 mod failure;
 mod gate;
 mod instance;
+mod plans;
 mod publish;
 
 use std::collections::{BTreeSet, HashMap};
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use database::{Commit, Error, ResumeId, Row, identity};
+use database::{Commit, Database, Error, ResumeId, Row, identity};
 use source::{Code, Fault};
 use wire::ContentHash;
 
@@ -23,6 +24,7 @@ use self::gate::Gates;
 use self::instance::{Effect, Instance, State};
 use crate::config::{Limits, MemoryBudget};
 use crate::fault;
+use crate::live::cache::PlanCache;
 use crate::metrics::Metrics;
 use crate::results::history::History;
 use crate::results::output::Output;
@@ -42,9 +44,24 @@ pub(crate) struct Stream {
     pub(crate) schema: Arc<Schema>,
     /// Identifies the database and its timeline, in hex digits.
     pub(crate) database: String,
-    /// In a cluster, see [`database::Database::generation`].
-    pub(crate) generation: Option<String>,
+    pub(crate) is_clustered: bool,
 }
+
+impl Stream {
+    /// The stream of `engine` must already cover `schema`.
+    pub(crate) fn new(schema: Arc<Schema>, database: String, engine: &dyn Database) -> Self {
+        for query in schema.queries.values() {
+            query.learn_generation(engine);
+        }
+        Self {
+            schema,
+            database,
+            is_clustered: engine.generation().is_some(),
+        }
+    }
+}
+
+type Instances = HashMap<Id, Box<Instance>, foldhash::fast::RandomState>;
 
 /// Results whose histories must be stored, each with whether it is still live.
 pub(crate) type Unsaved = HashMap<ResumeId, (Arc<Output>, bool)>;
@@ -55,7 +72,8 @@ pub(crate) struct Matcher {
     metrics: Metrics,
     stream: Option<Arc<Stream>>,
     pub(crate) head: Arc<AtomicU64>,
-    instances: HashMap<Id, Box<Instance>>,
+    pub(crate) plans: PlanCache,
+    instances: Instances,
     ids: HashMap<ResumeId, Id>,
     next_id: Id,
     index: Index,
@@ -89,7 +107,8 @@ impl Matcher {
             metrics,
             stream: None,
             head: Arc::default(),
-            instances: HashMap::new(),
+            plans: PlanCache::default(),
+            instances: Instances::default(),
             ids: HashMap::new(),
             next_id: 0,
             index: Index::default(),
@@ -118,13 +137,14 @@ impl Matcher {
     /// Makes every result stale, and voids the running rounds.
     pub(crate) fn stop(&mut self) {
         self.stream = None;
+        self.plans.mark_outdated();
         self.index = Index::default();
         self.gates = Gates::default();
         self.recent.clear();
         for id in Vec::from_iter(self.instances.keys().copied()) {
             let instance = get(&mut self.instances, id);
             instance.unregister(&mut self.index);
-            instance.is_plain = false;
+            instance.is_untraced = false;
             instance.outdated_verdicts = 0;
             if instance.state == State::Reading {
                 instance.state = State::Idle;
@@ -147,6 +167,10 @@ impl Matcher {
     ) -> Result<(Arc<Output>, bool), Fault> {
         if let Some(id) = self.ids.get(&resume_id) {
             let instance = get(&mut self.instances, *id);
+            if instance.query.declaration != query.declaration {
+                // A reload has come between the caller's authorisation and this call.
+                return Err(fault::unavailable());
+            }
             instance.unused_since = None;
             return Ok((instance.output.clone(), false));
         }
@@ -321,7 +345,7 @@ pub(crate) fn resume_id(name: &str, inputs: &[Row]) -> ResumeId {
     std::array::from_fn(|index| hash.as_bytes()[index])
 }
 
-fn get(instances: &mut HashMap<Id, Box<Instance>>, id: Id) -> &mut Instance {
+fn get(instances: &mut Instances, id: Id) -> &mut Instance {
     instances
         .get_mut(&id)
         .expect("an instance leaves the index before it is removed")

@@ -15,12 +15,14 @@ pub(crate) struct Metrics {
     pub(crate) interruptions: Counter,
     pub(crate) leader: Gauge,
     pub(crate) mutations: Counter,
+    pub(crate) overflows: Counter,
     pub(crate) reads: Counter,
     pub(crate) refusals: Counter,
     pub(crate) repairs: Counter,
     pub(crate) results: Gauge,
     pub(crate) retained_wal: Gauge,
     pub(crate) stale: Gauge,
+    pub(crate) statements: Gauge,
     pub(crate) untraced: Counter,
 }
 
@@ -52,6 +54,8 @@ impl Metrics {
         queries.register("repairs", "Checks that found a difference", it.repairs);
         queries.register("refusals", "Requests that got no turn to read", it.refusals);
         queries.register("untraced", "Results whose trace failed", it.untraced);
+        queries.register("overflows", "Reads whose trace was too large", it.overflows);
+        queries.register("statements", "Posted statements with a plan", it.statements);
         queries.register("failures", "Results ended by an error", it.failures);
         queries.register("gaps", "Cursors that could not be resumed", it.gaps);
         metrics

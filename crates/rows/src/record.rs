@@ -15,7 +15,7 @@ use crate::encode::write_column;
 use crate::schema::Query;
 
 /// Turns a primary key into a digest that reveals nothing about it.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct KeySecret(Arc<str>);
 
 impl KeySecret {
@@ -26,10 +26,14 @@ impl KeySecret {
 
     /// The key to send in place of `parts`, for a record of the type `kind`.
     pub(crate) fn hide(&self, kind: &str, parts: &[String]) -> Vec<String> {
+        vec![self.digest(kind, parts)]
+    }
+
+    pub(crate) fn digest(&self, kind: &str, parts: &[String]) -> String {
         let text = serde_json::json!([&*self.0, kind, parts]).to_string();
         let mut digest = ContentHash::of(text.as_bytes()).hex();
         digest.truncate(32);
-        vec![digest]
+        digest
     }
 }
 

@@ -1,4 +1,4 @@
-//! Channels that carry records.
+//! Channels that carry records, or whose [policy](crate::channel_policy) queries the database.
 //!
 //! While a topic has members, one live result per entity follows its rows, and a task publishes
 //! their patches on the topic. It begins with all records, for members that resume from earlier.
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use auth::Claims;
-use channels::{ChannelSource, Topic};
+use channels::{ChannelSource, Refusal, Right, Topic};
 use feed::Outlet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -21,8 +21,10 @@ use source::{
     SubscribeOptions, Subscription,
 };
 use tokio::time::interval;
-use wire::{Cursor, GapReason, Scope};
+use wire::{Cursor, GapReason};
 
+use crate::channel_policy::{self, Evaluator, Permissions};
+use crate::config::Config;
 use crate::mutation::KeyedRow;
 use crate::results::output::{Output, OutputReader};
 use crate::scheduling::Caller;
@@ -34,7 +36,14 @@ use crate::{fault, lock};
 pub struct RecordChannels {
     rows: Rows,
     channels: ChannelSource,
-    forwarders: Arc<Mutex<HashMap<String, Arc<Forwarder>>>>,
+    forwarders: Arc<Mutex<HashMap<ForwarderKey, Arc<Forwarder>>>>,
+}
+
+/// A topic's scope, and the ID of its declaration.
+type ForwarderKey = (String, u64);
+
+fn key(topic: &Topic) -> ForwarderKey {
+    (topic.as_str().to_owned(), topic.declaration().id())
 }
 
 /// All records of one topic.
@@ -56,19 +65,21 @@ impl RecordChannels {
     /// Adds records to the channels that declare them, and starts to recover the events of
     /// interrupted mutations. Needs a tokio runtime.
     pub fn new(rows: Rows, channels: ChannelSource) -> Self {
-        if rows
-            .0
-            .config
-            .borrow()
-            .mutations
-            .values()
-            .any(|spec| !spec.publish.is_empty())
-        {
-            tokio::spawn(crate::outbox::run(
-                Arc::downgrade(&rows.0),
-                channels.clone(),
-            ));
-        }
+        let shared = Arc::downgrade(&rows.0);
+        channels.hub.set_policy_queries(Evaluator(shared.clone()));
+        let mut config = rows.0.config.subscribe();
+        let outbox = crate::outbox::run(shared, channels.clone());
+        tokio::spawn(async move {
+            let publishes = |config: &Config| {
+                config
+                    .mutations
+                    .values()
+                    .any(|spec| !spec.publish.is_empty())
+            };
+            if config.wait_for(publishes).await.is_ok() {
+                outbox.await;
+            }
+        });
         Self {
             rows,
             channels,
@@ -77,7 +88,7 @@ impl RecordChannels {
     }
 
     /// Reads the records of a topic, for a caller who may join it.
-    pub async fn read(&self, topic: &Topic) -> Result<TopicRecords, Fault> {
+    pub async fn read(&self, topic: &Topic, claims: &Claims) -> Result<TopicRecords, Fault> {
         #[derive(Deserialize)]
         struct Reset {
             r#type: String,
@@ -91,7 +102,21 @@ impl RecordChannels {
             all.versions.insert(reset.r#type.clone(), reset.version);
             all.records.insert(reset.r#type, reset.adopt);
         }
+        // The records may include a commit that has revoked the caller's permission.
+        if topic.has_policy_query(Right::Join) {
+            let acquired = channel_policy::acquire(&self.rows.0, Right::Join, topic, claims)?;
+            channel_policy::require(&self.rows, acquired).await?;
+        }
         Ok(all)
+    }
+
+    fn has_records(&self, topic: &Topic) -> bool {
+        !self.entities(topic.declaration().name()).is_empty()
+    }
+
+    /// A snapshot can include a commit that the matcher has yet to apply to a policy.
+    fn wait_for_commit(&self) {
+        self.rows.0.matcher(|_| ());
     }
 
     fn entities(&self, channel: &str) -> Vec<String> {
@@ -123,24 +148,26 @@ impl RecordChannels {
             let acquired = self.rows.0.acquire(query, bound, Caller::default())?;
             outputs.push(self.rows.current(acquired).await?);
         }
+        // A reload replaces the queries first, and the old policy must not admit to the new ones.
+        if !topic.declaration().is_current() {
+            return Err(Refusal::Undecided.into());
+        }
         Ok(outputs)
     }
 
     async fn forwarder(&self, topic: Topic) -> Result<Arc<Forwarder>, Fault> {
         let outputs = self.outputs(&topic).await?;
         let mut forwarders = lock(&self.forwarders);
-        let forwarder = forwarders
-            .entry(topic.as_str().to_owned())
-            .or_insert_with(|| {
-                let outlet = Outlet::new();
-                let readers = outputs.iter().map(|it| it.open_shared(&outlet)).collect();
-                outputs
-                    .iter()
-                    .for_each(|it| self.send(&topic, &it.snapshot()));
-                tokio::spawn(self.clone().forward(topic, readers, outlet));
-                let failure = OnceLock::new();
-                Arc::new(Forwarder { outputs, failure })
-            });
+        let forwarder = forwarders.entry(key(&topic)).or_insert_with(|| {
+            let outlet = Outlet::new();
+            let readers = outputs.iter().map(|it| it.open_shared(&outlet)).collect();
+            outputs
+                .iter()
+                .for_each(|it| self.send(&topic, &it.snapshot()));
+            tokio::spawn(self.clone().forward(topic, readers, outlet));
+            let failure = OnceLock::new();
+            Arc::new(Forwarder { outputs, failure })
+        });
         Ok(forwarder.clone())
     }
 
@@ -151,16 +178,16 @@ impl RecordChannels {
         );
         loop {
             if let Err(code) = readers.iter().try_for_each(|it| self.drain(it, &topic)) {
-                let removed = lock(&self.forwarders).remove(topic.as_str());
+                let removed = lock(&self.forwarders).remove(&key(&topic));
                 return removed.iter().for_each(|it| _ = it.failure.set(code));
             }
             tokio::select! {
                 _ = std::future::poll_fn(|cx| outlet.poll_ready(cx)) => {}
                 _ = checks.tick() => {
                     let mut forwarders = lock(&self.forwarders);
-                    let is_unused = Arc::strong_count(&forwarders[topic.as_str()]) == 1;
+                    let is_unused = Arc::strong_count(&forwarders[&key(&topic)]) == 1;
                     if std::mem::replace(&mut was_unused, is_unused) && is_unused {
-                        forwarders.remove(topic.as_str());
+                        forwarders.remove(&key(&topic));
                         return;
                     }
                 }
@@ -169,6 +196,9 @@ impl RecordChannels {
     }
 
     fn send(&self, topic: &Topic, frame: &[u8]) {
+        if topic.has_policy_query(Right::Join) {
+            self.wait_for_commit();
+        }
         self.channels
             .hub
             .publish_records(topic, &String::from_utf8_lossy(frame));
@@ -201,29 +231,43 @@ impl Source for RecordChannels {
         client: &mut Client,
         access: &Access,
     ) -> Decision<Arc<dyn Subscription>> {
+        let hub = &self.channels.hub;
+        let declarations = hub.declarations();
         let decision = self.channels.authorize(scopes, options, client, access)?;
         let mut topics = Vec::new();
         // An observer bypasses the policy, so it receives no records.
         for (index, scope) in scopes.iter().enumerate().filter(|_| !options.observe) {
-            if let Ok(Scope::Channel(it)) = scope.parse()
-                && !self.entities(it.name()).is_empty()
-            {
-                topics.push((index, self.channels.hub.topic(&it)?));
+            let topic = hub.topic(&scope.strip_prefix("channel:").unwrap_or(scope).parse()?)?;
+            if topic.has_policy_query(Right::Join) || self.has_records(&topic) {
+                topics.push((index, topic));
             }
+        }
+        // After a reload, `decision` could have other policies than `topics`.
+        if !Arc::ptr_eq(&declarations, &hub.declarations()) {
+            return Err(Refusal::Undecided.into());
         }
         if topics.is_empty() {
             return Ok(decision);
         }
+        let scope_count = scopes.len();
         let this = self.clone();
+        let claims = client.principal.claims.clone();
         Ok(Box::pin(async move {
-            let (inner, mut forwarders) = (decision.await?, Vec::new());
-            for (index, topic) in topics {
-                forwarders.push((index, this.forwarder(topic).await?));
+            let inner = decision.await?;
+            let permissions = Permissions::new(&this.rows.0, &topics, &claims)?;
+            let mut forwarders = Vec::new();
+            for (index, topic) in &topics {
+                if this.has_records(topic) {
+                    forwarders.push((*index, this.forwarder(topic.clone()).await?));
+                }
             }
             Ok(Arc::new(Membership {
+                source: this,
                 inner,
+                topics,
+                permissions,
                 forwarders,
-                is_clustered: this.channels.hub.is_clustered(),
+                scope_count,
             }) as _)
         }))
     }
@@ -246,64 +290,86 @@ impl Source for RecordChannels {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Membership {
+    source: RecordChannels,
     inner: Arc<dyn Subscription>,
+    scope_count: usize,
+    /// The topics that use the database, each with the index of its scope.
+    topics: Vec<(usize, Topic)>,
+    permissions: Permissions,
     /// Each with the index of its scope.
     forwarders: Vec<(usize, Arc<Forwarder>)>,
-    is_clustered: bool,
+}
+
+impl Membership {
+    /// All records, unless they may include a commit that has revoked the permission.
+    fn snapshots(&self, cursor: &Cursor) -> Option<Vec<Snapshot>> {
+        let cursor = format!(r#"{{"cursor":"{cursor}","#);
+        let mut snapshots = Vec::new();
+        for (scope, forwarder) in &self.forwarders {
+            snapshots.extend(forwarder.outputs.iter().map(|output| Snapshot {
+                kind: "records",
+                data: [cursor.as_bytes(), &output.snapshot()[1..]].concat().into(),
+                scope: *scope,
+            }));
+        }
+        self.source.wait_for_commit();
+        (self.permissions.check() == Ok(true)).then_some(snapshots)
+    }
 }
 
 impl Subscription for Membership {
     fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
         let (reader, mut start) = self.inner.open(since, outlet);
-        if !start.is_resumed {
-            start.gap.get_or_insert(GapReason::TooOld);
-        } else if self.is_clustered {
-            let cursor = format!(r#"{{"cursor":"{}","#, start.cursor);
-            for (scope, forwarder) in &self.forwarders {
-                let snapshots = forwarder.outputs.iter().map(|output| Snapshot {
-                    kind: "records",
-                    data: [cursor.as_bytes(), &output.snapshot()[1..]].concat().into(),
-                    scope: *scope,
-                });
-                start.snapshots.extend(snapshots);
+        if !self.forwarders.is_empty() {
+            if start.is_resumed && self.source.channels.hub.is_clustered() {
+                match self.snapshots(&start.cursor) {
+                    Some(snapshots) => start.snapshots.extend(snapshots),
+                    None => start.is_resumed = false,
+                }
+            }
+            if !start.is_resumed {
+                start.gap.get_or_insert(GapReason::TooOld);
             }
         }
-        (reader, start)
+        (self.permissions.guard(reader, outlet), start)
     }
 
     fn reauthorize(&self, access: &Access) -> Recheck {
-        match self.forwarders.iter().find_map(|(_, it)| it.failure.get()) {
-            Some(code) => Recheck::End(*code),
+        let failure = self
+            .forwarders
+            .iter()
+            .find_map(|(_, forwarder)| forwarder.failure.get().copied());
+        match self.permissions.check().err().or(failure) {
+            Some(code) => Recheck::End(code),
             None => self.inner.reauthorize(access),
         }
     }
 
     fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
-        let (inner, forwarders) = (
-            self.inner.change_principal(principal, access)?,
-            self.forwarders.clone(),
-        );
-        Ok(inner.map(|inner| {
-            Arc::new(Self {
-                inner,
-                forwarders,
-                is_clustered: self.is_clustered,
-            }) as _
-        }))
+        let inner = self.inner.change_principal(principal, access)?;
+        let next = Self {
+            permissions: Permissions::new(&self.source.rows.0, &self.topics, &principal.claims)?,
+            inner: inner.clone().unwrap_or_else(|| self.inner.clone()),
+            ..self.clone()
+        };
+        let is_replaced = inner.is_some() || next.share_key() != self.share_key();
+        Ok(is_replaced.then(|| Arc::new(next) as _))
     }
 
     fn share_key(&self) -> ShareKey {
-        self.inner.share_key()
+        self.permissions.share_key(self.inner.share_key())
     }
 
     fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
-        self.inner.open_shared(outlet)
+        self.permissions
+            .guard(self.inner.open_shared(outlet), outlet)
     }
 
     fn resume(&self, after: &Cursor, outlet: &Arc<Outlet>) -> Opened {
-        self.inner.resume(after, outlet)
+        let (reader, start) = self.inner.resume(after, outlet);
+        (self.permissions.guard(reader, outlet), start)
     }
 
     fn revalidate(&self) -> Option<BoxFuture<()>> {
@@ -319,7 +385,15 @@ impl Subscription for Membership {
     }
 
     fn ended_scopes(&self) -> Vec<(usize, Code)> {
-        self.inner.ended_scopes()
+        let mut ended = self.inner.ended_scopes();
+        if ended.is_empty() && self.scope_count > 1 {
+            ended.extend(
+                self.permissions
+                    .denied()
+                    .map(|scope| (scope, Code::NotPermitted)),
+            );
+        }
+        ended
     }
 
     fn has_lease(&self) -> bool {

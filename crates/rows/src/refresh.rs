@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, sleep_until, timeout};
 
+use crate::live::plan::replan;
 use crate::matcher::{Work, interrupted};
 use crate::resume::restore;
 use crate::scheduling::Round;
@@ -34,9 +35,10 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
     let mut sweeps = interval(SWEEP_INTERVAL);
     loop {
         let now = Instant::now();
-        let (all, timer) = shared.matcher(|matcher| {
+        let (all, unplanned, timer) = shared.matcher(|matcher| {
             let all = Vec::from_iter(std::iter::from_fn(|| matcher.next_work(now)));
-            (all, matcher.next_timer(now))
+            let unplanned = std::mem::take(&mut matcher.plans.requests);
+            (all, unplanned, matcher.next_timer(now))
         });
         for (lane, work) in all {
             tasks.spawn(run(
@@ -46,6 +48,9 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
                 },
                 work,
             ));
+        }
+        for statement in unplanned {
+            tasks.spawn(replan(shared.clone(), statement));
         }
         while tasks.try_join_next().is_some() {}
         tokio::select! {
@@ -87,7 +92,7 @@ impl Drop for Slot {
         self.shared.matcher(|matcher| matcher.release(&self.lane));
         if std::thread::panicking() {
             // The round's results would stay stale. A new stream reads them all again.
-            self.shared.config.send_modify(|_| {});
+            self.shared.restart.notify_one();
         }
     }
 }
@@ -130,7 +135,7 @@ async fn read(shared: &Shared, round: &mut Round) -> Result<(Visibility, Duratio
         }
         let results = timeout(
             time_max.saturating_sub(began.elapsed()),
-            transaction.run(statements, bytes_max),
+            transaction.run_as(statements, bytes_max),
         );
         round.advance(results.await.map_err(|_| Error::Timeout)??, &shared.limits);
     }

@@ -2,9 +2,9 @@
 
 mod load;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use auth::Claims;
@@ -14,6 +14,7 @@ use sql::{MutationPlan, QueryPlan};
 
 use wire::ChannelScope;
 
+pub(crate) use self::load::definition_digest;
 use crate::config::Limits;
 use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
@@ -35,6 +36,8 @@ pub struct Schema {
     pub(crate) key_secret: Option<KeySecret>,
     /// The number of declarations that were left out, because a table of theirs was locked.
     pub(crate) locked: usize,
+    /// The tables that posted statements can read.
+    live_tables: BTreeSet<TableId>,
     entities: BTreeMap<TableId, String>,
     /// The columns of each declared entity.
     exposed: BTreeMap<TableId, Vec<usize>>,
@@ -65,7 +68,7 @@ impl fmt::Display for Problem {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Query {
     pub(crate) name: String,
     pub(crate) description: Option<String>,
@@ -77,6 +80,12 @@ pub(crate) struct Query {
     pub(crate) catalog: Arc<Catalog>,
     /// A digest of everything that gives the rows their meaning.
     pub(crate) definition: u64,
+    /// A digest of its configuration, which a reload can change but a migration cannot.
+    pub(crate) declaration: u64,
+    /// In a cluster, see [`Database::generation_of`]. It is set once the stream covers the query.
+    pub(crate) generation: OnceLock<String>,
+    /// True if a backend has posted it.
+    pub(crate) is_posted: bool,
     pub(crate) is_channel: bool,
     /// True if browsers may store the result.
     pub(crate) is_persistent: bool,
@@ -90,6 +99,48 @@ pub(crate) struct Query {
 }
 
 impl Query {
+    pub(crate) fn new(name: String, kind: String, plan: QueryPlan, catalog: Arc<Catalog>) -> Self {
+        Self {
+            lane: name.as_str().into(),
+            name,
+            description: None,
+            refresh: None,
+            kind,
+            plan,
+            catalog,
+            definition: 0,
+            declaration: 0,
+            generation: OnceLock::new(),
+            is_posted: false,
+            is_channel: false,
+            is_persistent: false,
+            is_ad_hoc: false,
+            key_secret: None,
+            shape_limits: None,
+        }
+    }
+
+    /// What the stream must cover for it.
+    pub(crate) fn capture(&self) -> Capture {
+        Capture {
+            catalog: self.catalog.clone(),
+            tables: self.plan.audit.tables.clone(),
+            names: self.plan.audit.names.clone(),
+            needs_receipts: false,
+        }
+    }
+
+    /// True if its plan is valid with `catalog` too.
+    pub(crate) fn fits(&self, catalog: &Arc<Catalog>) -> bool {
+        Arc::ptr_eq(&self.catalog, catalog) || is_unchanged(&self.capture(), catalog)
+    }
+
+    pub(crate) fn learn_generation(&self, database: &dyn Database) {
+        if let Some(generation) = database.generation_of(&self.plan.audit.names) {
+            self.generation.get_or_init(|| generation);
+        }
+    }
+
     /// False if no parameters give this caller access.
     pub(crate) fn is_usable(&self, claims: &Claims, access: &Access) -> bool {
         let is_exposed = !self.is_channel && (!self.is_ad_hoc || access.grants.is_dev());
@@ -125,6 +176,29 @@ pub(crate) struct Mutation {
 }
 
 impl Schema {
+    /// What the stream covers once posted statements have used every table that they can.
+    pub fn possible_capture(&self) -> Capture {
+        let mut capture = self.capture.clone();
+        for &id in &self.live_tables {
+            let table = &self.capture.catalog.tables[id];
+            if table.view.is_none() && table.problem.is_none() {
+                capture.tables.insert(id);
+                capture.names.insert(table.name.to_ascii_lowercase());
+            }
+        }
+        capture
+    }
+
+    /// True if a query or a shape that was planned earlier still has the same meaning.
+    pub(crate) fn declares(&self, query: &Query) -> bool {
+        if query.is_shape() {
+            return self.fits_shape(query);
+        }
+        self.queries.get(&query.name).is_some_and(|current| {
+            current.declaration == query.declaration && current.definition == query.definition
+        })
+    }
+
     /// Disables the queries on tables that the database does not let us capture, and returns what
     /// to diagnose in order to notice a fix.
     pub(crate) async fn exclude_blocked(
@@ -200,6 +274,17 @@ impl Schema {
             .iter()
             .find_map(|(id, name)| (name == entity).then_some(*id))
     }
+}
+
+/// True if a plan that needs `capture` is valid with `catalog` too.
+pub(crate) fn is_unchanged(capture: &Capture, catalog: &Catalog) -> bool {
+    let known = &capture.catalog;
+    let is_same_table = |id: &usize| known.tables.get(*id) == catalog.tables.get(*id);
+    let is_same_definition =
+        |name: &String| known.definitions.get(name) == catalog.definitions.get(name);
+    capture.is_current(catalog)
+        && capture.tables.iter().all(is_same_table)
+        && capture.names.iter().all(is_same_definition)
 }
 
 /// The name in `{name}`.

@@ -12,13 +12,13 @@ use database::identity::Digest;
 use database::{Capture, Commit, Database, Error, ResumeStore, Sink};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
-use sql::Planner;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::config::{Config, Limits, MemoryBudget, QuerySpec};
-use crate::manifest::{MutationInfo, QueryInfo};
+use crate::config::{Config, Limits, MemoryBudget};
+use crate::live::handle::HandleKey;
+use crate::manifest::{Manifest, MutationInfo, QueryInfo};
 use crate::matcher::{Matcher, Stream};
 use crate::metrics::Metrics;
 use crate::results::output::Output;
@@ -31,13 +31,13 @@ use crate::{fault, refresh, resume};
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// Live queries and mutations on one database. It is the source of `query:` scopes.
+/// Live queries and mutations on one database. It is the source of `query:` and `live:` scopes.
 #[derive(Clone, Debug)]
 pub struct Rows(pub(crate) Arc<Shared>);
 
 /// The rows of a query, which are not encoded yet.
 #[derive(Debug)]
-pub struct QueryResult(Arc<Output>);
+pub struct QueryResult(pub(crate) Arc<Output>);
 
 impl QueryResult {
     /// The length of its last encoding, or 0.
@@ -72,6 +72,11 @@ impl Rows {
     /// Rejects new results while `budget` is full.
     pub fn limit_memory(&self, budget: impl MemoryBudget + 'static) {
         self.0.matcher(|it| it.memory = Some(Box::new(budget)));
+    }
+
+    /// Sets the key of handles for as long as the configuration has none.
+    pub fn set_default_key(&self, key: HandleKey) {
+        self.0.default_key.get_or_init(|| key);
     }
 
     /// Follows the database until the future is dropped.
@@ -161,6 +166,11 @@ impl Rows {
             .collect())
     }
 
+    /// Describes every query and mutation, whoever may use it.
+    pub fn manifest(&self) -> Result<Manifest, Fault> {
+        Ok(self.0.stream()?.schema.manifest())
+    }
+
     /// Completes when the declarations are next planned, counting from this call. Cancel-safe.
     pub fn replanned(&self) -> impl Future<Output = ()> + use<> {
         let stream = |status: &Status| status.stream.as_ref().map(Arc::downgrade);
@@ -196,48 +206,6 @@ impl Rows {
             access,
         )?;
         Ok(QueryResult(self.current(acquired).await?))
-    }
-
-    /// Declares a query without a policy, for as long as the server is in development mode.
-    pub async fn declare(&self, sql: &str) -> Result<QueryInfo, Fault> {
-        let shared = &self.0;
-        let name = format!("sql-{:016x}", Digest::new().string(sql).finish());
-        let catalog = shared
-            .database
-            .catalog()
-            .await
-            .map_err(|_| fault::unavailable())?;
-        let planner = Planner::new(&*shared.database, &catalog, shared.limits.result_rows);
-        let planned = planner.query(sql, "true", None).await;
-        planned.map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
-        let spec = QuerySpec {
-            sql: sql.to_owned(),
-            policy: Some("true".to_owned()),
-            is_ad_hoc: true,
-            ..QuerySpec::default()
-        };
-        shared
-            .config
-            .send_if_modified(|it| it.queries.insert(name.clone(), spec).is_none());
-        let find = |it: &Status| {
-            Some(QueryInfo::of(
-                it.stream.as_ref()?.schema.queries.get(&name)?,
-            ))
-        };
-        let mut status = shared.status.subscribe();
-        let started = timeout(
-            shared.limits.database.timeout,
-            status.wait_for(|it| find(it).is_some()),
-        )
-        .await;
-        started.ok().and_then(|it| find(&*it.ok()?)).ok_or_else(|| {
-            // Its tables may be the reason why the stream does not start.
-            shared.config.send_modify(|it| _ = it.queries.remove(&name));
-            Fault::detailed(
-                Code::DatabaseUnavailable,
-                self.problem().unwrap_or_default(),
-            )
-        })
     }
 
     /// Authorises a query. Returns its result, and true if that is new.
@@ -290,12 +258,11 @@ impl Rows {
 
     async fn follow(&self) {
         let (shared, mut pause) = (&self.0, RECONNECT_MIN);
-        let mut configs = shared.config.subscribe();
         loop {
-            let (config, began) = (configs.borrow_and_update().clone(), Instant::now());
+            let began = Instant::now();
             let error = tokio::select! {
-                Err(error) = self.stream(&config) => error,
-                _ = configs.changed() => Error::SchemaChanged,
+                Err(error) = self.stream() => error,
+                () = shared.restart.notified() => Error::SchemaChanged,
             };
             shared.metrics.connected.set(0);
             shared.metrics.interruptions.inc();
@@ -321,9 +288,17 @@ impl Rows {
         }
     }
 
-    async fn stream(&self, config: &Config) -> Result<Infallible, Error> {
+    async fn stream(&self) -> Result<Infallible, Error> {
         let (shared, mut blocked) = (self.0.clone(), Vec::new());
-        let mut schema = Schema::load_unlocked(&*shared.database, config, &shared.limits).await?;
+        let mut covered = self.0.capture.lock().await;
+        let config = &shared.config.borrow().clone();
+        let mut catalog = shared.database.catalog().await?;
+        if let Some(previous) = &*covered {
+            // With the same IDs, the plans of posted statements on unchanged tables stay valid.
+            catalog = catalog.with_ids_of(&previous.catalog);
+        }
+        let mut schema =
+            Schema::plan(&*shared.database, catalog.into(), config, &shared.limits).await?;
         // At start-up a missing privilege is fatal. Later it must not stop the other queries.
         if matches!(
             *shared.status.borrow(),
@@ -334,6 +309,8 @@ impl Rows {
         ) {
             blocked = schema.exclude_blocked(&*shared.database).await?;
         }
+        *covered = Some(schema.capture.clone());
+        drop(covered);
         let locked = schema.locked;
         let schema = Arc::new(schema);
         let (database, capture) = (shared.database.clone(), schema.capture.clone());
@@ -393,11 +370,11 @@ struct StreamSink {
 impl Sink for StreamSink {
     fn start(&self, history: &str, seq: u64) {
         let database = format!("{:012x}", Digest::new().string(history).finish() >> 16);
-        let stream = Arc::new(Stream {
-            schema: self.schema.clone(),
+        let stream = Arc::new(Stream::new(
+            self.schema.clone(),
             database,
-            generation: self.shared.database.generation(),
-        });
+            &*self.shared.database,
+        ));
         let previous = self.shared.stream();
         let disabled = self.schema.disabled().len();
         self.unless_stopped(|matcher| {

@@ -33,6 +33,8 @@ pub(crate) struct ShapeEntity {
     table: Arc<Table>,
     columns: Vec<usize>,
     policy: String,
+    /// See [`Query::declaration`].
+    declaration: u64,
     limits: Arc<Limits>,
     /// Shared by its shapes, so that they cannot take every connection.
     lane: Arc<str>,
@@ -78,6 +80,7 @@ impl ShapeEntity {
             table,
             columns: columns.to_vec(),
             policy: policy.to_owned(),
+            declaration: identity::Digest::new().string(&sql).string(policy).finish(),
             limits: Arc::new(own),
             lane: format!("shape {name}").into(),
         })
@@ -99,7 +102,10 @@ impl ShapeEntity {
 impl Schema {
     /// True if a shape that was planned earlier is still valid.
     pub(crate) fn fits_shape(&self, query: &Query) -> bool {
-        query.catalog == self.capture.catalog && self.shapes.iter().any(|it| it.name == query.kind)
+        let mut entities = self.shapes.iter();
+        query.fits(&self.capture.catalog)
+            && entities
+                .any(|entity| entity.name == query.kind && entity.declaration == query.declaration)
     }
 }
 
@@ -131,7 +137,7 @@ impl ShapeTable {
 
     /// True if other servers may serve the same client.
     pub fn is_clustered(&self) -> bool {
-        self.stream.generation.is_some()
+        self.stream.is_clustered
     }
 }
 
@@ -251,24 +257,16 @@ impl Rows {
             "{} {} {}",
             table.identity, entity.table.revision, select.sql
         );
+        let name = format!(
+            "shape {} {}",
+            entity.name,
+            ContentHash::of(definition.as_bytes())
+        );
         let query = Query {
-            name: format!(
-                "shape {} {}",
-                entity.name,
-                ContentHash::of(definition.as_bytes())
-            ),
-            kind: entity.name.clone(),
-            plan,
-            catalog: catalog.clone(),
-            definition: 0,
-            is_channel: false,
-            is_persistent: false,
-            is_ad_hoc: false,
-            description: None,
-            refresh: None,
-            key_secret: None,
+            declaration: entity.declaration,
             shape_limits: Some(entity.limits.clone()),
             lane: entity.lane.clone(),
+            ..Query::new(name, entity.name.clone(), plan, catalog.clone())
         };
         Ok(LiveRows {
             rows: self.clone(),

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use database::{Database, Error, ResumeId, ResumeStore, Row};
-use source::Fault;
+use database::{Capture, Database, Error, ResumeId, ResumeStore, Row};
+use source::{Code, Fault};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, Limits};
+use crate::live::handle::HandleKey;
 use crate::matcher::{Grant, Matcher, RESTART_WAIT, Stream, resume_id};
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
@@ -33,6 +34,12 @@ pub(crate) struct Shared {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) store: Arc<dyn ResumeStore>,
     pub(crate) config: watch::Sender<Config>,
+    /// What the current or last stream covers. See [`crate::capture`].
+    pub(crate) capture: tokio::sync::Mutex<Option<Capture>>,
+    /// Ends the stream, so that a new one reads every result again.
+    pub(crate) restart: Notify,
+    /// For handles, unless the configuration has a key.
+    pub(crate) default_key: OnceLock<HandleKey>,
     pub(crate) limits: Limits,
     pub(crate) metrics: Metrics,
     pub(crate) status: watch::Sender<Status>,
@@ -62,6 +69,9 @@ impl Shared {
             database,
             store,
             config: watch::Sender::new(config),
+            capture: tokio::sync::Mutex::default(),
+            restart: Notify::new(),
+            default_key: OnceLock::new(),
             limits,
             metrics,
             status: watch::Sender::default(),
@@ -124,6 +134,20 @@ impl Shared {
     pub(crate) fn refuse(&self) -> Fault {
         self.metrics.refusals.inc();
         fault::busy()
+    }
+
+    /// The keys that open handles, of which the first seals new ones. Fails if handles are off.
+    pub(crate) fn handle_keys(&self) -> Result<Vec<HandleKey>, Fault> {
+        let config = self.config.borrow();
+        let mut keys = config.handle_keys.clone();
+        if keys.is_empty() {
+            keys.extend(self.default_key.get().cloned());
+        }
+        if keys.is_empty() || config.live_tables.is_empty() {
+            let detail = "posting SQL is off; list the tables that it can read in `live.tables`";
+            return Err(Fault::detailed(Code::NotFound, detail));
+        }
+        Ok(keys)
     }
 
     pub(crate) fn stream(&self) -> Result<Arc<Stream>, Fault> {

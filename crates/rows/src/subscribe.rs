@@ -1,4 +1,4 @@
-//! Live queries as a source: `query:` scopes.
+//! Live queries as a source: `query:` and `live:` scopes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,6 +12,7 @@ use source::{
 };
 use wire::{Cursor, Epoch, Seq};
 
+use crate::live::subscribe as live;
 use crate::quota::Permit;
 use crate::results::output::Output;
 use crate::scope::QueryScope;
@@ -20,6 +21,9 @@ use crate::shared::Shared;
 
 impl Source for Rows {
     fn canonical(&self, scope: &str) -> Result<String, Fault> {
+        if scope.starts_with(live::PREFIX) {
+            return live::parse(scope).map(|_| scope.to_owned());
+        }
         Ok(QueryScope::parse(scope)?.to_string())
     }
 
@@ -33,6 +37,9 @@ impl Source for Rows {
         let [scope] = scopes else {
             return Err(Fault::detailed(Code::ManyFeeds, "one query per stream"));
         };
+        if scope.starts_with(live::PREFIX) {
+            return live::authorize(self, scope, &client.principal.claims, access);
+        }
         let (scope, claims) = (QueryScope::parse(scope)?, &client.principal.claims);
         let permits = permits(&self.0, claims, &[])?;
         let (acquired, rows) = (self.acquire(&scope, claims, access)?, self.clone());
@@ -75,11 +82,11 @@ impl Source for Rows {
 }
 
 #[derive(Debug)]
-struct QuerySubscription {
-    rows: Rows,
-    scope: Arc<str>,
-    output: Arc<Output>,
-    permits: Box<[Arc<Permit>]>,
+pub(crate) struct QuerySubscription {
+    pub(crate) rows: Rows,
+    pub(crate) scope: Arc<str>,
+    pub(crate) output: Arc<Output>,
+    pub(crate) permits: Box<[Arc<Permit>]>,
 }
 
 impl Subscription for QuerySubscription {

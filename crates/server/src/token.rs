@@ -66,6 +66,9 @@ struct AddArgs {
     /// and it leaves public documents public.
     #[arg(long)]
     relay: bool,
+    /// Allow `POST /v1/live`, and so reading every table in `live.tables`. Only for a backend.
+    #[arg(long)]
+    sql: bool,
     /// Expiry: 90m, 12h, 30d, 4w, or a timestamp such as 2027-01-01T00:00:00Z.
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
     expires: Option<Expiry>,
@@ -125,6 +128,7 @@ fn add(settings: &Settings, args: &AddArgs, now: Timestamp) -> anyhow::Result<()
         label: args.label.clone(),
         read: patterns::parse("--read", &args.read, settings)?,
         publish: patterns::parse("--publish", &args.publish, settings)?,
+        sql: args.sql,
         expires: args.expires.map(|expiry| expiry.instant(now)).transpose()?,
     };
     if args.relay {
@@ -217,7 +221,7 @@ fn warn(listing: &Listing, path: &Path) {
     }
 }
 
-/// Tab-separated lines: `token LABEL READ PUBLISH EXPIRES`, then `closed GLOB READERS`.
+/// Tab-separated lines: `token LABEL READ PUBLISH EXPIRES [sql]`, then `closed GLOB READERS`.
 fn as_lines(listing: &Listing, now: Timestamp) -> String {
     let mut text = String::new();
     for token in &listing.tokens {
@@ -227,10 +231,11 @@ fn as_lines(listing: &Listing, now: Timestamp) -> String {
             Some(expires) => expires.to_string(),
         };
         text += &format!(
-            "token\t{}\tread {}\tpublish {}\texpires {ends}\n",
+            "token\t{}\tread {}\tpublish {}\texpires {ends}{}\n",
             token.label,
             joined(&token.read),
             joined(&token.publish),
+            if token.sql { "\tsql" } else { "" },
         );
     }
     for place in &listing.places {
@@ -266,6 +271,7 @@ fn as_json(listing: &Listing, now: Timestamp) -> String {
                 "label": token.label,
                 "read": texts(&token.read),
                 "publish": texts(&token.publish),
+                "sql": token.sql,
                 "expires": token.expires.map(|expires| expires.to_string()),
                 "expired": token.has_expired(now),
             })

@@ -186,6 +186,9 @@ impl Sources {
 
     /// The status of each source, in the order of registration.
     pub fn status(&self) -> Vec<SourceStatus> {
-        self.enabled.iter().map(|(_, it)| it.status()).collect()
+        let mut all = Vec::from_iter(self.enabled.iter().map(|(_, source)| source.status()));
+        // One source can serve several kinds.
+        all.dedup_by_key(|status| status.name);
+        all
     }
 }

@@ -10,6 +10,9 @@ use crate::error::PlanError;
 use crate::planner::{Planner, Prepared};
 use crate::{clause, parse};
 
+const INLINE_FUNCTION: &str =
+    "replace the call with the SQL of its body, or declare the query with `reads`";
+
 /// What a query reads.
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
@@ -17,6 +20,8 @@ pub struct Audit {
     pub fallback: Option<String>,
     /// The tables, without views.
     pub tables: BTreeSet<TableId>,
+    /// Those of them that the policies of row-level security read.
+    pub policy_tables: BTreeSet<TableId>,
     /// The lower-case names of the objects whose definitions affect the plan.
     pub names: BTreeSet<String>,
     /// False if the database could not say what it reads, so that functions were judged by name.
@@ -26,11 +31,7 @@ pub struct Audit {
 impl Planner<'_> {
     pub(crate) async fn audit(&mut self, prepared: &Prepared) -> Result<Audit, PlanError> {
         let tree = &prepared.tree;
-        let reads = self
-            .database
-            .reads(&prepared.template.sql, &prepared.description)
-            .await;
-        let reads = reads.map_err(PlanError::from_database)?;
+        let (reads, policies) = self.ask_database(prepared).await?;
         let mut audit = Audit {
             fallback: tree
                 .unresolved
@@ -41,8 +42,8 @@ impl Planner<'_> {
                 .iter()
                 .filter_map(|occurrence| occurrence.table)
                 .collect(),
-            names: BTreeSet::new(),
             is_confirmed: reads.is_some(),
+            ..Audit::default()
         };
         let reads = match (reads, &audit.fallback) {
             (Some(reads), _) => reads,
@@ -62,6 +63,7 @@ impl Planner<'_> {
             }
         }
         self.compare(prepared, &reads, &mut audit)?;
+        self.add_policies(policies, &mut audit)?;
         for name in self.options.reads.unwrap_or_default() {
             audit.tables.insert(
                 self.declared_table(name)
@@ -71,35 +73,92 @@ impl Planner<'_> {
                 .fallback
                 .get_or_insert_with(|| "it declares `reads`".to_owned());
         }
-        for table in audit.tables.iter().map(|id| &self.catalog.tables[*id]) {
-            // The catalog was read while this view was locked.
-            if table.view.as_deref() == Some("") {
-                return Err(PlanError::Database(database::Error::Locked));
-            }
-            if let Some(problem) = &table.problem {
-                return Err(format!("`{}` cannot be kept live: {problem}", table.name).into());
-            }
-            audit.names.insert(table.name.to_ascii_lowercase());
+        for id in audit.tables.union(&audit.policy_tables) {
+            audit.names.insert(self.capturable_name(*id)?);
         }
         self.check_texts(prepared, &audit.tables).await?;
         audit.names.extend(reads.definitions);
-        audit
-            .tables
-            .retain(|id| self.catalog.tables[*id].view.is_none());
+        let is_table = |id: &TableId| self.catalog.tables[*id].view.is_none();
+        audit.policy_tables.retain(is_table);
+        audit.tables.retain(is_table);
+        audit.tables.extend(&audit.policy_tables);
         Ok(audit)
+    }
+
+    /// What the statement reads, if the database can say, and what its row policies read.
+    async fn ask_database(&self, prepared: &Prepared) -> Result<(Option<Reads>, Reads), PlanError> {
+        let Prepared {
+            template,
+            description,
+            ..
+        } = prepared;
+        let account = match self.options.role {
+            Some(role) => {
+                let reads = self
+                    .database
+                    .reads_as(role, &template.sql, description)
+                    .await;
+                reads.map(|reads| (Some(reads.statement), reads.policies))
+            }
+            None => {
+                let reads = self.database.reads(&template.sql, description).await;
+                reads.map(|reads| (reads, Reads::default()))
+            }
+        };
+        let (reads, policies) = account.map_err(PlanError::from_database)?;
+        if self.options.posted.is_some() {
+            let unconfirmed = "Postgres cannot list what the statement reads; grant the role of \
+                Tidings TEMP on the database";
+            if let Some(function) = reads.as_ref().ok_or(unconfirmed)?.immutable_readers.first() {
+                return Err(format!(
+                    "`{function}()` is declared IMMUTABLE, but reads tables; {INLINE_FUNCTION}"
+                )
+                .into());
+            }
+        }
+        Ok((reads, policies))
+    }
+
+    fn add_policies(&self, policies: Reads, audit: &mut Audit) -> Result<(), String> {
+        let in_policy = |error| format!("in a row-level security policy: {error}");
+        for call in &policies.calls {
+            self.check_call(call).map_err(in_policy)?;
+        }
+        for (schema, name) in policies.relations.keys() {
+            audit
+                .policy_tables
+                .insert(self.relation(schema, name).map_err(in_policy)?);
+        }
+        audit.names.extend(policies.definitions);
+        Ok(())
+    }
+
+    fn relation(&self, schema: &str, name: &str) -> Result<TableId, String> {
+        let mut tables = self.catalog.tables.iter();
+        let id = tables.position(|table| table.schema == schema && table.name == name);
+        id.ok_or_else(|| {
+            format!("changes to `{name}` cannot be followed; read only the application's tables")
+        })
+    }
+
+    /// The lower-case name of a table or view, if the change stream can cover it.
+    fn capturable_name(&self, id: TableId) -> Result<String, PlanError> {
+        let table = &self.catalog.tables[id];
+        // The catalog was read while this view was locked.
+        if table.view.as_deref() == Some("") {
+            return Err(PlanError::Database(database::Error::Locked));
+        }
+        if let Some(problem) = &table.problem {
+            return Err(format!("`{}` cannot be kept live: {problem}", table.name).into());
+        }
+        Ok(table.name.to_ascii_lowercase())
     }
 
     /// Adds the database's tables, and falls back if the binder has missed anything.
     fn compare(&self, prepared: &Prepared, reads: &Reads, audit: &mut Audit) -> Result<(), String> {
         let mut differences = Vec::new();
         for ((schema, name), columns) in &reads.relations {
-            let mut tables = self.catalog.tables.iter();
-            let id = tables.position(|table| table.schema == *schema && table.name == *name);
-            let id = id.ok_or_else(|| {
-                format!(
-                    "changes to `{name}` cannot be followed; read only the application's tables"
-                )
-            })?;
+            let id = self.relation(schema, name)?;
             if audit.tables.insert(id) {
                 differences.push(format!("the use of `{name}`"));
             }
@@ -129,6 +188,9 @@ impl Planner<'_> {
         let function = format!("{}()", call.function);
         let message = match call.volatility {
             Volatility::Clock if !self.options.follows_clock => reads_clock(&function),
+            Volatility::UnknownTables if self.options.posted.is_some() => {
+                format!("`{function}` may read tables that Tidings cannot see; {INLINE_FUNCTION}")
+            }
             Volatility::UnknownTables if self.options.reads.is_none() => format!(
                 "`{function}` may read tables that Tidings cannot see; list them in the query's \
                  `reads`, give the function a BEGIN ATOMIC body, or declare it IMMUTABLE if it is"

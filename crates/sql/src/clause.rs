@@ -11,10 +11,10 @@ pub(crate) const SET_OPERATORS: &str = "union|intersect|except";
 
 /// Rejects anything but a SELECT whose rows depend only on the data.
 pub(crate) fn check_select(text: &Text) -> Result<(), PlanError> {
-    let updates = text.has_keyword("set")
-        && (0..text.len()).any(|index| text.is(index, "as|materialized ( update"))
-        || text.has_keyword(") update");
-    let writes = updates || text.has_keyword("into") || text.has_keyword("(|) delete from");
+    let has = |pattern| (0..text.len()).any(|index| text.is(index, pattern));
+    let updates =
+        text.has_keyword("set") && has("as|materialized ( update") || text.has_keyword(") update");
+    let writes = updates || text.has_keyword("into") || has("(|) delete from");
     if writes || !text.is(0, "select|with|values|table|(") {
         let message = "a query must be a SELECT; check its spelling, or declare it in [mutations]";
         return Err(PlanError::malformed(message));

@@ -82,7 +82,7 @@ impl Planner<'_> {
             .inputs
             .iter()
             .any(|index| !used.contains(index));
-        if !self.is_optimized() || !differs_by_caller || used.iter().any(is_user) {
+        if !self.derives_statements() || !differs_by_caller || used.iter().any(is_user) {
             return Err("callers would share nothing".into());
         }
         let shared = self.prepare_variant(declared, restricted).await?;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use auth::Claims;
 use auth::policy::Expression;
-use database::{Dialect, Row, Statement, Type, Value};
+use database::{Dialect, Identity, Row, Statement, Type, Value};
 use serde_json::{Map, Value as Json};
 
+use crate::posted::{self, ParamClass};
 use crate::text::Text;
 use crate::{clock, convert};
 
@@ -50,6 +51,8 @@ pub(crate) struct Input {
     pub(crate) collation: Option<String>,
     /// True if it becomes a time in a result without `refresh`, and so cannot be `now`.
     pub(crate) is_fixed_time: bool,
+    /// Set for a parameter of a posted statement.
+    pub(crate) class: Option<ParamClass>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -58,6 +61,8 @@ pub(crate) enum Source {
     /// A parameter of unknown type, as the text that it was in the URL.
     ParamText(String),
     Claim(Vec<String>),
+    /// All claims as JSON, for the row-level security policies of this role.
+    Identity(String),
     /// A condition on claims and parameters alone, which is true, false or unknown.
     Check(Expression),
 }
@@ -207,6 +212,7 @@ impl Inputs {
                 Source::Param(name) => params.get(name),
                 Source::ParamText(name) => Some(&params.get(name).map(convert::as_text).into()),
                 Source::Claim(path) => Some(&input.claim(claims, path)),
+                Source::Identity(_) => Some(&claims.members().clone().into()),
                 Source::Check(check) => Some(&check.truth(claims, params).into()),
             };
             input.convert(json.unwrap_or(&Json::Null), self.dialect)
@@ -224,6 +230,26 @@ impl Inputs {
             sql: template.sql.clone(),
             params: template.inputs.iter().map(value).collect(),
         }
+    }
+
+    /// The role to read as, if the query is under row-level security.
+    pub fn role(&self) -> Option<&str> {
+        match &self.all.first()?.source {
+            Source::Identity(role) => Some(role),
+            _ => None,
+        }
+    }
+
+    /// Whom the database must read for, if the query is under row-level security.
+    pub fn identity(&self, bound: &[Row]) -> Option<Identity> {
+        let role = self.role()?.to_owned();
+        let [Value::Text(claims)] = &bound[0][..] else {
+            unreachable!("claims are bound as text")
+        };
+        Some(Identity {
+            role,
+            claims: claims.to_string(),
+        })
     }
 
     /// Names the parameter of `template` that the database rejected.
@@ -249,6 +275,7 @@ impl Inputs {
                 is_compared: false,
                 collation: None,
                 is_fixed_time: false,
+                class: None,
             });
             self.all.len() - 1
         })
@@ -289,7 +316,7 @@ impl Inputs {
         let name = |index: usize, _| match &self.all[index].source {
             Source::Param(name) | Source::ParamText(name) => format!(":{name}"),
             Source::Claim(path) => format!("claims.{}", path.join(".")),
-            Source::Check(_) => "…".to_owned(),
+            Source::Check(_) | Source::Identity(_) => "…".to_owned(),
         };
         Text::new(sql, self.dialect).map_or_else(|_| sql.to_owned(), |text| text.render(name))
     }
@@ -301,7 +328,7 @@ impl Input {
         let (root, path) = match &self.source {
             Source::Param(name) | Source::ParamText(name) => ("params", std::slice::from_ref(name)),
             Source::Claim(path) => ("claims", &path[..]),
-            Source::Check(_) => return None,
+            Source::Check(_) | Source::Identity(_) => return None,
         };
         let step = |text, name: &String| format!("{text}[{}]", convert::quoted(name));
         Some(path.iter().fold(root.to_owned(), step))
@@ -331,6 +358,7 @@ impl Input {
         let one = |json: &Json| {
             let value = match self.source {
                 Source::Claim(_) => convert::claim_to_value(json, self.kind, dialect),
+                _ if self.class.is_some() => posted::to_value(json, self, dialect),
                 _ => convert::to_value(json, self.kind, dialect),
             };
             let value = value.map_err(|expected| self.error(&format!("must be {expected}")))?;
@@ -340,7 +368,7 @@ impl Input {
             {
                 return Err(self.error("must be a fixed date or time, such as 2026-01-31"));
             }
-            match self.max {
+            match self.max.filter(|_| self.class.is_none()) {
                 Some(max) if !(Value::Int(0)..=Value::Int(max)).contains(&value) => {
                     Err(self.error(&format!("must be from 0 to {max}")))
                 }
@@ -349,7 +377,7 @@ impl Input {
         };
         match json {
             _ if !self.is_list => Ok([one(json)?].into()),
-            Json::Null => Ok(Row::default()),
+            Json::Null if self.class.is_none() => Ok(Row::default()),
             // An element of another type is like NULL: it grants nothing, even under `not`.
             Json::Array(items) if matches!(self.source, Source::Claim(_)) => Ok(items
                 .iter()
@@ -368,7 +396,9 @@ impl Input {
             Source::Claim(path) => {
                 BindError::Claim(format!("`claims.{}` {problem}", path.join(".")))
             }
-            Source::Check(_) => BindError::Claim(format!("a policy condition {problem}")),
+            Source::Check(_) | Source::Identity(_) => {
+                BindError::Claim(format!("a policy condition {problem}"))
+            }
         }
     }
 }

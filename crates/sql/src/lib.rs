@@ -1,11 +1,11 @@
-//! Plans declared SQL: parameters, policies, predicates and dependencies.
+//! Plans SQL: parameters, policies, predicates and dependencies.
 //!
 //! A [`QueryPlan`] says how to keep one SELECT live, and a [`MutationPlan`] how to run a write.
-//! Only SQL from the configuration is parsed. What a caller supplies is bound through [`Inputs`].
+//! The SQL comes from the configuration or a backend. A user's values are bound through [`Inputs`].
 //!
 //! A query passes through these modules:
 //!
-//! 1. `placeholder` replaces its parameters and claims with inputs.
+//! 1. `placeholder` or `posted` replaces its parameters and claims with inputs.
 //! 2. `bind` resolves its names and types. Every later step reads that tree.
 //! 3. `policy` and `clause` add the policy to the author's text.
 //! 4. `audit` asks the database what the statement reads, and refuses what could go stale.
@@ -31,6 +31,7 @@ mod parse;
 mod placeholder;
 mod planner;
 mod policy;
+mod posted;
 mod predicate;
 mod query;
 mod routing;
@@ -48,6 +49,7 @@ pub use output::{Encoding, OutputColumn, Values};
 pub use parse::{find_table, names, statement_line};
 pub use planner::{Options, Planner};
 pub use policy::CallerPolicy;
+pub use posted::{ParamClass, Posted};
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
 pub use routing::{Link, Partitioning, Path, Reach, ReadPlan, Trace, can_look_up};

@@ -21,11 +21,8 @@ pub(crate) fn substitute(
     catalog: &Catalog,
     inputs: &mut Inputs,
 ) -> Result<Text, String> {
-    let mut text = Text::new(sql, catalog.dialect)?;
+    let mut text = Text::statement(sql, catalog.dialect)?;
     let tokens = Vec::from_iter(text.lexemes.iter().map(|lexeme| lexeme.token.clone()));
-    if tokens.contains(&Token::SemiColon) {
-        return Err("expected one statement per string, found `;`".to_owned());
-    }
     let separators = separating_colons(&text);
     let mut edits = Vec::new();
     let mut start = 0;

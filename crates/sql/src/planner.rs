@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Catalog, Database, Description, Error, Type, quote};
+use database::{Catalog, Database, Description, Dialect, Error, Type, quote};
 
 use crate::audit::Audit;
 use crate::bind::{Expr, Field, Select, Tree, bind};
@@ -12,6 +12,7 @@ use crate::infer::infer;
 use crate::input::{Input, Inputs, Source, Template};
 use crate::output::Values;
 use crate::policy::{self, CallerPolicy};
+use crate::posted::Posted;
 use crate::text::Text;
 use crate::value_type::{Structure, ValueType};
 use crate::{clause, placeholder};
@@ -43,6 +44,10 @@ pub struct Options<'a> {
     pub params: Option<&'a BTreeMap<String, String>>,
     /// What the query reads, if that is known from an earlier plan.
     pub audit: Option<&'a Audit>,
+    /// The Postgres role to read as, under row-level security.
+    pub role: Option<&'a str>,
+    /// Set if a backend has posted the statement.
+    pub posted: Option<Posted<'a>>,
 }
 
 /// A statement that is bound, and that the database has accepted.
@@ -108,9 +113,12 @@ impl<'a> Planner<'a> {
         Self { options, ..self }
     }
 
-    /// Reads one declared statement.
+    /// Reads one statement.
     pub(crate) fn text(&mut self, sql: &str) -> Result<Text, PlanError> {
-        let text = placeholder::substitute(sql, self.catalog, &mut self.inputs);
+        let text = match &self.options.posted {
+            Some(posted) => posted.substitute(sql, self.catalog.dialect, &mut self.inputs),
+            None => placeholder::substitute(sql, self.catalog, &mut self.inputs),
+        };
         let mut text = text.map_err(PlanError::malformed)?;
         placeholder::interpret(&mut text, &mut self.inputs, self.limit_max)?;
         Ok(text)
@@ -237,6 +245,18 @@ impl<'a> Planner<'a> {
                 self.inputs.labels.insert(*index, labels);
             }
         }
+        if self.catalog.dialect == Dialect::Sqlite {
+            for input in self
+                .inputs
+                .all
+                .iter_mut()
+                .filter(|input| input.max.is_none())
+            {
+                input.kind = input
+                    .class
+                    .map_or(input.kind, |class| class.sqlite_type(input.kind));
+            }
+        }
         Ok(Prepared {
             text,
             tree,
@@ -286,7 +306,10 @@ impl<'a> Planner<'a> {
             let number: usize = word.strip_prefix('$')?.parse().ok()?;
             self.inputs.all[*template.inputs.get(number.checked_sub(1)?)?].path()
         });
-        if words.contains(&"syntax") && template.sql.contains(['$', '?', '%']) {
+        if self.options.posted.is_some() {
+            let hint = untyped.map(|path| format!("; cast {path} to its type"));
+            message + &hint.unwrap_or_default()
+        } else if words.contains(&"syntax") && template.sql.contains(['$', '?', '%']) {
             format!(
                 "{message}; parameters are written `:name`, `= any(:ids)` or `cast(:n as TYPE)`"
             )

@@ -28,6 +28,8 @@ pub struct QueryPlan {
     pub select: Template,
     /// The columns that clients receive.
     pub columns: Vec<OutputColumn>,
+    /// In Postgres, the base type or element type of each of them, such as `int4`.
+    pub column_types: Vec<String>,
     /// The names of the further columns that `select` reads.
     pub hidden: Vec<String>,
     /// The columns of `select` that identify a row.
@@ -53,6 +55,11 @@ impl QueryPlan {
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
         self.audit.tables.iter().copied()
     }
+
+    /// True if the key has a column that clients do not receive.
+    pub fn is_key_hidden(&self) -> bool {
+        self.key.iter().any(|index| *index >= self.columns.len())
+    }
 }
 
 impl Planner<'_> {
@@ -64,10 +71,7 @@ impl Planner<'_> {
         key: Option<&[String]>,
     ) -> Result<QueryPlan, PlanError> {
         self.is_query = true;
-        let text = self.text(sql)?;
-        clause::check_select(&text)?;
-        let declared = self.prepare(text).await?;
-        self.check_order(&declared.tree)?;
+        let declared = self.select(sql).await?;
         let restricted = self.apply_policy(policy, &declared.text).await;
         let (callers, restricted) = restricted.map_err(|error| error.at("policy"))?;
         let audit = self
@@ -89,6 +93,7 @@ impl Planner<'_> {
             callers,
             select: prepared.template.clone(),
             columns,
+            column_types: prepared.description.column_base_types.clone(),
             hidden: Vec::new(),
             key: Vec::new(),
             record_table: None,
@@ -107,7 +112,9 @@ impl Planner<'_> {
                 .map(|select| select.from[0]);
             let read = self.read_plan(&prepared, &plan.audit, windowed, is_scan);
             plan.read = read.await?.into();
-            if let Some(text) = unrestricted.filter(|_| windowed.is_none()) {
+            if let Some(text) =
+                unrestricted.filter(|_| windowed.is_none() && self.options.role.is_none())
+            {
                 plan.gate =
                     optional(Box::pin(self.gate(text, &prepared, &plan.audit, is_scan)).await)?;
             }
@@ -118,6 +125,23 @@ impl Planner<'_> {
         Ok(plan)
     }
 
+    /// Prepares the statement as its author wrote it.
+    async fn select(&mut self, sql: &str) -> Result<Prepared, PlanError> {
+        if let Some(role) = self.options.role {
+            let index = self.inputs.add(Source::Identity(role.to_owned()));
+            self.inputs.all[index].is_bound = true;
+        }
+        let mut text = self.text(sql)?;
+        clause::check_select(&text)?;
+        if let Some(posted) = &self.options.posted {
+            posted.qualify(&mut text, self.catalog)?;
+            return self.prepare(text).await;
+        }
+        let prepared = self.prepare(text).await?;
+        self.check_order(&prepared.tree)?;
+        Ok(prepared)
+    }
+
     /// Chooses the key, and an incremental plan if there is one. Returns true for a [`Scan`].
     async fn optimize(
         &mut self,
@@ -126,8 +150,10 @@ impl Planner<'_> {
         key: Option<&[String]>,
     ) -> Result<bool, PlanError> {
         let names = Vec::from_iter(plan.columns.iter().map(|column| &*column.name));
-        let position =
-            |name: &String| output::position(name, &names).map_err(|error| error.at("key"));
+        let position = |name: &String| match name.parse() {
+            Ok(index) if self.options.posted.is_some() && index < names.len() => Ok(index),
+            _ => output::position(name, &names).map_err(|error| error.at("key")),
+        };
         let key: Option<Vec<_>> = key
             .map(|key| key.iter().map(position).collect())
             .transpose()?;
@@ -139,6 +165,9 @@ impl Planner<'_> {
             plan.window = match &mut scan {
                 Err(reason) => Err(reason.clone()),
                 Ok(_) if self.options.follows_clock => Err("it has `refresh`".to_owned()),
+                Ok(_) if self.options.role.is_some() => {
+                    Err("it is under row-level security".to_owned())
+                }
                 Ok(scan) => match self.window(scan).await {
                     Err(PlanError::Invalid(_, reason)) => Err(reason),
                     window => Ok(window?),
@@ -183,7 +212,7 @@ impl Planner<'_> {
     }
 
     async fn accept_text_too(&mut self, mut prepared: Prepared) -> Result<Prepared, PlanError> {
-        if self.catalog.dialect == Dialect::Sqlite {
+        if self.catalog.dialect == Dialect::Sqlite && self.options.posted.is_none() {
             let Prepared { tree, text, .. } = &mut prepared;
             let edits = infer::accept_text_too(tree, text, self.catalog, &mut self.inputs)?;
             if !edits.is_empty() {

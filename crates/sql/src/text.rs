@@ -84,6 +84,19 @@ impl Text {
         Ok(Self { dialect, lexemes })
     }
 
+    /// Like [`new`](Self::new), but refuses several statements.
+    pub(crate) fn statement(sql: &str, dialect: Dialect) -> Result<Self, String> {
+        let text = Self::new(sql, dialect)?;
+        if text
+            .lexemes
+            .iter()
+            .any(|lexeme| lexeme.token == Token::SemiColon)
+        {
+            return Err("expected one statement per string, found `;`".to_owned());
+        }
+        Ok(text)
+    }
+
     /// Applies edits that do not overlap. Insertions at one position keep their order.
     pub(crate) fn apply(&mut self, mut edits: Vec<Edit>) {
         edits.sort_by_key(|(range, _)| (range.start, range.end));

@@ -111,7 +111,7 @@ struct Declaration {
 
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "it describes the frame that `rows` encodes")]
-struct Snapshot {
+pub(crate) struct Snapshot {
     cursor: schema::Cursor,
     /// The entity of the rows, or `query:NAME`.
     r#type: String,

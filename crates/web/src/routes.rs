@@ -2,8 +2,8 @@
 
 use crate::app::Route;
 use crate::{
-    channel, documents, events, explorer, health, holds, library, mcp, mutations, openapi, queries,
-    shape, socket, status, watch, whoami,
+    channel, documents, events, explorer, health, holds, library, live, mcp, mutations, openapi,
+    queries, shape, socket, status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -17,6 +17,7 @@ const TABLES: &[&[Route]] = &[
     health::ROUTES,
     holds::ROUTES,
     library::ROUTES,
+    live::ROUTES,
     mutations::ROUTES,
     openapi::ROUTES,
     queries::ROUTES,

@@ -61,6 +61,8 @@ pub use path::{DocPath, PathError, Target};
 pub use record::{ChangeRecord, NoticeRecord, with_scope};
 pub use request::{Malformed, Request, RequestDecoder, RequestError, Unreadable};
 pub use response::{Response, ResponseError};
-pub use scope::{ChannelScope, DocumentScope, Scope, ScopeError, is_channel_name, is_hold_name};
+pub use scope::{
+    ChannelScope, DocumentScope, Scope, ScopeError, is_channel_name, is_hold_name, is_result_scope,
+};
 pub use status::Status;
 pub use verb::Verb;

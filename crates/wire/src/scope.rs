@@ -88,7 +88,7 @@ impl FromStr for Scope {
                 "channel" => return rest.parse().map(Self::Channel),
                 "hold" if is_hold_name(rest) => return Ok(Self::Hold(rest.into())),
                 "hold" => return Err(ScopeError::Hold),
-                "events" | "query" => return Err(ScopeError::Unserved),
+                "events" | "live" | "query" => return Err(ScopeError::Unserved),
                 _ => return Err(ScopeError::Kind),
             }
         };
@@ -129,6 +129,11 @@ pub enum ScopeError {
     /// A world is named where there is only one.
     #[error("named document stores are not supported; use doc:/path")]
     World,
+}
+
+/// True for a scope whose frames are the snapshots and patches of a query's result.
+pub fn is_result_scope(scope: &str) -> bool {
+    scope.starts_with("query:") || scope.starts_with("live:")
 }
 
 #[cfg(test)]

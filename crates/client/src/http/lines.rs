@@ -60,7 +60,7 @@ impl HttpClient {
         let path = format!("/v1/watch?{}", params.join("&"));
         let request = Request::get("/").header(ACCEPT, "application/x-ndjson");
         let response = timeout(SILENCE_MAX, self.send(&path, request, Bytes::new())).await;
-        let is_query = scopes.iter().any(|scope| scope.starts_with("query:"));
+        let is_query = scopes.iter().any(|scope| wire::is_result_scope(scope));
         let len_max = match is_query {
             true => RESULT_LEN_MAX,
             false => LINE_LEN_MAX,

@@ -223,6 +223,7 @@ impl Origin {
             label: Some(label.to_owned()),
             read: vec![read.parse().unwrap()],
             publish: Vec::new(),
+            sql: false,
             expires: None,
         };
         let added = self.keyring.add(&token).unwrap();

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use database::Error;
 use tokio::sync::oneshot;
 
 use super::instance::{Instance, State};
-use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get, interrupted, is_used};
+use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get, is_used};
 use crate::fault;
 use crate::routing::Id;
 use crate::scheduling::{Caller, Read, Round};
@@ -126,6 +125,11 @@ impl Matcher {
             .map(|instance| instance.output.id)
             && self.is_wanted(id)
         {
+            let instance = get(&mut self.instances, id);
+            if !instance.is_shared && std::mem::take(&mut instance.is_untraced) {
+                // Whatever made its trace fail may have passed.
+                instance.unregister(&mut self.index);
+            }
             self.checked = Some(id);
             self.mark_stale(id);
         }
@@ -208,24 +212,6 @@ impl Matcher {
             }
         }
         None
-    }
-
-    /// Gives an instance the current plan of its query. Returns false if its inputs do not fit
-    /// that.
-    fn update_query(&mut self, id: Id) -> Result<bool, Error> {
-        let schema = &self.stream.as_ref().ok_or_else(interrupted)?.schema;
-        let query = &mut get(&mut self.instances, id).query;
-        match schema.queries.get(&query.name) {
-            _ if query.is_shape() => Ok(schema.fits_shape(query)),
-            Some(current) => {
-                let previous = std::mem::replace(query, current.clone());
-                Ok(Arc::ptr_eq(&previous, current) || previous.plan.inputs == current.plan.inputs)
-            }
-            None if schema.locked > 0 => Err(Error::Locked),
-            None => Err(Error::Sql(
-                "the query no longer fits the database schema".to_owned(),
-            )),
-        }
     }
 
     /// Reads can outpace the encoding of their snapshots, so those still to come count too.

@@ -36,16 +36,16 @@ impl Matcher {
         now: Instant,
     ) {
         let id = read.id;
-        let could_avoid = !is_outage(error) && read.could_avoid(error);
+        let is_avoidable = !is_outage(error) && read.is_avoidable(error);
         let template = read.select().0.clone();
         read.contents.read_set.unregister(id, &mut self.index);
-        if is_culprit && !could_avoid {
+        if is_culprit && !is_avoidable {
             return self.retry(id, error, Some(&template), now);
         }
         let instance = get(&mut self.instances, id);
         if is_culprit {
             debug!(name = instance.query.name, %error, "reading a result again without a trace");
-            instance.is_plain = true;
+            instance.is_untraced = true;
         }
         instance.runs_alone = true;
         self.enqueue(id);
@@ -76,7 +76,7 @@ impl Matcher {
         } else {
             let instance = get(&mut self.instances, id);
             instance.runs_alone = true;
-            instance.is_plain = false;
+            instance.is_untraced = false;
             self.enqueue_at(id, now + RETRY_PAUSE);
         }
         for id in affected {
@@ -98,16 +98,19 @@ impl Matcher {
             };
             if now - *self.failing.entry(id).or_insert(now) >= grace {
                 self.metrics.failures.inc();
-                self.fail(
-                    id,
-                    &fault::failed(
-                        error,
-                        Code::QueryFailed,
-                        &query.name,
-                        &query.plan.inputs,
-                        template.as_slice(),
-                    ),
+                let mut fault = fault::failed(
+                    error,
+                    Code::QueryFailed,
+                    &query.name,
+                    &query.plan.inputs,
+                    template.as_slice(),
                 );
+                if let (Error::Sql(message) | Error::Setup(message), true) =
+                    (error, query.is_posted)
+                {
+                    fault = Fault::detailed(fault.code, message);
+                }
+                self.fail(id, &fault);
             }
         }
     }

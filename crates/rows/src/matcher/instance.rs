@@ -11,7 +11,7 @@ use crate::results::merge::Rows;
 use crate::results::output::Output;
 use crate::results::window::Window;
 use crate::routing::{Index, ReadSet, Term};
-use crate::scheduling::{Caller, Contents, Read, Role};
+use crate::scheduling::{Caller, Contents, Read, Target};
 use crate::schema::Query;
 
 /// Beyond this many changes to a window in one commit, a read is cheaper.
@@ -61,8 +61,8 @@ pub(super) struct Instance {
     pub(super) is_shared: bool,
     /// True until a subscriber could have received its rows.
     pub(super) is_new: bool,
-    /// See [`Contents::is_plain`].
-    pub(super) is_plain: bool,
+    /// See [`Contents::is_untraced`].
+    pub(super) is_untraced: bool,
     /// True if a commit that it waits for has affected other results too.
     pub(super) is_grouped: bool,
     /// True if its last read failed, so that the next must not affect others.
@@ -94,7 +94,7 @@ impl Instance {
             bytes: 0,
             is_shared: false,
             is_new: true,
-            is_plain: false,
+            is_untraced: false,
             is_grouped: false,
             outdated_verdicts: 0,
             runs_alone: false,
@@ -109,27 +109,27 @@ impl Instance {
 
     /// Hands its contents to a round.
     pub(super) fn begin_read(&mut self) -> Read {
-        let role = match &self.query.plan.gate {
-            Some(_) if self.is_shared => Role::Shared,
-            Some(_) if !self.is_plain && self.outdated_verdicts < OUTDATED_VERDICTS_MAX => {
-                Role::Gate
+        let target = match &self.query.plan.gate {
+            Some(_) if self.is_shared => Target::Shared,
+            Some(_) if !self.is_untraced && self.outdated_verdicts < OUTDATED_VERDICTS_MAX => {
+                Target::Gate
             }
-            _ => Role::Result,
+            _ => Target::Result,
         };
         let contents = self.contents.take().unwrap_or_else(|| {
-            let plan = role.plan(&self.query).clone();
+            let plan = target.plan(&self.query).clone();
             Box::new(Contents {
                 rows: Rows::default(),
-                read_set: ReadSet::new(plan, self.inputs.clone(), !self.is_plain),
+                read_set: ReadSet::new(plan, self.inputs.clone(), !self.is_untraced),
                 is_open: false,
-                is_plain: self.is_plain,
+                is_untraced: self.is_untraced,
             })
         });
         self.state = State::Reading;
         Read::new(
             self.output.id,
             self.query.clone(),
-            role,
+            target,
             self.inputs.clone(),
             contents,
         )
@@ -167,7 +167,7 @@ impl Instance {
         self.terms = hashes
             .filter(|term| index.terms.insert(*term, id))
             .collect();
-        contents.read_set.publish(id, index);
+        contents.read_set.register(id, index);
         let is_needed = self.window.is_none() || !contents.read_set.plan.reaches.is_empty();
         self.contents = is_needed.then_some(contents);
     }
@@ -176,7 +176,7 @@ impl Instance {
     pub(super) fn apply(&mut self, change: &Change, index: &mut Index) {
         if let Some(contents) = &mut self.contents {
             contents.read_set.apply(change);
-            contents.read_set.publish(self.output.id, index);
+            contents.read_set.register(self.output.id, index);
             if !contents.read_set.is_clean() {
                 self.effect = Effect::Stale;
             }

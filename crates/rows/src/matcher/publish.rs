@@ -37,7 +37,9 @@ impl Matcher {
             return;
         };
         let count = round.reads.len();
-        self.restored.extend(round.restored);
+        let restored = round.restored.into_iter();
+        self.restored
+            .extend(restored.filter(|(id, _)| self.instances.contains_key(id)));
         match outcome {
             Ok((_, duration)) => self.queue.record(&round.lane, count, *duration),
             Err(Error::Timeout | Error::TooLarge) => {
@@ -48,12 +50,16 @@ impl Matcher {
         for mut read in round.reads {
             let id = read.id;
             match (read.error.take(), outcome) {
+                // Its query was retired during the read.
+                _ if !self.instances.contains_key(&id) => {
+                    read.contents.read_set.unregister(id, &mut self.index)
+                }
                 (_, Err(error)) => self.read_failed(read, error, count == 1, now),
                 (Some(error), _) => self.read_failed(read, &error, true, now),
                 (None, Ok((visibility, duration))) => {
                     let duration = *duration / count as u32;
                     self.account(&read, duration, now);
-                    if self.finish_read(read, visibility, &commits) {
+                    if self.finish_read(read, visibility, &commits).is_stale {
                         self.enqueue_at(id, now + REREAD_PAUSE_MIN.max(duration));
                     }
                 }
@@ -71,9 +77,10 @@ impl Matcher {
             .as_ref()
             .map(|contents| &contents.rows.records[..]);
         // Only an incremental result has one order, and knows its rows at every position.
-        let generation = stream
+        let generation = instance
+            .query
             .generation
-            .as_ref()
+            .get()
             .filter(|_| instance.query.plan.window.is_ok());
         let has_changed = instance.output.load(Loaded {
             identity: generation.map(|generation| {
@@ -114,7 +121,7 @@ impl Matcher {
     fn account(&mut self, read: &Read, duration: Duration, now: Instant) {
         self.failing.remove(&read.id);
         let instance = get(&mut self.instances, read.id);
-        if std::mem::take(&mut instance.runs_alone) && instance.is_plain {
+        if std::mem::take(&mut instance.runs_alone) && instance.is_untraced {
             self.metrics.untraced.inc();
         }
         if let Some(memory) = &self.memory {
@@ -137,6 +144,7 @@ impl Matcher {
         } else {
             self.metrics.reads.inc();
         }
+        self.metrics.overflows.inc_by(read.has_overflowed.into());
         if read.is_repair {
             self.metrics.repairs.inc();
             warn!(
@@ -148,8 +156,8 @@ impl Matcher {
         }
     }
 
-    /// Applies the commits that a read did not include. Returns true if it is stale again already.
-    fn finish_read(&mut self, read: Read, visibility: &Visibility, commits: &[Logged]) -> bool {
+    /// Applies the commits that a read did not include. Returns where its rows are valid.
+    fn finish_read(&mut self, read: Read, visibility: &Visibility, commits: &[Logged]) -> Version {
         let id = read.id;
         let is_open = read.contents.is_open;
         let mut version = Version {
@@ -177,7 +185,7 @@ impl Matcher {
         let is_clustered = self
             .stream
             .as_ref()
-            .is_some_and(|stream| stream.generation.is_some());
+            .is_some_and(|stream| stream.is_clustered);
         let mut included = commits
             .iter()
             .filter(is_included)
@@ -201,6 +209,6 @@ impl Matcher {
             instance.outdated_verdicts = 0;
             self.follow(id);
         }
-        version.is_stale
+        version
     }
 }

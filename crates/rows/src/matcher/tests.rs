@@ -27,6 +27,12 @@ async fn reading_in(generation: Option<&str>, sql: &str) -> (Matcher, Arc<Output
         .unwrap();
     let config = serde_json::from_value(json!({"queries": {"q": {"sql": sql, "policy": "true"}}}));
     let schema = Arc::new(Schema::load(&db, &config.unwrap(), &limits).await.unwrap());
+    if let Some(generation) = generation {
+        schema.queries["q"]
+            .generation
+            .set(generation.into())
+            .unwrap();
+    }
     let mut matcher = Matcher::new(limits, Metrics::default());
     let (output, _) = matcher
         .acquire(
@@ -40,7 +46,7 @@ async fn reading_in(generation: Option<&str>, sql: &str) -> (Matcher, Arc<Output
         Arc::new(Stream {
             schema,
             database: "d".into(),
-            generation: generation.map(String::from),
+            is_clustered: generation.is_some(),
         }),
         10,
     );
@@ -81,7 +87,7 @@ fn finish(matcher: &mut Matcher, mut round: Round, ids: &[i64], visibility: Visi
         &matcher.recent.since(round.number).unwrap_or_default(),
         &visibility,
     );
-    while let [statement] = &round.statements(&matcher.limits)[..] {
+    while let [(_, statement)] = &round.statements(&matcher.limits)[..] {
         let is_trace = statement.sql.starts_with("SELECT");
         let rows = ids
             .iter()

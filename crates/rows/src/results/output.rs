@@ -200,12 +200,26 @@ impl Output {
         Waiter(self)
     }
 
+    /// The query as it was planned for the last read.
+    pub(crate) fn query(&self) -> Arc<Query> {
+        lock(&self.state).query.clone()
+    }
+
     pub(crate) fn is_awaited(&self) -> bool {
         lock(&self.state).waiters > 0
     }
 
     pub(crate) fn is_stale(&self) -> bool {
         lock(&self.state).stale_at.is_some()
+    }
+
+    /// True if it has a row, with the position at which it has stopped if it is stale.
+    pub(crate) fn has_rows(&self) -> Result<(bool, Option<u64>), Code> {
+        let state = lock(&self.state);
+        match &state.failure {
+            Some(fault) => Err(fault.code),
+            None => Ok((!state.history.rows.is_empty(), state.stale_at)),
+        }
     }
 
     /// Stops the position, and returns it.

@@ -59,7 +59,7 @@ pub(super) fn tuple_term<'a>(
 /// Sets of instances by a keyed hash. Most have one member.
 #[derive(Debug, Default)]
 pub(crate) struct Postings {
-    first: HashMap<u64, Id>,
+    first: HashMap<u64, Id, foldhash::fast::RandomState>,
     others: BTreeSet<(u64, Id)>,
 }
 
@@ -131,10 +131,7 @@ impl Index {
 
     /// The hash of a key in [`held`](Self::held).
     pub(crate) fn key<'a>(table: TableId, values: impl IntoIterator<Item = &'a Value>) -> u64 {
-        let mut hasher = hasher();
-        table.hash(&mut hasher);
-        values.into_iter().for_each(|it| it.hash(&mut hasher));
-        hasher.finish()
+        tuple_term(table, &[], values)
     }
 
     /// Terms that cover the rows matching `predicate`, preferring those that few instances share.

@@ -34,4 +34,4 @@ mod tracer;
 
 pub(crate) use self::index::{Id, Index, Term};
 pub(crate) use self::read_set::ReadSet;
-pub(crate) use self::tracer::{Shown, Tracer};
+pub(crate) use self::tracer::{Overflow, Shown, Tracer};

@@ -148,13 +148,13 @@ impl ReadSet {
     }
 
     /// Registers its current keys and join values for the instance `id`.
-    pub(crate) fn publish(&mut self, id: Id, index: &mut Index) {
-        self.store.publish(id, &mut index.read_sets);
+    pub(crate) fn register(&mut self, id: Id, index: &mut Index) {
+        self.store.register(id, &mut index.read_sets);
     }
 
     pub(crate) fn unregister(mut self, id: Id, index: &mut Index) {
         self.store.clear();
-        self.publish(id, index);
+        self.register(id, index);
     }
 
     pub(super) fn bindings(&self) -> Bindings<'_> {
@@ -238,7 +238,7 @@ impl ReadSet {
             let term = tuple_term(reach.id, &reach.table.key, key);
             let mut known = self.store.find(term, role).peekable();
             let is_same = |(_, old)| new.is_some_and(|(_, digest)| digest == old);
-            if !reach.has_hidden_columns && known.peek().is_some() && known.all(is_same) {
+            if !reach.uses_unlisted_columns && known.peek().is_some() && known.all(is_same) {
                 return;
             }
             old.extend(self.store.find(term, role).map(|(partition, _)| Entry {
@@ -286,7 +286,7 @@ impl ReadSet {
         // An old key alone does not prove that the row existed: SQLite gives an insert one too.
         if let (Some(old), Some(new)) = (&old, &change.row)
             && change.old_row.is_some()
-            && !reach.has_hidden_columns
+            && !reach.uses_unlisted_columns
             && reach
                 .columns
                 .iter()
@@ -314,15 +314,15 @@ impl ReadSet {
 
     /// Makes a partition dirty. If its join values have changed, it is removed until its next
     /// trace.
-    fn mark(&mut self, partition: PartitionId, has_other_joins: bool) {
+    fn mark(&mut self, partition: PartitionId, has_changed_joins: bool) {
         if partition == WHOLE {
             self.extent = self.extent.max(Extent::Result);
         } else if let Some(values) = self.store.partition(partition) {
             self.mark_values(values.clone());
         }
-        if has_other_joins && partition != WHOLE && self.has_row_partitions() {
+        if has_changed_joins && partition != WHOLE && self.has_row_partitions() {
             self.store.remove_partition(partition);
-        } else if has_other_joins || self.store.size() > self.size_max {
+        } else if has_changed_joins || self.store.size() > self.size_max {
             self.invalidate();
         }
     }

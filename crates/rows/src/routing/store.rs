@@ -54,7 +54,7 @@ pub(super) struct Store {
     partitions: HashMap<PartitionId, Partition>,
     /// The number of entries that partitions list.
     listed: usize,
-    /// The terms that were added or removed since the last [`publish`](Self::publish).
+    /// The terms that were added or removed since the last [`register`](Self::register).
     unpublished: Vec<u64>,
 }
 
@@ -164,7 +164,7 @@ impl Store {
     }
 
     /// Brings the postings of the instance `id` up to date.
-    pub(super) fn publish(&mut self, id: Id, postings: &mut Postings) {
+    pub(super) fn register(&mut self, id: Id, postings: &mut Postings) {
         for term in std::mem::take(&mut self.unpublished) {
             let first = Entry {
                 term,

@@ -38,6 +38,9 @@ pub(crate) struct Tracer {
     is_whole: bool,
 }
 
+/// A reach has proved too large, so the trace must start again without it.
+pub(crate) struct Overflow;
+
 /// A result that was just read.
 #[derive(Clone, Copy)]
 pub(crate) struct Shown<'a> {
@@ -78,7 +81,7 @@ impl Tracer {
         }
         if let Some(partitioning) = partitioning.filter(|plan| set.is_traced[plan.anchor]) {
             let evicted = shown.evicted.filter(|_| !tracer.is_whole);
-            let mut needed = drop_unneeded(set, partitioning, Shown { evicted, ..shown }, dirty);
+            let mut needed = prune_partitions(set, partitioning, Shown { evicted, ..shown }, dirty);
             needed.retain(|values| set.has_row_partitions() && !set.has_partition(values));
             if !needed.is_empty() {
                 let wanted = needed.into_iter().map(|values| (values, vec![WHOLE]));
@@ -118,9 +121,12 @@ impl Tracer {
         self.pending.iter().map(statement).collect()
     }
 
-    /// Takes the rows of [`statements`](Self::statements). Returns false if a reach has proved too
-    /// large, so that the trace must start again without it.
-    pub(crate) fn load(&mut self, set: &mut ReadSet, results: Vec<Vec<Row>>) -> bool {
+    /// Takes the rows of [`statements`](Self::statements).
+    pub(crate) fn load(
+        &mut self,
+        set: &mut ReadSet,
+        results: Vec<Vec<Row>>,
+    ) -> Result<(), Overflow> {
         let plan = set.plan.clone();
         for ((lookup, wanted), rows) in std::mem::take(&mut self.pending).into_iter().zip(results) {
             let trace = plan.trace(lookup.reach);
@@ -139,10 +145,10 @@ impl Tracer {
             }
             if !is_complete {
                 stop_tracing(set, lookup.reach);
-                return false;
+                return Err(Overflow);
             }
         }
-        true
+        Ok(())
     }
 
     /// Ends the trace, or returns it if there is a further level.
@@ -274,7 +280,7 @@ fn move_boundary(set: &mut ReadSet, partitioning: &Partitioning, records: &[Arc<
 
 /// Removes the partitions that can no longer affect the result, and returns some that can, among
 /// them all that the read set may lack.
-fn drop_unneeded(
+fn prune_partitions(
     set: &mut ReadSet,
     partitioning: &Partitioning,
     shown: Shown<'_>,

@@ -5,5 +5,5 @@ mod read;
 mod round;
 
 pub(crate) use self::queue::{Caller, Queue};
-pub(crate) use self::read::{Contents, Read, Role};
+pub(crate) use self::read::{Contents, Read, Target};
 pub(crate) use self::round::{Logged, Recent, Round};

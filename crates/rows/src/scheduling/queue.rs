@@ -30,10 +30,11 @@ pub(crate) struct Caller(u64);
 
 impl Caller {
     pub(crate) fn of(claims: &Claims) -> Self {
-        let subject = claims.members().get("sub");
-        Self(subject.map_or(0, |subject| {
-            Digest::new().string(&subject.to_string()).finish()
-        }))
+        Self::user(claims.id("sub").as_deref())
+    }
+
+    pub(crate) fn user(id: Option<&str>) -> Self {
+        Self(id.map_or(0, |id| Digest::new().string(id).finish()))
     }
 }
 
@@ -137,6 +138,11 @@ impl<T> Queue<T> {
         lane.jobs.values().flatten().map(|(job, _)| job)
     }
 
+    pub(crate) fn remove_idle_lanes(&mut self) {
+        self.lanes
+            .retain(|_, lane| lane.running > 0 || !lane.turns.is_empty());
+    }
+
     pub(crate) fn resume_all(&mut self) {
         for lane in self.lanes.values_mut() {
             lane.pause = None;
@@ -153,7 +159,9 @@ impl<T> Queue<T> {
     }
 
     fn lane(&mut self, name: &str) -> &mut Lane<T> {
-        self.lanes.get_mut(name).expect("a lane is never removed")
+        self.lanes
+            .get_mut(name)
+            .expect("a running lane is not removed")
     }
 }
 

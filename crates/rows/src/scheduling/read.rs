@@ -8,14 +8,14 @@
 
 use std::sync::Arc;
 
-use database::{Error, Row, Statement};
+use database::{Error, Identity, Row, Statement};
 use sql::{Partitioning, ReadPlan, Template, WindowPlan};
 
 use crate::config::Limits;
 use crate::record::Record;
 use crate::results::merge::Rows;
 use crate::results::window::Window;
-use crate::routing::{Id, ReadSet, Shown, Tracer};
+use crate::routing::{Id, Overflow, ReadSet, Shown, Tracer};
 use crate::schema::Query;
 
 /// The most partitions that are read one by one. Without an index, each costs as much as them all.
@@ -23,7 +23,7 @@ const PARTITIONS_MAX: usize = 4;
 
 /// What is read for an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum Target {
     /// The query with its policy.
     Result,
     /// The verdict of the query's gate.
@@ -32,7 +32,7 @@ pub(crate) enum Role {
     Shared,
 }
 
-impl Role {
+impl Target {
     pub(crate) const fn plan(self, query: &Query) -> &Arc<ReadPlan> {
         match (self, &query.plan.gate) {
             (Self::Gate, Some(gate)) => &gate.verdict,
@@ -50,14 +50,14 @@ pub(crate) struct Contents {
     /// True if a gate grants the shared result, which then replaces `rows`.
     pub(crate) is_open: bool,
     /// True if only the author's statement runs, because one that we derived from it has failed.
-    pub(crate) is_plain: bool,
+    pub(crate) is_untraced: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) id: Id,
     pub(crate) query: Arc<Query>,
-    pub(crate) role: Role,
+    pub(crate) target: Target,
     pub(crate) contents: Box<Contents>,
     /// The values of a window's subqueries.
     pub(crate) subqueries: Box<[Row]>,
@@ -65,6 +65,8 @@ pub(crate) struct Read {
     pub(crate) is_check: bool,
     /// True if that check has found a difference.
     pub(crate) is_repair: bool,
+    /// True if a reach has proved too large to trace.
+    pub(crate) has_overflowed: bool,
     pub(crate) error: Option<Error>,
     inputs: Arc<[Row]>,
     step: Step,
@@ -83,18 +85,19 @@ impl Read {
     pub(crate) fn new(
         id: Id,
         query: Arc<Query>,
-        role: Role,
+        target: Target,
         inputs: Arc<[Row]>,
         contents: Box<Contents>,
     ) -> Self {
         Self {
             id,
             query,
-            role,
+            target,
             contents,
             subqueries: Box::default(),
             is_check: false,
             is_repair: false,
+            has_overflowed: false,
             error: None,
             inputs,
             step: Step::Whole,
@@ -113,6 +116,15 @@ impl Read {
                 .is_some_and(|plan| plan.select_one.is_some())
         {
             self.step = Step::Partitions(dirty.iter().cloned().collect());
+        }
+    }
+
+    /// Whom the current step reads for. A trace ignores row-level security, because a row that is
+    /// hidden now can become visible.
+    pub(super) fn identity(&self) -> Option<Arc<Identity>> {
+        match self.step {
+            Step::Trace(_) | Step::Done => None,
+            _ => self.query.plan.inputs.identity(&self.inputs).map(Arc::new),
         }
     }
 
@@ -157,11 +169,15 @@ impl Read {
             Step::Partitions(dirty) => self.load_partitions(&dirty, results, limits),
             Step::Whole => self.load_whole(results, limits),
             Step::Denied => self.load_rows(results.concat(), width, limits),
-            Step::Trace(mut tracer) => Ok(if tracer.load(&mut self.contents.read_set, results) {
-                self.continue_trace(tracer)
-            } else {
-                self.start_trace(None)
-            }),
+            Step::Trace(mut tracer) => {
+                Ok(match tracer.load(&mut self.contents.read_set, results) {
+                    Ok(()) => self.continue_trace(tracer),
+                    Err(Overflow) => {
+                        self.has_overflowed = true;
+                        self.start_trace(None)
+                    }
+                })
+            }
             Step::Done => return,
         };
         match next {
@@ -183,13 +199,13 @@ impl Read {
     }
 
     /// True if the author's own statement might not have given `error`.
-    pub(crate) fn could_avoid(&self, error: &Error) -> bool {
+    pub(crate) fn is_avoidable(&self, error: &Error) -> bool {
         let is_derived = match self.step {
             Step::Partitions(_) | Step::Trace(_) => true,
             _ if *error == Error::Timeout => false,
-            _ => self.partitioning().is_some() || self.role == Role::Gate,
+            _ => self.partitioning().is_some() || self.target == Target::Gate,
         };
-        is_derived && !self.contents.is_plain
+        is_derived && !self.contents.is_untraced
     }
 
     fn partitioning(&self) -> Option<&Partitioning> {
@@ -198,7 +214,7 @@ impl Read {
             .plan
             .partitioning
             .as_ref()
-            .filter(|_| !self.contents.is_plain)
+            .filter(|_| !self.contents.is_untraced)
     }
 
     fn load_partitions(
@@ -235,7 +251,7 @@ impl Read {
             self.subqueries = values.by_ref().take(window.subqueries.len()).collect();
         }
         self.contents.read_set.constants.extend(values);
-        if self.role != Role::Gate {
+        if self.target != Target::Gate {
             return self.load_rows(rows, self.select().1, limits);
         }
         let is_open = !rows.is_empty();
@@ -260,7 +276,7 @@ impl Read {
                     .contents
                     .rows
                     .is_equivalent(&rows, self.partitioning(), &self.inputs);
-            if !self.contents.is_plain {
+            if !self.contents.is_untraced {
                 self.contents.read_set.reset();
             }
         }

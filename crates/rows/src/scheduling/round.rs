@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use database::{Change, Commit, ResumeId, Row, Statement, Visibility};
+use database::{Change, Commit, Identity, ResumeId, Row, Statement, Visibility};
 
 use super::read::Read;
 use crate::config::Limits;
@@ -73,14 +73,18 @@ impl Round {
     }
 
     /// The statements of the next round trip. There are none once every read is complete.
-    pub(crate) fn statements(&mut self, limits: &Limits) -> Vec<Statement> {
-        let lists = Vec::from_iter(
-            self.reads
-                .iter()
-                .map(|read| read.statements(read.query.limits(limits))),
-        );
-        self.counts = lists.iter().map(Vec::len).collect();
-        lists.into_iter().flatten().collect()
+    pub(crate) fn statements(
+        &mut self,
+        limits: &Limits,
+    ) -> Vec<(Option<Arc<Identity>>, Statement)> {
+        let mut all = Vec::new();
+        self.counts.clear();
+        for read in &self.reads {
+            let statements = read.statements(read.query.limits(limits));
+            self.counts.push(statements.len());
+            all.extend(std::iter::repeat(read.identity()).zip(statements));
+        }
+        all
     }
 
     pub(crate) fn advance(&mut self, results: Vec<Vec<Row>>, limits: &Limits) {

@@ -1,6 +1,7 @@
 //! Plans each declaration of the configuration.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,10 @@ use tokio::time::{Instant, sleep};
 use wire::{ChannelScope, is_channel_name};
 
 use super::{Mutation, Problem, Query, Schema, placeholder};
-use crate::config::{Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec};
+use crate::config::{
+    ChannelSpec, Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec,
+};
+use crate::live::tables;
 use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
 
@@ -42,7 +46,23 @@ impl Schema {
         config: &Config,
         limits: &Limits,
     ) -> Result<Self, Error> {
-        let catalog = Arc::new(database.catalog().await?);
+        Self::plan(database, database.catalog().await?.into(), config, limits).await
+    }
+
+    /// Like [`load_unlocked`](Self::load_unlocked), with a catalog that was already read.
+    pub(crate) async fn plan(
+        database: &dyn Database,
+        catalog: Arc<Catalog>,
+        config: &Config,
+        limits: &Limits,
+    ) -> Result<Self, Error> {
+        let unknown = config
+            .live_tables
+            .iter()
+            .filter_map(|pattern| tables::find(pattern, &catalog).err());
+        let warnings = unknown
+            .map(|error| format!("live.tables: {error}"))
+            .collect();
         let capture = Capture {
             names: names(config, &catalog),
             catalog,
@@ -52,7 +72,8 @@ impl Schema {
         let (problems, queries, mutations, entities, exposed) = Default::default();
         let schema = Self {
             problems,
-            warnings: Vec::new(),
+            warnings,
+            live_tables: tables::allowed(&config.live_tables, &capture.catalog),
             key_secret: config.key_secret.clone(),
             capture,
             queries,
@@ -81,14 +102,7 @@ impl Schema {
             loader.report("mutations", name, check_name(name).and(result))?;
         }
         for (name, spec) in &config.channels {
-            for entity in &spec.records {
-                let result = loader.records(name, &spec.params, entity).await;
-                loader.report(
-                    "channels",
-                    name,
-                    result.map_err(|error| error.at("records")),
-                )?;
-            }
+            loader.channel_queries(name, spec).await?;
         }
         if !loader.schema.problems.is_empty() {
             // The fix can be in a function that the SQL does not name.
@@ -189,13 +203,18 @@ impl Loader<'_> {
             follows_clock: spec.refresh.is_some(),
             reads: spec.reads.as_deref(),
             types: spec.types.as_ref(),
+            role: spec.row_security.as_deref(),
             ..Options::default()
         };
         let plan = planner
             .with(options)
             .query(
                 &spec.sql,
-                policy(spec.policy.as_deref())?,
+                policy(
+                    spec.policy
+                        .as_deref()
+                        .or_else(|| options.role.map(default_policy)),
+                )?,
                 spec.key.as_deref(),
             )
             .await?;
@@ -204,27 +223,28 @@ impl Loader<'_> {
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
         self.follow(&format!("the query `{name}`"), &plan);
         let is_persistent = self.is_persistent(&plan);
-        let is_key_hidden = plan.key.iter().any(|index| *index >= plan.columns.len());
+        let is_key_hidden = plan.is_key_hidden();
         let key_secret = self.config.key_secret.clone().filter(|_| is_key_hidden);
         if is_key_hidden && !spec.is_ad_hoc {
             self.warn_of_key(&format!("the query `{name}`"));
         }
         let definition = definition_digest(spec, &kind, &plan, key_secret.as_ref());
+        let meaning = QuerySpec {
+            description: None,
+            ..spec.clone()
+        };
         let query = Query {
-            name: name.to_owned(),
+            // It is compared only within this process.
+            declaration: BuildHasherDefault::<DefaultHasher>::new().hash_one(meaning),
             description: spec.description.clone(),
             refresh: spec.refresh,
             // Only a snapshot carries the flag, so changing it must prevent a resume.
             definition: definition ^ u64::from(is_persistent),
             is_persistent,
-            kind,
-            plan,
-            catalog,
             is_channel,
             is_ad_hoc: spec.is_ad_hoc,
             key_secret,
-            shape_limits: None,
-            lane: name.into(),
+            ..Query::new(name.to_owned(), kind, plan, catalog)
         };
         self.schema.queries.insert(name.to_owned(), Arc::new(query));
         Ok(())
@@ -274,6 +294,44 @@ impl Loader<'_> {
             Some(table) => persists(table),
             None => !plan.source_tables.is_empty() && plan.source_tables.iter().all(persists),
         }
+    }
+
+    /// Plans a channel's records, and a query for each policy that has one row while it grants.
+    async fn channel_queries(&mut self, name: &str, spec: &ChannelSpec) -> Result<(), Error> {
+        for entity in &spec.records {
+            let result = self.records(name, &spec.params, entity).await;
+            self.report(
+                "channels",
+                name,
+                result.map_err(|error| error.at("records")),
+            )?;
+        }
+        for (label, policy) in &spec.policies {
+            let query = QuerySpec {
+                sql: "SELECT 1 AS granted".to_owned(),
+                policy: Some(policy.clone()),
+                ..QuerySpec::default()
+            };
+            let internal = format!("{name}#{label}");
+            let mut result = self.query(&internal, &query, true).await;
+            let planned = self.schema.queries.get(&internal).into_iter();
+            let undeclared = planned
+                .flat_map(|query| query.plan.inputs.params())
+                .map(|param| param.name.to_owned())
+                .find(|param| !spec.params.contains(param));
+            if let Some(param) = undeclared {
+                self.schema.queries.remove(&internal);
+                let problem = format!("uses undeclared params.{param}; add it to `params`");
+                result = Err(PlanError::malformed(problem));
+            }
+            let key = if label == "publish" {
+                "publish"
+            } else {
+                "policy"
+            };
+            self.report("channels", name, result.map_err(|error| error.at(key)))?;
+        }
+        Ok(())
     }
 
     async fn records(
@@ -422,7 +480,7 @@ fn check_name(name: &str) -> Result<(), PlanError> {
         .ok_or_else(|| PlanError::malformed(rule))
 }
 
-fn definition_digest(
+pub(crate) fn definition_digest(
     spec: &QuerySpec,
     kind: &str,
     plan: &QueryPlan,
@@ -446,9 +504,21 @@ fn definition_digest(
         digest.integer(*index as u64);
     }
     if let Some(secret) = key_secret {
-        digest.string(&secret.hide(kind, &[])[0]);
+        digest.string(&secret.digest(kind, &[]));
+    }
+    if let Some(role) = &spec.row_security {
+        digest.string(role);
     }
     digest.finish()
+}
+
+/// Row policies often trust a role to stand for any signed-in user, so only `anon` is for everyone.
+fn default_policy(role: &str) -> &'static str {
+    if role == "anon" {
+        "true"
+    } else {
+        "claims.sub != null"
+    }
 }
 
 fn policy(text: Option<&str>) -> Result<&str, PlanError> {
@@ -480,8 +550,18 @@ fn names(config: &Config, catalog: &Catalog) -> BTreeSet<String> {
         .values()
         .flat_map(|it| it.sql.iter().flatten().chain(&it.policy));
     let shapes = config.entities.values().flat_map(|it| &it.shape);
+    let channels = config
+        .channels
+        .values()
+        .flat_map(|spec| spec.policies.values());
     let mut names = BTreeSet::new();
-    for text in tables.clone().chain(queries).chain(mutations).chain(shapes) {
+    for text in tables
+        .clone()
+        .chain(queries)
+        .chain(mutations)
+        .chain(shapes)
+        .chain(channels)
+    {
         sql::names(catalog, text, &mut names);
     }
     names.extend(tables.map(|it| it.to_ascii_lowercase()));

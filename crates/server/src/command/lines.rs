@@ -249,7 +249,7 @@ impl Follower<'_> {
 
 /// A query's stream is at sequence 0 until its snapshot arrives.
 fn awaits_snapshot(scopes: &[String], position: &Cursor) -> bool {
-    scopes.iter().any(|it| it.starts_with("query:")) && position.seq.get() == 0
+    scopes.iter().any(|scope| wire::is_result_scope(scope)) && position.seq.get() == 0
 }
 
 /// The position at which a watch that begins now begins.

@@ -127,7 +127,7 @@ fn line_at(script: &str, offset: usize) -> usize {
 async fn uninstall_unused(settings: &Settings) -> Result<Vec<String>, Failure> {
     let database = engine::open(settings)?;
     let checked = Checked::open(settings).await?;
-    let capture = checked.map(|checked| checked.schema.capture);
+    let capture = checked.map(|checked| checked.schema.possible_capture());
     let capture = capture.ok_or_else(|| Failure::usage("no database is configured"))?;
     let mut removed = Vec::new();
     for table in database.unused_tables(&capture).await? {

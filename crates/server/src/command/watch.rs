@@ -61,7 +61,7 @@ pub(super) struct Until {
 
 /// Returns the canonical form of a scope. The server validates those of queries and events.
 fn parse_scope(text: &str) -> Result<String, wire::ScopeError> {
-    match text.starts_with("query:") || text.starts_with("events:") {
+    match wire::is_result_scope(text) || text.starts_with("events:") {
         true => Ok(text.to_owned()),
         false => Ok(text.parse::<Scope>()?.to_string()),
     }

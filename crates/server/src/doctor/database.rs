@@ -21,7 +21,7 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
             }
             let unused = checked
                 .database
-                .unused_tables(&checked.schema.capture)
+                .unused_tables(&checked.schema.possible_capture())
                 .await?;
             if !unused.is_empty() {
                 let text = format!(

@@ -1,5 +1,9 @@
 //! Starts following the database for live queries.
 
+use std::fs::File;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -7,7 +11,7 @@ use anyhow::Context;
 use bus::Bus;
 use database::{Database, Error};
 use prometheus_client::registry::Registry;
-use rows::Rows;
+use rows::{HandleKey, Rows};
 use sqlite::ResumeFile;
 
 use crate::admin;
@@ -52,6 +56,7 @@ pub(super) async fn start(
         },
         &mut admin::lock(registry),
     );
+    rows.set_default_key(default_key(&settings.private_dir())?);
     let follower = rows.clone();
     tokio::spawn(async move { follower.run().await });
     match tokio::time::timeout(START_WAIT, rows.started()).await {
@@ -70,6 +75,28 @@ pub(super) async fn start(
         }
     }
     Ok(Some(rows))
+}
+
+/// The key of handles while `live.secret` is not set. Losing it only makes pages renew theirs.
+fn default_key(directory: &Path) -> anyhow::Result<HandleKey> {
+    let path = directory.join("live-secret");
+    let stored = std::fs::read_to_string(&path).unwrap_or_default();
+    if wire::ContentHash::parse_hex(stored.trim()).is_ok() {
+        return Ok(HandleKey::new(stored.trim()));
+    }
+    let mut random = [0; 32];
+    getrandom::fill(&mut random)?;
+    let secret = wire::ContentHash::from_bytes(random).hex();
+    let file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&path);
+    if let Err(error) = file.and_then(|mut file| file.write_all(secret.as_bytes())) {
+        tracing::warn!(%error, "cannot write {}, so handles end at a restart", path.display());
+    }
+    Ok(HandleKey::new(&secret))
 }
 
 /// Opens the database as one node of a cluster, which takes turns at reading the replication slot.

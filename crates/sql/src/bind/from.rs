@@ -78,6 +78,12 @@ impl Binder<'_> {
     }
 
     pub(super) fn stored_table(&mut self, name: &ObjectName) -> (Option<TableId>, Query) {
+        if let Some(ident) = last(name).filter(|_| name.0.len() == 1 && self.context.depth == 1) {
+            let spelling = self.spelling(ident);
+            self.tree
+                .unqualified_tables
+                .insert(parse::position(ident.span), spelling);
+        }
         let id = match find_table(self.catalog, name) {
             Ok(id) => id,
             Err(message) => {

@@ -1,7 +1,7 @@
 //! A statement in which every name is resolved.
 
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{Row, TableId, Value, quote};
@@ -32,6 +32,8 @@ pub(crate) struct Tree {
     pub(crate) policy_error: Option<String>,
     /// The position of each unqualified name in the policy, and its table or schema.
     pub(crate) qualifiers: Vec<(usize, String)>,
+    /// The tables and views that the statement itself names without a schema, by position.
+    pub(crate) unqualified_tables: BTreeMap<usize, String>,
     /// Those of its columns that a migration could move to another table of the same join.
     pub(crate) movable_columns: BTreeSet<String>,
 }
@@ -152,8 +154,9 @@ impl Limit {
         match self {
             Self::Fixed(limit) => limit,
             Self::Input(index) => match inputs[index][..] {
-                [Value::Int(limit)] => limit.try_into().unwrap_or(0),
-                _ => 0,
+                // SQLite writes "no limit" as -1, and Postgres as NULL.
+                [Value::Int(limit)] => limit.try_into().unwrap_or(usize::MAX),
+                _ => usize::MAX,
             },
         }
     }

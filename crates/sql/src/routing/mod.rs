@@ -56,6 +56,8 @@ pub struct ReadPlan {
     pub width: usize,
     /// One for each use of a table. Parents come before their children.
     pub reaches: Vec<Reach>,
+    /// False if the reaches are whole tables, because the statement's joins are not understood.
+    pub is_analyzed: bool,
     /// Select the values that filters find in [`Bindings::subqueries`](crate::Bindings).
     pub constants: Vec<Template>,
     /// How the result divides into parts that can be read alone.
@@ -76,7 +78,7 @@ pub struct Reach {
     /// The columns that matter, with the key.
     pub columns: Vec<usize>,
     /// True if an update can matter although it leaves `columns` as they are.
-    pub has_hidden_columns: bool,
+    pub uses_unlisted_columns: bool,
     /// False if its rows are never listed.
     pub is_traced: bool,
 }
@@ -117,22 +119,30 @@ impl Path {
 impl Planner<'_> {
     /// The plan in which every change to a table affects every result.
     pub(crate) fn table_wide(&self, prepared: &Prepared, audit: &Audit) -> ReadPlan {
-        let reach = |&id: &TableId| Reach {
+        ReadPlan {
+            dialect: self.catalog.dialect,
+            select: prepared.template.clone(),
+            width: prepared.description.columns.len(),
+            reaches: audit
+                .tables
+                .iter()
+                .map(|id| self.whole_table(*id))
+                .collect(),
+            is_analyzed: false,
+            constants: Vec::new(),
+            partitioning: None,
+        }
+    }
+
+    fn whole_table(&self, id: TableId) -> Reach {
+        Reach {
             id,
             table: self.catalog.tables[id].clone(),
             alias: self.catalog.tables[id].name.clone(),
             paths: vec![Path::new(Vec::new(), None)],
             columns: Vec::new(),
-            has_hidden_columns: true,
+            uses_unlisted_columns: true,
             is_traced: false,
-        };
-        ReadPlan {
-            dialect: self.catalog.dialect,
-            select: prepared.template.clone(),
-            width: prepared.description.columns.len(),
-            reaches: audit.tables.iter().map(reach).collect(),
-            constants: Vec::new(),
-            partitioning: None,
         }
     }
 
@@ -144,7 +154,7 @@ impl Planner<'_> {
         windowed: Option<OccurrenceId>,
         is_scan: bool,
     ) -> Result<ReadPlan, PlanError> {
-        let is_partitioned = windowed.is_none() && self.is_optimized();
+        let is_partitioned = windowed.is_none() && self.derives_statements();
         let ordered;
         if is_scan && is_partitioned {
             let text = Scan::of(prepared, self.catalog)?.text(true)?;
@@ -179,12 +189,15 @@ impl Planner<'_> {
                 alias: occurrence.alias.clone(),
                 paths: member.paths.clone(),
                 columns: used[&member.table.id].clone(),
-                has_hidden_columns: occurrence.is_read_whole && plan.dialect == Dialect::Sqlite
-                    || prepared.tree.has_opaque_names && !audit.is_confirmed,
+                uses_unlisted_columns: occurrence.is_read_whole && plan.dialect == Dialect::Sqlite
+                    || prepared.tree.has_opaque_names && !audit.is_confirmed
+                    || self.options.role.is_some() && member.table.definition.has_row_security,
                 is_traced: member.is_traced,
             }
         });
-        plan.reaches = reaches.collect();
+        let policies = audit.policy_tables.iter().map(|id| self.whole_table(*id));
+        plan.reaches = reaches.chain(policies).collect();
+        plan.is_analyzed = true;
         if let Some(anchor) = anchor {
             plan.partitioning = optional(self.partition(prepared, &graph, &anchor, &forest).await)?;
         }
@@ -193,7 +206,7 @@ impl Planner<'_> {
 
     /// False if results are always read whole, and by each caller: they depend on the clock, or
     /// the plan is made for one request.
-    pub(crate) const fn is_optimized(&self) -> bool {
+    pub(crate) const fn derives_statements(&self) -> bool {
         !self.options.follows_clock && self.options.audit.is_none()
     }
 

@@ -15,7 +15,7 @@ pub(super) const KEYS: &[Key] = &[
         "limits.queries",
         "per_user",
         Kind::Count(1, MANY, |s| &mut s.query_limits.per_user),
-        "Maximum query subscriptions per user.",
+        "Maximum query subscriptions per user and, separately, concurrent one-off reads.",
     ),
     key(
         "limits.queries",
@@ -52,6 +52,12 @@ pub(super) const KEYS: &[Key] = &[
         "shapes",
         Kind::Count(1, MANY, |s| &mut s.query_limits.shapes),
         "Maximum shapes in memory. Clients with the same columns, filter and claims share one.",
+    ),
+    key(
+        "limits.queries",
+        "statements",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.statements),
+        "Maximum distinct statements from `POST /v1/live` whose plans are in memory.",
     ),
     key(
         "limits.queries",

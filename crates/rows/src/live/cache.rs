@@ -1,0 +1,123 @@
+//! The plans of posted statements, by name.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use super::handle::Statement;
+use crate::schema::Query;
+
+/// A posted statement and its plan.
+#[derive(Clone, Debug)]
+pub(crate) struct Planned {
+    pub(crate) statement: Arc<Statement>,
+    /// The statement as handles contain it.
+    pub(crate) compressed: Arc<[u8]>,
+    pub(crate) query: Arc<Query>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    /// The running stream covers its tables.
+    Current,
+    /// It was planned for an earlier stream.
+    Outdated,
+    /// It is outdated, and a result is waiting for the new plan.
+    Requested,
+}
+
+#[derive(Debug)]
+struct Entry {
+    planned: Planned,
+    state: State,
+    last_use: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PlanCache {
+    entries: HashMap<String, Entry>,
+    /// Counts uses, in order to find the least recent ones.
+    uses: u64,
+    /// The statements to plan again.
+    pub(crate) requests: Vec<Arc<Statement>>,
+}
+
+impl PlanCache {
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// A plan that the running stream can use.
+    pub(crate) fn current(&mut self, name: &str) -> Option<&Planned> {
+        let entry = self.entries.get_mut(name)?;
+        self.uses += 1;
+        entry.last_use = self.uses;
+        (entry.state == State::Current).then_some(&entry.planned)
+    }
+
+    /// A plan, even if it is outdated.
+    pub(crate) fn last(&self, name: &str) -> Option<&Planned> {
+        self.entries.get(name).map(|entry| &entry.planned)
+    }
+
+    pub(crate) fn queries(&self) -> impl Iterator<Item = &Arc<Query>> {
+        self.entries.values().map(|entry| &entry.planned.query)
+    }
+
+    pub(crate) fn insert(&mut self, planned: Planned) {
+        let name = planned.query.name.clone();
+        self.uses += 1;
+        self.entries.insert(
+            name,
+            Entry {
+                planned,
+                state: State::Current,
+                last_use: self.uses,
+            },
+        );
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.entries.remove(name);
+    }
+
+    pub(crate) fn mark_outdated(&mut self) {
+        for entry in self.entries.values_mut() {
+            entry.state = State::Outdated;
+        }
+    }
+
+    /// Adds an outdated statement to `requests`, once.
+    pub(crate) fn request(&mut self, name: &str) {
+        if let Some(entry) = self
+            .entries
+            .get_mut(name)
+            .filter(|entry| entry.state == State::Outdated)
+        {
+            entry.state = State::Requested;
+            self.requests.push(entry.planned.statement.clone());
+        }
+    }
+
+    /// Allows a further request after one that has failed.
+    pub(crate) fn end_request(&mut self, name: &str) {
+        if let Some(entry) = self
+            .entries
+            .get_mut(name)
+            .filter(|entry| entry.state == State::Requested)
+        {
+            entry.state = State::Outdated;
+        }
+    }
+
+    /// The less recently used half of the statements that are not `in_use`.
+    pub(crate) fn evictable(&self, in_use: &HashSet<&str>) -> HashSet<String> {
+        let mut unused = Vec::from_iter(
+            self.entries
+                .iter()
+                .filter(|(name, _)| !in_use.contains(name.as_str())),
+        );
+        unused.sort_unstable_by_key(|(_, entry)| entry.last_use);
+        unused.truncate(unused.len().div_ceil(2));
+        unused.into_iter().map(|(name, _)| name.clone()).collect()
+    }
+}

@@ -1,0 +1,216 @@
+//! Seals and opens handles. `docs/formats.md` has their layout.
+
+use std::fmt;
+use std::io::Read;
+use std::sync::Arc;
+
+use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
+use sql::ParamClass;
+use wire::ContentHash;
+
+use crate::record::KeySecret;
+
+const VERSION: u8 = 1;
+
+/// With its prefix, a handle fits the longest scope that a WebSocket accepts.
+pub(crate) const HANDLE_LEN_MAX: usize = 16_000;
+
+/// The size of a request for a handle.
+pub const LIVE_REQUEST_BYTES_MAX: usize = 256 << 10;
+
+/// Everything that determines a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Statement {
+    pub(crate) sql: String,
+    pub(crate) params: Vec<ParamClass>,
+    pub(crate) key: Option<Vec<String>>,
+    pub(crate) refresh_ms: Option<u64>,
+    pub(crate) search_path: Vec<String>,
+    pub(crate) role: Option<String>,
+}
+
+/// Which result of a statement a handle grants, to whom, and for how long.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    pub(crate) params: Vec<Json>,
+    /// What row-level security sees.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub(crate) claims: Map<String, Json>,
+    /// `None` if it is public.
+    pub(crate) user: Option<String>,
+    /// In seconds since 1970.
+    pub(crate) expires: i64,
+    /// The hash of the token that asked for it, or `None` in development mode.
+    pub(crate) issuer: Option<String>,
+}
+
+impl Statement {
+    /// The name of its query, which no declared one can have.
+    pub(crate) fn name(&self) -> String {
+        format!("live:{}", &ContentHash::of(&to_json(self)).hex()[..32])
+    }
+
+    /// The statement is compressed apart from the grant, so that a handle's length does not show
+    /// whether a parameter that a user chose resembles a secret one.
+    pub(crate) fn compress(&self) -> Vec<u8> {
+        let json = to_json(self);
+        let mut compressed = Vec::new();
+        DeflateEncoder::new(&json[..], Compression::best())
+            .read_to_end(&mut compressed)
+            .expect("it reads from memory");
+        compressed
+    }
+}
+
+/// A key for handles.
+#[derive(Clone)]
+pub struct HandleKey {
+    cipher: Arc<LessSafeKey>,
+    /// Hides the primary keys that a statement does not select, and makes IDs unguessable.
+    pub(crate) digests: KeySecret,
+}
+
+impl HandleKey {
+    /// Servers with the same `secret` accept each other's handles.
+    pub fn new(secret: &str) -> Self {
+        let derive = |purpose| ContentHash::of(format!("tidings {purpose} {secret}").as_bytes());
+        let key = UnboundKey::new(&AES_256_GCM_SIV, derive("handles").as_bytes());
+        Self {
+            cipher: LessSafeKey::new(key.expect("the key has 256 bits")).into(),
+            digests: KeySecret::new(&derive("digests").hex()),
+        }
+    }
+
+    pub(crate) fn seal(&self, compressed_statement: &[u8], grant: &Grant) -> String {
+        self.encrypt([compressed_statement, &to_json(grant)].concat())
+    }
+
+    /// Returns `None` unless this key has sealed exactly this text.
+    pub(crate) fn open(&self, handle: &str) -> Option<(Statement, Grant)> {
+        let mut bytes = URL_SAFE_NO_PAD.decode(handle).ok()?;
+        let [VERSION, rest @ ..] = &mut bytes[..] else {
+            return None;
+        };
+        let (nonce, sealed) = rest.split_first_chunk_mut::<NONCE_LEN>()?;
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        let mut contents = &*self
+            .cipher
+            .open_in_place(nonce, Aad::from([VERSION]), sealed)
+            .ok()?;
+        let mut statement = Vec::new();
+        DeflateDecoder::new(&mut contents)
+            .take(2 * LIVE_REQUEST_BYTES_MAX as u64)
+            .read_to_end(&mut statement)
+            .ok()?;
+        let grant = serde_json::from_slice(contents).ok()?;
+        Some((serde_json::from_slice(&statement).ok()?, grant))
+    }
+
+    fn encrypt(&self, mut contents: Vec<u8>) -> String {
+        let mut nonce = [0; NONCE_LEN];
+        getrandom::fill(&mut nonce).expect("the system provides random numbers");
+        self.cipher
+            .seal_in_place_append_tag(
+                Nonce::assume_unique_for_key(nonce),
+                Aad::from([VERSION]),
+                &mut contents,
+            )
+            .expect("a request is far below the cipher's limit");
+        URL_SAFE_NO_PAD.encode([&[VERSION][..], &nonce, &contents].concat())
+    }
+
+    /// For the fuzzer: opens `input` as a handle, and as the contents of a valid one.
+    #[doc(hidden)]
+    pub fn fuzz(&self, input: &[u8]) {
+        assert_eq!(self.open(&String::from_utf8_lossy(input)), None);
+        assert_eq!(self.open(&URL_SAFE_NO_PAD.encode(input)), None);
+        if let Some((statement, grant)) = self.open(&self.encrypt(input.to_vec())) {
+            let reopened = self.open(&self.seal(&statement.compress(), &grant));
+            assert_eq!(reopened.map(|(statement, _)| statement), Some(statement));
+        }
+    }
+}
+
+impl fmt::Debug for HandleKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HandleKey")
+    }
+}
+
+fn to_json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("it is plain data")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::sample::Index;
+    use serde_json::json;
+
+    use super::*;
+
+    const SECRET: &str = "the secret of the handle fixture";
+    const FORMAT_1: &str = include_str!("../../testdata/handle-1.txt");
+
+    fn contents() -> (Statement, Grant) {
+        let params = vec![
+            json!(null),
+            json!(0),
+            json!(7),
+            json!(0.5),
+            json!("é"),
+            json!({"$bytes": "AA=="}),
+        ];
+        let statement = Statement {
+            sql: "select $1, $2, $3, $4, $5, $6".into(),
+            params: params.iter().map(ParamClass::of).collect(),
+            key: Some(vec!["0".into()]),
+            refresh_ms: Some(60_000),
+            search_path: vec!["app".into()],
+            role: Some("authenticated".into()),
+        };
+        let grant = Grant {
+            params,
+            claims: Map::from_iter([("sub".into(), json!("7"))]),
+            user: Some("7".into()),
+            expires: 1_800_000_000,
+            issuer: Some(ContentHash::of(b"token").hex()),
+        };
+        (statement, grant)
+    }
+
+    #[test]
+    fn the_first_format_opens_with_its_key_alone() {
+        assert_eq!(
+            HandleKey::new(SECRET).open(FORMAT_1.trim()),
+            Some(contents())
+        );
+        assert_eq!(HandleKey::new("another").open(FORMAT_1.trim()), None);
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn only_an_intact_handle_opens(place: Index, byte: u8, real in -1e30..1e30) {
+            let key = HandleKey::new(SECRET);
+            let (statement, mut grant) = contents();
+            grant.params.push(json!(real));
+            let compressed = statement.compress();
+            let mut plain = [&compressed[..], &to_json(&grant)].concat();
+            *place.get_mut(&mut plain) = byte;
+            key.fuzz(&plain);
+
+            let handle = key.seal(&compressed, &grant);
+            assert_eq!(key.open(&handle), Some((statement, grant)));
+            assert_eq!(key.open(&handle[..place.index(handle.len())]), None);
+            let mut altered = handle.clone().into_bytes();
+            *place.get_mut(&mut altered) = byte;
+            let altered = String::from_utf8_lossy(&altered);
+            assert_eq!(key.open(&altered).is_some(), altered == handle);
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! Live queries from application code.
+//!
+//! ```text
+//! backend ── SQL, parameters, user ──▶ post ──▶ rows, cursor, handle ──▶ page
+//!                                       │                                 │
+//!                                      plan ◀── subscribe ◀── live:HANDLE ┘
+//! ```
+//!
+//! A handle contains the statement and its parameters, encrypted. Any server with the key can
+//! therefore serve it, and nothing is stored for it. Its result is kept like that of a declared
+//! query.
+
+pub(crate) mod cache;
+pub(crate) mod handle;
+pub(crate) mod plan;
+pub(crate) mod post;
+pub(crate) mod subscribe;
+pub(crate) mod tables;

@@ -1,0 +1,228 @@
+//! Plans a posted statement on its first use, and again after the stream has restarted.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use auth::Claims;
+use database::{Catalog, Error};
+use source::{Code, Fault, RETRY_SOON};
+use sql::{Options, PlanError, Planner, Posted, Values};
+use tokio::time::Instant;
+use tracing::warn;
+
+use super::cache::Planned;
+use super::handle::{Grant, Statement};
+use super::tables;
+use crate::capture::CaptureGuard;
+use crate::config::QuerySpec;
+use crate::fault;
+use crate::results::output::Output;
+use crate::scheduling::Caller;
+use crate::schema::{Query, definition_digest};
+use crate::shared::Shared;
+
+enum Failure {
+    /// It does not fit the catalog, which may be out of date.
+    Invalid(Fault),
+    Database(Error),
+}
+
+impl From<PlanError> for Failure {
+    fn from(error: PlanError) -> Self {
+        match error {
+            PlanError::Database(error) => Self::Database(error),
+            PlanError::Invalid(key, message) | PlanError::Malformed(key, message) => {
+                Self::Invalid(Fault::detailed(Code::BadBody, format!("{key}: {message}")))
+            }
+        }
+    }
+}
+
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Invalid(fault) => fault,
+            Failure::Database(Error::Setup(fix)) => Self::detailed(Code::QueryFailed, fix),
+            Failure::Database(error) => {
+                Self::detailed(Code::DatabaseUnavailable, error.to_string()).retry_after(RETRY_SOON)
+            }
+        }
+    }
+}
+
+/// Returns the statement's plan, whose tables the stream covers. Cancel-safe.
+pub(super) async fn planned(
+    shared: &Arc<Shared>,
+    statement: Arc<Statement>,
+) -> Result<Planned, Fault> {
+    let name = statement.name();
+    if let Some(planned) = shared.matcher(|matcher| matcher.plans.current(&name).cloned()) {
+        return Ok(planned);
+    }
+    let shared = shared.clone();
+    let task = tokio::spawn(async move { plan_in_turn(&shared, &statement, &name).await });
+    task.await.map_err(|_| Code::Internal)?
+}
+
+/// Returns the result that `grant` stands for, and true if it is new.
+pub(super) fn acquire(
+    shared: &Shared,
+    query: &Arc<Query>,
+    grant: &Grant,
+) -> Result<(Arc<Output>, bool), Fault> {
+    let names = (1..).map(|number| format!("${number}"));
+    let params = names.zip(grant.params.iter().cloned()).collect();
+    let claims = Claims::new(grant.claims.clone(), None);
+    let inputs = query
+        .plan
+        .inputs
+        .bind(&claims, &params)
+        .map_err(fault::unbound)?;
+    shared.acquire(query, inputs, Caller::user(grant.user.as_deref()))
+}
+
+/// Plans a statement that has results again, or ends their subscriptions.
+pub(crate) async fn replan(shared: Arc<Shared>, statement: Arc<Statement>) {
+    let name = statement.name();
+    match planned(&shared, statement).await {
+        Err(fault) if fault.retry_after.is_none() => {
+            warn!(
+                name,
+                detail = fault.detail.as_deref(),
+                "a posted statement no longer fits the database schema"
+            );
+            shared.matcher(|matcher| {
+                matcher.retire(|query| query.name == name, &Code::QueryFailed.into())
+            });
+        }
+        _ => shared.matcher(|matcher| matcher.plans.end_request(&name)),
+    }
+}
+
+async fn plan_in_turn(
+    shared: &Shared,
+    statement: &Arc<Statement>,
+    name: &str,
+) -> Result<Planned, Fault> {
+    let deadline = Instant::now() + shared.limits.request_timeout;
+    loop {
+        let mut guard = shared
+            .lock_capture(deadline)
+            .await
+            .map_err(|_| fault::unavailable())?;
+        if let Some(planned) = shared.matcher(|matcher| matcher.plans.current(name).cloned()) {
+            return Ok(planned);
+        }
+        shared.matcher(|matcher| matcher.make_room_for(name))?;
+        let failure = match plan_and_cover(shared, statement, &mut guard).await {
+            Ok(planned) => {
+                shared.matcher(|matcher| matcher.add_plan(planned.clone()));
+                return Ok(planned);
+            }
+            Err(Failure::Database(_)) if !shared.matcher(|matcher| matcher.is_running()) => {
+                continue;
+            }
+            Err(Failure::Database(Error::SchemaChanged)) => None,
+            Err(failure) => Some(failure),
+        };
+        // The statement may be written for a migration that our catalog lacks.
+        let tried = guard.catalog();
+        match (guard.refresh().await, failure) {
+            (Ok(()), Some(failure)) if Arc::ptr_eq(&tried, &guard.catalog()) => {
+                return Err(failure.into());
+            }
+            (Ok(()) | Err(Error::SchemaChanged), _) => {}
+            (Err(error), _) => return Err(Failure::Database(error).into()),
+        }
+    }
+}
+
+async fn plan_and_cover(
+    shared: &Shared,
+    statement: &Arc<Statement>,
+    guard: &mut CaptureGuard<'_>,
+) -> Result<Planned, Failure> {
+    let catalog = guard.catalog();
+    let last = shared.matcher(|matcher| matcher.plans.last(&statement.name()).cloned());
+    let query = match last.filter(|last| last.query.fits(&catalog)) {
+        Some(last) => Query {
+            catalog,
+            generation: OnceLock::new(),
+            ..Query::clone(&last.query)
+        },
+        None => Box::pin(plan(shared, statement, catalog)).await?,
+    };
+    check(shared, statement, &query).map_err(Failure::Invalid)?;
+    guard
+        .cover(&query.capture())
+        .await
+        .map_err(Failure::Database)?;
+    query.learn_generation(&*shared.database);
+    Ok(Planned {
+        statement: statement.clone(),
+        compressed: statement.compress().into(),
+        query: query.into(),
+    })
+}
+
+async fn plan(
+    shared: &Shared,
+    statement: &Statement,
+    catalog: Arc<Catalog>,
+) -> Result<Query, Failure> {
+    let options = Options {
+        values: Values::Json,
+        follows_clock: statement.refresh_ms.is_some(),
+        role: statement.role.as_deref(),
+        posted: Some(Posted {
+            params: &statement.params,
+            search_path: &statement.search_path,
+        }),
+        ..Options::default()
+    };
+    let planner = Planner::new(&*shared.database, &catalog, shared.limits.result_rows);
+    let mut plan = planner
+        .with(options)
+        .query(&statement.sql, "true", statement.key.as_deref())
+        .await?;
+    plan.record_table = None;
+    let secret = shared
+        .handle_keys()
+        .map_err(Failure::Invalid)?
+        .swap_remove(0)
+        .digests;
+    let name = statement.name();
+    let kind = format!("live:{}", secret.digest(&name, &[]));
+    let key_secret = plan.is_key_hidden().then_some(secret);
+    Ok(Query {
+        definition: definition_digest(&QuerySpec::default(), &kind, &plan, key_secret.as_ref()),
+        refresh: statement.refresh_ms.map(Duration::from_millis),
+        key_secret,
+        is_posted: true,
+        ..Query::new(name, kind, plan, catalog)
+    })
+}
+
+/// Refuses a statement unless all that it reads is known and allowed.
+fn check(shared: &Shared, statement: &Statement, query: &Query) -> Result<(), Fault> {
+    let plan = &query.plan;
+    tables::check(
+        &shared.config.borrow().live_tables,
+        &plan.source_tables,
+        &query.catalog,
+    )?;
+    let mut tables = plan.tables().map(|id| &query.catalog.tables[id]);
+    let detail = if let Some(table) =
+        tables.find(|table| table.has_row_security && statement.role.is_none())
+    {
+        format!(
+            "`{}` has row-level security; pass the `role` and `claims` to read it with",
+            table.name
+        )
+    } else if let Some(cause) = &plan.audit.fallback {
+        format!("sql: {cause}; rewrite the statement, or declare it under [queries.NAME]")
+    } else {
+        return Ok(());
+    };
+    Err(Fault::detailed(Code::BadBody, detail))
+}

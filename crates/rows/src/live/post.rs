@@ -1,0 +1,217 @@
+//! Answers a backend's statement with its first rows and a handle.
+
+use std::time::Duration;
+
+use auth::Caller;
+use bytes::Bytes;
+use jiff::Timestamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json, json};
+use source::{Access, Code, Fault};
+use sql::ParamClass;
+
+use super::handle::{Grant, HANDLE_LEN_MAX, Statement};
+use super::plan;
+use crate::config::{interval, one_or_many};
+use crate::manifest::type_name;
+use crate::record::write_json;
+use crate::service::{QueryResult, Rows};
+
+const TTL_DEFAULT_S: u32 = 3_600;
+const TTL_MAX_S: u32 = 86_400;
+
+/// A statement that a backend has authorised for a user.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LiveRequest {
+    /// One SELECT, with the placeholders `$1` on Postgres and `?` on SQLite.
+    sql: String,
+    /// Their values.
+    #[serde(default)]
+    params: Vec<Json>,
+    /// The `claims.sub` of the only user who can subscribe.
+    user: Option<StringOrInteger>,
+    /// In place of `user`: anyone who has the handle can subscribe.
+    #[serde(default)]
+    public: bool,
+    /// The columns that identify a row, by name or by index from 0.
+    key: Option<Vec<StringOrInteger>>,
+    /// How long the handle lasts: an hour by default, and at most a day.
+    ttl_s: Option<u32>,
+    /// How often the result is read without a write, such as `1m`. It allows the clock in the SQL.
+    #[serde(default, deserialize_with = "interval")]
+    #[schemars(with = "Option<String>")]
+    refresh: Option<Duration>,
+    /// Postgres: the search path of the application's connection. One schema can be a string.
+    #[serde(default, deserialize_with = "one_or_many")]
+    schema: Option<Vec<String>>,
+    /// Postgres: the role to read as, under row-level security.
+    role: Option<String>,
+    /// What that role's policies find in `request.jwt.claims`.
+    claims: Option<Map<String, Json>>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(
+    untagged,
+    expecting = "`user` and the elements of `key` must be strings or integers"
+)]
+enum StringOrInteger {
+    String(String),
+    Integer(i64),
+}
+
+/// What a response has besides a snapshot of the rows.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct LiveHandle {
+    /// Watch `live:HANDLE` to keep the rows up to date.
+    handle: String,
+    /// The same for all handles of one result and user.
+    id: String,
+    /// When the handle expires, in RFC 3339.
+    expires_at: String,
+    /// The same, in seconds from now.
+    ttl_s: u32,
+    /// The columns of a row, in the statement's order.
+    columns: Vec<LiveColumn>,
+    /// The name of the database or its file, for the backend to compare with its own.
+    database: String,
+    /// In Postgres, the time zone in which the statement is evaluated.
+    time_zone: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct LiveColumn {
+    name: String,
+    r#type: String,
+    /// In Postgres, its base type or element type, such as `int4`.
+    db_type: Option<String>,
+    nullable: bool,
+}
+
+impl LiveHandle {
+    /// Encodes one object with the handle and the current rows.
+    pub fn to_json(&self, result: &QueryResult) -> Bytes {
+        let mut json = Vec::new();
+        write_json(self, &mut json);
+        json.pop();
+        json.push(b',');
+        json.extend_from_slice(&result.to_json()[1..]);
+        json.into()
+    }
+}
+
+impl Rows {
+    /// Fails unless `caller` can post statements.
+    pub fn authorize_live(&self, caller: &Caller, access: &Access) -> Result<(), Fault> {
+        if !access.grants.allows_sql(caller, access.now) {
+            let is_known = access.grants.knows(caller, access.now);
+            let code = if is_known {
+                Code::NotPermitted
+            } else {
+                Code::Unauthorized
+            };
+            return Err(Fault::detailed(
+                code,
+                "posting SQL needs a token from `tidings token add --sql`",
+            ));
+        }
+        self.0.handle_keys().map(drop)
+    }
+
+    /// Returns a handle, and a result that includes every earlier commit. Cancel-safe.
+    pub async fn live(
+        &self,
+        request: LiveRequest,
+        caller: &Caller,
+        access: &Access,
+    ) -> Result<(LiveHandle, QueryResult), Fault> {
+        self.authorize_live(caller, access)?;
+        request
+            .validate()
+            .map_err(|detail| Fault::detailed(Code::BadBody, detail))?;
+        let ttl_s = request.ttl_s.unwrap_or(TTL_DEFAULT_S);
+        let statement = Statement {
+            sql: request.sql,
+            params: request.params.iter().map(ParamClass::of).collect(),
+            key: request
+                .key
+                .map(|key| key.into_iter().map(String::from).collect()),
+            refresh_ms: request.refresh.map(|interval| interval.as_millis() as u64),
+            search_path: request.schema.unwrap_or_default(),
+            role: request.role,
+        };
+        let issuer = caller.token_hash().filter(|_| !access.grants.is_dev());
+        let grant = Grant {
+            params: request.params,
+            claims: request.claims.unwrap_or_default(),
+            user: request.user.map(String::from),
+            // Rounded up, so that it lasts for at least `ttl_s`.
+            expires: access.now.as_second() + 1 + i64::from(ttl_s),
+            issuer: issuer.map(|hash| hash.hex()),
+        };
+        let planned = plan::planned(&self.0, statement.into()).await?;
+        let key = &self.0.handle_keys()?[0];
+        let handle = key.seal(&planned.compressed, &grant);
+        if handle.len() > HANDLE_LEN_MAX {
+            let detail = format!(
+                "the handle would have {} characters, and the limit is {HANDLE_LEN_MAX}; replace \
+                 long lists of values with a join or a subquery",
+                handle.len()
+            );
+            return Err(Fault::detailed(Code::TooLarge, detail));
+        }
+        let output = self
+            .current(plan::acquire(&self.0, &planned.query, &grant)?)
+            .await?;
+        let query = output.query();
+        let mut db_types = query.plan.column_types.iter().cloned();
+        let columns = query.plan.columns.iter().map(|column| LiveColumn {
+            name: column.name.clone(),
+            r#type: type_name(column.kind),
+            db_type: db_types.next(),
+            nullable: column.is_nullable,
+        });
+        let identity = json!([grant.params, grant.claims, grant.user]).to_string();
+        let handle = LiveHandle {
+            handle,
+            id: key.digests.digest(&query.name, &[identity]),
+            expires_at: Timestamp::from_second(grant.expires)
+                .unwrap_or(Timestamp::MAX)
+                .to_string(),
+            ttl_s,
+            columns: columns.collect(),
+            database: self.0.database.name().to_owned(),
+            time_zone: self.0.database.time_zone().map(str::to_owned),
+        };
+        Ok((handle, QueryResult(output)))
+    }
+}
+
+impl LiveRequest {
+    fn validate(&self) -> Result<(), String> {
+        let is_blank = matches!(&self.user, Some(StringOrInteger::String(user)) if user.is_empty());
+        if self.user.is_some() == self.public || is_blank {
+            Err("pass either `user`, the ID of the signed-in user, or `\"public\": true`".into())
+        } else if self
+            .ttl_s
+            .is_some_and(|ttl_s| !(1..=TTL_MAX_S).contains(&ttl_s))
+        {
+            Err(format!("`ttl_s` must be from 1 to {TTL_MAX_S}"))
+        } else if self.claims.is_some() && self.role.is_none() {
+            Err("`claims` are for row-level security, and need a `role`".into())
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl From<StringOrInteger> for String {
+    fn from(value: StringOrInteger) -> Self {
+        match value {
+            StringOrInteger::String(string) => string,
+            StringOrInteger::Integer(integer) => integer.to_string(),
+        }
+    }
+}

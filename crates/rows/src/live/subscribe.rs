@@ -1,0 +1,179 @@
+//! Subscriptions to `live:HANDLE`.
+
+use std::sync::Arc;
+
+use auth::{Caller, Claims};
+use feed::{Outlet, Token};
+use source::{
+    Access, Batch, Code, Decision, Fault, Opened, Principal, ReadStatus, Reader, Recheck,
+    Replacement, ShareKey, Since, Subscription,
+};
+use wire::{ContentHash, Cursor};
+
+use super::handle::HANDLE_LEN_MAX;
+use super::plan;
+use crate::service::Rows;
+use crate::subscribe::{QuerySubscription, permits};
+
+pub(crate) const PREFIX: &str = "live:";
+
+/// The handle in a scope.
+pub(crate) fn parse(scope: &str) -> Result<&str, Fault> {
+    let handle = scope.strip_prefix(PREFIX).unwrap_or_default();
+    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if (1..=HANDLE_LEN_MAX).contains(&handle.len()) && handle.bytes().all(is_base64) {
+        return Ok(handle);
+    }
+    Err(Fault::detailed(
+        Code::BadScope,
+        "expected `live:HANDLE`, with the `handle` from POST /v1/live",
+    ))
+}
+
+pub(crate) fn authorize(
+    rows: &Rows,
+    scope: &str,
+    claims: &Claims,
+    access: &Access,
+) -> Decision<Arc<dyn Subscription>> {
+    let handle = parse(scope)?;
+    let keys = rows.0.handle_keys().map_err(|_| Code::NotPermitted)?;
+    let (statement, grant) = keys
+        .iter()
+        .find_map(|key| key.open(handle))
+        .ok_or(Code::HandleExpired)?;
+    let issuer = grant
+        .issuer
+        .as_deref()
+        .and_then(|hex| ContentHash::parse_hex(hex).ok());
+    let validity = Validity {
+        expires: grant.expires,
+        issuer: issuer.map(Caller::with_token_hash).unwrap_or_default(),
+    };
+    check_user(grant.user.as_deref(), claims)?;
+    validity.check(access)?;
+    let permits = permits(&rows.0, claims, &[])?;
+    let rows = rows.clone();
+    let scope = scope.into();
+    Ok(Box::pin(async move {
+        let result = async {
+            let planned = plan::planned(&rows.0, statement.into()).await?;
+            rows.current(plan::acquire(&rows.0, &planned.query, &grant)?)
+                .await
+        };
+        let output = result.await.map_err(for_page)?;
+        let inner = QuerySubscription {
+            rows,
+            scope,
+            output,
+            permits,
+        };
+        Ok(Arc::new(HandleSubscription {
+            inner,
+            validity,
+            user: grant.user,
+        }) as _)
+    }))
+}
+
+/// Removes what is meant for the backend. A page must not learn the SQL.
+fn for_page(mut fault: Fault) -> Fault {
+    if matches!(fault.code, Code::BadBody | Code::BadParameter) {
+        fault.code = Code::QueryFailed;
+    }
+    fault.detail = None;
+    fault
+}
+
+fn check_user(user: Option<&str>, claims: &Claims) -> Result<(), Fault> {
+    let detail = match (user, claims.id("sub")) {
+        (Some(_), None) => {
+            "the handle is bound to a user, but this connection has no login (`auth.session`) or JWT"
+        }
+        (Some(user), Some(subject)) if user != subject => "the handle is bound to another user",
+        _ => return Ok(()),
+    };
+    Err(Fault::detailed(Code::NotPermitted, detail))
+}
+
+/// What can end a handle while it is in use.
+#[derive(Clone, Debug)]
+struct Validity {
+    expires: i64,
+    issuer: Caller,
+}
+
+impl Validity {
+    fn check(&self, access: &Access) -> Result<(), Code> {
+        if !access.grants.allows_sql(&self.issuer, access.now) {
+            Err(Code::NotPermitted)
+        } else if access.now.as_second() >= self.expires {
+            Err(Code::HandleExpired)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+#[derive(Debug)]
+struct HandleSubscription {
+    inner: QuerySubscription,
+    validity: Validity,
+    user: Option<String>,
+}
+
+impl HandleSubscription {
+    fn guard(&self, inner: Box<dyn Reader>) -> Box<dyn Reader> {
+        Box::new(HandleReader {
+            inner,
+            validity: self.validity.clone(),
+        })
+    }
+}
+
+impl Subscription for HandleSubscription {
+    fn share_key(&self) -> ShareKey {
+        self.inner.share_key()
+    }
+
+    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
+        let (reader, start) = self.inner.open(since, outlet);
+        (self.guard(reader), start)
+    }
+
+    fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        self.guard(self.inner.open_shared(outlet))
+    }
+
+    fn reauthorize(&self, access: &Access) -> Recheck {
+        self.validity.check(access).into()
+    }
+
+    fn change_principal(&self, principal: &Principal, _: &Access) -> Replacement {
+        check_user(self.user.as_deref(), &principal.claims).map(|()| None)
+    }
+}
+
+/// Delivers nothing between a handle's end and the connection's next periodic check.
+#[derive(Debug)]
+struct HandleReader {
+    inner: Box<dyn Reader>,
+    validity: Validity,
+}
+
+impl Reader for HandleReader {
+    fn read(&mut self, access: &Access, batch: &mut Batch) -> ReadStatus {
+        match self.validity.check(access) {
+            Ok(()) => self.inner.read(access, batch),
+            Err(code) => ReadStatus::Denied(code),
+        }
+    }
+
+    fn position(&self) -> Cursor {
+        self.inner.position()
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        self.inner.tokens()
+    }
+}

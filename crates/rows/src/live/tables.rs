@@ -1,0 +1,48 @@
+//! The tables that posted statements may read: `live.tables`.
+
+use std::collections::BTreeSet;
+
+use database::{Catalog, TableId};
+use source::{Code, Fault};
+
+/// The tables that any of `patterns` names.
+pub(crate) fn allowed(patterns: &[String], catalog: &Catalog) -> BTreeSet<TableId> {
+    patterns
+        .iter()
+        .flat_map(|pattern| find(pattern, catalog).unwrap_or_default())
+        .collect()
+}
+
+/// Resolves `TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` or `*`.
+pub(crate) fn find(pattern: &str, catalog: &Catalog) -> Result<Vec<TableId>, String> {
+    let pattern = pattern.trim();
+    let (schema, name) = pattern.split_once('.').unwrap_or((pattern, pattern));
+    if schema != "*" && name != "*" {
+        return Ok(vec![sql::find_table(catalog, pattern)?]);
+    }
+    let is_match = |id: &TableId| {
+        let table = &catalog.tables[*id];
+        ["*", &table.schema].contains(&schema) && ["*", &table.name].contains(&name)
+    };
+    Ok((0..catalog.tables.len()).filter(is_match).collect())
+}
+
+/// Fails unless `patterns` allow all of `tables`.
+pub(crate) fn check(
+    patterns: &[String],
+    tables: &[TableId],
+    catalog: &Catalog,
+) -> Result<(), Fault> {
+    let allowed = allowed(patterns, catalog);
+    let Some(id) = tables.iter().find(|id| !allowed.contains(id)) else {
+        return Ok(());
+    };
+    let table = &catalog.tables[*id];
+    let name = if table.is_visible {
+        table.name.clone()
+    } else {
+        format!("{}.{}", table.schema, table.name)
+    };
+    let detail = format!("the statement reads `{name}`; to allow that, add it to `live.tables`");
+    Err(Fault::detailed(Code::NotPermitted, detail))
+}

@@ -1,0 +1,174 @@
+//! Replaces the declarations while the change stream keeps running.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use database::Error;
+use database::identity::Digest;
+use source::{Code, Fault};
+use tokio::time::Instant;
+
+use crate::capture::CaptureGuard;
+use crate::config::{Config, QuerySpec};
+use crate::live::tables;
+use crate::manifest::QueryInfo;
+use crate::matcher::{Stream, interrupted};
+use crate::schema::{Problem, Query, Schema};
+use crate::service::Rows;
+use crate::shared::Shared;
+
+/// Why the previous declarations remain in use.
+#[derive(Debug)]
+pub enum ReloadError {
+    /// These declarations do not work, and were not disabled before.
+    Invalid(Vec<Problem>),
+    /// The database could not be asked, or cannot capture a table.
+    Database(Error),
+}
+
+impl From<Error> for ReloadError {
+    fn from(error: Error) -> Self {
+        Self::Database(error)
+    }
+}
+
+impl Rows {
+    /// Applies all of `config`, or none of it. It completes even if the future is dropped.
+    pub async fn reload(&self, config: Config) -> Result<(), ReloadError> {
+        self.edit(move |current| {
+            let previous = std::mem::replace(current, config.clone());
+            current.queries.extend(
+                previous
+                    .queries
+                    .into_iter()
+                    .filter(|(_, spec)| spec.is_ad_hoc),
+            );
+        })
+        .await
+    }
+
+    /// Declares a query without a policy, for as long as the server is in development mode.
+    pub async fn declare(&self, sql: &str) -> Result<QueryInfo, Fault> {
+        let name = format!("sql-{:016x}", Digest::new().string(sql).finish());
+        let spec = QuerySpec {
+            sql: sql.to_owned(),
+            policy: Some("true".to_owned()),
+            is_ad_hoc: true,
+            ..QuerySpec::default()
+        };
+        let entry = (name.clone(), spec);
+        let edited = self
+            .edit(move |config| config.queries.extend([entry.clone()]))
+            .await;
+        let schema = &self.0.stream()?.schema;
+        let problems = match &edited {
+            Ok(()) if let Some(query) = schema.queries.get(&name) => {
+                return Ok(QueryInfo::of(query));
+            }
+            Ok(()) => &schema.problems,
+            Err(ReloadError::Invalid(problems)) => problems,
+            Err(ReloadError::Database(error)) => {
+                return Err(Fault::detailed(
+                    Code::DatabaseUnavailable,
+                    error.to_string(),
+                ));
+            }
+        };
+        let own = problems.iter().find(|problem| problem.name == name);
+        Err(own.map_or_else(crate::fault::unavailable, |problem| {
+            Fault::detailed(Code::BadBody, &problem.message)
+        }))
+    }
+
+    async fn edit(&self, edit: impl Fn(&mut Config) + Send + 'static) -> Result<(), ReloadError> {
+        let shared = self.0.clone();
+        let task = tokio::spawn(async move {
+            let deadline = Instant::now() + shared.limits.database.timeout;
+            loop {
+                let mut guard = shared.lock_capture(deadline).await?;
+                let mut config = shared.config.borrow().clone();
+                edit(&mut config);
+                match Box::pin(prepare(&shared, &config, &mut guard)).await {
+                    Err(ReloadError::Database(Error::SchemaChanged)) => {}
+                    stream => return stream.map(|stream| apply(&shared, config, stream.into())),
+                }
+            }
+        });
+        task.await
+            .map_err(|panic| Error::Unavailable(panic.to_string()))?
+    }
+}
+
+/// Plans `config`, and has the stream cover it.
+async fn prepare(
+    shared: &Shared,
+    config: &Config,
+    guard: &mut CaptureGuard<'_>,
+) -> Result<Stream, ReloadError> {
+    let running = shared.stream().map_err(|_| interrupted())?;
+    guard.refresh().await?;
+    let schema = Schema::plan(&*shared.database, guard.catalog(), config, &shared.limits).await?;
+    let mut problems = schema.problems.clone();
+    problems.retain(|problem| !running.schema.problems.contains(problem));
+    if !problems.is_empty() {
+        return Err(ReloadError::Invalid(problems));
+    }
+    if schema.locked > 0 {
+        return Err(Error::Locked.into());
+    }
+    guard.cover(&schema.capture).await?;
+    for warning in schema
+        .warnings
+        .iter()
+        .filter(|warning| !running.schema.warnings.contains(warning))
+    {
+        tracing::warn!("{warning}");
+    }
+    Ok(Stream::new(
+        schema.into(),
+        running.database.clone(),
+        &*shared.database,
+    ))
+}
+
+fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
+    let posted = shared.matcher(|matcher| Vec::from_iter(matcher.plans.queries().cloned()));
+    let is_disallowed = |query: &&Arc<Query>| {
+        tables::check(
+            &config.live_tables,
+            &query.plan.source_tables,
+            &query.catalog,
+        )
+        .is_err()
+    };
+    let disallowed: HashSet<_> = posted
+        .iter()
+        .filter(is_disallowed)
+        .map(|query| &query.name)
+        .collect();
+    let previous_keys = shared.handle_keys().unwrap_or_default();
+    shared.config.send_replace(config);
+    let keys = shared.handle_keys().unwrap_or_default();
+    let is_key_removed = previous_keys
+        .iter()
+        .any(|previous| keys.iter().all(|key| key.digests != previous.digests));
+    shared
+        .metrics
+        .disabled
+        .set(stream.schema.disabled().len() as i64);
+    shared.matcher(|matcher| {
+        matcher.retire(
+            |query| disallowed.contains(&query.name),
+            &Code::NotPermitted.into(),
+        );
+        // Each handle is opened again when its page resubscribes.
+        matcher.retire(
+            |query| query.is_posted && is_key_removed,
+            &crate::fault::unavailable(),
+        );
+        matcher.reload(&stream);
+        shared
+            .status
+            .send_modify(|status| status.stream = Some(stream));
+    });
+}

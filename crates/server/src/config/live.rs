@@ -1,0 +1,54 @@
+//! `[live]`: statements that backends post.
+
+use rows::HandleKey;
+
+use super::ConfigError;
+use super::key::{Key, Kind, key};
+use super::secret::Secret;
+
+pub(super) const KEYS: &[Key] = &[
+    key(
+        "live",
+        "tables",
+        Kind::List(|settings| &mut settings.live.tables),
+        "The tables that `POST /v1/live` can read: `TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` \
+         or `*`. Without any, the route is off.",
+    ),
+    key(
+        "live",
+        "secret",
+        Kind::Secret(|settings| &mut settings.live.secret),
+        "Encrypts handles. A cluster needs the same one on every node; a single server generates \
+         its own.",
+    ),
+    key(
+        "live",
+        "previous_secret",
+        Kind::Secret(|settings| &mut settings.live.previous_secret),
+        "A second secret whose handles are accepted, for use while `secret` is rotated.",
+    ),
+];
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LiveSettings {
+    pub(super) tables: Vec<String>,
+    secret: Option<Secret>,
+    previous_secret: Option<Secret>,
+}
+
+impl LiveSettings {
+    /// The configured keys, of which the first seals new handles.
+    pub(super) fn keys(&self, is_clustered: bool) -> Result<Vec<HandleKey>, ConfigError> {
+        let needs_secret =
+            self.previous_secret.is_some() || is_clustered && !self.tables.is_empty();
+        if needs_secret && self.secret.is_none() {
+            let problem = "`live.secret` is required in a cluster, and with `live.previous_secret`; \
+                set it to the output of `openssl rand -hex 32`, the same on every node";
+            return Err(ConfigError::Problems(vec![problem.to_owned()]));
+        }
+        let secrets = self.secret.iter().chain(&self.previous_secret);
+        Ok(secrets
+            .map(|secret| HandleKey::new(secret.as_str()))
+            .collect())
+    }
+}

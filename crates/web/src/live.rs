@@ -1,0 +1,73 @@
+//! `/v1/live`: makes a backend's own statement live.
+
+use hyper::{Method, StatusCode};
+use rows::{LIVE_REQUEST_BYTES_MAX, LiveHandle, LiveRequest};
+use schemars::JsonSchema;
+use source::{Code, Fault};
+use tidings_http::answer::{self, Answer, JSON};
+use tidings_http::route::{Content, Reply};
+use tidings_http::upload;
+
+use crate::app::{Call, Route};
+use crate::queries::Snapshot;
+
+pub(crate) const ROUTES: &[Route] = &[Route {
+    method: Method::POST,
+    template: "/v1/live",
+    id: "createLiveQuery",
+    summary: "Make a statement live",
+    about: "For a backend with a token from `tidings token add --sql`. The statement can read the \
+            tables in `live.tables`. To keep the result live, the page watches `live:HANDLE` from \
+            the returned cursor.",
+    body: Some(Content::of::<LiveRequest>()),
+    answers: &[Reply {
+        status: 200,
+        about: "A handle, and the rows, including every earlier commit.",
+        content: &[Content::of::<LiveResponse>()],
+        headers: &[],
+    }],
+    errors: &[
+        Code::BadBody,
+        Code::BadParameter,
+        Code::DatabaseUnavailable,
+        Code::NotFound,
+        Code::NotPermitted,
+        Code::QueryFailed,
+        Code::ResultTooLarge,
+        Code::SubscriptionLimit,
+        Code::TooLarge,
+    ],
+    handler: |call| Box::pin(create(call)),
+    ..Route::BLANK
+}];
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "it describes the object that `rows` encodes")]
+struct LiveResponse {
+    #[serde(flatten)]
+    handle: LiveHandle,
+    #[serde(flatten)]
+    snapshot: Snapshot,
+}
+
+async fn create(mut call: Call) -> Result<Answer, Fault> {
+    let rows = call.app.rows()?.clone();
+    rows.authorize_live(&call.principal.caller, &call.context.access())?;
+    let upload = upload::receive(&mut call, LIVE_REQUEST_BYTES_MAX).await?;
+    let json = upload
+        .bytes
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(&upload.bytes);
+    let request = serde_json::from_slice(json)
+        .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))?;
+    drop(upload);
+    let (handle, result) = rows
+        .live(request, &call.principal.caller, &call.context.access())
+        .await?;
+    let build = || answer::typed(StatusCode::OK, JSON, handle.to_json(&result));
+    Ok(call
+        .context
+        .reserve_then(result.expected_len(), build)
+        .await?
+        .into())
+}

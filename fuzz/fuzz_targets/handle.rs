@@ -1,0 +1,8 @@
+//! The handle decoder: nothing opens without the key, and nothing inside a handle causes a panic.
+
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use rows::HandleKey;
+
+fuzz_target!(|input: &[u8]| HandleKey::new("a secret for fuzzing").fuzz(input));
