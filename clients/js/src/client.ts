@@ -6,6 +6,7 @@
  * more the connection is closed.
  */
 
+import { registerChangeReaders } from "./changes.js";
 import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } from "./channel.js";
 import type { Phase } from "./connection.js";
 import { closedError, type TidingsError } from "./errors.js";
@@ -15,6 +16,8 @@ import type { Params } from "./scope.js";
 import type { Store } from "./store.js";
 import type { TokenSource } from "./token.js";
 import { Watch, type WatchOptions } from "./watch.js";
+
+registerChangeReaders();
 
 /** How to reach a server, and what to be told of the connection. */
 export interface ConnectOptions extends LinkOptions {}

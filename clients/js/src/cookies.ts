@@ -2,12 +2,15 @@
 
 /**
  * Wraps `fetch` so that it includes credentials. With `serve.origins = ["*"]` browsers reject such
- * requests, and report that like a network failure. The first request, which must be safe to
- * repeat, therefore decides for all later ones.
+ * requests, and report that like a network failure. The first read therefore decides for all later
+ * requests. A write is not safe to repeat, so it is preceded by a read of `whoami` if necessary.
  */
-export function withCookies(send: typeof fetch): typeof fetch {
+export function withCookies(send: typeof fetch, base: URL): typeof fetch {
   let isAllowed: boolean | undefined;
-  return async (url, init) => {
+  return async function request(url, init): Promise<Response> {
+    if (isAllowed === undefined && init?.method) {
+      await request(new URL("whoami", base), { signal: init.signal ?? null });
+    }
     const sendCookies = async () => {
       const response = await send(url, { ...init, credentials: "include" });
       isAllowed = true;

@@ -40,7 +40,7 @@ export class Endpoint {
   #lastKind: TransportKind | undefined;
   readonly #options: EndpointOptions;
   readonly #clock: Clock;
-  /** Sends a subscription's requests to the server. Each connection checks the CORS policy anew. */
+  /** Sends requests with the page's cookies. Each connection checks the CORS policy anew. */
   #serverFetch: typeof fetch | undefined;
 
   constructor(options: EndpointOptions, clock: Clock) {
@@ -80,8 +80,7 @@ export class Endpoint {
     this.#lastKind = kind;
     const { base } = this;
     const Socket = this.#Socket;
-    const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
-    this.#serverFetch = isCrossOrigin ? withCookies(this.#fetch) : this.#fetch;
+    this.#serverFetch = this.#cookieFetch();
     if (kind === "sse" || Socket === undefined) {
       return new StreamTransport(base, this.#serverFetch, this.#clock, events);
     }
@@ -115,10 +114,17 @@ export class Endpoint {
   /** Sends a request to a path under `/v1/`. Moves to the next URL if the server is unavailable. */
   request(path: string, init: RequestInit, token: string | undefined): Promise<Response> {
     const { index } = this;
-    const sent = fetchWithToken(this.#fetch, new URL(path, this.base), init, token);
+    const send = token ? this.#fetch : (this.#serverFetch ??= this.#cookieFetch());
+    const sent = fetchWithToken(send, new URL(path, this.base), init, token);
     const failOver = () => (this.index = index + 1);
     sent.then((response) => response.status > 501 && failOver(), failOver);
     return sent;
+  }
+
+  #cookieFetch(): typeof fetch {
+    const { base } = this;
+    const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
+    return isCrossOrigin ? withCookies(this.#fetch, base) : this.#fetch;
   }
 
   get #Socket(): SocketConstructor | undefined {

@@ -191,7 +191,8 @@ export function malformedGap(scope: string): GapFrame {
 
 type Reader = (fields: Fields, scope?: string, cursor?: Cursor) => ServerFrame | undefined;
 
-const READERS: Record<string, Reader> = {
+/** By frame type. `changes.ts` adds its own. */
+export const READERS: Record<string, Reader> = {
   hello(fields) {
     const v = number(fields["v"]);
     if (v === undefined) return undefined;
@@ -213,12 +214,6 @@ const READERS: Record<string, Reader> = {
       scope,
       cursor,
     });
-  },
-  changes(fields, scope, cursor) {
-    if (scope === undefined) return undefined;
-    const changes = list(fields["changes"], readChange);
-    if (!changes) return known({ ...malformedGap(scope), cursor });
-    return known({ t: "changes", scope, changes, cursor });
   },
   events(fields, scope, cursor) {
     if (scope === undefined) return undefined;
@@ -348,7 +343,7 @@ function readCursors(value: unknown): Map<string, Cursor> {
 }
 
 /** A list read whole or not at all. */
-function list<T>(value: unknown, read: (item: unknown) => T | undefined): T[] | undefined {
+export function list<T>(value: unknown, read: (item: unknown) => T | undefined): T[] | undefined {
   if (!Array.isArray(value)) return undefined;
   const items = value.map(read);
   return items.includes(undefined) ? undefined : (items as T[]);

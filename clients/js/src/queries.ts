@@ -188,7 +188,8 @@ export class Query implements Resource<QueryState> {
     const type = String(body.type);
     this.list.type = isQuery(type) ? this.list.scope : type;
     this.#isSynced = true;
-    this.#status = body.cached ? "stale" : "ready";
+    // The rows that come with a handle are passed like stored ones, but are current.
+    this.#status = body.cached && !body.live ? "stale" : "ready";
     this.#error = undefined;
   }
 

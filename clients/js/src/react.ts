@@ -15,6 +15,13 @@ import {
   useSyncExternalStore,
 } from "react";
 import { type MutationState, provided, queueOf, track } from "./binding.js";
+import {
+  isLiveQuery,
+  type LiveQuery,
+  type LiveQueryOptions,
+  liveModule,
+  loadLiveModule,
+} from "./live/query.js";
 import type { MutationQueue } from "./persist.js";
 import type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
 import type { Params } from "./scope.js";
@@ -41,13 +48,20 @@ export function TidingsProvider(props: { store: Store; children?: ReactNode }): 
   return createElement(Context.Provider, { value: props.store }, props.children);
 }
 
+/** The result of a query that the backend has made live. Suspends while its code is loaded. */
+export function useQuery<R = Row>(
+  query: LiveQuery<R>,
+  options?: LiveQueryOptions<NoInfer<R>>,
+): QueryResult<R>;
 /** The result of a declared query, live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
   params?: NoInfer<P>,
   options?: QueryOptions,
-): QueryResult<R> {
-  return useObservable((store) => store.query(query, params, options));
+): QueryResult<R>;
+export function useQuery(query: unknown, params?: object, options?: QueryOptions): QueryResult {
+  if (isLiveQuery(query) && !liveModule.open) throw liveModule.error ?? loadLiveModule();
+  return useObservable((store) => store.query(query as string, params, options));
 }
 
 /** A record that an open query or channel holds. */

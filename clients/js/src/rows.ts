@@ -38,7 +38,7 @@ export function equal(a: unknown, b: unknown): boolean {
   return keys.length === Object.keys(b).length && keys.every((key) => equal(a[key], b[key]));
 }
 
-function isPlain(value: unknown): value is Row {
+export function isPlain(value: unknown): value is Row {
   return !!value && Object.getPrototypeOf(value) === Object.prototype;
 }
 

@@ -7,7 +7,7 @@ import { jsonOf } from "./limits.js";
 /** Parameters of a channel; numbers and booleans are sent as their text. */
 export type Params = Readonly<Record<string, string | number | boolean>>;
 
-const KINDS = ["doc:", "events:", "query:", "channel:", "hold:"];
+const KINDS = ["doc:", "events:", "query:", "live:", "channel:", "hold:"];
 
 /** Returns the full spelling of `text`; a bare path is a document or a prefix. */
 export function canonical(text: string): string {
@@ -17,6 +17,10 @@ export function canonical(text: string): string {
       fix: `start it with / or one of ${KINDS.join(", ")}`,
     });
   }
+  return normalised(scope);
+}
+
+function normalised(scope: string): string {
   if (scope.length > SCOPE_LENGTH_MAX) {
     throw badRequest(`scope exceeds ${SCOPE_LENGTH_MAX} characters`);
   }
@@ -44,7 +48,7 @@ export function ofQuery(name: string, params: object = {}): string {
 
 /** True for the scope of a live query. */
 export function isQuery(scope: string): boolean {
-  return scope.startsWith("query:");
+  return /^(query|live):/.test(scope);
 }
 
 /** True for the scope of a channel. */
@@ -73,7 +77,7 @@ function named(kind: string, name: string, entries: [string, unknown][]): string
     throw badRequest(`invalid ${kind} name: ${JSON.stringify(name)}`);
   }
   const query = entries.map(([key, value]) => `${encode(key)}=${encode(String(value))}`).join("&");
-  return canonical(`${kind}:${name}?${query}`);
+  return normalised(`${kind}:${name}?${query}`);
 }
 
 /** The channel's name with its query, as an HTTP path under `/v1/channels/` takes it. */
@@ -87,9 +91,7 @@ export function channelPart(scope: string): string {
  * channels, on a server that predates shared channel streams.
  */
 export function feedOf(scope: string): string {
-  const kind = prefixOf(scope, ":");
-  if (kind === "channel" || kind === "events" || kind === "query") return scope;
-  return /^doc:\/\/[^/]*\/?/.exec(scope)?.[0] ?? kind;
+  return /^(doc:\/\/[^/]*\/?|doc|hold)/.exec(scope)?.[0] ?? scope;
 }
 
 /** True if a change of the document `name` lies in `scope`. */

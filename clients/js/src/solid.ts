@@ -21,6 +21,8 @@ import type {
   ConnectionState,
   JoinOptions,
   Key,
+  LiveQuery,
+  LiveQueryOptions,
   MutationOptions,
   MutationResult,
   Observable,
@@ -54,13 +56,23 @@ export function TidingsProvider(props: { store: Store; children?: JSX.Element })
   });
 }
 
+/** The result of a query that the backend has made live. */
+export function useQuery<R = Row>(
+  query: MaybeAccessor<LiveQuery<R>>,
+  options?: MaybeAccessor<LiveQueryOptions<NoInfer<R>>>,
+): Accessor<QueryResult<R>>;
 /** The result of a declared query, live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
   params?: MaybeAccessor<NoInfer<P>>,
   options?: MaybeAccessor<QueryOptions>,
-): Accessor<QueryResult<R>> {
-  return useObservable((store) => store.query(query, read(params), read(options)));
+): Accessor<QueryResult<R>>;
+export function useQuery(
+  query: unknown,
+  params?: MaybeAccessor<object>,
+  options?: MaybeAccessor<QueryOptions>,
+): Accessor<QueryResult> {
+  return useObservable((store) => store.query(read(query) as string, read(params), read(options)));
 }
 
 /** A record that an open query or channel holds. */

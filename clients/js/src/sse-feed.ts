@@ -7,16 +7,17 @@ import {
   known,
   malformedGap,
   parseJson,
-  readChange,
   readEvent,
   readFrame,
   type Fields,
   type ServerFrame,
 } from "./frames.js";
-import { covers } from "./scope.js";
 
-/** Names of SSE events that are known to carry a change. */
-const CHANGE_EVENTS = ["publish", "append", "archive"];
+/** Set by `changes.ts`. */
+export const changeEvents: {
+  covers?(scope: string, name: unknown): boolean;
+  read?(event: string, scope: string, fields: Fields): ServerFrame | undefined;
+} = {};
 
 /** A scope's place on a stream. */
 export interface Place {
@@ -179,7 +180,7 @@ export class Feed {
   concerned({ scope: named, name }: Fields): string[] {
     const all = [...this.requested.keys()];
     if (typeof named !== "string" || !this.requested.has(named)) return all;
-    return all.filter((scope) => scope === named || covers(scope, name));
+    return all.filter((scope) => scope === named || changeEvents.covers?.(scope, name));
   }
 
   protected oldest(): Cursor | undefined {
@@ -206,8 +207,5 @@ function frameOf(
     const frame = { cursor: id, ...fields, t: event, scope };
     return readFrame(frame, malformedGap(scope));
   }
-  const change = readChange(fields);
-  if (change) return { t: "changes", scope, cursor: change.cursor, changes: [change] };
-  const isChange = CHANGE_EVENTS.includes(event) || "op" in fields;
-  return isChange ? malformedGap(scope) : undefined;
+  return changeEvents.read?.(event, scope, fields);
 }

@@ -208,7 +208,7 @@ export class StreamTransport implements Transport {
 
   async #readBody(feed: Feed, answer: Response, signal: AbortSignal): Promise<void> {
     // A snapshot or a channel's complete records are one event, and the server limits their size.
-    const hasRows = /^(query|channel):/.test(feed.name);
+    const hasRows = scopes.isQuery(feed.name) || scopes.isChannel(feed.name);
     const parser = new EventStreamParser(hasRows ? Infinity : undefined);
     const decoder = new TextDecoder();
     const reader = answer.body!.getReader();

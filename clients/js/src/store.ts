@@ -5,6 +5,13 @@ import type { Phase } from "./connection.js";
 import { callListener, closedError, type TidingsError, userChanged } from "./errors.js";
 import { checked, jsonOf } from "./limits.js";
 import { Link, links } from "./link.js";
+import {
+  isLiveQuery,
+  type LiveQuery,
+  type LiveQueryOptions,
+  liveModule,
+  loadLiveModule,
+} from "./live/query.js";
 import { type MutationOptions, type MutationResult, Mutations } from "./mutations.js";
 import type { EventNotice } from "./notice.js";
 import type { Published, PublishOptions } from "./publishes.js";
@@ -18,7 +25,7 @@ import type { TokenSource } from "./token.js";
 import { type ChannelState, PENDING_CHANNEL, presence, Topic } from "./topic.js";
 
 export type { Conflict, ListEditor, Transaction } from "./draft.js";
-export type { Key, MutationOptions, MutationResult, Row };
+export type { Key, LiveQuery, LiveQueryOptions, MutationOptions, MutationResult, Row };
 
 /** A changing value. Creating or reading one has no side effects; subscribing loads it. */
 export interface Observable<T> {
@@ -120,12 +127,23 @@ export class Store {
     return this.#host.link.id;
   }
 
+  /** The result of a query that the backend has made live. */
+  query<R = Row>(
+    query: LiveQuery<R>,
+    options?: LiveQueryOptions<NoInfer<R>>,
+  ): Observable<QueryResult<R>>;
   /** The result of a declared query. */
   query<R = Row, P = object>(
     query: string | QueryRef<P, R>,
     params?: NoInfer<P>,
+    options?: QueryOptions,
+  ): Observable<QueryResult<R>>;
+  query<R>(
+    query: string | QueryRef | LiveQuery<R>,
+    params?: object,
     { live = true, enabled = true, grouped = false, limitParam }: QueryOptions = {},
   ): Observable<QueryResult<R>> {
+    if (isLiveQuery(query)) return this.#liveQuery(query, params) as Observable<QueryResult<R>>;
     const scope = ofQuery(nameOf(query), { ...params });
     const id = [scope, live, enabled, grouped].join();
     const family = limitParam && ofQuery(nameOf(query), { ...params, [limitParam]: null });
@@ -236,7 +254,7 @@ export class Store {
     id: string,
     initial: T,
     read: () => T,
-    acquire?: () => () => void,
+    acquire?: () => (() => void) | undefined,
   ): Observable<T> {
     let value = initial;
     const get = () => {
@@ -256,6 +274,34 @@ export class Store {
       };
     };
     return { id, initial, get, subscribe };
+  }
+
+  /** It is pending until the code for such queries is loaded. */
+  #liveQuery(query: LiveQuery<unknown>, options?: object): Observable<QueryResult<unknown>> {
+    const create = () => liveModule.open?.(this.#host, this.#group, query, options);
+    let source = create();
+    const initial: QueryResult<unknown> = source?.initial ?? {
+      status: "pending",
+      rows: [],
+      error: undefined,
+      refetch() {},
+    };
+    const read = (): QueryResult<unknown> =>
+      source?.read() ?? {
+        ...initial,
+        status: liveModule.error ? "failed" : "pending",
+        error: liveModule.error,
+      };
+    const open = () => source?.open((id, create) => this.#acquire(id, create));
+    return this.observe(query.handle, initial, read, () => {
+      if (source) return open();
+      const opened = loadLiveModule().then(() => {
+        source = create();
+        this.#commit();
+        return open();
+      });
+      return () => opened.then((release) => release?.());
+    });
   }
 
   /** Opens or shares a resource. It outlives its last subscriber by `keepMs`, to survive remounts. */

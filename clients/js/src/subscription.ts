@@ -340,11 +340,15 @@ export class Subscription {
     const isOver = frame.ended || (frame.id !== undefined && frame.id === this.#id);
     if (isOver) {
       this.#id = undefined;
-      if (!frame.retry) return this.refuse(error);
+      // Only a development server reports an undeclared query, which may be declared later.
+      const isUndeclared = frame.code === "not-found" && isQuery(this.scope);
+      if (!frame.retry && !isUndeclared) return this.refuse(error);
       this.#phase = "waiting";
       const ownMs = delayAfter(this.#failures++, random);
       const givenMs = frame.retryAfterMs;
       this.askAt = now + (givenMs === undefined ? ownMs : directedDelay(givenMs, random));
+      this.#needsSnapshot ||= isUndeclared;
+      if (isUndeclared) return this.#tellAll(() => [this.#state("refused", error)]);
     }
     this.#tellAll(() => [this.#state(undefined, error)]);
   }

@@ -6,9 +6,12 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
+import { live } from "@tidings/client/server";
 import { build } from "esbuild";
+import { renderToString } from "react-dom/server";
 import { launch, skip } from "./support/browser.js";
 import { FakeClock, settle, until } from "./support/clock.js";
+import { reactApp } from "./support/handles-app.js";
 import { startTasks } from "./support/tasks.js";
 
 for (const name of ["react", "solid"]) {
@@ -70,3 +73,34 @@ for (const name of ["react", "solid"]) {
     assert.deepEqual([errors, sockets.length], [[], 1]);
   });
 }
+
+test("a backend's query is hydrated, renewed by new props and kept live", { skip }, async (t) => {
+  let html;
+  const site = createServer((_, response) =>
+    response.end(`<!doctype html><p>${html}</p><div></div>`),
+  );
+  await once(site.listen(0, "127.0.0.1"), "listening");
+  t.after(() => site.close());
+  const origin = `http://127.0.0.1:${site.address().port}`;
+  const server = await startTasks(t, `[live]\ntables = ["*"]\n[serve]\norigins = ["${origin}"]`);
+  const { url } = server;
+  const next = await live("select likes from tasks order by id", { url, public: true });
+  const props = { url, first: { ...next, handle: next.handle.slice(0, -8) }, next };
+  html = renderToString(reactApp(props));
+  assert.equal(html, "ready 2,0,0");
+  const browser = await launch();
+  t.after(() => browser.close());
+  const page = await browser.newPage();
+  const errors = [];
+  page.on("pageerror", (error) => errors.push(error));
+  await page.goto(origin);
+  const entryPoints = [fileURLToPath(new URL("support/handles-app.js", import.meta.url))];
+  const bundle = await build({ entryPoints, bundle: true, globalName: "app", write: false });
+  await page.addScriptTag({ content: bundle.outputFiles[0].text });
+  const mountSolid = await page.evaluateHandle((props) => app.mount(props), props);
+  await server.sql("update tasks set likes = 5 where id = 2");
+  await page.locator("p", { hasText: "ready 2,5,0" }).waitFor();
+  await mountSolid.evaluate((mount) => void mount());
+  await page.locator("div", { hasText: "ready 2,5,0" }).waitFor();
+  assert.deepEqual(errors, []);
+});

@@ -10,6 +10,9 @@ import { build } from "esbuild";
 
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
+/** A page fetches this chunk only if it uses a backend's live query. It has its own budget. */
+const ON_DEMAND = ["../live.js"];
+
 function bundle(format) {
   return build({
     entryPoints: [entry],
@@ -65,6 +68,7 @@ for (const binding of ["react", "solid"]) {
       bundle: true,
       format: "esm",
       packages: "external",
+      external: ON_DEMAND,
       minify: true,
       write: false,
     });
@@ -84,6 +88,7 @@ test("/persist, with idb, adds at most 8 KB gzipped to the store", async (t) => 
       },
       bundle: true,
       format: "esm",
+      external: ON_DEMAND,
       minify: true,
       write: false,
     });
@@ -93,4 +98,21 @@ test("/persist, with idb, adds at most 8 KB gzipped to the store", async (t) => 
   const added = (await sizeWith("createOfflineStore", "persist")) - (await sizeWith("createStore", "store"));
   t.diagnostic(`${added} bytes`);
   assert.ok(added <= 8 * 1_024, String(added));
+});
+
+test("/live is a chunk of at most 3.5 KB gzipped that is loaded on demand", async (t) => {
+  const { outputFiles } = await build({
+    entryPoints: [new URL("../dist/store.js", import.meta.url).pathname],
+    bundle: true,
+    splitting: true,
+    format: "esm",
+    outdir: "out",
+    minify: true,
+    write: false,
+  });
+  const chunk = outputFiles.find(({ text }) => text.includes("handle-expired"));
+  assert.match(chunk.path, /live-\w+\.js$/);
+  const { length } = gzipSync(chunk.contents);
+  t.diagnostic(`${length} bytes`);
+  assert.ok(length <= 3_584, String(length));
 });

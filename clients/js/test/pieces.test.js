@@ -4,12 +4,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { delayAfter, directedDelay } from "../dist/backoff.js";
+import { registerChangeReaders } from "../dist/changes.js";
 import * as cursor from "../dist/cursor.js";
 import { EventStreamParser, EVENT_LENGTH_MAX } from "../dist/event-stream.js";
 import { decode } from "../dist/frames.js";
 import { MEMBERS_MAX, Roster } from "../dist/roster.js";
 import * as scope from "../dist/scope.js";
 import { renewAfterMs } from "../dist/token.js";
+
+registerChangeReaders();
 
 const member = (id, at = 1, more = {}) => ({ id, at, ...more });
 

@@ -1,0 +1,118 @@
+/**
+ * Posts a statement so that it means what it would mean on the application's own connection.
+ * The connection's settings are read for every call: an application may change them per tenant.
+ */
+
+import type { Decoder } from "../live/mapping.js";
+import { MAPPING_VERSION } from "../live/mapping.js";
+import type { LiveQuery } from "../live/query.js";
+import type { Row } from "../rows.js";
+import { encodeParam, encodeSqliteValue } from "./params.js";
+import { type Column, type LiveOptions, type Posted, post, refusal } from "./post.js";
+
+export interface Connection {
+  readonly dialect: "postgres" | "sqlite";
+  /** The same object for connections whose drivers decode alike. */
+  readonly driver: object;
+  /** Returns rows as the driver decodes them. */
+  run(sql: string, params?: readonly unknown[]): Promise<Row[]>;
+}
+
+const SETTINGS_SQL = {
+  postgres: `select current_database()::text as database, current_setting('TimeZone') as zone,
+    to_json(current_schemas(false))::text as path`,
+  sqlite: "select file as database from pragma_database_list where name = 'main'",
+};
+
+export async function postFrom(
+  connection: Connection,
+  sql: string,
+  params: readonly unknown[],
+  options: LiveOptions,
+): Promise<Posted> {
+  const [settings = {}] = await connection.run(SETTINGS_SQL[connection.dialect]);
+  const isSqlite = connection.dialect === "sqlite";
+  const encoded = await (isSqlite ? sqliteParams : postgresParams)(connection, params);
+  const schema = options?.schema ?? (settings.path && JSON.parse(String(settings.path)));
+  const posted = await post(sql, encoded, { ...options, schema });
+  const database = isSqlite ? String(settings.database).split(/[/\\]/).at(-1) : settings.database;
+  if (posted.database !== undefined && posted.database !== database) {
+    throw refusal(
+      `it is for the database "${database}", but Tidings reads "${posted.database}"`,
+      "pass the url of a server whose `database.url` names that database",
+    );
+  }
+  if (posted.timeZone && zoneName(posted.timeZone) !== zoneName(String(settings.zone))) {
+    throw refusal(
+      `its connection is in the time zone ${settings.zone}, but Tidings in ${posted.timeZone}`,
+      `set database.time_zone = "${settings.zone}"`,
+    );
+  }
+  return posted;
+}
+
+export function withMapping({ live }: Posted, row: Decoder): LiveQuery<never> {
+  return { ...live, mapping: { version: MAPPING_VERSION, row } };
+}
+
+/** Runs `decoders` in order. It omits those that do nothing, to keep a mapping small. */
+export function chain(...decoders: Decoder[]): Decoder {
+  const steps = decoders.flat();
+  return steps.length === 1 ? (steps[0] as Decoder) : steps;
+}
+
+/**
+ * The names that a driver gives to `columns`. The server renames a second `id` to `id_2`, whereas
+ * a driver lets it replace the first. Only the database knows if `id_2` is a column's own name.
+ */
+export async function driverNames(
+  connection: Connection,
+  sql: string,
+  params: readonly unknown[],
+  columns: readonly Column[],
+): Promise<string[]> {
+  const names = columns.map(({ name }) => name);
+  const stemOf = (name: string) => name.replace(/_\d+$/, "");
+  const mayBeRenamed = (name: string) => stemOf(name) !== name && names.includes(stemOf(name));
+  if (!names.some(mayBeRenamed)) return names;
+  const nulls = `select q.* from (select 1) as one left join (${withoutRows(sql)}) as q on true`;
+  const [row = {}] = await connection.run(nulls, params);
+  return names.map((name) => (mayBeRenamed(name) && !(name in row) ? stemOf(name) : name));
+}
+
+export function withoutRows(sql: string): string {
+  return `select * from (${sql.trimEnd().replace(/;$/, "")}\n) as q where false`;
+}
+
+/** Drivers differ in how they bind numbers, booleans and dates, so SQLite reports what it got. */
+async function sqliteParams(connection: Connection, params: readonly unknown[]): Promise<string[]> {
+  if (params.length === 0) return [];
+  const sql = `select typeof(column1) as type,
+    iif(typeof(column1) in ('text', 'blob'), hex(column1), quote(column1)) as printed
+    from (values ${params.map(() => "(?)")})`;
+  const rows = await connection.run(sql, params);
+  return rows.map(({ type, printed }) => encodeSqliteValue(String(type), String(printed)));
+}
+
+/** The driver prints dates, because node-postgres does so in the zone of the process. */
+async function postgresParams(
+  connection: Connection,
+  params: readonly unknown[],
+): Promise<string[]> {
+  const encoded: string[] = [];
+  for (const value of params) {
+    if (Array.isArray(value)) {
+      encoded.push(`[${await postgresParams(connection, value)}]`);
+    } else if (value instanceof Date || "toPostgres" in Object(value)) {
+      const [row] = await connection.run("select $1::text as printed", [value]);
+      encoded.push(encodeParam(row?.printed));
+    } else {
+      encoded.push(encodeParam(value));
+    }
+  }
+  return encoded;
+}
+
+function zoneName(zone: string): string {
+  return zone.toLowerCase().replace(/^(etc\/)?(utc|uct|gmt|universal|zulu)$/, "utc");
+}

@@ -1,0 +1,12 @@
+/**
+ * The page's code for queries from application code. A store loads it on first use. Import it to
+ * have the first rows synchronously: `import "@tidings/client/live"`.
+ */
+
+import { liveModule } from "./live/query.js";
+import { openLiveQuery } from "./live/source.js";
+
+export { rowsOf } from "./live/mapping.js";
+export type { LiveQuery, LiveQueryOptions } from "./live/query.js";
+
+liveModule.open = openLiveQuery;

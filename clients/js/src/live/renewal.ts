@@ -1,0 +1,56 @@
+/** Decides when to ask the application for a new handle. It uses durations, never the date. */
+
+import type { Link } from "../link.js";
+
+/** Long enough for `router.refresh()`, which does not report when it has finished. */
+const RETRY_FIRST_MS = 5_000;
+const RETRY_MAX_MS = 60_000;
+
+export class Renewal {
+  readonly #link: Link;
+  readonly #renew: () => void;
+  /** Calls since the server last accepted a new handle. */
+  #attempts = 0;
+  /** True from the first call until a new handle arrives. */
+  #isDue = false;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(link: Link, renew: () => void) {
+    this.#link = link;
+    this.#renew = renew;
+  }
+
+  /** A new handle has arrived. The spread lets one refresh renew all handles of a page. */
+  start(ttlMs: number): void {
+    this.#isDue = false;
+    this.#schedule(ttlMs * (0.7 + 0.2 * this.#link.random()));
+  }
+
+  handleAccepted(): void {
+    if (!this.#isDue) this.#attempts = 0;
+  }
+
+  /** Backs off if new handles are expired too, as they are when they come from a cache. */
+  handleExpired(): void {
+    if (!this.#isDue) this.#schedule(this.#attempts === 0 ? 0 : this.#retryMs());
+  }
+
+  stop(): void {
+    this.#isDue = false;
+    this.#cancelTimer?.();
+  }
+
+  #retryMs(): number {
+    return Math.min(RETRY_FIRST_MS * 2 ** (this.#attempts - 1), RETRY_MAX_MS);
+  }
+
+  #schedule(delayMs: number): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = this.#link.clock.schedule(delayMs, () => {
+      this.#isDue = true;
+      this.#attempts += 1;
+      this.#schedule(this.#retryMs());
+      this.#renew();
+    });
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * One result over a series of handles. It stands between a {@link Query}, which sees a single
+ * subscription, and the link, which has one for each handle:
+ *
+ *     handle A, with rows at cursor 5    the query gets them as a snapshot; subscribe to A since 5
+ *     a patch at 8                       passed on
+ *     handle B, with rows at 7           subscribe to B since 8, and leave A
+ *     B has expired                      the query is stale, and `renew` is called
+ *     handle C, with rows at 12          the query gets them as a snapshot; subscribe to C since 12
+ */
+
+import { type Cursor, isBefore } from "../cursor.js";
+import { TidingsError } from "../errors.js";
+import { Link } from "../link.js";
+import type { Notice } from "../notice.js";
+import { Query, type QueryGroup, type QueryState } from "../queries.js";
+import type { Host, Resource } from "../resource.js";
+import { idOf } from "../rows.js";
+import type { Follower } from "../subscription.js";
+import { isLiveQuery, type LiveQuery, type LiveQueryOptions } from "./query.js";
+import { Renewal } from "./renewal.js";
+
+type Live = LiveQuery<unknown>;
+type Renew = LiveQueryOptions<unknown>["renew"];
+
+/** What the live queries of one store share. */
+export interface Registry {
+  /** The open results, by `id`. */
+  readonly results: Map<string, LiveResult>;
+  readonly renewers: WeakMap<Live, Renew>;
+  /** These need a snapshot, because the link may still hold a subscription that has moved on. */
+  readonly subscribed: WeakSet<Live>;
+  /** By `id`. False after a refusal or sign-out: props still have rows that must not reappear. */
+  readonly mayShow: Map<string, boolean>;
+}
+
+/** An offline store overrides these to store scopes and share them among tabs. */
+const { join, leave } = Link.prototype;
+
+export class LiveResult implements Resource<QueryState> {
+  /** The handle in use. */
+  live: Live;
+  readonly #id: string;
+  readonly #link: Link;
+  readonly #registry: Registry;
+  readonly #renewal: Renewal;
+  readonly #createQuery: () => Query;
+  readonly #subscribers = new Set<{ live: Live }>();
+  #query: Query | undefined;
+  /** The query's follower, once it is loaded. */
+  #downstream: Follower | undefined;
+  /** The follower of the handle in use. */
+  #upstream: Follower | undefined;
+  /** The position of the query's rows; undefined while it needs a snapshot. */
+  #cursor: Cursor | undefined;
+
+  constructor(host: Host, group: QueryGroup, registry: Registry, live: Live, grouped: boolean) {
+    this.live = live;
+    this.#id = live.id;
+    this.#link = host.link;
+    this.#registry = registry;
+    this.#renewal = new Renewal(host.link, () => void this.#renew());
+    const link: Pick<Link, "clock" | "join" | "leave"> = {
+      clock: host.link.clock,
+      join: (follower) => this.#attach(follower),
+      leave: () => this.#unsubscribe(),
+    };
+    this.#createQuery = () =>
+      new Query({ ...host, link: link as Link }, group, `live:${live.id}`, true, grouped);
+  }
+
+  /** Also called after `close`, when the user has changed. */
+  open(): this {
+    this.#query = this.#createQuery();
+    this.#registry.results.set(this.#id, this);
+    this.#renewal.start(this.live.ttl_s * 1_000);
+    return this;
+  }
+
+  load(): void {
+    this.#query?.load();
+  }
+
+  close(): void {
+    this.#registry.results.delete(this.#id);
+    this.#renewal.stop();
+    this.#downstream = undefined;
+    this.#query?.close();
+    this.#query = undefined;
+  }
+
+  state(): QueryState {
+    const state = (this.#query as Query).state();
+    // The page shows the first rows before the query has committed them.
+    if (state.status === "pending" && this.#registry.mayShow.get(this.#id) !== false) {
+      return { ...state, status: "ready", rows: this.live.rows.map(({ row }) => row) };
+    }
+    return state.status === "ready" && this.#link.lastError ? { ...state, status: "stale" } : state;
+  }
+
+  /** Returns a function that removes it. */
+  addSubscriber(live: Live): () => void {
+    const subscriber = { live };
+    this.#subscribers.add(subscriber);
+    return () => this.#subscribers.delete(subscriber);
+  }
+
+  /** Takes the handle of new props. Old props come back when a component is mounted again. */
+  offer(live: Live): void {
+    if (!this.#registry.subscribed.has(live) && issuedAt(live) >= issuedAt(this.live)) {
+      this.#adopt(live);
+    }
+  }
+
+  #attach(follower: Follower): void {
+    const isFirst = !this.#downstream;
+    this.#downstream = follower;
+    this.#cursor = undefined;
+    if (isFirst) this.#seed();
+    // A listener may have closed the store or changed the user.
+    if (follower !== this.#downstream) return;
+    if (this.#registry.subscribed.has(this.live)) this.#cursor = undefined;
+    this.#subscribe();
+  }
+
+  #adopt(live: Live): void {
+    if (!this.#downstream || live.handle === this.live.handle) return;
+    const isAhead =
+      live.id !== this.live.id || !this.#cursor || isBefore(this.#cursor, live.cursor);
+    this.live = live;
+    this.#renewal.start(live.ttl_s * 1_000);
+    if (isAhead) this.#seed();
+    this.#subscribe();
+  }
+
+  /** Gives the query the rows that came with the handle. */
+  #seed(): void {
+    if (this.#registry.mayShow.get(this.#id) === false) return;
+    this.#registry.mayShow.set(this.#id, true);
+    const { cursor, plan, rows } = this.live;
+    const scope = `live:${this.#id}`;
+    const cached = new Map(rows.map(({ key, row }) => [idOf(key), row]));
+    this.#cursor = cursor;
+    const body = { type: scope, plan, cached, live: true };
+    this.#downstream?.takeRows?.({ t: "rows", kind: "snapshot", scope, cursor, body });
+  }
+
+  #subscribe(): void {
+    if (!this.#downstream) return;
+    const previous = this.#upstream;
+    const upstream: Follower = {
+      scope: `live:${this.live.handle}`,
+      cursor: this.#cursor,
+      minGapMs: 0,
+      take: (notices) => {
+        for (const notice of notices) if (upstream === this.#upstream) this.#handleNotice(notice);
+        return true;
+      },
+      takeRows: (frame) => {
+        if (upstream !== this.#upstream) return;
+        if (frame.kind === "snapshot" || this.#cursor) this.#cursor = frame.cursor;
+        this.#registry.mayShow.set(this.#id, true);
+        this.#downstream?.takeRows?.(frame);
+      },
+    };
+    this.#upstream = upstream;
+    this.#registry.subscribed.add(this.live);
+    // In this order, the connection stays open.
+    join.call(this.#link, upstream);
+    if (previous) leave.call(this.#link, previous);
+  }
+
+  #unsubscribe(): void {
+    const upstream = this.#upstream;
+    this.#upstream = undefined;
+    this.#cursor = undefined;
+    if (upstream) leave.call(this.#link, upstream);
+  }
+
+  #handleNotice(notice: Notice): void {
+    if (notice.kind === "gap") this.#cursor = undefined;
+    if (notice.kind === "position") this.#cursor &&= notice.cursor;
+    if (notice.kind === "state") {
+      // Fresh rows are not stale merely because their subscription is on its way.
+      if (notice.state === "connecting" && !notice.error) return;
+      if (notice.state === "live") this.#renewal.handleAccepted();
+      if (notice.error?.code === "handle-expired" && this.#renewer()) {
+        this.#renewal.handleExpired();
+        this.#downstream?.take([{ ...notice, state: "stale" }]);
+        return;
+      }
+      if (notice.state === "refused") {
+        this.#cursor = undefined;
+        this.#registry.mayShow.set(this.#id, false);
+        this.#renewal.stop();
+      }
+    }
+    this.#downstream?.take([notice]);
+  }
+
+  #renewer(): Renew {
+    return [...this.#subscribers]
+      .map(({ live }) => this.#registry.renewers.get(live))
+      .find(Boolean);
+  }
+
+  async #renew(): Promise<void> {
+    const upstream = this.#upstream;
+    try {
+      const renewed = await this.#renewer()?.();
+      // Otherwise the handle was replaced, the user changed or the result was closed.
+      if (upstream && upstream === this.#upstream) this.#handleRenewed(renewed, upstream);
+    } catch (cause) {
+      const details = { cause, retry: true };
+      this.#link.report(new TidingsError("renewal-failed", `renew failed: ${cause}`, details));
+    }
+  }
+
+  #handleRenewed(renewed: unknown, { scope }: Follower): void {
+    if (isLiveQuery(renewed)) {
+      this.#adopt(renewed);
+    } else if (renewed === null) {
+      this.#unsubscribe();
+      const error = new TidingsError("not-permitted", "the application did not renew the query");
+      this.#handleNotice({ kind: "state", scope, state: "refused", error });
+    } else if (renewed !== undefined) {
+      throw new TypeError("it must return the result of live(), null or nothing");
+    }
+  }
+}
+
+/** By the server's clock. */
+function issuedAt(live: Live): number {
+  return Date.parse(live.expires_at) - live.ttl_s * 1_000;
+}

@@ -1,0 +1,164 @@
+/** The adapters with real ORMs, drivers and databases. The oracle is the ORM's own result. */
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { live as liveKysely } from "@tidings/client/kysely";
+import { rowsOf } from "@tidings/client/live";
+import { live } from "@tidings/client/server";
+import { createStore } from "@tidings/client/store";
+import { Kysely, PostgresDialect } from "kysely";
+import pg from "pg";
+import WebSocket from "ws";
+import { hasPostgres, startDatabase } from "./orm/databases.js";
+import { drizzleSuite } from "./orm/drizzle.js";
+import { kyselySuite } from "./orm/kysely.js";
+import { prismaSuite } from "./orm/prisma.js";
+import { sqlSuite } from "./orm/sql.js";
+import { until } from "./support/clock.js";
+import { skipUnless } from "./support/skip.js";
+import { observe } from "./support/store.js";
+import { tokenOf } from "./support/tasks.js";
+import { noBinary } from "./support/tidings.js";
+
+// node-postgres reads and writes times without a zone in that of the process.
+process.env.TZ = "America/New_York";
+
+const ROUNDS = Number(process.env.TIDINGS_ORM_ROUNDS ?? 6);
+const SUITES = { Drizzle: drizzleSuite, Kysely: kyselySuite, Prisma: prismaSuite, SQL: sqlSuite };
+const USERS = "select id, name from users order by id";
+const user = "ada";
+
+function openStore(t, options) {
+  const store = createStore({
+    url: process.env.TIDINGS_URL,
+    token: tokenOf(user),
+    WebSocket,
+    ...options,
+  });
+  t.after(() => store.close());
+  return store;
+}
+
+async function assertConverges(list, rows, label) {
+  const expected = { label, status: "ready", error: undefined, rows };
+  const actual = () => {
+    const { refetch: _, ...state } = list.get();
+    return { label, ...state };
+  };
+  // After the deadline, the assertion shows the difference.
+  await until(() => isDeepStrictEqual(actual(), expected)).catch(() => {});
+  assert.deepEqual(actual(), expected);
+}
+
+async function checkSuite(t, database, suite) {
+  const snapshots = [];
+  class Socket extends WebSocket {
+    constructor(url) {
+      super(url);
+      this.on("message", (text) => JSON.parse(text).t === "snapshot" && snapshots.push(`${text}`));
+    }
+  }
+  const store = openStore(t, { WebSocket: Socket });
+  const lists = [];
+  assert.ok(suite.queries.length >= 30);
+  for (const [index, build] of suite.queries.entries()) {
+    const result = await suite.live(build(), { user });
+    assert.deepEqual(JSON.parse(JSON.stringify(result)), result);
+    const observable = store.query(result);
+    assert.deepEqual([index, observable.initial.rows], [index, await suite.run(build())]);
+    lists.push(observe(observable));
+  }
+  assert.deepEqual(snapshots, []);
+  for (let round = 0; round < ROUNDS; round++) {
+    await database.write(6);
+    for (const [index, build] of suite.queries.entries()) {
+      await assertConverges(
+        lists[index],
+        await suite.run(build()),
+        `query ${index}, round ${round}`,
+      );
+    }
+  }
+  for (const [query, reason] of suite.refused)
+    await assert.rejects(suite.live(query, { user }), reason);
+}
+
+/** Declares the tests that both databases run, and returns a getter of the database. */
+function testAdapters(engine) {
+  let database;
+  before(async () => {
+    database = await startDatabase(engine);
+    process.env.TIDINGS_URL = database.server.url;
+  });
+  after(() => database?.stop());
+  for (const [name, create] of Object.entries(SUITES)) {
+    test(`${name}: the page has the ORM's rows under random writes`, (t) =>
+      checkSuite(t, database, create(database)));
+  }
+  return () => database;
+}
+
+describe("SQLite", { skip: noBinary }, () => {
+  const database = testAdapters("SQLite");
+
+  for (const transport of ["socket", "sse"]) {
+    test(`${transport}: an invalid handle is renewed, and another user's is refused`, async (t) => {
+      const store = openStore(t, { transport });
+      const renew = t.mock.fn(() => live(USERS, { user }));
+      const first = await live(USERS, { user });
+      const own = observe(store.query({ ...first, handle: first.handle.slice(0, -8) }, { renew }));
+      const other = observe(store.query(await live(USERS, { user: "bob" })));
+      await until(() => other.get().status === "failed" && renew.mock.callCount() === 1);
+      assert.deepEqual([other.get().error.code, other.get().rows], ["not-permitted", []]);
+      await renew.mock.calls[0].result;
+      database().execute("update users set name = $1", [transport]);
+      await assertConverges(own, database().execute(USERS));
+      assert.ok(own.seen.every(({ rows }) => rows.length > 0));
+    });
+  }
+});
+
+const noPostgres =
+  noBinary ||
+  skipUnless(hasPostgres, "ORM tests on Postgres: install the Debian package postgresql");
+
+describe("Postgres", { skip: noPostgres }, () => {
+  const database = testAdapters("Postgres");
+
+  test("each call uses the connection's type parsers, schema, zone and database", async (t) => {
+    const connect = (connectionString) => {
+      const types = { getTypeParser: (oid) => (oid === 20 ? BigInt : pg.types.getTypeParser(oid)) };
+      const pool = new pg.Pool({ connectionString, types, max: 1, idleTimeoutMillis: 0 });
+      t.after(() => pool.end());
+      const db = new Kysely({ dialect: new PostgresDialect({ pool }) });
+      return {
+        pool,
+        query: db
+          .selectFrom("users")
+          .select([db.fn.countAll().as("count"), db.fn.max("name").as("name")]),
+      };
+    };
+    const { pool, query } = connect(database().url);
+    assert.deepEqual(rowsOf(await liveKysely(query, { user })), await query.execute());
+    await pool.query("set search_path = tenant, public");
+    assert.deepEqual(rowsOf(await liveKysely(query, { user })), [{ count: 1n, name: "tenant" }]);
+    await pool.query("set time zone 'Asia/Tokyo'");
+    await assert.rejects(liveKysely(query, { user }), /database.time_zone = "Asia\/Tokyo"/);
+    const other = connect(database().url.replace(/postgres$/, "template1"));
+    await assert.rejects(liveKysely(other.query, { user }), /database "template1"/);
+  });
+});
+
+test("live() checks its options, and tries each node with the token", async (t) => {
+  const fetch = t.mock.fn(async ({ host }) =>
+    Response.json({ handle: host }, { status: host === "a.test" ? 503 : 200 }),
+  );
+  const options = { fetch, url: "http://a.test, http://b.test/", token: "secret\n" };
+  for (const audience of [{}, { user: null }, { user: "" }, { user, public: true }]) {
+    await assert.rejects(live(USERS, { ...options, ...audience }), /exactly one/);
+  }
+  await assert.rejects(live(USERS, { fetch, user, url: "mark://a.test" }), /not an HTTP URL/);
+  assert.equal((await live(USERS, { ...options, public: true })).handle, "b.test");
+  assert.equal(fetch.mock.calls[1].arguments[1].headers.get("Authorization"), "Bearer secret");
+});
