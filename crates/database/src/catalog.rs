@@ -30,6 +30,7 @@ pub struct Catalog {
     /// The labels of each enum type.
     pub enums: BTreeMap<String, Vec<String>>,
     /// The revisions of the application's functions, operators and types, by lower-case name.
+    /// Further entries stand for the grants, row policies and roles behind [`crate::RoleReads`].
     pub definitions: BTreeMap<String, String>,
 }
 
@@ -43,6 +44,29 @@ impl Catalog {
             enums: BTreeMap::new(),
             definitions: BTreeMap::new(),
         }
+    }
+
+    /// Renumbers the tables so that those of `earlier` keep their IDs. New tables follow them, and
+    /// a dropped one leaves a [placeholder](Table::is_placeholder).
+    #[must_use]
+    pub fn with_ids_of(mut self, earlier: &Self) -> Self {
+        let known = earlier.tables.iter().enumerate();
+        let ids = BTreeMap::from_iter(known.map(|(id, table)| ((&table.schema, &table.name), id)));
+        let placeholder = Arc::new(Table {
+            problem: Some("the table was dropped".into()),
+            ..Table::default()
+        });
+        let mut tables = vec![placeholder; earlier.tables.len()];
+        for table in self.tables {
+            match ids.get(&(&table.schema, &table.name)) {
+                // Plans keep their catalogs, which can share the unchanged tables.
+                Some(&id) if table == earlier.tables[id] => tables[id] = earlier.tables[id].clone(),
+                Some(&id) => tables[id] = table,
+                None => tables.push(table),
+            }
+        }
+        self.tables = tables;
+        self
     }
 }
 
@@ -65,11 +89,18 @@ pub struct Table {
     /// Why its changes cannot be captured, and the fix. While a lock hides the definition of a
     /// view, it is the message of [`Error::Locked`](crate::Error::Locked).
     pub problem: Option<String>,
+    /// True if Postgres row-level security is enabled on it.
+    pub has_row_security: bool,
     /// Differs after any schema change that can affect results.
     pub revision: String,
 }
 
 impl Table {
+    /// True if it only reserves the ID of a dropped table.
+    pub const fn is_placeholder(&self) -> bool {
+        self.schema.is_empty() && self.name.is_empty()
+    }
+
     /// The quoted and qualified name.
     pub fn sql_name(&self) -> String {
         format!("{}.{}", quote(&self.schema), quote(&self.name))

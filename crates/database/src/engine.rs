@@ -1,5 +1,6 @@
 //! The operations of a database engine.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use async_trait::async_trait;
 
 use crate::catalog::{Catalog, Table};
 use crate::error::{Error, ScriptError};
-use crate::reads::Reads;
+use crate::reads::{Reads, RoleReads};
 use crate::stream::{Capture, Sink, Visibility};
 use crate::value::{Row, Type, Value};
 
@@ -25,6 +26,16 @@ const READ_RETRIES: usize = 4;
 /// A SQL database. Every future can be dropped, and all but `follow` complete in bounded time.
 #[async_trait]
 pub trait Database: Debug + Send + Sync {
+    /// The name of the Postgres database, or that of the SQLite file without its directory.
+    fn name(&self) -> &str {
+        ""
+    }
+
+    /// In Postgres, the time zone in which SQL is evaluated.
+    fn time_zone(&self) -> Option<&str> {
+        None
+    }
+
     /// Reads the schema, with the tables in a stable order.
     async fn catalog(&self) -> Result<Catalog, Error>;
 
@@ -42,6 +53,12 @@ pub trait Database: Debug + Send + Sync {
         Ok(None)
     }
 
+    /// What the described SELECT reads when it [runs as](ReadTransaction::run_as) `role`. Fails
+    /// with [`Error::Sql`] if row-level security cannot be applied with that role.
+    async fn reads_as(&self, _role: &str, _sql: &str, _: &Description) -> Result<RoleReads, Error> {
+        Err(no_row_security())
+    }
+
     /// Lists what would prevent [`follow`](Self::follow), each with its fix. Changes nothing.
     async fn diagnose(&self, capture: &Capture) -> Result<Vec<String>, Error>;
 
@@ -53,6 +70,17 @@ pub trait Database: Debug + Send + Sync {
     /// Installs what `capture` needs and streams changes until an error occurs. It never
     /// reconnects or skips a change: the caller starts a new stream and reads its results again.
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error;
+
+    /// Widens the running stream to `capture`, a superset of what it covers, whose catalog has the
+    /// [same IDs](Catalog::with_ids_of). Calls must come one at a time.
+    ///
+    /// After success, the sink receives every commit to the new tables that a later snapshot lacks.
+    /// After a failure or a cancellation the stream continues, and may report the new tables too.
+    async fn extend(&self, _capture: Capture) -> Result<(), Error> {
+        Err(Error::Setup(
+            "this database cannot capture further tables; restart the server".into(),
+        ))
+    }
 
     /// Has the stream end soon with [`Error::SchemaChanged`], after which the next one starts
     /// without waiting for open transactions. Only an engine that reports [`Error::Locked`] needs
@@ -152,6 +180,24 @@ pub trait Database: Debug + Send + Sync {
     fn generation(&self) -> Option<String> {
         None
     }
+
+    /// Like [`generation`](Self::generation), but only for these of the [`Capture::names`].
+    fn generation_of(&self, _names: &BTreeSet<String>) -> Option<String> {
+        self.generation()
+    }
+}
+
+fn no_row_security() -> Error {
+    Error::Sql("only Postgres has row-level security; remove the role, and filter in SQL".into())
+}
+
+/// The caller for whom Postgres evaluates row-level security.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Identity {
+    /// The database role.
+    pub role: String,
+    /// A JSON object, for the setting `request.jwt.claims`.
+    pub claims: String,
 }
 
 /// A read-only snapshot. It can be dropped at any time, but on Postgres, dropping one that is still
@@ -168,6 +214,19 @@ pub trait ReadTransaction: Send {
         statements: Vec<Statement>,
         bytes_max: usize,
     ) -> Result<Vec<Vec<Row>>, Error>;
+
+    /// Like [`run`](Self::run), but a statement with an identity sees only that caller's rows.
+    async fn run_as(
+        &mut self,
+        statements: Vec<(Option<Arc<Identity>>, Statement)>,
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<Row>>, Error> {
+        if statements.iter().any(|(identity, _)| identity.is_some()) {
+            return Err(no_row_security());
+        }
+        let statements = statements.into_iter().map(|(_, statement)| statement);
+        self.run(statements.collect(), bytes_max).await
+    }
 
     /// Ends the transaction. Its rows are valid only if this succeeds.
     async fn finish(self: Box<Self>) -> Result<(), Error>;

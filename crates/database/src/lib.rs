@@ -15,11 +15,11 @@ mod value;
 
 pub use catalog::{Catalog, Column, Comparison, Dialect, Table, TableId, quote};
 pub use engine::{
-    Database, Description, Health, OUTBOX_RETENTION, Options, RECEIPT_RETENTION, ReadTransaction,
-    Receipt, Render, Snapshot, Statement, Write, Written,
+    Database, Description, Health, Identity, OUTBOX_RETENTION, Options, RECEIPT_RETENTION,
+    ReadTransaction, Receipt, Render, Snapshot, Statement, Write, Written,
 };
 pub use error::{Error, ScriptError, ScriptPlace};
-pub use reads::{Call, Reads, Volatility};
+pub use reads::{Call, Reads, RoleReads, Volatility};
 pub use resume::{ResumeId, ResumeStore, Saved};
 pub use stream::{Capture, Change, Commit, Sink, Visibility};
 pub use value::{Row, Type, Value};

@@ -11,6 +11,18 @@ pub struct Reads {
     pub calls: Vec<Call>,
     /// The [definitions](crate::Catalog::definitions) in use.
     pub definitions: BTreeSet<String>,
+    /// The application's IMMUTABLE functions that appear to read data nevertheless.
+    pub immutable_readers: BTreeSet<String>,
+}
+
+/// What a statement reads under row-level security. The caller's role and claims count as
+/// constants.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RoleReads {
+    /// What the statement itself reads.
+    pub statement: Reads,
+    /// What the row policies read besides the rows that they judge, also through other policies.
+    pub policies: Reads,
 }
 
 /// A call of a function, which may be behind an operator, a cast or an aggregate.

@@ -23,9 +23,15 @@ pub struct Capture {
 impl Capture {
     /// True if `current` agrees with the catalog about every name in use.
     pub fn is_current(&self, current: &Catalog) -> bool {
-        let is_used = |table: &&Arc<Table>| self.names.contains(&table.name.to_ascii_lowercase());
-        let planned = self.catalog.tables.iter().filter(is_used);
-        planned.eq(current.tables.iter().filter(is_used))
+        self.used_tables(&self.catalog) == self.used_tables(current)
+    }
+
+    fn used_tables<'a>(&self, catalog: &'a Catalog) -> Vec<&'a Arc<Table>> {
+        let mut tables = Vec::from_iter(catalog.tables.iter().filter(|table| {
+            !table.is_placeholder() && self.names.contains(&table.name.to_ascii_lowercase())
+        }));
+        tables.sort_by_key(|&table| (&table.schema, &table.name));
+        tables
     }
 }
 

@@ -1,6 +1,6 @@
 //! The implementation of [`Database`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::fmt::{self, Debug};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +10,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use database::{
     Capture, Catalog, Database, Description, Error, Health, Options, ReadTransaction, Reads,
-    Receipt, Row, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
+    Receipt, RoleReads, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
 };
 use tokio::sync::watch;
 
 use crate::address::Address;
+use crate::baseline::Baseline;
 use crate::cluster::Member;
 use crate::connection::Connection;
+use crate::extend::{self, Streamed};
 use crate::failure::Failure;
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
@@ -26,7 +28,7 @@ use crate::replication::{Replication, Stream};
 use crate::schema::{self, Schema};
 use crate::snapshot::{Progress, flush, not_running};
 use crate::views::Views;
-use crate::{reads, receipts, setup, text, write};
+use crate::{reads, receipts, role_reads, setup, write};
 
 /// The stream ignores row-level security, so a read that it would filter must fail. A read that
 /// waited for a lock would keep its connection from the queries on other tables.
@@ -63,20 +65,10 @@ struct Slot {
     history: String,
     connection: Connection,
     decoder: Decoder,
-    /// The fingerprint of the publication. The slot is complete only for those tables.
-    publication: [Vec<Row>; 2],
+    streamed: Arc<Streamed>,
     /// The position of a slot that was never read.
     start: Option<u64>,
     unseen: Arc<Mutex<Vec<u32>>>,
-}
-
-impl Slot {
-    /// True if each captured table has been published for as long as the slot has existed.
-    fn covers(&self, monitor: &Monitor<'_>) -> bool {
-        let [state, members] = &self.publication;
-        let [current_state, needed] = &monitor.publication;
-        state == current_state && needed.iter().all(|member| members.contains(member))
-    }
 }
 
 impl Debug for Postgres {
@@ -141,23 +133,14 @@ impl Postgres {
     }
 
     async fn install(&self, capture: &Capture) -> Result<Monitor<'_>, Error> {
-        let schema = Schema::load(&self.control, &self.views, Some(&capture.names)).await?;
-        let coverage = Coverage::new(capture, &schema)?;
-        let mut definitions = capture.catalog.definitions.clone();
-        definitions.retain(|name, _| capture.names.contains(name));
-        if definitions != schema.catalog.definitions {
-            return Err(Error::SchemaChanged);
-        }
+        let mut baseline = Baseline::load(&self.control, &self.views, capture.clone()).await?;
+        baseline.publication =
+            setup::install(&self.control, &baseline.coverage, capture.needs_receipts).await?;
         Ok(Monitor {
-            definitions,
-            publication: setup::install(&self.control, &coverage, capture.needs_receipts).await?,
             pool: &self.control,
             health: &self.health,
             is_outdated: &self.is_outdated,
-            coverage,
-            names: text::array(&capture.names),
-            schema: schema.fingerprint,
-            locked_views: schema.locked_views,
+            baseline: watch::Sender::new(Arc::new(baseline)),
             must_unpublish: false.into(),
         })
     }
@@ -174,9 +157,16 @@ impl Postgres {
                 None => self.follow_own_slot(replication, &monitor, sink).await,
             }
         };
+        let expiry = async {
+            let mut baselines = monitor.baseline.subscribe();
+            let _ = baselines
+                .wait_for(|baseline| baseline.capture.needs_receipts)
+                .await;
+            receipts::expire(&self.writes).await
+        };
         tokio::select! {
             failed = Box::pin(delivery) => failed,
-            never = receipts::expire(&self.writes), if capture.needs_receipts => Ok(never),
+            never = expiry => Ok(never),
         }
     }
 
@@ -188,7 +178,8 @@ impl Postgres {
     ) -> Result<Infallible, Error> {
         let parked = lock(&self.parked).take();
         let mut slot = match parked
-            .filter(|slot| slot.covers(monitor) && slot.history == replication.history)
+            .filter(|slot| slot.streamed.covers(&monitor.baseline().publication))
+            .filter(|slot| slot.history == replication.history)
         {
             Some(slot) => {
                 drop(replication);
@@ -208,6 +199,7 @@ impl Postgres {
     ) -> Result<Slot, Error> {
         let random = getrandom::u64().map_err(|error| Error::Unavailable(error.to_string()))?;
         let name = format!("tidings_{random:016x}");
+        let streamed = Streamed::load(&self.control).await?;
         replication.configure().await?;
         let start = tokio::select! {
             start = replication.create_slot(&name, true) => start?,
@@ -219,7 +211,7 @@ impl Postgres {
             connection: replication.start(&name).await?,
             name,
             decoder: Decoder::new(BTreeMap::new(), self.reads.options.transaction_bytes),
-            publication: monitor.publication.clone(),
+            streamed,
             start: Some(start),
             unseen: Arc::default(),
         })
@@ -234,7 +226,8 @@ impl Postgres {
         let (position, receiver) = watch::channel(slot.start.unwrap_or(0));
         let progress = Arc::new(Progress::new(
             slot.name.clone(),
-            monitor.coverage.targets.keys(),
+            monitor.baseline.clone(),
+            slot.streamed.clone(),
             receiver,
             slot.unseen.clone(),
         ));
@@ -244,6 +237,7 @@ impl Postgres {
             sink: None,
             progress: &progress,
             position,
+            baseline: monitor.baseline.subscribe(),
         };
         if slot.start.take().is_none() {
             // Skips everything that was written under the old schema.
@@ -253,7 +247,8 @@ impl Postgres {
                 .run(&mut slot.connection, &mut slot.decoder, monitor, now)
                 .await?;
         }
-        slot.decoder.retarget(monitor.coverage.targets.clone());
+        slot.decoder
+            .retarget(monitor.baseline().coverage.targets.clone());
         *lock(&self.progress) = Some(progress.clone());
         stream
             .sink
@@ -275,6 +270,15 @@ fn parse(key: &str, url: &str) -> Result<Address, Error> {
 
 #[async_trait]
 impl Database for Postgres {
+    fn name(&self) -> &str {
+        let address = &self.replication;
+        address.get("dbname").unwrap_or_else(|| address.user())
+    }
+
+    fn time_zone(&self) -> Option<&str> {
+        Some(&self.replication.time_zone)
+    }
+
     async fn catalog(&self) -> Result<Catalog, Error> {
         match Schema::load(&self.control, &self.views, None).await {
             // Older versions lack some of the catalog columns.
@@ -295,6 +299,17 @@ impl Database for Postgres {
 
     async fn reads(&self, sql: &str, description: &Description) -> Result<Option<Reads>, Error> {
         reads::probe(&self.reads, sql, description)
+            .await
+            .map_err(Failure::into_read_error)
+    }
+
+    async fn reads_as(
+        &self,
+        role: &str,
+        sql: &str,
+        description: &Description,
+    ) -> Result<RoleReads, Error> {
+        role_reads::probe(&self.reads, role, sql, description)
             .await
             .map_err(Failure::into_read_error)
     }
@@ -331,6 +346,10 @@ impl Database for Postgres {
                 .for_each(Pool::clear);
         }
         error
+    }
+
+    async fn extend(&self, capture: Capture) -> Result<(), Error> {
+        extend::extend(&self.control, &self.views, &*self.progress()?, capture).await
     }
 
     fn replan(&self) {
@@ -415,5 +434,11 @@ impl Database for Postgres {
 
     fn generation(&self) -> Option<String> {
         self.member.as_ref().map(Member::generation)
+    }
+
+    fn generation_of(&self, names: &BTreeSet<String>) -> Option<String> {
+        let member = self.member.as_ref()?;
+        let baseline = lock(&self.progress).as_ref()?.baseline.borrow().clone();
+        Some(member.generation_of(&baseline, names))
     }
 }

@@ -6,12 +6,15 @@
 //! same row from the stream. The servers of a [`cluster`] share one permanent slot.
 
 mod address;
+mod baseline;
 pub mod cluster;
 mod connection;
 mod delivered;
 mod engine;
+mod extend;
 mod failure;
 mod handshake;
+mod impersonate;
 mod monitor;
 pub mod notify;
 pub mod pgoutput;
@@ -22,6 +25,7 @@ mod reader;
 mod reads;
 mod receipts;
 mod replication;
+mod role_reads;
 mod schema;
 mod setup;
 mod snapshot;

@@ -1,19 +1,19 @@
 //! Polls for what the stream does not report: DDL, changes to the publication, and retained WAL.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database::{Error, Health, Row, Value};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use crate::baseline::Baseline;
 use crate::pool::{Pool, lock};
-use crate::publication::{self, Coverage};
 use crate::snapshot::Progress;
 use crate::text::{self, Fields};
-use crate::{schema, views};
+use crate::{publication, views};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -32,32 +32,29 @@ pub(crate) struct Monitor<'a> {
     pub(crate) health: &'a Mutex<Health>,
     /// Set by [`database::Database::replan`].
     pub(crate) is_outdated: &'a AtomicBool,
-    pub(crate) coverage: Coverage,
-    /// The names in use, as an array.
-    pub(crate) names: Value,
-    /// The fingerprints from before the slot was created.
-    pub(crate) schema: Vec<Row>,
-    pub(crate) definitions: BTreeMap<String, String>,
-    pub(crate) publication: [Vec<Row>; 2],
-    /// The OIDs of the views whose definitions are unknown because of a lock.
-    pub(crate) locked_views: Vec<u32>,
+    /// [`database::Database::extend`] replaces it.
+    pub(crate) baseline: watch::Sender<Arc<Baseline>>,
     /// True while a table without a replica identity cannot be unpublished.
     pub(crate) must_unpublish: AtomicBool,
 }
 
 impl Monitor<'_> {
+    pub(crate) fn baseline(&self) -> Arc<Baseline> {
+        self.baseline.borrow().clone()
+    }
+
     /// Fails if the schema or the publication has changed.
     pub(crate) async fn check(&self) -> Result<(), Error> {
-        let [state, members] = self.coverage.fingerprint();
-        let relations = schema::relations(self.names.clone());
+        let baseline = self.baseline();
+        let [relations, definitions, state, members] = baseline.queries();
         let queries = [
             publication::unpublish_statements(),
             relations,
-            schema::definitions(self.names.clone()),
+            definitions,
             state,
             members,
         ];
-        let [keyless, schema, definitions, publication @ ..] = self.pool.read(queries).await?;
+        let [keyless, results @ ..] = self.pool.read(queries).await?;
         let mut failure = None;
         if !keyless.is_empty() {
             failure = publication::unpublish(self.pool).await.err();
@@ -69,25 +66,19 @@ impl Monitor<'_> {
         {
             tracing::error!("{error}");
         }
-        if schema != self.schema || schema::revisions(&definitions) != self.definitions {
-            return Err(Error::SchemaChanged);
-        }
-        if publication != self.publication {
-            return Err(Error::Unavailable(
-                "the publication `tidings` was altered or dropped".into(),
-            ));
-        }
-        Ok(())
+        baseline.compare(results)
     }
 
     /// Fails if the definition of a locked view has become readable.
     async fn check_locked_views(&self) -> Result<(), Error> {
-        if self.locked_views.is_empty() {
+        let baseline = self.baseline();
+        if baseline.locked_views.is_empty() {
             return Ok(());
         }
-        let [views] = self.pool.read([views::list(self.names.clone())]).await?;
+        let names = text::array(&baseline.capture.names);
+        let [views] = self.pool.read([views::list(names)]).await?;
         let mut readable = views.iter().filter(|view| !view.text(1).is_empty());
-        if readable.any(|view| self.locked_views.contains(&view.oid(0))) {
+        if readable.any(|view| baseline.locked_views.contains(&view.oid(0))) {
             return Err(Error::SchemaChanged);
         }
         Ok(())
@@ -100,8 +91,9 @@ impl Monitor<'_> {
             sleep(INTERVAL).await;
             let sample = progress.probe(self.pool).await?;
             lock(self.health).retained_wal_bytes = sample.retained_bytes;
-            // The catalogs can change only when a transaction completes.
-            let current = Some(sample.visibility);
+            // The catalogs can change only when a transaction completes. A wider baseline may
+            // have been read before the last one did.
+            let current = Some((sample.visibility, self.baseline().size()));
             if checked != current || self.must_unpublish.load(Ordering::Relaxed) {
                 self.check().await?;
                 checked = current;
@@ -148,10 +140,15 @@ impl Monitor<'_> {
     }
 
     fn report(&self, blockers: &[Row]) {
-        lock(self.health).waiting_for = blockers.first().map(|row| match row.int(0) {
-            0 => "a prepared transaction (see pg_prepared_xacts)".to_owned(),
-            pid => format!("the open transaction of the Postgres process with pid {pid}"),
-        });
+        lock(self.health).waiting_for = blockers.first().map(describe_blocker);
+    }
+}
+
+/// Takes a row that starts with a process ID.
+pub(crate) fn describe_blocker(row: &Row) -> String {
+    match row.int(0) {
+        0 => "a prepared transaction (see pg_prepared_xacts)".to_owned(),
+        pid => format!("the open transaction of the Postgres process with pid {pid}"),
     }
 }
 

@@ -88,6 +88,11 @@ impl Decoder {
         self.open.is_some()
     }
 
+    /// The ID of the open transaction.
+    pub(crate) fn xid(&self) -> Option<u32> {
+        self.open.as_ref().map(|open| open.commit.xid)
+    }
+
     /// Decodes one message. A change that was truncated for its size invalidates its table.
     pub fn decode(&mut self, message: &[u8], is_truncated: bool) -> Result<Option<Event>, Error> {
         let mut body = Reader(message);
@@ -114,9 +119,13 @@ impl Decoder {
             }
             tag @ (b'I' | b'U' | b'D') => {
                 let open = self.open.as_mut().ok_or(Malformed)?;
-                for target in self.targets.get(&body.u32()?).into_iter().flatten() {
+                let oid = body.u32()?;
+                for target in self.targets.get(&oid).into_iter().flatten() {
                     if is_truncated || target.table.key.is_empty() {
                         open.invalidate(target.id);
+                    } else if target.layout.is_empty() && self.relations.contains_key(&oid) {
+                        // The table was altered just before it became a target.
+                        return Err(Error::SchemaChanged);
                     } else if !open.commit.invalidated.contains(&target.id) {
                         let change = target.change(tag, Reader(body.0))?;
                         open.bytes += change.as_ref().map_or(0, Change::bytes);

@@ -35,6 +35,18 @@ const RESET: &str = "ALTER PUBLICATION tidings SET \
 const PRIVILEGES: &str = "select has_database_privilege(current_database(), 'create'),
     array(select oid from pg_class where oid = any($1) and pg_has_role(relowner, 'usage'))";
 
+/// A published table, preferably ours, if this version of Postgres needs [`refresh_senders`].
+const TABLE_TO_REFRESH: &str = "
+    select prrelid::regclass::text
+    from pg_publication_rel r join pg_class c on c.oid = prrelid
+    where prpubid = (select oid from pg_publication where pubname = 'tidings')
+        and current_setting('server_version_num')::int
+            <@ '{[150000,150013), [160000,160009), [170000,170005)}'::int4multirange
+    order by pg_has_role(relowner, 'usage') desc, r.oid desc limit 1";
+
+/// The rows of [`STATE`] and of [`MEMBERSHIP`].
+pub(crate) type Fingerprint = [Vec<Row>; 2];
+
 /// A statement that setup must run.
 pub(crate) struct Step {
     pub(crate) sql: String,
@@ -84,7 +96,7 @@ impl Coverage {
     pub(crate) async fn steps(
         &self,
         connection: &mut Connection,
-    ) -> Result<(Vec<Step>, [Vec<Row>; 2]), Error> {
+    ) -> Result<(Vec<Step>, Fingerprint), Error> {
         let oids = text::array(self.entries.values().map(|it| it.0));
         connection.queue(&self.fingerprint())?;
         connection.queue(&[statement(PRIVILEGES, &[oids])])?;
@@ -119,6 +131,41 @@ impl Coverage {
             add(sql, may_alter && owned.contains(oid));
         }
         Ok((steps, [state, members]))
+    }
+}
+
+/// Like [`Coverage::fingerprint`], for all of the application's tables.
+pub(crate) fn whole_fingerprint() -> [Statement; 2] {
+    let tables = "array(select oid from pg_class where relkind = 'r' and oid >= 16384)";
+    [STATE, &MEMBERSHIP.replace("$1", tables)].map(|sql| statement(sql, &[]))
+}
+
+pub(crate) fn altered() -> Error {
+    Error::Unavailable("the publication `tidings` was altered or dropped".into())
+}
+
+/// Clears the caches of the running WAL senders, and returns false if there is no need.
+///
+/// Before Postgres 15.13, 16.9 and 17.5, a sender that decodes a write from before a table was
+/// published goes on omitting that table. A change to any publication's tables corrects it.
+pub(crate) async fn refresh_senders(pool: &Pool) -> Result<bool, Error> {
+    let Some(table) = pool.query(TABLE_TO_REFRESH, &[]).await?.pop() else {
+        return Ok(false);
+    };
+    let create = format!(
+        "CREATE PUBLICATION tidings_refresh FOR TABLE ONLY {}",
+        table.text(0)
+    );
+    let script = [&create, "DROP PUBLICATION tidings_refresh", "commit"];
+    let mut connection = pool.begin_ddl().await?;
+    connection.queue(&script.map(|sql| statement(sql, &[])))?;
+    match connection.run(usize::MAX).await.map_err(Error::from) {
+        Err(Error::Setup(_)) => Err(Error::Setup(
+            "this version of Postgres can omit the changes of a newly published table; install \
+             its latest minor release, or restart every Tidings server"
+                .into(),
+        )),
+        outcome => outcome.map(|_| true),
     }
 }
 

@@ -5,9 +5,9 @@
 //! its columns, types and operators. It omits built-in objects, so relations and functions are
 //! taken from the stored tree, where they appear as `:relid 1259` and `:funcid 1299`.
 
-use database::{Call, Description, Error, Reads, Row, Volatility};
+use database::{Call, Description, Error, Reads, Row, Statement, Value, Volatility};
 
-use crate::connection::statement;
+use crate::connection::{Connection, statement};
 use crate::failure::Failure;
 use crate::pool::Pool;
 use crate::text::Fields;
@@ -15,11 +15,11 @@ use crate::text::Fields;
 /// Every object that the function reaches, with the view that uses it. The body of an IMMUTABLE
 /// function is not followed. OIDs below 16384 are built in.
 const OBJECTS: &str = r"
-with recursive object (class, id, attribute, in_view) as (
+with recursive reached (class, id, attribute, in_view) as (
     select 'pg_proc', 'pg_temp._tidings_probe'::regproc::oid, 0, null::oid
     union
-    select used.*, case when object.class = 'pg_class' then object.id else in_view end
-    from object, lateral (
+    select used.*, case when reached.class = 'pg_class' then reached.id else in_view end
+    from reached, lateral (
         select tableoid, oid,
             concat(proargdefaults, case when provolatile <> 'i' then prosqlbody end)
         from pg_proc where class = 'pg_proc' and oid = id and id >= 16384
@@ -27,17 +27,23 @@ with recursive object (class, id, attribute, in_view) as (
         union all
         select tableoid, oid, ev_action::text from pg_rewrite
         where class = 'pg_class' and ev_class = id and ev_type = '1' and attribute = 0
-    ) definition (catalog, oid, tree), lateral (
-        select case when found[1] = ':relid' then 'pg_class'
-            when found[1] ~ '^SQL' then 'keyword' else 'pg_proc' end, found[2]::oid, 0
-        from regexp_matches(tree,
-            '(:relid|:funcid|:opfuncid|:aggfnoid|:winfnoid|SQLVALUEFUNCTION :op) (\d+)', 'g') found
-        union all
-        select refclassid::regclass::text, refobjid, refobjsubid from pg_depend
-        where classid = catalog and objid = definition.oid
-            and (refclassid <> 'pg_class'::regclass or refobjsubid > 0)
-    ) used
-), used_type (id) as (
+    ) definition (catalog, oid, tree), lateral (USED) used
+), object as (select *, null::text as body from reached)";
+
+/// The objects that a `definition` uses directly.
+pub(crate) const USED: &str = r"
+    select case when found[1] = ':relid' then 'pg_class'
+        when found[1] ~ '^SQL' then 'keyword' else 'pg_proc' end, found[2]::oid, 0
+    from regexp_matches(tree,
+        '(:relid|:funcid|:opfuncid|:aggfnoid|:winfnoid|SQLVALUEFUNCTION :op) (\d+)', 'g') found
+    union all
+    select refclassid::regclass::text, refobjid, refobjsubid from pg_depend
+    where classid = catalog and objid = definition.oid
+        and (refclassid <> 'pg_class'::regclass or refobjsubid > 0)
+        and (catalog <> 'pg_policy'::regclass
+            or refclassid in ('pg_type'::regclass, 'pg_operator'::regclass))";
+
+const DEFINITIONS: &str = ", used_type (id) as (
     select id from object where class = 'pg_type'
     union
     select reltype from object join pg_class c on class = 'pg_class' and c.oid = id
@@ -47,7 +53,10 @@ with recursive object (class, id, attribute, in_view) as (
         union all select atttypid from pg_attribute where attrelid = typrelid
         union all select rngsubtype from pg_range where id in (rngtypid, rngmultitypid)
     ) parts (part) where part >= 16384
-)";
+)
+select proname from object join pg_proc p on class = 'pg_proc' and p.oid = id where id >= 16384
+union select oprname from object join pg_operator o on class = 'pg_operator' and o.oid = id
+union select typname from used_type join pg_type t on t.oid = id";
 
 const RELATIONS: &str = "
     select distinct nspname, relname, attname
@@ -58,22 +67,42 @@ const RELATIONS: &str = "
 /// The keywords up to number 8 are `current_date` and its relatives, and the next four name a role.
 const FUNCTIONS: &str = r"
     select proname, in_view::regclass::text, provolatile = 'v', id < 16384, pronargs,
-        prosqlbody is not null, prosqlbody::text ~ ':relid ',
+        concat(body, prosqlbody) <> '', concat(body, prosqlbody) ~ ':relid ',
         prosrc ~* '\m(now *\(|current_(date|time)|localtime|(clock|statement|transaction)_timest)',
         (select extname from pg_depend join pg_extension e on e.oid = refobjid
          where classid = p.tableoid and objid = id and deptype = 'e')
     from object join pg_proc p on class = 'pg_proc' and p.oid = id
-    where provolatile <> 'i' and pronamespace <> pg_my_temp_schema()
+    where (provolatile <> 'i' or body is not null) and pronamespace <> pg_my_temp_schema()
     union
     select case when id = 0 then 'current_date' when id <= 8 then 'current_timestamp'
         else 'current_user' end, in_view::regclass::text, false, true, 0, null, null, null, null
     from object where class = 'keyword' and id <= 12
     order by 1";
 
-const DEFINITIONS: &str = "
-    select proname from object join pg_proc p on class = 'pg_proc' and p.oid = id where id >= 16384
-    union select oprname from object join pg_operator o on class = 'pg_operator' and o.oid = id
-    union select typname from used_type join pg_type t on t.oid = id";
+/// The IMMUTABLE functions whose bodies were not followed, and appear to read data. A body that is
+/// a string can only be searched for names.
+const IMMUTABLE_READERS: &str = r#", routine as not materialized (
+    select oid, proname, provolatile = 'i' as is_immutable, prosqlbody::text as tree, prosrc
+    from pg_proc p
+    where (oid >= 16384 or proname ~ '_to_xml|^ts_stat$') and not exists (
+        select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
+), callee (root, oid) as (
+    select proname, id from object join routine on class = 'pg_proc' and oid = id
+    where is_immutable and body is null
+    union
+    select root, called.oid from callee join routine caller using (oid), lateral (
+        select found[1]::oid from regexp_matches(tree, ':(?:op)?funcid (\d+)', 'g') found
+        union all
+        select p.oid from regexp_matches(caller.prosrc, '(\w+)"?\s*\(', 'g') found
+        join pg_proc p on p.proname in (found[1]::name, lower(found[1])::name)
+    ) called (oid) where is_immutable
+)
+select root from callee join routine using (oid)
+where not is_immutable or tree ~ ':relid [1-9]' or prosrc ~* '\mexecute\M' or exists (
+    select from regexp_matches(prosrc,
+        '\m(?:from|join|table)\M[\s(]*(?:only\s+)?(?:(?:\w+|"[^"]+")\.)?(?:(\w+)|"([^"]+)")',
+        'gi') found
+    join pg_class on relname = coalesce(lower(found[1]), found[2])::name)"#;
 
 /// Extensions whose STABLE functions depend on settings or fixed reference data, not on the
 /// application's tables.
@@ -86,15 +115,8 @@ pub(crate) async fn probe(
     sql: &str,
     description: &Description,
 ) -> Result<Option<Reads>, Failure> {
-    let create = format!(
-        "create function pg_temp._tidings_probe({}) returns void begin atomic {sql}; end",
-        description.param_type_names.join(", ")
-    );
     let mut connection = pool.begin("begin read write").await?;
-    connection.queue(&[
-        statement("set local check_function_bodies = off", &[]),
-        statement(&create, &[]),
-    ])?;
+    connection.queue(&create_probe(sql, description))?;
     match connection
         .run(usize::MAX)
         .await
@@ -103,11 +125,29 @@ pub(crate) async fn probe(
         Err(Error::Sql(_) | Error::Setup(_)) => return Ok(None),
         created => created?,
     };
-    let queries = [DEFINITIONS, FUNCTIONS, RELATIONS];
-    connection.queue(&queries.map(|query| statement(&format!("{OBJECTS} {query}"), &[])))?;
-    let mut response = connection.run(usize::MAX).await?;
+    let reads = summarize(&mut connection, &OBJECTS.replace("USED", USED), &[]).await?;
     connection.rollback().await?;
+    Ok(Some(reads))
+}
 
+pub(crate) fn create_probe(sql: &str, description: &Description) -> [Statement; 2] {
+    let create = format!(
+        "create function pg_temp._tidings_probe({}) returns void begin atomic {sql}; end",
+        description.param_type_names.join(", ")
+    );
+    ["set local check_function_bodies = off", &create].map(|sql| statement(sql, &[]))
+}
+
+/// Describes the rows of `object`, which the WITH clause `objects` defines. Its column `body` is a
+/// function's tree, if that was followed whatever the function's declaration.
+pub(crate) async fn summarize(
+    connection: &mut Connection,
+    objects: &str,
+    params: &[Value],
+) -> Result<Reads, Failure> {
+    let queries = [IMMUTABLE_READERS, DEFINITIONS, FUNCTIONS, RELATIONS];
+    connection.queue(&queries.map(|query| statement(&format!("{objects} {query}"), params)))?;
+    let mut response = connection.run(usize::MAX).await?;
     let mut reads = Reads::default();
     for row in response.pop() {
         let relation = (row.text(0).to_owned(), row.text(1).to_owned());
@@ -125,7 +165,10 @@ pub(crate) async fn probe(
     for row in response.pop() {
         reads.definitions.insert(row.text(0).to_ascii_lowercase());
     }
-    Ok(Some(reads))
+    for row in response.pop() {
+        reads.immutable_readers.insert(row.text(0).to_owned());
+    }
+    Ok(reads)
 }
 
 /// Classifies a row of [`FUNCTIONS`].

@@ -1,5 +1,6 @@
 //! The replication connection: its slot, the stream and acknowledgements.
 
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::BufMut;
@@ -8,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::address::Address;
+use crate::baseline::Baseline;
 use crate::connection::{Connection, Message};
 use crate::failure::Failure;
 use crate::handshake::connect;
@@ -161,12 +163,14 @@ pub(crate) struct Stream<'a> {
     pub(crate) sink: Option<&'a dyn Sink>,
     pub(crate) progress: &'a Progress,
     pub(crate) position: watch::Sender<u64>,
+    /// Marks the baseline whose targets the decoder has.
+    pub(crate) baseline: watch::Receiver<Arc<Baseline>>,
 }
 
 impl Stream<'_> {
     /// Delivers commits until the position reaches `until`.
     pub(crate) async fn run(
-        &self,
+        &mut self,
         connection: &mut Connection,
         decoder: &mut Decoder,
         monitor: &Monitor<'_>,
@@ -181,6 +185,10 @@ impl Stream<'_> {
                 match Received::parse(&message)? {
                     Received::Data(data) => {
                         let event = decoder.decode(data, message.is_truncated);
+                        if let ([b'B', ..], Some(xid)) = (data, decoder.xid()) {
+                            self.progress.record(xid);
+                            self.update_targets(decoder);
+                        }
                         self.handle(event, monitor).await?;
                     }
                     Received::Keepalive { seq, wants_reply } => {
@@ -217,6 +225,14 @@ impl Stream<'_> {
         *self.position.borrow()
     }
 
+    /// Call it after a transaction is [recorded](Progress::record), and before its first change.
+    /// If it misses a new table, every snapshot of that table then includes the transaction.
+    pub(crate) fn update_targets(&mut self, decoder: &mut Decoder) {
+        if self.baseline.has_changed().unwrap_or(false) {
+            decoder.retarget(self.baseline.borrow_and_update().coverage.targets.clone());
+        }
+    }
+
     /// Acts on what the decoder made of a message.
     pub(crate) async fn handle(
         &self,
@@ -248,9 +264,6 @@ impl Stream<'_> {
         let Commit { seq, xid, .. } = commit;
         if seq <= self.position() {
             return Err(Malformed);
-        }
-        if xid != 0 {
-            self.progress.record(xid);
         }
         if let Some(sink) = self.sink {
             sink.commit(commit);

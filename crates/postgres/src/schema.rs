@@ -98,21 +98,48 @@ const VOLATILE_FUNCTIONS: &str = "
 const ENUMS: &str = "select typname, enumlabel from pg_enum join pg_type t on t.oid = enumtypid
     order by t.oid, enumsortorder";
 
-/// Lists the [revisions] of the functions, operators and types with these names, or of all.
+/// The application's functions, operators and types.
+const CODE_REVISIONS: &str = "
+    select oid, proname, xmin::text from pg_proc
+    union all select oid, oprname, xmin::text from pg_operator
+    union all select oid, typname, concat(oid,
+        array(select xmin from pg_enum where enumtypid = t.oid order by oid),
+        array(select xmin from pg_attribute where attrelid = typrelid order by attnum))
+    from pg_type t where typtype = 'e'
+        or (select relkind = 'c' from pg_class where oid = typrelid)";
+
+/// What decides which rows another role can read. Only a query under row-level security uses
+/// these names, so a GRANT interrupts no other.
+const ACCESS_REVISIONS: &str = "
+    select oid, 'access to table ' || relname, concat_ws(' ', relowner, relacl,
+        relforcerowsecurity, case when relkind = 'v' then reloptions end,
+        array(select (p.oid, p.xmin) from pg_policy p where polrelid = c.oid order by p.oid))
+    from pg_class c where relkind in ('r', 'p', 'v') and relpersistence <> 't' and oid >= 16384
+    union all
+    select oid, 'access to schema ' || nspname, concat(nspowner, nspacl)
+    from pg_namespace where nspname !~ '^(pg_|_tidings$)'
+    union all
+    select oid, 'access of role ' || rolname, concat(oid, rolsuper, rolbypassrls,
+        pg_has_role(session_user, oid, 'member'), array(
+            with recursive granted (id) as (
+                select r.oid union select roleid from granted join pg_auth_members on member = id)
+            select id from granted where pg_has_role(r.oid, id, 'usage') order by id))
+    from pg_roles r";
+
+/// Lists the [revisions] of the definitions with these names, or of all.
 pub(crate) fn definitions(names: Value) -> Statement {
-    let sql =
-        "select lower(name::text collate \"C\"), string_agg(revision, ' ' order by oid) from (
-            select oid, proname, xmin::text from pg_proc
-            union all select oid, oprname, xmin::text from pg_operator
-            union all select oid, typname, concat(oid,
-                array(select xmin from pg_enum where enumtypid = t.oid order by oid),
-                array(select xmin from pg_attribute where attrelid = typrelid order by attnum))
-            from pg_type t where typtype = 'e'
-                or (select relkind = 'c' from pg_class where oid = typrelid)
-        ) definition (oid, name, revision)
-        where oid >= 16384 and ($1::text[] is null or lower(name::text collate \"C\") = any($1))
-        group by 1";
-    statement(sql, &[names])
+    let sql = format!(
+        "select lower(name collate \"C\"), string_agg(revision, ' ' order by oid) from (
+            select oid, name::text, revision from ({CODE_REVISIONS}) code (oid, name, revision)
+            where oid >= 16384
+            union all
+            select * from ({ACCESS_REVISIONS}) access
+            where $1::text[] is null or $1::text like '%access %'
+        ) definition
+        where $1 is null or lower(name collate \"C\") = any($1)
+        group by 1"
+    );
+    statement(&sql, &[names])
 }
 
 pub(crate) fn revisions(definitions: &[Row]) -> BTreeMap<String, String> {
@@ -134,7 +161,7 @@ pub(crate) fn relations(names: Value) -> Statement {
             array(select inhrelid from pg_inherits
                 where inhparent = c.oid and not inhdetachpending order by 1),
             has_schema_privilege(n.oid, 'usage') and has_any_column_privilege(c.oid, 'select'),
-            row_security_active(c.oid), quote_ident(current_user)
+            row_security_active(c.oid), quote_ident(current_user), relrowsecurity
         from selected join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
         order by nspname, relname"
     );
@@ -284,6 +311,7 @@ fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
         key: key.unwrap_or_default(),
         view: view.map(|it| it.trim().trim_end_matches(';').to_owned()),
         problem: None,
+        has_row_security: row.flag(13),
         revision: row.text(7).to_owned(),
     };
     let (kind, is_logged, has_identity) = (row.text(4), row.flag(5), row.flag(6));

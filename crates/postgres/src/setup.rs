@@ -1,10 +1,10 @@
 //! Checks the server's settings, and installs and removes our objects.
 
-use database::{Error, Row};
+use database::Error;
 
 use crate::connection::{Connection, statement};
 use crate::pool::{Pool, READ};
-use crate::publication::{Coverage, Step};
+use crate::publication::{Coverage, Fingerprint, Step};
 use crate::text::Fields;
 use crate::{cluster, receipts};
 
@@ -103,7 +103,7 @@ pub(crate) async fn install(
     pool: &Pool,
     coverage: &Coverage,
     needs_receipts: bool,
-) -> Result<[Vec<Row>; 2], Error> {
+) -> Result<Fingerprint, Error> {
     let mut connection = pool.begin_ddl().await?;
     let steps = steps(&mut connection, coverage, needs_receipts).await?;
     apply(&mut connection, &steps).await?;

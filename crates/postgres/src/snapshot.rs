@@ -8,16 +8,18 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use database::{Error, Row, Statement, Value, Visibility};
+use database::{Error, Row, Value, Visibility};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::baseline::Baseline;
 use crate::connection::statement;
 use crate::delivered::{Delivered, XidSnapshot};
+use crate::extend::Streamed;
 use crate::pool::{Lease, Pool, READ, lock};
 use crate::reader::Malformed;
 use crate::text::Fields;
-use crate::transaction::{Transaction, rewrite_check};
+use crate::transaction::Transaction;
 
 const SNAPSHOT: &str =
     "select pg_current_snapshot(), pg_current_wal_insert_lsn(), pg_current_wal_flush_lsn()";
@@ -43,7 +45,8 @@ const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 /// What readers know about a stream.
 pub(crate) struct Progress {
     pub(crate) slot: String,
-    pub(crate) rewrite_check: Statement,
+    pub(crate) baseline: watch::Sender<Arc<Baseline>>,
+    pub(crate) streamed: Arc<Streamed>,
     /// The last position delivered to the sink. It closes when the stream ends.
     position: watch::Receiver<u64>,
     /// Streamed transactions that no snapshot has included yet.
@@ -67,15 +70,17 @@ pub(crate) fn not_running() -> Error {
 }
 
 impl Progress {
-    pub(crate) fn new<'a>(
+    pub(crate) fn new(
         slot: String,
-        relations: impl Iterator<Item = &'a u32>,
+        baseline: watch::Sender<Arc<Baseline>>,
+        streamed: Arc<Streamed>,
         position: watch::Receiver<u64>,
         unseen: Arc<Mutex<Vec<u32>>>,
     ) -> Self {
         Self {
             slot,
-            rewrite_check: rewrite_check(relations),
+            baseline,
+            streamed,
             delivered: Mutex::default(),
             position,
             unseen,
@@ -87,7 +92,7 @@ impl Progress {
         self.position.has_changed().is_ok()
     }
 
-    /// Must be called before the transaction is passed to the sink.
+    /// Must be called before the transaction's changes are decoded.
     pub(crate) fn record(&self, xid: u32) {
         lock(&self.unseen).push(xid);
     }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use database::{Error, ReadTransaction, Row, Statement, Visibility};
+use database::{Error, Identity, ReadTransaction, Row, Statement, Visibility};
 
 use crate::connection::statement;
-use crate::failure::Failure;
+use crate::impersonate;
 use crate::pool::Lease;
 use crate::snapshot::{Progress, not_running};
 
@@ -41,13 +41,20 @@ impl ReadTransaction for Transaction<'_> {
         statements: Vec<Statement>,
         bytes_max: usize,
     ) -> Result<Vec<Vec<Row>>, Error> {
+        let statements = statements.into_iter().map(|statement| (None, statement));
+        self.run_as(statements.collect(), bytes_max).await
+    }
+
+    async fn run_as(
+        &mut self,
+        statements: Vec<(Option<Arc<Identity>>, Statement)>,
+        bytes_max: usize,
+    ) -> Result<Vec<Vec<Row>>, Error> {
         if statements.is_empty() {
             return Ok(Vec::new());
         }
         let mut connection = self.connection.take().ok_or_else(ended)?;
-        connection.queue_prepared(&statements)?;
-        let response = connection.run(bytes_max).await;
-        let results = response.map_err(Failure::into_read_error)?.results;
+        let results = impersonate::run(&mut connection, &statements, bytes_max).await?;
         self.connection = Some(connection);
         self.has_read = true;
         Ok(results)
@@ -56,7 +63,8 @@ impl ReadTransaction for Transaction<'_> {
     async fn finish(self: Box<Self>) -> Result<(), Error> {
         let mut connection = self.connection.ok_or_else(ended)?;
         if self.has_read {
-            connection.queue_prepared(std::slice::from_ref(&self.progress.rewrite_check))?;
+            let baseline = self.progress.baseline.borrow();
+            connection.queue_prepared(std::slice::from_ref(&baseline.rewrite_check))?;
         }
         connection.queue_prepared(&[statement("commit", &[])])?;
         let results = connection.run(usize::MAX).await?.results;

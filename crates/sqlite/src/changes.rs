@@ -42,20 +42,50 @@ pub(crate) struct ChangeReader {
 impl ChangeReader {
     /// Starts at the snapshot of the caller's transaction.
     pub(crate) fn new(db: &Connection, capture: &Capture, bytes_max: usize) -> Result<Self> {
+        let mut reader = Self {
+            sources: BTreeMap::new(),
+            bytes_max,
+        };
+        reader.retarget(db, capture, false)?;
+        Ok(reader)
+    }
+
+    /// Continues with the tables of `capture`. If the reader `is_behind` the caller's snapshot, its
+    /// next commit invalidates the new ones and counts them again.
+    pub(crate) fn retarget(
+        &mut self,
+        db: &Connection,
+        capture: &Capture,
+        is_behind: bool,
+    ) -> Result<()> {
         let mut sources = BTreeMap::new();
         for &id in &capture.tables {
             let table = &capture.catalog.tables[id];
+            if self
+                .sources
+                .get(&table.name)
+                .is_some_and(|source| source.id == id)
+            {
+                continue;
+            }
             let is_counted = !catalog::conflict_columns(db, table)?.is_empty();
             let source = Source {
                 id,
                 table: Arc::clone(table),
                 lookup: catalog::lookup_sql(db, table)?.into(),
                 count: is_counted.then(|| count(db, table)).transpose()?,
-                pending: Pending::default(),
+                pending: Pending {
+                    may_have_replaced: is_behind,
+                    is_invalidated: is_behind,
+                    ..Pending::default()
+                },
             };
             sources.insert(table.name.clone(), source);
         }
-        Ok(Self { sources, bytes_max })
+        self.sources
+            .retain(|_, source| capture.tables.contains(&source.id));
+        self.sources.extend(sources);
+        Ok(())
     }
 
     /// Returns the net effect of the entries after `after`, of which the last is `seq`.

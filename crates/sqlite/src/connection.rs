@@ -24,13 +24,17 @@ pub(crate) fn cannot_open(path: &Path, cause: impl Display) -> Error {
 pub(crate) fn connect(path: &Path, timeout: Duration) -> Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let db = Connection::open_with_flags(path, flags)?;
-    db.busy_timeout(timeout.min(Duration::from_hours(24)))?;
+    set_busy_timeout(&db, timeout)?;
     db.set_prepared_statement_cache_capacity(256);
     db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
     // On macOS only `fullfsync` flushes the drive's cache. Other systems ignore it.
     db.execute_batch("PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON")?;
     math::register_if_missing(&db)?;
     Ok(db)
+}
+
+pub(crate) fn set_busy_timeout(db: &Connection, timeout: Duration) -> Result<()> {
+    Ok(db.busy_timeout(timeout.min(Duration::from_hours(24)))?)
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -30,6 +30,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(1);
 /// A SQLite database file, which other processes may also write.
 #[derive(Debug)]
 pub struct Sqlite {
+    name: String,
     connector: Arc<Connector>,
     options: Options,
     readers: Arc<Pool>,
@@ -50,7 +51,10 @@ impl Sqlite {
             .connect()
             .map_err(|error| cannot_open(&path, error.0))?;
         let pool = |access, size| Pool::new(&connector, access, size, options.timeout);
+        let resolved = path.canonicalize().unwrap_or(path);
+        let name = resolved.file_name().unwrap_or_default();
         Ok(Self {
+            name: name.to_string_lossy().into_owned(),
             readers: pool(Access::Read, options.connections),
             writer: pool(Access::Write, 1),
             scripts: pool(Access::Script, 1),
@@ -70,6 +74,10 @@ impl Sqlite {
 
 #[async_trait]
 impl Database for Sqlite {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
     async fn catalog(&self) -> Result<Catalog, Error> {
         self.readers
             .run(|db| catalog::read(&*db.transaction()?))
@@ -127,6 +135,13 @@ impl Database for Sqlite {
         error
     }
 
+    async fn extend(&self, capture: Capture) -> Result<(), Error> {
+        self.streams
+            .current()?
+            .extend(capture, self.options.timeout)
+            .await
+    }
+
     async fn sync(&self) -> Result<u64, Error> {
         self.streams.current()?.sync(self.options.timeout).await
     }
@@ -137,9 +152,16 @@ impl Database for Sqlite {
 
     async fn begin_read<'a>(&'a self) -> Result<Box<dyn ReadTransaction + 'a>, Error> {
         let stream = self.streams.current()?;
-        let transaction = Transaction::begin(&self.readers, stream.unlogged_position()).await;
-        // A later poll by the same stream also proves that it accepts the snapshot's schema.
-        stream.sync(self.options.timeout).await?;
+        let transaction = loop {
+            let unlogged = stream.unlogged_position();
+            let transaction = Transaction::begin(&self.readers, unlogged).await;
+            // A later poll by the same stream also proves that it accepts the snapshot's schema.
+            stream.sync(self.options.timeout).await?;
+            // Otherwise the snapshot's position is of the wrong kind for the commits around it.
+            if unlogged.is_some() == stream.unlogged_position().is_some() {
+                break transaction;
+            }
+        };
         Ok(Box::new(transaction?))
     }
 

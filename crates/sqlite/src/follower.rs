@@ -4,6 +4,8 @@
 //! [quiet](crate::quiet) moment. Until then it is *unlogged*: it reports each commit as a change to
 //! every table, at a position that it takes from the clock.
 
+mod extension;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -11,6 +13,8 @@ use std::time::{Duration, Instant};
 use database::{Capture, Commit, Error, Options};
 use rusqlite::{Connection, TransactionBehavior};
 
+pub(crate) use self::extension::Extension;
+use self::extension::Interim;
 use crate::catalog::{self, Schema};
 use crate::changes::ChangeReader;
 use crate::error::Result;
@@ -34,6 +38,7 @@ pub(crate) struct Follower {
     is_closed: Arc<AtomicBool>,
     schema: Schema,
     state: State,
+    interim: Option<Interim>,
     data_version: Option<i64>,
     checkpoint_at: Option<Instant>,
     pub position: Position,
@@ -84,6 +89,7 @@ impl Follower {
             is_closed,
             schema,
             state,
+            interim: None,
             data_version: None,
             checkpoint_at: None,
             position,
@@ -106,6 +112,7 @@ impl Follower {
             self.install()?;
             return Ok(Some(self.invalidation()));
         }
+        self.end_interim_if_quiet()?;
         let version = integer(&self.db, "PRAGMA data_version")?;
         if self.data_version.replace(version) == Some(version) {
             self.checkpoint_if_due();
@@ -119,13 +126,30 @@ impl Follower {
             return Ok(Some(self.invalidation()));
         };
         let last = Position::last(&db)?;
-        let commit = match self.position.continuity(&db)? {
-            _ if last.history != self.position.history => return Err(files.replaced().into()),
+        let logged = self
+            .interim
+            .as_ref()
+            .map_or(&self.position, |interim| &interim.logged);
+        let commit = match logged.continuity(&db)? {
+            _ if last.history != logged.history => return Err(files.replaced().into()),
             Continuity::Diverged => return Err(files.replaced().into()),
-            Continuity::Complete if last.id == self.position.id => return Ok(None),
-            Continuity::Complete => changes.read(&db, self.position.id, last.id)?,
+            Continuity::Complete if last.id == logged.id && self.interim.is_none() => {
+                return Ok(None);
+            }
+            Continuity::Complete => changes.read(&db, logged.id, last.id)?,
             Continuity::Pruned => changes.skip(&db, last.id)?,
         };
+        if let Some(interim) = self.interim.take_if(|interim| interim.is_ending) {
+            changes.retarget(&db, &self.capture, false)?;
+            self.position = last;
+            return Ok(Some(interim.invalidation(commit, self.position.id)));
+        }
+        if let Some(interim) = &mut self.interim {
+            self.position.id = self.position.id.max(last.id);
+            self.position.advance_unlogged();
+            interim.logged = last;
+            return Ok(Some(interim.invalidation(commit, self.position.id)));
+        }
         self.position = last;
         Ok(Some(commit))
     }

@@ -119,7 +119,7 @@ pub(crate) fn drop_triggers(db: &mut Connection, is_selected: impl Fn(&str) -> b
 
 /// The statements that correct the triggers. Those on tables that only another server captures
 /// stay.
-fn repairs(db: &Connection, capture: &Capture) -> Result<Vec<String>> {
+pub(crate) fn repairs(db: &Connection, capture: &Capture) -> Result<Vec<String>> {
     let (mut missing, mut captured) = (BTreeMap::new(), BTreeSet::new());
     for table in capture.tables.iter().map(|id| &capture.catalog.tables[*id]) {
         missing.extend(triggers(table, &catalog::conflict_columns(db, table)?));

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `id` | the position |
 //! | `stamp` | a random number, which reveals a position that was reused after a restore |
-//! | `source` | the table, or NULL for the marker at the start of a stream |
+//! | `source` | the table, or NULL for the marker that follows new triggers |
 //! | `delta` | the change in its row count, or NULL if a unique column was assigned |
 //! | `k1` to `k8` | the key, in columns without affinity so that values are stored exactly |
 //!
@@ -61,6 +61,11 @@ pub(crate) fn append_marker(db: &Connection, after: u64) -> Result<()> {
         DELETE FROM _tidings_changes WHERE id <=
             (SELECT id FROM _tidings_changes ORDER BY id DESC LIMIT 1 OFFSET {ENTRIES_KEPT})"
     ))?)
+}
+
+/// Advances the position by one, which stands for the writes that no trigger has logged.
+pub(crate) fn advance(db: &Connection) -> Result<()> {
+    Ok(db.execute_batch("INSERT INTO _tidings_changes DEFAULT VALUES")?)
 }
 
 /// A position in one history.

@@ -24,10 +24,18 @@ const QUIET_PERIODS: [(Duration, Duration); 2] = [
     (Duration::from_secs(30), Duration::from_millis(20)),
 ];
 
+/// The same while a request waits. At last, any instant between two transactions will do.
+const REQUEST_PERIODS: [(Duration, Duration); 3] = [
+    (Duration::from_millis(200), Duration::from_millis(50)),
+    (Duration::from_millis(400), Duration::from_millis(10)),
+    (Duration::from_secs(30), Duration::ZERO),
+];
+
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// One wait for a quiet moment.
 pub(crate) struct Quiet {
+    periods: &'static [(Duration, Duration)],
     began: Instant,
     last_activity: Instant,
     data_version: Option<i64>,
@@ -36,9 +44,17 @@ pub(crate) struct Quiet {
 impl Quiet {
     pub(crate) fn new() -> Self {
         Self {
+            periods: &QUIET_PERIODS,
             began: Instant::now(),
             last_activity: Instant::now(),
             data_version: None,
+        }
+    }
+
+    pub(crate) fn for_request() -> Self {
+        Self {
+            periods: &REQUEST_PERIODS,
+            ..Self::new()
         }
     }
 
@@ -46,12 +62,13 @@ impl Quiet {
     pub(crate) fn has_come(&mut self, db: &Handle) -> Result<bool> {
         let version = integer(db, "PRAGMA data_version")?;
         let has_committed = self.data_version.replace(version) != Some(version);
-        if has_committed || db.files().has_foreign_transaction() {
+        let is_busy = db.files().has_foreign_transaction();
+        if has_committed || is_busy {
             self.last_activity = Instant::now();
         }
         let waited = self.began.elapsed();
-        let period = QUIET_PERIODS.iter().find(|(until, _)| waited < *until);
-        Ok(period.is_none_or(|(_, needed)| self.last_activity.elapsed() >= *needed))
+        let period = self.periods.iter().find(|(until, _)| waited < *until);
+        Ok(period.is_none_or(|(_, needed)| !is_busy && self.last_activity.elapsed() >= *needed))
     }
 
     /// Blocks for up to `limit`. Returns true if it is time to write.

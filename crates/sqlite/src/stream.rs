@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use database::{Error, Sink};
+use database::{Capture, Error, Sink};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::connection::lock;
 use crate::error::Result;
-use crate::follower::Follower;
+use crate::follower::{Extension, Follower};
 use crate::log::Position;
 
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(2);
@@ -25,6 +25,7 @@ pub(crate) struct Stream {
     /// The last position delivered while the stream is unlogged, and 0 afterwards.
     unlogged_at: Arc<AtomicU64>,
     requests: mpsc::Sender<oneshot::Sender<Result<u64, Error>>>,
+    extensions: mpsc::Sender<Extension>,
 }
 
 impl Stream {
@@ -37,6 +38,23 @@ impl Stream {
         self.thread.unpark();
     }
 
+    pub(crate) async fn extend(&self, capture: Capture, timeout: Duration) -> Result<(), Error> {
+        let request = async {
+            let (reply, outcome) = oneshot::channel();
+            let extension = Extension::new(capture, reply);
+            self.extensions
+                .send(extension)
+                .await
+                .map_err(|_| stopped())?;
+            self.wake();
+            outcome.await.map_err(|_| stopped())?
+        };
+        let outcome = tokio::time::timeout(timeout, request).await;
+        outcome.map_err(|_| behind())??;
+        // The next poll advances the position beyond the writes that were not logged.
+        self.sync(timeout).await.map(drop)
+    }
+
     /// Waits for a poll that starts after this call.
     pub(crate) async fn sync(&self, timeout: Duration) -> Result<u64, Error> {
         let request = async {
@@ -45,10 +63,9 @@ impl Stream {
             self.wake();
             position.await.map_err(|_| stopped())?
         };
-        tokio::time::timeout(timeout, request).await.map_err(|_| {
-            let message = "the change stream did not catch up within `database.timeout_ms`";
-            Error::Unavailable(message.into())
-        })?
+        tokio::time::timeout(timeout, request)
+            .await
+            .map_err(|_| behind())?
     }
 }
 
@@ -100,6 +117,8 @@ impl Streams {
 
     fn run(&self, mut follower: Follower, sink: &Mutex<Option<Arc<dyn Sink>>>) -> Error {
         let (requests, mut queue) = mpsc::channel(SYNC_QUEUE);
+        let (extensions, mut new_extensions) = mpsc::channel(1);
+        let mut unfinished = None;
         let unlogged_at = Arc::new(AtomicU64::new(0));
         let record = |position: &Position| {
             let unlogged = if position.is_logged() { 0 } else { position.id };
@@ -112,6 +131,7 @@ impl Streams {
                 thread: thread::current(),
                 unlogged_at: Arc::clone(&unlogged_at),
                 requests,
+                extensions,
             });
             sink.start(&follower.position.history, follower.position.id);
         }
@@ -134,7 +154,10 @@ impl Streams {
             if let Err(error) = result {
                 return error;
             }
-            let is_idle = last_commit.elapsed() > IDLE_AFTER;
+            unfinished = unfinished
+                .or_else(|| new_extensions.try_recv().ok())
+                .and_then(|extension| follower.extend(extension));
+            let is_idle = unfinished.is_none() && last_commit.elapsed() > IDLE_AFTER;
             thread::park_timeout(if is_idle {
                 IDLE_INTERVAL
             } else {
@@ -142,6 +165,10 @@ impl Streams {
             });
         }
     }
+}
+
+fn behind() -> Error {
+    Error::Unavailable("the change stream did not catch up within `database.timeout_ms`".into())
 }
 
 fn stopped() -> Error {

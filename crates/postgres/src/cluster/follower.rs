@@ -1,5 +1,6 @@
 //! Follows the cluster's log, and delivers each commit once.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
@@ -11,13 +12,15 @@ use tokio::sync::watch;
 
 use super::record::Record;
 use super::{Member, origin, slot, unavailable};
+use crate::baseline::Baseline;
 use crate::engine::Postgres;
+use crate::extend::Streamed;
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
 use crate::pool::lock;
 use crate::replication::{Replication, Stream, seconds};
 use crate::snapshot::{Progress, flush};
-use crate::text;
+use crate::{publication, text};
 
 /// A position in the log. Each earlier commit is visible in the database, or is in `unseen`.
 pub(super) struct Follower {
@@ -25,8 +28,7 @@ pub(super) struct Follower {
     origin: String,
     /// The end of the last record, or 0 before the first.
     seq: u64,
-    /// The fingerprint of the publication. The log is known to be complete only for its tables.
-    publication: [Vec<Row>; 2],
+    streamed: Arc<Streamed>,
     unseen: Arc<Mutex<Vec<u32>>>,
 }
 
@@ -42,20 +44,26 @@ impl Member {
         let slot = slot::name(self.bus.name(), replication.database_oid);
         let (history, origin) = (replication.history.clone(), origin(&replication));
         drop(replication);
+        let baseline = monitor.baseline();
         let parked = lock(&self.parked).take();
-        let mut follower = match parked
-            .filter(|it| it.publication == monitor.publication && it.origin == origin)
-        {
+        let mut follower = match parked.filter(|parked| {
+            parked.streamed.covers(&baseline.publication) && parked.origin == origin
+        }) {
             Some(follower) => follower,
             None => Follower::open(&self.log, origin, &slot, monitor).await?,
         };
-        *lock(&self.generation) =
-            generation(&follower.origin, &monitor.schema, &monitor.publication);
+        lock(&self.origin).clone_from(&follower.origin);
+        *lock(&self.generation) = self.generation_of(&baseline, &baseline.capture.names);
         let Err(error) = follower
             .deliver(postgres, (&history, slot), monitor, sink)
             .await;
         *lock(&self.parked) = Some(follower);
         Err(error)
+    }
+
+    pub(crate) fn generation_of(&self, baseline: &Baseline, names: &BTreeSet<String>) -> String {
+        let (schema, publication) = baseline.fingerprints_of(names);
+        generation(&lock(&self.origin), &schema, &publication)
     }
 }
 
@@ -81,7 +89,7 @@ impl Follower {
             records: log.follow(Some(log.head().await.map_err(unavailable)?.cursor)),
             origin,
             seq: 0,
-            publication: monitor.publication.clone(),
+            streamed: Streamed::load(monitor.pool).await?,
             unseen: Arc::default(),
         };
         // The leader publishes this at once, which saves waiting for its heartbeat.
@@ -92,7 +100,15 @@ impl Follower {
         };
         // This also covers the transactions that wrote to a table before it was published.
         // Reading continues meanwhile, because they may outlast the log's retention.
-        let mut writers = std::pin::pin!(monitor.wait_for_writers());
+        let mut writers = Box::pin(async {
+            monitor.wait_for_writers().await?;
+            match publication::refresh_senders(monitor.pool).await {
+                Ok(true) => monitor.wait_for_writers().await,
+                // A role that cannot publish tables must still be able to start.
+                Ok(false) | Err(Error::Setup(_)) => Ok(()),
+                Err(error) => Err(error),
+            }
+        });
         loop {
             tokio::select! {
                 ended = &mut writers => break ended?,
@@ -115,8 +131,15 @@ impl Follower {
             self.next().await?;
         }
         let (position, receiver) = watch::channel(self.seq);
-        let targets = monitor.coverage.targets.clone();
-        let progress = Progress::new(slot, targets.keys(), receiver, self.unseen.clone());
+        let baseline = monitor.baseline.subscribe();
+        let targets = monitor.baseline().coverage.targets.clone();
+        let progress = Progress::new(
+            slot,
+            monitor.baseline.clone(),
+            self.streamed.clone(),
+            receiver,
+            self.unseen.clone(),
+        );
         let progress = Arc::new(progress);
         // Verifies that both addresses lead to the same database.
         progress.probe(monitor.pool).await?;
@@ -126,22 +149,24 @@ impl Follower {
             sink: Some(sink),
             progress: &progress,
             position,
+            baseline,
         };
         let decoder = Decoder::new(targets, monitor.pool.options.transaction_bytes);
         tokio::select! {
-            failed = self.run(&stream, decoder, monitor) => failed,
+            failed = self.run(stream, decoder, monitor) => failed,
             failed = monitor.run(&progress) => failed,
         }
     }
 
     async fn run(
         &mut self,
-        stream: &Stream<'_>,
+        mut stream: Stream<'_>,
         mut decoder: Decoder,
         monitor: &Monitor<'_>,
     ) -> Result<Infallible, Error> {
         loop {
             let record = self.next().await?;
+            stream.update_targets(&mut decoder);
             for message in record.transactions.iter().flat_map(|it| &it.messages) {
                 if !decoder.is_repeated(message) {
                     let event = decoder.decode(message, false);

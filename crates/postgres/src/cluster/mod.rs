@@ -45,6 +45,8 @@ pub(crate) struct Member {
     log: Log,
     pub(crate) is_leader: AtomicBool,
     generation: Mutex<String>,
+    /// That of the stream that started last.
+    origin: Mutex<String>,
     /// The follower of a stream that a schema change ended. A new one would wait for every open
     /// write transaction.
     parked: Mutex<Option<Follower>>,
@@ -75,6 +77,7 @@ impl Postgres {
             log: bus.log(config).await?,
             is_leader: AtomicBool::new(false),
             generation: Mutex::default(),
+            origin: Mutex::default(),
             parked: Mutex::default(),
         });
         Ok(self)

@@ -1,0 +1,133 @@
+//! What a stream covers, and the state of the catalogs for which that is valid.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use database::{Capture, Error, Row, Statement};
+
+use crate::pool::Pool;
+use crate::publication::{self, Coverage, Fingerprint};
+use crate::schema::{self, Schema};
+use crate::text::{self, Fields};
+use crate::transaction::rewrite_check;
+use crate::views::Views;
+
+/// The columns of [`schema::relations`] that are part of a cluster's generation, which is a format.
+const GENERATION_COLUMNS: usize = 13;
+
+pub(crate) struct Baseline {
+    pub(crate) capture: Capture,
+    pub(crate) coverage: Coverage,
+    pub(crate) rewrite_check: Statement,
+    pub(crate) publication: Fingerprint,
+    /// The OIDs of the views whose definitions are unknown because of a lock.
+    pub(crate) locked_views: Vec<u32>,
+    /// The rows of [`schema::relations`].
+    relations: Vec<Row>,
+    definitions: BTreeMap<String, String>,
+}
+
+impl Baseline {
+    /// Fails if the catalog of `capture` is out of date. The caller fills in `publication`.
+    pub(crate) async fn load(pool: &Pool, views: &Views, capture: Capture) -> Result<Self, Error> {
+        let schema = Schema::load(pool, views, Some(&capture.names)).await?;
+        let coverage = Coverage::new(&capture, &schema)?;
+        let definitions = schema.catalog.definitions;
+        if !agree(&capture.names, &capture.catalog.definitions, &definitions) {
+            return Err(Error::SchemaChanged);
+        }
+        Ok(Self {
+            rewrite_check: rewrite_check(coverage.targets.keys()),
+            publication: Fingerprint::default(),
+            locked_views: schema.locked_views,
+            relations: schema.fingerprint,
+            capture,
+            coverage,
+            definitions,
+        })
+    }
+
+    /// The number of names and tables.
+    pub(crate) fn size(&self) -> usize {
+        self.capture.names.len() + self.capture.tables.len()
+    }
+
+    /// The queries whose results [`compare`](Self::compare) takes.
+    pub(crate) fn queries(&self) -> [Statement; 4] {
+        let names = text::array(&self.capture.names);
+        let [state, members] = self.coverage.fingerprint();
+        [
+            schema::relations(names.clone()),
+            schema::definitions(names),
+            state,
+            members,
+        ]
+    }
+
+    /// Fails if the schema or the publication has changed.
+    pub(crate) fn compare(&self, results: [Vec<Row>; 4]) -> Result<(), Error> {
+        let [relations, definitions, publication @ ..] = results;
+        if relations != self.relations || schema::revisions(&definitions) != self.definitions {
+            return Err(Error::SchemaChanged);
+        }
+        if publication != self.publication {
+            return Err(publication::altered());
+        }
+        Ok(())
+    }
+
+    /// Fails if replacing `earlier` would hide a change from the monitor.
+    pub(crate) fn check_extends(&self, earlier: &Self) -> Result<(), Error> {
+        let names = &earlier.capture.names;
+        let relations = BTreeSet::from_iter(&self.relations);
+        if !earlier.relations.iter().all(|row| relations.contains(row))
+            || !earlier.capture.is_current(&self.capture.catalog)
+            || !agree(names, &self.definitions, &earlier.definitions)
+        {
+            return Err(Error::SchemaChanged);
+        }
+        let is_earlier = |oid| earlier.coverage.targets.contains_key(&oid);
+        if self.publication_of(is_earlier) != earlier.publication {
+            return Err(publication::altered());
+        }
+        Ok(())
+    }
+
+    /// The fingerprints of the schema and of the publication, for these names alone.
+    pub(crate) fn fingerprints_of(&self, names: &BTreeSet<String>) -> (Vec<Row>, Fingerprint) {
+        let relations = self.relations_of(names);
+        let relations = Vec::from_iter(relations.map(|row| Row::from(&row[..GENERATION_COLUMNS])));
+        let oids = BTreeSet::from_iter(relations.iter().map(|row| row.oid(0)));
+        (relations, self.publication_of(|oid| oids.contains(&oid)))
+    }
+
+    fn publication_of(&self, is_selected: impl Fn(u32) -> bool) -> Fingerprint {
+        let [state, members] = &self.publication;
+        let members = members.iter().filter(|member| is_selected(member.oid(0)));
+        [state.clone(), members.cloned().collect()]
+    }
+
+    /// The relations with these names, and their descendants.
+    fn relations_of(&self, names: &BTreeSet<String>) -> impl Iterator<Item = &Row> {
+        let by_oid = BTreeMap::from_iter(self.relations.iter().map(|row| (row.oid(0), row)));
+        let is_named = |row: &&Row| names.contains(&row.text(2).to_ascii_lowercase());
+        let mut pending = Vec::from_iter(self.relations.iter().filter(is_named));
+        let mut selected = BTreeSet::new();
+        while let Some(row) = pending.pop() {
+            if selected.insert(row.oid(0)) {
+                let children = row.numbers(9);
+                pending.extend(children.iter().filter_map(|oid| by_oid.get(oid)));
+            }
+        }
+        self.relations
+            .iter()
+            .filter(move |row| selected.contains(&row.oid(0)))
+    }
+}
+
+fn agree(
+    names: &BTreeSet<String>,
+    left: &BTreeMap<String, String>,
+    right: &BTreeMap<String, String>,
+) -> bool {
+    names.iter().all(|name| left.get(name) == right.get(name))
+}

@@ -1,0 +1,277 @@
+//! Asks Postgres what a SELECT reads under row-level security.
+//!
+//! This extends the walk of [`reads`] to policies. Which of them apply depends on the way to a
+//! table, so each step has a `caller`, or `current_user`, and a `reader`, whose policies apply:
+//!
+//! ```text
+//! step                                      caller          reader
+//! the statement reads `tasks`               authenticated   authenticated
+//!   its policy reads the view `teams`       authenticated   the view's owner
+//!     which calls a SECURITY DEFINER        its owner       its owner
+//! ```
+//!
+//! Postgres stores no tree for a function whose body is a string. If that is SQL, it is copied to a
+//! temporary function with a BEGIN ATOMIC body, and the walk is repeated.
+
+use std::collections::BTreeSet;
+
+use database::{Call, Description, Error, Reads, RoleReads, Statement, Value, Volatility, quote};
+
+use crate::connection::{Connection, statement};
+use crate::failure::Failure;
+use crate::pool::Pool;
+use crate::reads;
+use crate::text::Fields;
+
+const ROLE: &str = "
+    select oid, current_setting('search_path'), rolsuper or rolbypassrls,
+        pg_has_role(session_user, oid, case
+            when current_setting('server_version_num')::int < 160000 then 'member' else 'set' end),
+        has_database_privilege(current_database(), 'temp'),
+        quote_ident(session_user), quote_ident(current_database())
+    from pg_roles where rolname::text = $1";
+
+/// Sets the search path to what `$2` means for the role `$1`.
+const SET_PATH: &str = r#"
+    select set_config('search_path',
+        coalesce(string_agg(quote_ident(nspname), ',' order by place), ''), true)
+    from regexp_matches($2, '"((?:[^"]|"")*)"|([^,\s"]+)', 'g') with ordinality entry (part, place)
+    join pg_namespace n on nspname = coalesce(
+        nullif(coalesce(replace(part[1], '""', '"'), lower(part[2])), '$user'), pg_get_userbyid($1))
+    where has_schema_privilege($1, n.oid, 'usage')"#;
+
+/// With this path, Postgres prints qualified names.
+const CLEAR_PATH: &str = "set local search_path = ''";
+
+/// The function `step`, if it is the application's: its own context, and its tree or its copy's.
+const ROUTINE: &str = "
+    select p.*, own.*, copy_name, coalesce(copy.oid, p.oid) as body_oid,
+        coalesce(copy.prosqlbody, p.prosqlbody)::text as body
+    from pg_proc p cross join lateral (
+        select case when prosecdef then proowner else step.caller end, coalesce(
+            (select substr(setting, 13) from unnest(proconfig) setting
+             where setting ^@ 'search_path='), step.path)
+    ) own (own_caller, own_path)
+    cross join left(encode(sha256(textsend((p.oid, own)::text)), 'hex'), 32) copy_name
+    left join pg_proc copy
+        on copy.proname = copy_name::name and copy.pronamespace = pg_my_temp_schema()
+    where step.class = 'pg_proc' and p.oid = step.id and step.id >= 16384";
+
+/// Every object that the probe reaches for the role `$1`, with the search path `$2`.
+const STEPS: &str = r#"
+with recursive step (class, id, attribute, in_view, in_policy, caller, reader, path) as (
+    select 'pg_proc', 'pg_temp._tidings_probe'::regproc::oid, 0, null::oid, false,
+        $1::oid, $1::oid, $2::text collate "C"
+    union
+    select used.*, definition.in_view, definition.in_policy,
+        definition.caller, definition.reader, definition.path
+    from step, lateral (
+        select 'pg_proc'::regclass::oid, body_oid, body, in_view, in_policy,
+            own_caller, own_caller, own_path
+        from (ROUTINE) routine
+        union all
+        select null, null, proargdefaults::text, in_view, in_policy, caller, reader, path
+        from pg_proc where class = 'pg_proc' and oid = id and id >= 16384
+        union all
+        select r.tableoid, r.oid, ev_action::text, id, in_policy, caller, case
+            when (select option_value::bool from pg_options_to_table(reloptions)
+                  where option_name = 'security_invoker') then caller else relowner end, path
+        from pg_rewrite r join pg_class c on c.oid = ev_class
+        where class = 'pg_class' and ev_class = id and ev_type = '1' and attribute = 0
+        union all
+        select p.tableoid, p.oid, polqual::text, null, true, caller, reader, path
+        from pg_policy p join pg_class c on c.oid = polrelid join pg_roles r on r.oid = reader
+        where class = 'pg_class' and polrelid = id and attribute = 0 and polcmd in ('r', '*')
+            and relrowsecurity and not rolsuper and not rolbypassrls
+            and (relforcerowsecurity or not pg_has_role(reader, relowner, 'usage'))
+            and exists (select from unnest(polroles) subject
+                where subject = 0 or pg_has_role(reader, subject, 'usage'))
+    ) definition (catalog, oid, whole_tree, in_view, in_policy, caller, reader, path),
+    regexp_replace(whole_tree, 'IDENTITY', '', 'g') tree, lateral (USED) used
+)"#;
+
+/// Matches `current_user`, its synonyms, and `current_setting` of a constant that starts with
+/// `request.jwt.`. A tree lists the bytes of a string after four bytes of length.
+const IDENTITY: &str = concat!(
+    r"SQLVALUEFUNCTION :op (?:9|10|11) |:funcid (?:2077|3294) [^{]*\{CONST [^[{}]*",
+    r"\[ (?:-?\d+ ){4}114 101 113 117 101 115 116 46 106 119 116 46 "
+);
+
+/// The functions to copy. A copy has the original's name at first, since that can qualify a
+/// parameter. It would turn a literal such as 'today' into a constant.
+const COPIES: &str = r"
+    select distinct copy_name, own_caller, own_path,
+        format(E'create function pg_temp.%I(%s) returns %s begin atomic %s\n; end', proname,
+            pg_get_function_identity_arguments(id), pg_get_function_result(id), prosrc),
+        format('alter function pg_temp.%I rename to %I', proname, copy_name)
+    from step, lateral (ROUTINE) routine
+    where body is null and prolang = (select oid from pg_language where lanname = 'sql')
+        and prosrc !~* '['']\s*(now|today|tomorrow|yesterday)\M' and not exists (
+            select from pg_depend
+            where classid = 'pg_proc'::regclass and objid = id and deptype = 'e')";
+
+/// The input of [`reads::summarize`], for the policies if `$3` is true.
+const OBJECTS: &str = ", object as (
+    select class, id, attribute, in_view, (select body from (ROUTINE) routine)
+    from step where in_policy = $3)";
+
+/// The names of the [definitions](crate::schema::definitions) that stand for privileges.
+const ACCESS: &str = "
+    select 'access of role ' || pg_get_userbyid(reader) from step
+    union
+    select 'access to table ' || relname from step join pg_class on class = 'pg_class' and oid = id
+    union
+    select 'access to schema ' || nspname from step join pg_namespace n on n.oid = case class
+        when 'pg_class' then (select relnamespace from pg_class where oid = id)
+        when 'pg_proc' then (select pronamespace from pg_proc where oid = id) end
+    where nspname !~ '^pg_'";
+
+/// The statement's relations that the role cannot read, or whose policies it would bypass.
+const OBSTACLES: &str = "
+    select id::regclass::text, may_select
+    from step join pg_class on class = 'pg_class' and oid = id and relkind in ('r', 'p', 'v'),
+        has_any_column_privilege(reader, oid, 'select') may_select
+    where reader = $1 and attribute = 0 and not in_policy and (not may_select
+        or relrowsecurity and not relforcerowsecurity and pg_has_role(reader, relowner, 'usage'))";
+
+/// A role's OID and a search path.
+type Context = [Value; 2];
+
+pub(crate) async fn probe(
+    pool: &Pool,
+    role: &str,
+    sql: &str,
+    description: &Description,
+) -> Result<RoleReads, Failure> {
+    let context = check_role(pool, role).await?;
+    let mut opaque = BTreeSet::new();
+    let mut connection = loop {
+        let mut connection = pool.begin("begin read write").await?;
+        create(
+            &mut connection,
+            &context,
+            &reads::create_probe(sql, description),
+        )
+        .await?;
+        match copy_functions(&mut connection, &context, &opaque).await? {
+            Some(failed) => opaque.insert(failed),
+            None => break connection,
+        };
+    };
+    let obstacle = connection
+        .query(&with_steps(OBSTACLES), &context)
+        .await?
+        .pop();
+    let mut statement = summarize(&mut connection, &context, false).await?;
+    let policies = summarize(&mut connection, &context, true).await?;
+    for row in connection.query(&with_steps(ACCESS), &context).await? {
+        statement
+            .definitions
+            .insert(row.text(0).to_ascii_lowercase());
+    }
+    connection.rollback().await?;
+    let Some(obstacle) = obstacle else {
+        return Ok(RoleReads {
+            statement,
+            policies,
+        });
+    };
+    let role = quote(role);
+    let table = obstacle.text(0);
+    let problem = if obstacle.flag(1) {
+        format!(
+            "the role {role} owns {table}, and so bypasses its row-level security; use another \
+             role, or run: ALTER TABLE {table} FORCE ROW LEVEL SECURITY;"
+        )
+    } else {
+        format!("the role {role} cannot read {table}; run: GRANT SELECT ON {table} TO {role};")
+    };
+    Err(Error::Sql(problem).into())
+}
+
+fn with_steps(query: &str) -> String {
+    format!("{STEPS} {query}")
+        .replace("ROUTINE", ROUTINE)
+        .replace("IDENTITY", IDENTITY)
+        .replace("USED", reads::USED)
+}
+
+async fn check_role(pool: &Pool, role: &str) -> Result<Context, Failure> {
+    let name = if role.contains('\0') { "" } else { role };
+    let [rows] = pool.read([statement(ROLE, &[name.into()])]).await?;
+    let row = rows.concat();
+    let role = quote(role);
+    let user = row.text(5);
+    let problem = if rows.is_empty() {
+        format!("the role {role} does not exist; use a role that the row policies apply to")
+    } else if row.flag(2) {
+        format!(
+            "the role {role} is a superuser or has BYPASSRLS; use a role that the row policies \
+             apply to"
+        )
+    } else if !row.flag(3) {
+        format!("Tidings cannot assume the role {role}; run: GRANT {role} TO {user};")
+    } else if !row.flag(4) {
+        format!(
+            "Tidings needs temporary functions to learn what row policies read; run: GRANT TEMP \
+             ON DATABASE {} TO {user};",
+            row.text(6)
+        )
+    } else {
+        return Ok([row.text(0).into(), row.text(1).into()]);
+    };
+    Err(Error::Sql(problem).into())
+}
+
+/// Creates a function whose names are resolved as in `context`.
+async fn create(
+    connection: &mut Connection,
+    context: &[Value],
+    statements: &[Statement],
+) -> Result<(), Failure> {
+    connection.queue(&[statement(SET_PATH, context)])?;
+    connection.queue(statements)?;
+    connection.query(CLEAR_PATH, &[]).await.map(drop)
+}
+
+/// Makes all copies but those in `opaque`. If one fails, as for a polymorphic function, the
+/// transaction has ended, and its name is returned.
+async fn copy_functions(
+    connection: &mut Connection,
+    context: &Context,
+    opaque: &BTreeSet<String>,
+) -> Result<Option<String>, Failure> {
+    loop {
+        let mut copies = connection.query(&with_steps(COPIES), context).await?;
+        copies.retain(|copy| !opaque.contains(copy.text(0)));
+        if copies.is_empty() {
+            return Ok(None);
+        }
+        for copy in copies {
+            // The extended protocol takes one command, so a body cannot append another.
+            let statements = [copy.text(3), copy.text(4)].map(|sql| statement(sql, &[]));
+            let created = create(connection, &copy[1..3], &statements).await;
+            match created.map_err(Failure::into_read_error) {
+                Err(Error::Sql(_) | Error::Setup(_)) => return Ok(Some(copy.text(0).to_owned())),
+                created => created?,
+            }
+        }
+    }
+}
+
+async fn summarize(
+    connection: &mut Connection,
+    [role, path]: &Context,
+    in_policy: bool,
+) -> Result<Reads, Failure> {
+    let params = [role.clone(), path.clone(), Value::Int(in_policy.into())];
+    let mut reads = reads::summarize(connection, &with_steps(OBJECTS), &params).await?;
+    reads
+        .calls
+        .extend(reads.immutable_readers.iter().map(|function| Call {
+            function: function.clone(),
+            view: None,
+            volatility: Volatility::UnknownTables,
+        }));
+    Ok(reads)
+}
