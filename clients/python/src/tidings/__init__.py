@@ -1,4 +1,4 @@
-"""Client for the event log, channels and held streams of a Tidings server."""
+"""Client for the live queries, event log, channels and held streams of a Tidings server."""
 
 from .client import Client, HoldPublished
 from .errors import (
@@ -16,9 +16,11 @@ from .errors import (
     NotPermitted,
     TidingsError,
     UnexpectedResponse,
+    UnsupportedQuery,
     VersionConflict,
 )
 from .event_log import EventLog
+from .live import LiveOptions
 from .messages import (
     AggregatePage,
     Append,
@@ -56,6 +58,7 @@ __all__ = [
     "IdempotencyKeySuperseded",
     "ListPage",
     "Listed",
+    "LiveOptions",
     "LogEntry",
     "LogPage",
     "MultipleShards",
@@ -66,6 +69,7 @@ __all__ = [
     "Step",
     "TidingsError",
     "UnexpectedResponse",
+    "UnsupportedQuery",
     "VersionConflict",
     "Watch",
 ]

@@ -4,9 +4,10 @@ import os
 import ssl
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Self
+from typing import Self, Unpack
 
 from .event_log import EventLog
+from .live import LiveOptions, parse_response, request_body
 from .transport import Json, Transport, path_segment
 
 
@@ -57,6 +58,14 @@ class Client:
         urls = [it.strip() for it in url.split(",")] if isinstance(url, str) else url
         self._transport = Transport(urls, token, timeout, tls)
         self.events = EventLog(self._transport)
+
+    def live(self, sql: str, params: Sequence[object] = (), **options: Unpack[LiveOptions]) -> Json:
+        """Returns the JSON that a page passes to `useQuery`: a SELECT's rows and its handle.
+
+        Placeholders are `$1` on Postgres and `?` on SQLite. `params` are JSON values or bytes.
+        """
+        body = request_body(sql, params, options)
+        return self._transport.request("POST", "/v1/live", parse_response, body=body, is_read=True)
 
     def publish(
         self,

@@ -32,6 +32,10 @@ class AggregateRecreated(TidingsError):
     """The aggregate was deleted and created again between two pages of a read."""
 
 
+class UnsupportedQuery(TidingsError):
+    """A live query would not have the rows that the ORM returns. The message gives the fix."""
+
+
 class ApiError(TidingsError):
     """An error response. `members` is its whole `error` object.
 

@@ -67,6 +67,7 @@ class Transport:
         params: Mapping[str, Any] | None = None,
         body: object = None,
         idempotency_key: str | None = None,
+        is_read: bool = False,
     ) -> _T:
         """Returns the decoded JSON response. Parameters that are `None` are omitted."""
         if idempotency_key and not idempotency_key.isascii():
@@ -81,7 +82,7 @@ class Transport:
                     self._raise_for_status(response)
                     return _parse(self._read_body(response), decode)
 
-        return self._with_failover(send, method == "GET" or idempotency_key is not None)
+        return self._with_failover(send, is_read or method == "GET" or idempotency_key is not None)
 
     def watch(self, scope: str, since: str | None) -> "Stream":
         """Opens a stream of the changes after the cursor `since`, or from now."""

@@ -1,0 +1,127 @@
+"""Makes a Django queryset live."""
+
+from functools import partial
+from typing import Any, Unpack
+
+from django.core.exceptions import EmptyResultSet
+from django.db.models import query as querysets
+
+from ..client import Client
+from ..errors import UnsupportedQuery
+from ..live import LiveOptions, check_options
+from ..orm.connection import ConnectionState, inspect_connection
+from ..orm.parameters import from_psycopg, sqlite_value
+from ..orm.statement import Output, Shape, Statement
+from .columns import decoder
+
+__all__ = ["live"]
+
+_SHAPES: dict[type, Shape] = {
+    querysets.ValuesIterable: "object",
+    querysets.ValuesListIterable: "tuple",
+    querysets.NamedValuesListIterable: "tuple",
+    querysets.FlatValuesListIterable: "value",
+}
+
+
+def live(
+    queryset: Any,
+    *,
+    client: Client | None = None,
+    allow_uncommitted: bool = False,
+    **options: Unpack[LiveOptions],
+) -> dict[str, Any]:
+    """Returns the JSON that a page passes to `useQuery`, for a `values` or `values_list` queryset.
+
+    The page's rows equal `list(queryset)` as `JsonResponse` would send it. If they could not,
+    this raises `UnsupportedQuery`. The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
+    """
+    check_options(options)
+    return _compile(queryset).post(client, allow_uncommitted, options)
+
+
+def _compile(queryset: Any) -> Statement:
+    shape = _shape(queryset)
+    query = queryset.query.clone()
+    names = list(
+        query.selected or [*query.extra_select, *query.values_select, *query.annotation_select]
+    )
+    compiler = query.get_compiler(using=queryset.db)
+    connection = compiler.connection
+    try:
+        sql, params = compiler.as_sql()
+    except EmptyResultSet:
+        # Django runs no SQL for `none()` or `id__in=[]`, but the page needs a handle.
+        sql = f"SELECT {', '.join('1' for _ in names)} WHERE 0 = 1"
+        params = ()
+        outputs = [Output(name, lambda _column: []) for name in names]
+    else:
+        _refuse_hidden_columns(compiler, names, shape)
+        outputs = [
+            Output(name, partial(decoder, expression, connection))
+            for name, (expression, _, _) in zip(names, compiler.select, strict=True)
+        ]
+    sql, params, state = _apply_wrappers(connection, sql, params)
+    if connection.vendor == "sqlite":
+        sql %= ("?",) * len(params)
+        params = [sqlite_value(value) for value in params]
+    else:
+        are_inlined = not connection.features.uses_server_side_binding
+        sql, params = from_psycopg(sql, params, are_inlined=are_inlined)
+    return Statement(sql, params, state, outputs, shape)
+
+
+def _shape(queryset: Any) -> Shape:
+    kind = type(queryset)
+    if not isinstance(queryset, querysets.QuerySet):
+        raise TypeError(
+            f"live() needs a queryset, such as `Issue.objects.values('id')`, found {kind.__name__}"
+        )
+    if queryset._iterable_class not in _SHAPES:
+        raise UnsupportedQuery(
+            "model instances have no JSON form; list the fields that the page can see with "
+            "`.values('id', 'assignee__name')`, and replace `prefetch_related` with a second query"
+        )
+    for method in ("__iter__", "_fetch_all"):
+        if getattr(kind, method) is not getattr(querysets.QuerySet, method):
+            raise UnsupportedQuery(
+                f"{kind.__name__} overrides {method}, which can filter or change rows in Python; "
+                "start from a plain `QuerySet(Model)`, and add its filters yourself"
+            )
+    return _SHAPES[queryset._iterable_class]
+
+
+def _refuse_hidden_columns(compiler: Any, names: list[str], shape: Shape) -> None:
+    if compiler.has_extra_select or len(compiler.query.selected or ()) > len(names):
+        raise UnsupportedQuery(
+            "with `distinct` or `union`, Django also selects the columns of the ordering, and the "
+            "page would receive them; call `order_by` with selected columns only"
+        )
+    if shape == "value" and len(names) > 1:
+        raise UnsupportedQuery(
+            f"`flat=True` hides the column {names[1]!r}, but the page would receive it; call "
+            f"`values_list({names[0]!r}, flat=True)` last"
+        )
+
+
+def _apply_wrappers(connection: Any, sql: str, params: Any) -> tuple[str, Any, ConnectionState]:
+    """Runs the application's `execute_wrapper` functions, which can change the SQL or the role."""
+    calls = []
+
+    def capture(sql: str, params: Any, many: bool, context: object) -> None:
+        with connection.wrap_database_errors:
+            state = inspect_connection(connection.vendor, connection.connection, sql)
+        calls.append((sql, params, state))
+
+    execute = partial(capture)
+    for wrapper in reversed(connection.execute_wrappers):
+        execute = partial(wrapper, execute)
+    # Multi-tenant backends set the search path when a cursor is created.
+    with connection.cursor() as cursor:
+        execute(sql, params, False, {"connection": connection, "cursor": cursor})
+    if len(calls) != 1:
+        raise UnsupportedQuery(
+            f"an `execute_wrapper` ran {len(calls)} statements for this query; call live() "
+            "outside of it"
+        )
+    return calls[0]

@@ -1,0 +1,1 @@
+"""What the Django and SQLAlchemy adapters share. It is not a public interface."""

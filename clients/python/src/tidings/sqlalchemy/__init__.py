@@ -1,0 +1,91 @@
+"""Makes a SQLAlchemy `select` live."""
+
+import asyncio
+from typing import Any, Unpack
+
+from sqlalchemy import Connection, Engine
+from sqlalchemy.orm import Session, scoped_session
+
+from ..client import Client
+from ..errors import UnsupportedQuery
+from ..live import LiveOptions, check_options
+from ..orm.parameters import from_psycopg, postgres_value, sqlite_value
+from ..orm.statement import Statement
+from .capture import Execution, capture
+from .columns import outputs
+
+__all__ = ["live", "live_async"]
+
+
+def live(
+    statement: Any,
+    bind: Any,
+    *,
+    client: Client | None = None,
+    allow_uncommitted: bool = False,
+    **options: Unpack[LiveOptions],
+) -> dict[str, Any]:
+    """Returns the JSON that a page passes to `useQuery`. `bind` is a session, connection or engine.
+
+    The page's rows equal `bind.execute(statement).mappings()`, or the loaded column attributes if
+    the statement selects one entity. Times are in `isoformat()`, and in UTC if they are aware.
+    Decimals and UUIDs are strings, and an enum is its value. If the rows could not be equal, this
+    raises `UnsupportedQuery`. The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
+    """
+    check_options(options)
+    return _compile(bind, statement).post(client, allow_uncommitted, options)
+
+
+async def live_async(
+    statement: Any,
+    bind: Any,
+    *,
+    client: Client | None = None,
+    allow_uncommitted: bool = False,
+    **options: Unpack[LiveOptions],
+) -> dict[str, Any]:
+    """Like `live`, for an `AsyncSession` or `AsyncConnection`."""
+    check_options(options)
+    if not hasattr(bind, "run_sync"):
+        raise TypeError(f"expected an AsyncSession or AsyncConnection, found {type(bind).__name__}")
+    compiled: Statement = await bind.run_sync(_compile, statement)
+    return await asyncio.to_thread(compiled.post, client, allow_uncommitted, options)
+
+
+def _compile(bind: Any, statement: Any) -> Statement:
+    if isinstance(bind, Engine):
+        with bind.connect() as connection:
+            return _compile(connection, statement)
+    if not isinstance(bind, Session | scoped_session | Connection):
+        raise TypeError(
+            f"expected a Session, Connection or Engine, found {type(bind).__name__}; with asyncio, "
+            "call live_async()"
+        )
+    if not getattr(statement, "is_select", False):
+        raise TypeError(
+            f"live() needs a select(), found {type(statement).__name__}; pass `query.statement` "
+            "for a Query, and raw SQL to `Client.live`"
+        )
+    execution = capture(bind, statement)
+    sql, params = _positional(execution)
+    columns = outputs(execution.compiled, is_session=not isinstance(bind, Connection))
+    return Statement(sql, params, execution.connection, columns, "object")
+
+
+def _positional(execution: Execution) -> tuple[str, list[object]]:
+    dialect = execution.compiled.dialect
+    if dialect.name == "sqlite" and dialect.paramstyle == "qmark":
+        return execution.sql, [sqlite_value(value) for value in execution.params]
+    if dialect.driver == "asyncpg":
+        return execution.sql, [postgres_value(value)[0] for value in execution.params]
+    if dialect.driver in ("psycopg", "psycopg2"):
+        return from_psycopg(
+            execution.sql,
+            execution.params,
+            are_inlined=dialect.driver == "psycopg2",
+            dumps=dialect._json_serializer,
+        )
+    raise UnsupportedQuery(
+        f"the driver {dialect.driver} with {dialect.paramstyle} parameters is not supported; use "
+        "psycopg, psycopg2, asyncpg, sqlite3 or aiosqlite, with its default `paramstyle`"
+    )
