@@ -231,6 +231,14 @@ COMMON = {
         update notes set votes = 50 where id = 9
         insert into notes values (6, 50, 60, 0)""",
     ),
+    "an equality outside a recursion": Rule(
+        "with recursive chain (id) as (select id from tasks where id = 9 union "
+        "select n.votes from notes n join chain c on n.task = c.id) "
+        "select id from chain where id = :team",
+        "",
+        "insert into notes values (6, 9, 3, 0)",
+        "insert into notes values (5, 3, 1, 0)",
+    ),
     "a derived table joined by its group": derived(
         "select task, max(votes) as votes from notes group by task", OTHER_NOTES, OWN_NOTES
     ),
@@ -308,6 +316,11 @@ def generated_column(storage):
 
 SQLITE = {
     "a generated column": generated_column("virtual"),
+    "a derived table with a column outside its groups": Rule(
+        "select * from (select team, max(score) as best from tasks) d where d.team = :team",
+        "",
+        "delete from tasks where id = 9",
+    ),
     "NOCASE": equal_values("text", "'a'", "text collate nocase", "'A'"),
     "integer and text": equal_values("integer", "1", "text", "'01'"),
     "integer and real": equal_values("integer", "1", "real", "1.0"),
@@ -320,6 +333,13 @@ TOASTED = """alter table labels alter name set storage external;
 
 POSTGRES = {
     "a generated column": generated_column("stored"),
+    "a displayed generated column": Rule(
+        f"select t.id, l.twice {LABELLED} order by 1",
+        OTHER_LABEL,
+        """update labels set unused = 5 where id = 1
+        update labels set unused = 10 where id = 1""",
+        "alter table labels add twice integer generated always as (unused * 2) stored",
+    ),
     "numeric": equal_values("numeric", "1.0", "numeric", "1.00"),
     "integer and numeric": equal_values("integer", "1", "numeric", "1.0"),
     "integer and bigint": equal_values("integer", "1", "bigint", "1"),

@@ -187,7 +187,8 @@ def test_a_popular_row_does_not_delay_another_query(app):
     thread.settle()
     slow = SlowReads(app)
     app.sql("update labels set name = 'new'")
-    wait_for(slow.running)
+    # A round of several results ends by itself. Reads that run alone keep their connections.
+    wait_for(lambda: len(slow.running()) >= 2)
     app.sql("insert into notes values (1, 1)")
     assert thread.settle() == [[{"total": 1}]]
     slow.finish_all()
