@@ -117,6 +117,10 @@ export class Link {
     return this.#connection.phase;
   }
 
+  get token(): string | undefined {
+    return this.#session.token;
+  }
+
   get member(): string | undefined {
     return this.#member;
   }

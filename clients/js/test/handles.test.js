@@ -138,6 +138,27 @@ for (const [cause, revoke, renew] of [
   });
 }
 
+for (const [refusingSockets, expected] of [
+  [1, "ready 1,2"],
+  [9, "failed"],
+]) {
+  test(`new handles that an older socket refuses cause one reconnect: ${expected}`, async () => {
+    const { page } = await open();
+    page.onFrame = (socket, { t, id, scope }) => {
+      if (t !== "subscribe" || page.sockets.length > refusingSockets) return false;
+      queueMicrotask(() => socket.say({ t: "error", id, scope, code: "not-permitted" }));
+      return true;
+    };
+    const lists = ["b", "c"].map((id) => observe(page.store.query({ ...issue(id), id })));
+    await page.clock.advance(5_000);
+    assert.deepEqual([page.sockets.length, ...lists.map(summary)], [2, expected, expected]);
+    assert.deepEqual(
+      page.last.of("subscribe").map(({ scope }) => scope),
+      ["live:a", "live:b", "live:c"],
+    );
+  });
+}
+
 test("a renewal that began before a sign-out is ignored", async () => {
   let finish;
   const { page, list } = await open(() => new Promise((resolve) => (finish = resolve)));

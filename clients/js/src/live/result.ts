@@ -30,6 +30,8 @@ export interface Registry {
   readonly renewers: WeakMap<Live, Renew>;
   /** These need a snapshot, because the link may still hold a subscription that has moved on. */
   readonly subscribed: WeakSet<Live>;
+  /** Results whose handle is newer than the connection, and has not been accepted yet. */
+  readonly untried: Set<LiveResult>;
   /** By `id`. False after a refusal or sign-out: props still have rows that must not reappear. */
   readonly mayShow: Map<string, boolean>;
 }
@@ -165,6 +167,7 @@ export class LiveResult implements Resource<QueryState> {
     };
     this.#upstream = upstream;
     this.#registry.subscribed.add(this.live);
+    if (this.#link.phase !== "idle") this.#registry.untried.add(this);
     // In this order, the connection stays open.
     join.call(this.#link, upstream);
     if (previous) leave.call(this.#link, previous);
@@ -173,6 +176,7 @@ export class LiveResult implements Resource<QueryState> {
   #unsubscribe(): void {
     const upstream = this.#upstream;
     this.#upstream = undefined;
+    this.#registry.untried.delete(this);
     this.#cursor = undefined;
     if (upstream) leave.call(this.#link, upstream);
   }
@@ -183,7 +187,11 @@ export class LiveResult implements Resource<QueryState> {
     if (notice.kind === "state") {
       // Fresh rows are not stale merely because their subscription is on its way.
       if (notice.state === "connecting" && !notice.error) return;
-      if (notice.state === "live") this.#renewal.handleAccepted();
+      if (notice.state === "live") {
+        this.#renewal.handleAccepted();
+        this.#registry.untried.delete(this);
+      }
+      if (notice.error?.code === "not-permitted" && this.#reconnectOnce()) return;
       if (notice.error?.code === "handle-expired" && this.#renewer()) {
         this.#renewal.handleExpired();
         this.#downstream?.take([{ ...notice, state: "stale" }]);
@@ -196,6 +204,14 @@ export class LiveResult implements Resource<QueryState> {
       }
     }
     this.#downstream?.take([notice]);
+  }
+
+  /** A socket keeps the cookies that it opened with, and the user may have signed in since. */
+  #reconnectOnce(): boolean {
+    if (this.#link.token || !this.#registry.untried.has(this)) return false;
+    this.#registry.untried.clear();
+    this.#link.reconnectNow();
+    return true;
   }
 
   #renewer(): Renew {

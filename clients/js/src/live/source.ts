@@ -71,7 +71,13 @@ function createRegistry({ link: { observer } }: Host): Registry {
       onUserChange();
     };
   }
-  return { results: new Map(), renewers: new WeakMap(), subscribed: new WeakSet(), mayShow };
+  return {
+    results: new Map(),
+    renewers: new WeakMap(),
+    subscribed: new WeakSet(),
+    untried: new Set(),
+    mayShow,
+  };
 }
 
 /** A value that the ORM would throw on fails the query for as long as it is in the result. */
