@@ -1,5 +1,5 @@
 /**
- * Usage: tracker.mjs tidings|zero URL TOKEN…
+ * Usage: tracker.mjs tidings|drizzle|zero URL TOKEN…
  *
  * Opens the tracker's three queries for each token, as users 1, 2 and so on. Whenever a listener
  * is called, prints `[user, query, monotonic time in microseconds, changed rows]`.

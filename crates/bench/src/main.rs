@@ -157,6 +157,8 @@ enum Part {
     Tracker,
     /// `tracker` without Zero.
     TrackerAlone,
+    /// The tracker written in Drizzle, beside the declared one.
+    TrackerDrizzle,
     /// Renaming a label that 2,000 boards show.
     TrackerLabel,
     /// The tracker with 5,000 users and 300 commits per second.
@@ -184,7 +186,8 @@ impl Part {
 
     /// The members of `all`, most important first.
     const PAGE: &str = "tracker tracker-reads tracker-load tracker-restart tracker-label shop \
-        large-result tls documents topics tls-restart query-latency events-append peers \
+        tracker-drizzle large-result tls documents topics tls-restart query-latency \
+        events-append peers \
         query-restart events-watch latency cluster-latency cluster-failover cluster-append \
         query-matcher comeback proxy throughput library restore events-embedded fan-out \
         cluster-channels query-replication relay";
@@ -334,6 +337,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::TlsRestart => tls_restart::measure(binary, is_quick).await?,
         Part::Topics => topics::measure(binary, is_quick)?,
         Part::Tracker | Part::TrackerAlone => on_one_thread(joins.tracker(part == Part::Tracker))?,
+        Part::TrackerDrizzle => on_one_thread(joins.tracker_drizzle())?,
         Part::TrackerLabel => on_one_thread(joins.tracker_label())?,
         Part::TrackerLoad => on_one_thread(joins.tracker_load())?,
         Part::TrackerReads => on_one_thread(joins.tracker_reads())?,

@@ -2,6 +2,7 @@
 
 mod clients;
 mod deliveries;
+mod drizzle;
 mod trial;
 mod workloads;
 mod writer;

@@ -11,7 +11,12 @@ use testkit::process::{ask, free_tcp_port, wait_for};
 use crate::peers::servers::Running;
 use crate::peers::{install, programs};
 
-const PACKAGES: [&str; 2] = ["@rocicorp/zero@1.11.3", "esbuild@0.28.2"];
+const PACKAGES: [&str; 4] = [
+    "@rocicorp/zero@1.11.3",
+    "drizzle-orm@0.45.4",
+    "esbuild@0.28.2",
+    "pg@8.23.1",
+];
 const ZERO: &str = "node_modules/@rocicorp/zero/out";
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -42,8 +47,11 @@ impl Node {
             fs::write(marker, versions)?;
         }
         run(
-            "node_modules/.bin/esbuild --bundle --format=esm --outfile=store.mjs",
-            &[&format!("{REPOSITORY}/clients/js/src/store.ts")],
+            "node_modules/.bin/esbuild --bundle --format=esm --outdir=. --out-extension:.js=.mjs",
+            &[
+                &format!("store={REPOSITORY}/clients/js/src/store.ts"),
+                &format!("drizzle={REPOSITORY}/clients/js/src/adapters/drizzle.ts"),
+            ],
         )?;
         for script in fs::read_dir(format!("{REPOSITORY}/bench/clients"))? {
             let script = script?;

@@ -111,6 +111,7 @@ impl Trial {
         server: SocketAddr,
     ) -> anyhow::Result<()> {
         let mut command = node.command("tracker.mjs");
+        command.env("DATABASE_URL", self.cluster.url());
         command.args([product, &format!("http://{server}")]);
         for user in 1..=self.users {
             command.arg(clients::token(user)?);

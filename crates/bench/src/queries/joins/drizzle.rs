@@ -1,0 +1,78 @@
+//! Compares the tracker written in Drizzle with the declared one.
+
+use anyhow::Context;
+use testkit::process::ServerProcess;
+use tokio::process::Command;
+
+use super::trial::Trial;
+use super::workloads::{TRACKER, TRACKER_MIX, Workload};
+use super::{Joins, P99, TOTAL_CPU, costs, reads};
+use crate::queries::node::Node;
+use crate::report::{Figure, Section};
+
+/// The first line continues `[limits.web]`, because all requests come from one address.
+const POSTED_TRACKER: Workload = Workload {
+    queries: "rate_per_second = 0\n[live]\ntables = [\"*\"]",
+    ..TRACKER
+};
+
+impl Joins<'_> {
+    pub(crate) async fn tracker_drizzle(&self) -> anyhow::Result<Section> {
+        let node = Node::install()?;
+        let declared = {
+            let mut trial = self.trial(&TRACKER, 100).await?;
+            let server = trial.serve(self.binary)?;
+            trial.start_script(&node, "tidings", server.http()).await?;
+            self.commit_costs(&mut trial, &server).await?
+        };
+        let mut trial = self.trial(&POSTED_TRACKER, 100).await?;
+        let server = trial.serve(self.binary)?;
+        trial.start_script(&node, "drizzle", server.http()).await?;
+        let mut figures = self.commit_costs(&mut trial, &server).await?;
+        for (figure, floor) in figures.iter_mut().zip(declared) {
+            figure.floor = Some(floor.value);
+            figure.aim = matches!(&*figure.name, P99 | TOTAL_CPU).then_some(1.3 * floor.value);
+        }
+        let mut command = Command::from(node.command("tracker-post.mjs"));
+        command.env("DATABASE_URL", trial.cluster.url());
+        command.args([
+            &*server.http_url(),
+            if self.is_quick { "10" } else { "300" },
+        ]);
+        figures.extend(post_times(command).await?);
+        Ok(Section {
+            title: "Tracker in Drizzle, with declared queries or Drizzle alone as the floor",
+            file: "tracker-drizzle",
+            figures,
+        })
+    }
+
+    /// Measures the writes, and then ends the clients.
+    async fn commit_costs(
+        &self,
+        trial: &mut Trial,
+        server: &ServerProcess,
+    ) -> anyhow::Result<Vec<Figure>> {
+        let sample = trial
+            .measure(server, self.load(TRACKER_MIX, 20, 15))
+            .await?;
+        trial.clients.shutdown().await;
+        Ok(costs(&sample).into_iter().chain(reads(&sample)).collect())
+    }
+}
+
+async fn post_times(mut command: Command) -> anyhow::Result<[Figure; 3]> {
+    let output = command.kill_on_drop(true).output().await?;
+    let [query, new, open, adapter]: [f64; 4] = serde_json::from_slice(&output.stdout)
+        .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+    let figure = |name, millis| {
+        let mut figure = Figure::new(name, "ms", millis);
+        figure.floor = Some(query);
+        figure
+    };
+    Ok([
+        figure("POST, new parameters, p50", new).aim(2.0 * query),
+        figure("POST, open result, p50", open).aim(2.0 * query),
+        figure("live(), new parameters, p50", adapter),
+    ])
+}
