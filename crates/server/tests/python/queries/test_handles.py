@@ -162,7 +162,7 @@ def test_a_refusal_names_its_reason(app, backend):
             "select liar()": "IMMUTABLE",
             "select query_to_xml('select * from secrets', true, true, '')": "query_to_xml",
             "select table_to_xml('secrets', true, true, '')": "table_to_xml",
-            "select * from pg_stats": "application's tables",
+            "select * from pg_class": "application's tables",
             "select * from members": "row-level security",
         }
     else:
