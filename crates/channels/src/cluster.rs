@@ -193,6 +193,15 @@ impl Cluster {
         self.send_heartbeat(&mut self.lock());
     }
 
+    /// Asks the other nodes for all of their members.
+    pub(crate) fn request_snapshots(&self) {
+        let mut state = self.lock();
+        for peer in state.peers.values_mut() {
+            peer.progress = Progress::NeedsSnapshot;
+        }
+        self.send_heartbeat(&mut state);
+    }
+
     /// Has the other nodes remove this node's members now.
     pub(crate) fn leave(&self) {
         let mut state = self.lock();

@@ -9,12 +9,13 @@ mod spec;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use auth::policy::ExpressionError;
 use thiserror::Error;
 
 use crate::limits::{EVENTS_MAX, HISTORY_MAX, PARAMS_MAX};
-use crate::policy::Policy;
+use crate::policy::{Policy, Right};
 
 pub use build::Builder;
 pub use spec::{AskSpec, RuleSpec, Spec};
@@ -38,6 +39,18 @@ pub struct Declaration {
     conflated: BTreeSet<String>,
     forwarded_cookies: Vec<String>,
     forwards_token: bool,
+    id: u64,
+    /// A [`Phase`].
+    phase: AtomicU8,
+}
+
+/// What a reload has done to a declaration.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Phase {
+    Current,
+    /// It will be retired, unless the reload fails.
+    Reloading,
+    Retired,
 }
 
 impl Declaration {
@@ -96,6 +109,33 @@ impl Declaration {
     /// True if its authorisation endpoints authenticate callers, and so can name the user.
     pub const fn forwards_credentials(&self) -> bool {
         self.forwards_token || !self.forwarded_cookies.is_empty()
+    }
+
+    /// The text of its policy for `right`, if that queries the database.
+    pub fn policy_query(&self, right: Right) -> Option<&str> {
+        match (right, &self.join, &self.publish) {
+            (Right::Join, Policy::Query(text), _)
+            | (Right::Publish, _, Some(Policy::Query(text))) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// A number that is greater than that of every earlier declaration in this process.
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// False once a reload has begun to change or remove it.
+    pub fn is_current(&self) -> bool {
+        self.phase.load(Ordering::SeqCst) == Phase::Current as u8
+    }
+
+    pub(crate) fn is_retired(&self) -> bool {
+        self.phase.load(Ordering::SeqCst) == Phase::Retired as u8
+    }
+
+    pub(crate) fn set_phase(&self, phase: Phase) {
+        self.phase.store(phase as u8, Ordering::SeqCst);
     }
 
     pub(crate) const fn conflated(&self) -> &BTreeSet<String> {
@@ -171,6 +211,14 @@ impl Declarations {
 
     pub(crate) fn get(&self, name: &str) -> Option<&Arc<Declaration>> {
         self.0.get(name)
+    }
+
+    /// Takes over the declarations of `previous` that are not retired.
+    pub(crate) fn keeping_unchanged(mut self, previous: &Self) -> Self {
+        let unchanged = previous.0.values().filter(|channel| !channel.is_retired());
+        self.0
+            .extend(unchanged.map(|channel| (channel.name.clone(), channel.clone())));
+        self
     }
 }
 

@@ -4,11 +4,12 @@ mod backend;
 mod gaps;
 mod log;
 mod publish;
+mod reload;
 
 use std::fmt;
 use std::slice;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use auth::Claims;
 use feed::{Feed, Outlet};
@@ -17,6 +18,7 @@ use wire::{ChannelScope, Cursor, Epoch};
 pub use self::log::Backend;
 use self::log::Log;
 pub use self::publish::Receipt;
+pub use self::reload::Reload;
 use crate::cluster::Cluster;
 use crate::counters::{Counters, Stats};
 use crate::declaration::Declarations;
@@ -30,7 +32,7 @@ use crate::policy::{Decision, Right, Verdict};
 use crate::refusal::Refusal;
 use crate::rooms::Rooms;
 use crate::socket::Socket;
-use crate::subscribe::Environment;
+use crate::subscribe::{Environment, PolicyQueries};
 use crate::timeline::Timeline;
 use crate::topic::Topic;
 use crate::users::{UserSettings, Users};
@@ -48,7 +50,8 @@ pub struct Hub {
 }
 
 struct Shared {
-    declarations: Declarations,
+    /// Locked before the rooms and the timeline.
+    declarations: RwLock<Arc<Declarations>>,
     limits: Limits,
     timeline: Timeline,
     rooms: Mutex<Rooms>,
@@ -64,6 +67,7 @@ struct Shared {
     local_keys: Mutex<Keys>,
     /// Set once an endpoint is asked, so that a disconnect can clear its cached responses.
     environment: OnceLock<Arc<dyn Environment>>,
+    policy_queries: OnceLock<Box<dyn PolicyQueries>>,
 }
 
 impl Shared {
@@ -72,7 +76,7 @@ impl Shared {
             timeline: Timeline::new(epoch, &limits),
             rooms: Mutex::new(Rooms::new(limits.topics, false)),
             users: Users::new(users),
-            declarations,
+            declarations: RwLock::new(declarations.into()),
             limits,
             counters: Counters::default(),
             is_draining: AtomicBool::new(false),
@@ -82,6 +86,7 @@ impl Shared {
             cluster: None,
             local_keys: Mutex::default(),
             environment: OnceLock::new(),
+            policy_queries: OnceLock::new(),
         }
     }
 }
@@ -253,7 +258,8 @@ impl Hub {
 
     /// The topic that `scope` names, if it is declared so.
     pub fn topic(&self, scope: &ChannelScope) -> Result<Topic, Refusal> {
-        let declaration = self.shared.declarations.get(scope.name());
+        let declarations = self.declarations();
+        let declaration = declarations.get(scope.name());
         let topic = declaration.and_then(|declaration| Topic::of(declaration, scope));
         topic.ok_or_else(|| {
             self.counters().undeclared.add(1);
@@ -316,9 +322,22 @@ impl Hub {
         self.timeline().feed()
     }
 
-    /// The channels.
-    pub fn declarations(&self) -> &Declarations {
-        &self.shared.declarations
+    /// The channels, as of the last reload.
+    pub fn declarations(&self) -> Arc<Declarations> {
+        self.shared
+            .declarations
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    /// Sets what evaluates the policies that query the database. Until then they admit nobody.
+    pub fn set_policy_queries(&self, queries: impl PolicyQueries + 'static) {
+        self.shared.policy_queries.get_or_init(|| Box::new(queries));
+    }
+
+    pub(crate) fn policy_queries(&self) -> Option<&dyn PolicyQueries> {
+        self.shared.policy_queries.get().map(|queries| &**queries)
     }
 
     /// What the hub has done so far, and what it holds.

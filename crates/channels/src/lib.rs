@@ -79,7 +79,7 @@ pub use declaration::{
 pub use event::{Content, Event, Message, NewEvent, Sender};
 pub use format::Target;
 pub use grant::Grant;
-pub use hub::{Backend, Hub, Published, Receipt};
+pub use hub::{Backend, Hub, Published, Receipt, Reload};
 pub use limits::Limits;
 pub use member::{Delta, Member, Movement, Roster};
 pub use moment::Now;
@@ -89,7 +89,7 @@ pub use publish::{PUBLISH_DENIED, Publisher};
 pub use refusal::Refusal;
 pub use seat::Settled;
 pub use socket::{Joined, Recheck, Reservation, Reserved, Socket, Start};
-pub use subscribe::{ChannelSource, Environment, Outcome};
+pub use subscribe::{ChannelSource, Environment, Outcome, PolicyQueries};
 pub use topic::Topic;
 pub use users::UserSettings;
 pub use watch::{Next, Watch};

@@ -172,7 +172,13 @@ impl Membership {
 impl Subscription for Membership {
     fn share_key(&self) -> ShareKey {
         let scopes = self.topics.iter().map(Topic::as_str);
-        let mut key = ShareKey::new(scopes, self.audience.is_observer);
+        // A cohort's reader ends when one of its declarations is retired.
+        let newest = self
+            .topics
+            .iter()
+            .map(|topic| topic.declaration().id())
+            .max();
+        let mut key = ShareKey::new(scopes, (self.audience.is_observer, newest));
         key.min_gap = self.min_gap;
         key
     }
@@ -244,6 +250,9 @@ impl Subscription for Membership {
             // Its own reader delivers the events before the disconnect, and then ends it.
             None if end_codes().next().is_some() => return Recheck::Suspend,
             None => {}
+        }
+        if self.topics.iter().any(Topic::is_retired) {
+            return Recheck::End(Code::PolicyUndecided);
         }
         if let Err(fault) = self.connection.source.hub.check_available() {
             return Recheck::End(fault.code);

@@ -63,6 +63,8 @@ pub(crate) enum Policy {
     Ask(Arc<str>),
     Check(Arc<Check>),
     Expression(Expression),
+    /// It has a subquery, which [`PolicyQueries`](crate::PolicyQueries) evaluates.
+    Query(String),
 }
 
 impl Policy {
@@ -78,20 +80,22 @@ impl Policy {
         identity: u64,
     ) -> Decision {
         let is_heard = topic.declaration().admits_anonymous() || !claims.is_anonymous();
+        let ask = |url| {
+            Decision::Ask(Question {
+                url,
+                right,
+                topic: topic.clone(),
+                identity,
+            })
+        };
         let verdict = match self {
             Self::Expression(expression) => Verdict::of(expression.allows(claims, topic.params())),
+            Self::Query(_) => return ask(Arc::default()),
             _ if !is_heard => Verdict::Denied,
             Self::Check(check) => {
                 check(claims, topic.params()).map_or(Verdict::Undecided, Verdict::of)
             }
-            Self::Ask(url) => {
-                return Decision::Ask(Question {
-                    url: url.clone(),
-                    right,
-                    topic: topic.clone(),
-                    identity,
-                });
-            }
+            Self::Ask(url) => return ask(url.clone()),
         };
         Decision::Made(verdict)
     }
@@ -107,6 +111,7 @@ impl fmt::Debug for Policy {
             Self::Ask(_) => "Ask",
             Self::Check(_) => "Check",
             Self::Expression(_) => "Expression",
+            Self::Query(_) => "Query",
         })
     }
 }
@@ -121,6 +126,14 @@ pub enum Right {
 }
 
 impl Right {
+    /// The key of its policy in a channel's table.
+    pub const fn key(self) -> &'static str {
+        match self {
+            Self::Join => "policy",
+            Self::Publish => "publish",
+        }
+    }
+
     /// The word for a back end that is asked.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -172,7 +185,7 @@ pub struct Question {
 }
 
 impl Question {
-    /// Where to ask.
+    /// Where to ask. It is empty if the policy queries the database.
     pub fn url(&self) -> &str {
         &self.url
     }

@@ -11,6 +11,7 @@ use crate::grant::Grant;
 use crate::limits::CLIENT_ID_LEN_MAX;
 use crate::payload::Payload;
 use crate::policy::Right;
+use crate::refusal::Refusal;
 use crate::subscribe::ChannelSource;
 use crate::topic::Topic;
 
@@ -61,6 +62,9 @@ impl ChannelSource {
         let outcome = self.resolve(decision, principal);
         Ok(Box::pin(async move {
             let outcome = outcome.await;
+            if publisher.topic.is_retired() {
+                return Err(Refusal::Undecided.into());
+            }
             let permitted = publisher.source.hub.permit(outcome.verdict);
             permitted.map_err(|it| denied(it.into()))?;
             publisher.sender.actor = publisher.sender.actor.or(outcome.user);

@@ -77,9 +77,15 @@ impl Rooms {
             }
             self.held += 1;
         }
-        let entry = self.topics.entry(topic.clone());
-        let shared = entry.key().clone();
-        entry.or_default().holders += 1;
+        let (mut shared, mut room) = self
+            .topics
+            .remove_entry(topic)
+            .unwrap_or_else(|| (topic.clone(), Room::default()));
+        if shared.is_retired() {
+            shared = topic.clone();
+        }
+        room.holders += 1;
+        self.topics.insert(shared.clone(), room);
         Ok(shared)
     }
 
@@ -279,6 +285,12 @@ impl Rooms {
             .iter()
             .filter(|(_, room)| room.holders > 0)
             .map(|(topic, room)| (topic, room.holders))
+    }
+
+    /// The subscribed topics whose declaration is retired.
+    pub(crate) fn retired_topics(&self) -> Vec<Topic> {
+        let topics = self.occupancy().map(|(topic, _)| topic);
+        topics.filter(|topic| topic.is_retired()).cloned().collect()
     }
 
     pub(crate) const fn topics(&self) -> usize {

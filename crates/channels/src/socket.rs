@@ -140,6 +140,7 @@ impl Socket {
             }
             None => {}
         }
+        own.denied.retain(|denied| !denied.is_retired());
         let topic = own.admit(hub, &topic)?;
         own.tickets += 1;
         let ticket = own.tickets;
@@ -305,7 +306,10 @@ impl Socket {
     /// Applies the join policy of `topic` again, or returns the request that will decide it.
     pub(crate) fn recheck_topic(&self, topic: &Topic) -> Result<Settled, Question> {
         let own = self.shared.own();
-        if matches!(own.places.get(topic), Some(Place::Taken(state)) if state.is_observer) {
+        if matches!(own.places.get(topic), Some(Place::Taken(state)) if state.is_observer)
+            || topic.has_policy_query(Right::Join)
+            || topic.is_retired()
+        {
             return Ok(Settled::Kept);
         }
         let (claims, identity) = (own.claims.clone(), own.identity);

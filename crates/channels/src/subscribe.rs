@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::Claims;
 use serde_json::json;
 use source::{
     Access, BoxFuture, Client, Code, Fault, Principal, Publication, RETRY_SOON, Source,
@@ -35,6 +36,15 @@ pub trait Environment: Debug + Send + Sync {
 
     /// Stops using the endpoints' cached responses, and does not cache those in flight.
     fn forget_outcomes(&self);
+}
+
+/// Evaluates the policies that query the database.
+///
+/// This crate asks once per request. The implementation must therefore wrap each subscription to
+/// such a channel, and end it when the database or the token no longer grants access.
+pub trait PolicyQueries: Send + Sync {
+    /// The verdict after every commit that precedes this call.
+    fn decide(&self, question: &Question, claims: &Claims) -> BoxFuture<Verdict>;
 }
 
 /// What a policy decided.
@@ -69,6 +79,13 @@ impl ChannelSource {
     pub fn resolve(&self, decision: Decision, principal: &Principal) -> BoxFuture<Outcome> {
         match decision {
             Decision::Made(verdict) => Box::pin(std::future::ready(verdict.into())),
+            Decision::Ask(question) if question.topic().has_policy_query(question.right()) => {
+                let Some(queries) = self.hub.policy_queries() else {
+                    return Box::pin(std::future::ready(Verdict::Undecided.into()));
+                };
+                let verdict = queries.decide(&question, &principal.claims);
+                Box::pin(async move { verdict.await.into() })
+            }
             Decision::Ask(question) => {
                 self.hub.set_environment(&self.environment);
                 self.environment.ask(question, principal.clone())
@@ -124,7 +141,8 @@ impl ChannelSource {
 impl Source for ChannelSource {
     fn canonical(&self, scope: &str) -> Result<String, Fault> {
         let scope = parse(scope)?;
-        let declaration = self.hub.declarations().get(scope.name());
+        let declarations = self.hub.declarations();
+        let declaration = declarations.get(scope.name());
         Ok(match declaration.and_then(|it| Topic::of(it, &scope)) {
             Some(topic) => topic.as_str().to_owned(),
             None => Scope::Channel(scope).to_string(),

@@ -115,6 +115,11 @@ impl Timeline {
         }
         let cursor = Cursor::new(head.epoch, head.seq.next());
         let event = Event::new(topic.clone(), cursor.clone(), content, sender);
+        // After a reload, another task publishes the records, and begins with all of them.
+        if topic.is_retired() && event.is_named(RECORDS) {
+            return (self.feed.head(), 0);
+        }
+        state.record_unretained(&event);
         let forgotten = retain(state.local.as_mut().unwrap_or(&mut state.history), &event);
         let seq = self.feed.publish(event);
         debug_assert_eq!(seq, cursor.seq, "everything is published under the lock");
@@ -290,7 +295,8 @@ fn recent(
             .newest(topic)
             .take_while(|it| it.cursor().seq > after);
         let published = newest.filter(|it| !it.is_named(RECORDS) && !it.is_named(GAP));
-        published.take(last)
+        // A reload can shorten or remove the history.
+        published.take(last.min(topic.declaration().history().unwrap_or(0)))
     });
     in_order(events.cloned().collect())
 }

@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 use wire::ChannelScope;
 
 use crate::declaration::{Declaration, ParamKind};
+use crate::policy::Right;
 
 const PREFIX: &str = "channel:";
 
@@ -99,6 +100,16 @@ impl Topic {
             filled = filled.replace(&format!("{{{name}}}"), value);
         }
         Some(filled)
+    }
+
+    /// True if a reload has changed or removed its channel since it was made.
+    pub fn is_retired(&self) -> bool {
+        self.declaration().is_retired()
+    }
+
+    /// True if its policy for `right` queries the database.
+    pub fn has_policy_query(&self, right: Right) -> bool {
+        self.declaration().policy_query(right).is_some()
     }
 
     pub(crate) fn reports_gaps(&self) -> bool {

@@ -150,6 +150,11 @@ impl Watch {
                     .then(|| self.hub.timeline().recover(&self.topics, after, upto.seq))?
             };
             match self.events.next(history) {
+                // The event may have been published after the reload.
+                Step::Entry(event) if self.is_retired() => {
+                    let before = Seq::new(event.cursor().seq.get() - 1);
+                    self.suspended_at = Some(Cursor::new(event.cursor().epoch.clone(), before));
+                }
                 Step::Entry(event) if event.is_named(DISCONNECT) => self.saw_disconnect = true,
                 Step::Entry(event) if event.is_named(GAP) => {
                     return (0, self.gap(GapReason::Hole, event.cursor().clone()));
@@ -157,9 +162,11 @@ impl Watch {
                 Step::Entry(event) => {
                     let index = self.topics.iter().position(|it| it == event.topic());
                     let index = index.expect("the feed returns only subscribed topics");
-                    let is_in_roster = matches!(event.content(), Content::Presence(_))
-                        && event.cursor().seq <= self.rosters_as_of[index];
-                    if !is_in_roster {
+                    // Members still leave after a reload has disabled presence.
+                    let is_outdated = matches!(event.content(), Content::Presence(_))
+                        && (event.cursor().seq <= self.rosters_as_of[index]
+                            || !self.topics[index].declaration().has_presence());
+                    if !is_outdated {
                         return (index, Next::Event(event));
                     }
                 }
@@ -186,6 +193,10 @@ impl Watch {
         }
     }
 
+    fn is_retired(&self) -> bool {
+        self.topics.iter().any(Topic::is_retired)
+    }
+
     fn reports_gaps(&self) -> bool {
         self.audience.is_throttled || self.topics.iter().any(Topic::reports_gaps)
     }
@@ -198,7 +209,8 @@ impl Watch {
     /// Why it returned [`Next::Ended`].
     pub(crate) fn end_code(&self) -> Code {
         let mut ended = self.memberships.iter().filter_map(|it| it.end_code());
-        ended.next().unwrap_or(Code::NotPermitted)
+        // Otherwise a reload has ended it.
+        ended.next().unwrap_or(Code::PolicyUndecided)
     }
 
     /// What an ended or suspended membership returns in place of events.
@@ -211,7 +223,7 @@ impl Watch {
             }
             _ => state.has_ended(),
         };
-        if self.memberships.iter().any(is_over) {
+        if self.memberships.iter().any(is_over) || self.is_retired() {
             return Some(Next::Ended);
         }
         if is_suspended {

@@ -6,6 +6,7 @@
 //! | `/readyz` | 200 when it serves; 503 while it opens, drains, or lacks a required source |
 //! | `/readyz/{source}` | the same for `database`, `documents`, `tokens` or `certificate` alone |
 //! | `/metrics` | OpenMetrics text |
+//! | `PUT /reload` | applies the configuration file, and reports the changes or the problems |
 //!
 //! It runs on a thread of its own, so it answers when everything else is busy, and it ends with
 //! the process. Details are for those who ask this machine directly: a request that came through
@@ -21,6 +22,8 @@ mod status;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -34,7 +37,9 @@ use tokio::time::timeout;
 
 use answer::Answers;
 pub(crate) use ready_metric::ReadyMetric;
-pub(crate) use status::{Parts, Status};
+pub(crate) use status::{Parts, ReloadRequest, Status};
+
+use crate::reload::RELOAD_TIMEOUT;
 
 /// Probes and a few scrapers at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -108,16 +113,29 @@ async fn accept(listener: TcpListener, answers: Answers) {
         let answers = answers.clone();
         tokio::spawn(async move {
             let _place = place;
+            let is_reloading = AtomicBool::new(false);
+            let mut connection = pin!(converse(stream, &answers, &is_reloading));
             // Whoever asked may leave or stall; nothing depends on the answer.
-            let _ = timeout(CONNECTION_AGE_MAX, converse(stream, &answers)).await;
+            if timeout(CONNECTION_AGE_MAX, &mut connection).await.is_err()
+                && is_reloading.load(Ordering::Relaxed)
+            {
+                let _ = timeout(RELOAD_TIMEOUT, connection).await;
+            }
         });
     }
 }
 
-async fn converse(stream: TcpStream, answers: &Answers) -> hyper::Result<()> {
-    let service = service_fn(|request| {
-        let answer = answers.answer(&request);
-        async move { Ok::<_, Infallible>(answer) }
+async fn converse(
+    stream: TcpStream,
+    answers: &Answers,
+    is_reloading: &AtomicBool,
+) -> hyper::Result<()> {
+    let service = service_fn(|request| async move {
+        if answers.is_reload(&request) {
+            is_reloading.store(true, Ordering::Relaxed);
+            return Ok(answers.reload().await);
+        }
+        Ok::<_, Infallible>(answers.answer(&request))
     });
     http1::Builder::new()
         .timer(TokioTimer::new())

@@ -14,7 +14,8 @@ use crate::doctor::DoctorArgs;
 use crate::health::HealthArgs;
 use crate::migrate::MigrateArgs;
 use crate::new_epoch::NewEpochArgs;
-use crate::serve::{DemoArgs, ProxyArgs, RelayArgs, ServeArgs};
+use crate::reload::ReloadArgs;
+use crate::serve::{DemoArgs, DevArgs, ProxyArgs, RelayArgs, ServeArgs};
 use crate::token::TokenCommand;
 
 /// What `--version` prints after the program's name.
@@ -43,6 +44,10 @@ impl Cli {
 pub(crate) enum Command {
     /// Run the server (the default without arguments).
     Serve(Box<ServeArgs>),
+    /// Run the server in dev mode, and reload the configuration whenever it is saved.
+    Dev(Box<DevArgs>),
+    /// Apply changed queries, mutations, entities and channels to the server on this machine.
+    Reload(ReloadArgs),
     /// Run the server as a reverse proxy that holds streams open for a backend.
     Proxy(Box<ProxyArgs>),
     /// Serve another server's documents to many watchers, over one upstream watch.

@@ -22,6 +22,7 @@ mod new_epoch;
 mod open_files;
 mod outcome;
 mod owner;
+mod reload;
 mod rollback;
 mod serve;
 mod stderr;
@@ -46,7 +47,9 @@ fn main() -> ExitCode {
     debug_assert!(installed.is_ok(), "nothing else installs a provider");
     match Cli::from_arguments().command {
         Command::Serve(args) => outcome::exit_code(serve::run(&args)),
-        Command::Proxy(args) => outcome::exit_code(serve::run_proxy(&args)),
+        Command::Dev(args) => outcome::exit_code(serve::run_dev(&args)),
+Command::Reload(args) => outcome::exit_code(reload::run(&args)),
+Command::Proxy(args) => outcome::exit_code(serve::run_proxy(&args)),
         Command::Relay(args) => outcome::exit_code(serve::run_relay(&args)),
         Command::Demo(args) => outcome::exit_code(serve::run_demo(&args)),
         Command::Token(command) => outcome::exit_code(token::run(&command)),

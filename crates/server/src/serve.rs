@@ -9,7 +9,9 @@ mod agreement;
 mod banner;
 mod bucket;
 mod channels;
+mod declarations;
 mod demo;
+mod dev;
 mod documents;
 mod drain;
 mod faces;
@@ -53,7 +55,10 @@ use crate::stderr::say;
 use crate::validity;
 use access::Access;
 pub(crate) use access::AccessError;
+use declarations::{Load, Reloader};
 pub(crate) use demo::DemoArgs;
+use dev::Watcher;
+pub(crate) use dev::{DevArgs, run_dev};
 pub(crate) use documents::Documents;
 use faces::Faces;
 use issuer::Issuer;
@@ -177,12 +182,12 @@ struct FrontFlags {
 
 /// Runs the server in front of back ends until it is told to leave.
 pub(crate) fn run_proxy(args: &ProxyArgs) -> anyhow::Result<()> {
-    run_with(&args.serve, &args.front, Vec::new())
+    run_with(&args.serve, &args.front, &Vec::new, None)
 }
 
 /// Runs the server until it is told to leave.
 pub(crate) fn run(args: &ServeArgs) -> anyhow::Result<()> {
-    run_with(args, &FrontFlags::default(), Vec::new())
+    run_with(args, &FrontFlags::default(), &Vec::new, None)
 }
 
 /// Runs the server on the sample database.
@@ -191,11 +196,23 @@ pub(crate) fn run_demo(args: &DemoArgs) -> anyhow::Result<()> {
     adapt(&mut settings)?;
     let command = demo::command(&settings)?;
     let announce = |addresses| banner::print_demo(&settings, addresses, &command);
-    start(&settings, &Access::decide(&settings)?, false, &announce)
+    let launch = Launch {
+        take_over: false,
+        announce: &announce,
+        load: &|| Ok(settings.clone()),
+        watcher: None,
+    };
+    start(&settings, &Access::decide(&settings)?, launch)
 }
 
-fn run_with(args: &ServeArgs, front: &FrontFlags, more: Vec<Flag<'_>>) -> anyhow::Result<()> {
-    let mut settings = args.settings(front, more)?;
+fn run_with<'a>(
+    args: &ServeArgs,
+    front: &FrontFlags,
+    more: &dyn Fn() -> Vec<Flag<'a>>,
+    watcher: Option<Watcher>,
+) -> anyhow::Result<()> {
+    let load = || args.settings(front, more());
+    let mut settings = load()?;
     let access = Access::decide(&settings);
     if matches!(access, Ok(Access::Dev | Access::Unconfigured(_))) {
         settings.relax_for_dev();
@@ -213,7 +230,13 @@ fn run_with(args: &ServeArgs, front: &FrontFlags, more: Vec<Flag<'_>>) -> anyhow
         return Ok(());
     }
     let announce = |addresses| banner::print(&settings, &access, addresses);
-    start(&settings, &access, args.take_over, &announce).map_err(|error| settings.locate(error))
+    let launch = Launch {
+        take_over: args.take_over,
+        announce: &announce,
+        load: &load,
+        watcher,
+    };
+    start(&settings, &access, launch).map_err(|error| settings.locate(error))
 }
 
 /// Raises the open-file limit, fills in the defaults that depend on the machine or on other
@@ -246,22 +269,23 @@ pub(crate) fn capacity(settings: &Settings, open_files: u64) -> Capacity {
     }
 }
 
-/// Prints the banner once the server is listening.
-type Announce<'a> = &'a dyn Fn(banner::Addresses);
-
-fn start(
-    settings: &Settings,
-    access: &Access,
+/// What differs between the commands that run a server, besides their settings.
+struct Launch<'a> {
     take_over: bool,
-    announce: Announce<'_>,
-) -> anyhow::Result<()> {
+    /// Prints the banner once the server is listening.
+    announce: &'a dyn Fn(banner::Addresses),
+    load: Load<'a>,
+    watcher: Option<Watcher>,
+}
+
+fn start(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyhow::Result<()> {
     log::start(&settings.log, settings.log_format)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .context("start the runtime")?;
     let was_data_dir = settings.private_dir().exists();
-    let result = Abandoned(Some(runtime)).run(serve(settings, access, take_over, announce));
+    let result = Abandoned(Some(runtime)).run(serve(settings, access, launch));
     if let Err(error) = &result
         && let Some(OpenError::Nested { .. }) = error.downcast_ref()
         && !was_data_dir
@@ -314,18 +338,15 @@ impl Drop for Abandoned {
 }
 
 /// Not cancel-safe: it owns the process and runs to its end.
-async fn serve(
-    settings: &Settings,
-    access: &Access,
-    take_over: bool,
-    announce: Announce<'_>,
-) -> anyhow::Result<()> {
+async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyhow::Result<()> {
     let signals = drain::Signals::listen().context("install signal handlers")?;
-    let hangup = signal(SignalKind::hangup()).context("install signal handlers")?;
+    let hangup = || signal(SignalKind::hangup()).context("install signal handlers");
+    let credentials_hangup = hangup()?;
+    let declarations_hangup = hangup()?;
     let registry = Arc::new(Mutex::new(Registry::default()));
     let status = Arc::new(Status::default());
     let checked = tokio::select! {
-        checked = prepare(settings, take_over) => checked?,
+        checked = prepare(settings, launch.take_over) => checked?,
         () = signals.leave() => return Ok(()),
     };
     let admin = start_admin(settings, &status, &registry)?;
@@ -357,12 +378,13 @@ async fn serve(
         status.issuer(issuer.initial_problem());
         beside.spawn(issuer.follow(status.clone()));
     }
+    let reloader = Box::pin(Reloader::new(launch.load, settings, &sources, &status)).await?;
     status.serve(Parts::new(&sources, settings, faces.web_server().cloned()));
     banner::warn(&authority);
     for notice in authority.current().event_log_warnings() {
         tracing::info!("{notice}");
     }
-    announce(faces.addresses(admin));
+    (launch.announce)(faces.addresses(admin));
     let reloaded = Reloaded {
         authority,
         authority_reloads,
@@ -370,10 +392,13 @@ async fn serve(
         certificate_reloads,
         status: status.clone(),
     };
-    beside.spawn(reload::run(reloaded, hangup));
+    beside.spawn(reload::run(reloaded, credentials_hangup));
     beside.spawn(memory::sample(sources.memory.clone()));
     beside.spawn(rollback::keep_renewing(settings.data.clone(), &sources));
-    let served = drain::serve_until(&signals, faces, sources, &status).await;
+    let served = tokio::select! {
+        served = drain::serve_until(&signals, faces, sources, &status) => served,
+        never = Box::pin(reloader.run(declarations_hangup, launch.watcher)) => match never {},
+    };
     rollback::renew(&settings.data);
     if let Some(bus) = bus {
         bus.close().await;

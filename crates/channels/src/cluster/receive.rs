@@ -16,7 +16,7 @@ impl Cluster {
         match body {
             Some(Broadcast::Events { events, request }) => {
                 let events = events.into_iter();
-                for event in events.filter_map(|it| it.into_event(hub.declarations())) {
+                for event in events.filter_map(|it| it.into_event(&hub.declarations())) {
                     hub.publish_unlogged(event);
                 }
                 if let Some(request) = request.filter(|_| is_own) {
@@ -42,7 +42,7 @@ impl Cluster {
                 client,
                 fingerprint,
             }) => {
-                let topic = format::topic(hub.declarations(), &topic);
+                let topic = format::topic(&hub.declarations(), &topic);
                 let sender = topic.and_then(|it| hub.local_sender(&it, &client, &fingerprint));
                 let reply = sender.map_or(Reply::Done, |it| Reply::Sender {
                     actor: it.actor,
@@ -119,7 +119,7 @@ impl Cluster {
 
 impl Peer {
     fn apply(&mut self, hub: &Hub, change: MemberJson) {
-        let topic = format::topic(hub.declarations(), &change.topic);
+        let topic = format::topic(&hub.declarations(), &change.topic);
         let Some(topic) = topic.filter(|it| it.declaration().has_presence()) else {
             return;
         };

@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use auth::policy::{Expression, ExpressionError};
 use wire::is_channel_name;
 
-use super::{Declaration, DeclarationError, Fault, ParamKind};
+use super::{Declaration, DeclarationError, Fault, ParamKind, Phase};
 use crate::limits::{EVENT_NAME_LEN_MAX, EVENTS_MAX, HISTORY_MAX, PARAMS_MAX};
 use crate::policy::{Policy, Rule};
+
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 /// A declaration in the making. Nothing is checked before [`build`](Self::build).
 #[derive(Clone, Debug)]
@@ -157,6 +160,8 @@ impl Builder {
             conflated: self.conflated,
             forwarded_cookies: self.forwarded_cookies,
             forwards_token: self.forwards_token,
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            phase: AtomicU8::new(Phase::Current as u8),
         })
     }
 
@@ -209,6 +214,7 @@ fn policy(
         Rule::Ask(url) if is_url(&url) => Ok(Policy::Ask(url.into())),
         Rule::Ask(url) => Err(Fault::AskUrl(url)),
         Rule::Check(check) => Ok(Policy::Check(check)),
+        Rule::Expression(text) if is_query(&text) => Ok(Policy::Query(text)),
         Rule::Expression(text) => {
             let expression = Expression::parse(&text).map_err(fault)?;
             let unknown = expression.params().find(|name| !declares(params, name));
@@ -218,6 +224,12 @@ fn policy(
             }
         }
     }
+}
+
+/// True if the policy `text` has a subquery. The SQL planner then checks its syntax and params.
+fn is_query(text: &str) -> bool {
+    let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '_');
+    words.any(|word| word.eq_ignore_ascii_case("select")) && Expression::parse(text).is_err()
 }
 
 fn declares(params: &[(String, ParamKind)], name: &str) -> bool {

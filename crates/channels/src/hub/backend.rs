@@ -7,7 +7,7 @@ use wire::Cursor;
 
 use super::Hub;
 use crate::cluster::Replies;
-use crate::event::{Content, DISCONNECT, Event, Message, Sender};
+use crate::event::{Event, Sender};
 use crate::format::{Broadcast, Entry, Reply, Target};
 use crate::keys::digest;
 use crate::moment::Now;
@@ -98,8 +98,7 @@ impl Hub {
         #[expect(clippy::mutable_key_type, reason = "a topic is compared by its text")]
         let topics: BTreeSet<_> = ended.iter().map(|(topic, _)| topic).collect();
         for topic in topics {
-            let message = Message::internal(DISCONNECT);
-            self.timeline().publish(topic, Content::Message(message));
+            self.wake(topic);
         }
         self.counters().disconnected.add(ended.len() as u64);
         ended.len()

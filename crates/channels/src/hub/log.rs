@@ -160,8 +160,9 @@ impl Hub {
         Fault::detailed(Code::Busy, detail).retry_after(RETRY_SOON)
     }
 
-    fn reserve(&self, log: &Log) -> Pending<broker::Published> {
-        let logged = self.declarations().iter();
+    pub(super) fn reserve(&self, log: &Log) -> Pending<broker::Published> {
+        let declarations = self.declarations();
+        let logged = declarations.iter();
         let logged = logged.filter(|it| it.history().is_some());
         let channels = logged.map(|it| it.name().to_owned()).collect();
         self.append(log, 0, &Entry::Reserve { channels })
@@ -179,7 +180,7 @@ impl Hub {
     }
 
     fn apply(&self, log: &Log, stored: &broker::Entry) {
-        let (start, declarations) = (&stored.cursor, self.declarations());
+        let (start, declarations) = (&stored.cursor, &*self.declarations());
         let len = log.broker.span_at(start.seq);
         let lose_all = || {
             let last = Seq::new(start.seq.get() + len - 1);

@@ -133,7 +133,7 @@ impl Reservation {
             self.shared.vacate(&self.topic, &mut own);
             return Err(Refusal::Leaving);
         }
-        let is_stale = own.identity != self.identity;
+        let is_stale = own.identity != self.identity || self.topic.is_retired();
         let verdict = if is_stale {
             Verdict::Undecided
         } else {
@@ -141,7 +141,8 @@ impl Reservation {
         };
         if let Err(refusal) = hub.permit(verdict) {
             self.shared.vacate(&self.topic, &mut own);
-            if verdict == Verdict::Denied {
+            // The next commit can reverse the denial of a policy that queries the database.
+            if verdict == Verdict::Denied && !self.topic.has_policy_query(Right::Join) {
                 own.denied.insert(self.topic.clone());
             }
             return Err(refusal);

@@ -5,7 +5,7 @@ use wire::{Cursor, Seq};
 
 use super::{State, Timeline, retain};
 use crate::declaration::Declarations;
-use crate::event::{Content, Event, Message, NewEvent, Sender};
+use crate::event::{Content, DISCONNECT, Event, Message, NewEvent, Sender};
 use crate::limits::RING_BYTES_MAX;
 use crate::topic::Topic;
 
@@ -66,6 +66,7 @@ impl Timeline {
             );
             let event = Event::new(new.topic, cursor, content, new.sender);
             if self.feed.publish_at(seq, event.clone()).is_ok() {
+                state.record_unretained(&event);
                 evicted += retain(&mut state.history, &event);
                 logged = Some(seq);
             }
@@ -108,6 +109,17 @@ impl Timeline {
         state.raise_floor(topic.declaration().name().to_owned(), end);
     }
 
+    /// Gives a gap to every subscriber of `channel` that resumes from before now.
+    pub(crate) fn restart_history(&self, channel: &str) {
+        let state = &mut *self.lock();
+        let floor = match &state.block {
+            // Another node may have used any number of the block.
+            Some(block) if state.local.is_some() => block.last.next(),
+            _ => self.feed.head().seq,
+        };
+        state.floors.insert(channel.to_owned(), floor);
+    }
+
     /// Records that some events of `channels` before `start` are not in the log.
     pub(crate) fn raise_floors(&self, channels: Vec<String>, start: Seq) {
         let state = &mut *self.lock();
@@ -134,6 +146,18 @@ impl Timeline {
 }
 
 impl State {
+    /// An event that was accepted just before a reload is missing from a history that it added.
+    pub(super) fn record_unretained(&mut self, event: &Event) {
+        let channel = event.topic().declaration();
+        if channel.is_retired()
+            && channel.history().is_none()
+            && event.message().is_some()
+            && !event.is_named(DISCONNECT)
+        {
+            self.raise_floor(channel.name().to_owned(), event.cursor().seq);
+        }
+    }
+
     fn raise_floor(&mut self, channel: String, to: Seq) {
         let floor = self.floors.entry(channel).or_default();
         *floor = to.max(*floor);

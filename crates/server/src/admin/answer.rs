@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
+use hyper::header::{CACHE_CONTROL, CONNECTION, CONTENT_TYPE, HOST, HeaderMap, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use prometheus_client::registry::Registry;
 
@@ -17,6 +17,8 @@ const FORWARDING: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip
 
 /// A build is a version, a date or a hash.
 const BUILD_LEN_MAX: usize = 255;
+
+const RELOAD: &str = "/reload";
 
 const JSON: &str = "application/json";
 const METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -42,13 +44,13 @@ impl Answers {
                 "Host must be a loopback host\n",
             );
         }
-        let direct = is_local
-            && !FORWARDING
-                .iter()
-                .any(|name| request.headers().contains_key(*name));
+        let direct = self.is_direct(request.headers());
         let path = request.uri().path();
         if let Some(build) = path.strip_prefix("/build/").filter(|_| direct) {
             return self.build(request.method(), build);
+        }
+        if direct && path == RELOAD {
+            return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use PUT\n");
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             return answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "use GET or HEAD\n");
@@ -62,6 +64,35 @@ impl Answers {
                 .and_then(|source| self.status.source(source))
                 .map_or_else(not_found, |report| readiness(&report, direct)),
         }
+    }
+
+    /// True for a permitted reload. It needs PUT, which a page on another origin cannot send.
+    pub(super) fn is_reload<B>(&self, request: &Request<B>) -> bool {
+        request.method() == Method::PUT
+            && request.uri().path() == RELOAD
+            && self.is_direct(request.headers())
+    }
+
+    pub(super) async fn reload(&self) -> Answer {
+        let Some(report) = self.status.reload().await else {
+            return answer(StatusCode::SERVICE_UNAVAILABLE, TEXT, "not ready\n");
+        };
+        let status = if report.problems.is_empty() {
+            StatusCode::OK
+        } else {
+            StatusCode::UNPROCESSABLE_ENTITY
+        };
+        let mut response = answer(status, JSON, format!("{}\n", serde_json::json!(report)));
+        response
+            .headers_mut()
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+        response
+    }
+
+    fn is_direct(&self, headers: &HeaderMap) -> bool {
+        self.audience == Audience::Local
+            && is_of_this_machine(headers)
+            && !FORWARDING.iter().any(|name| headers.contains_key(*name))
     }
 
     /// Takes the build of the application that is current. A page in a browser can't have this

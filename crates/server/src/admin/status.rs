@@ -6,10 +6,15 @@ use auth::Authority;
 use documents::{Progress, Store};
 use gate::Memory;
 use serde_json::{Value, json};
+use tokio::sync::{mpsc, oneshot};
 use web::{Readiness, WebServer};
 
 use crate::config::Settings;
 use crate::metrics::Sources;
+use crate::reload::ReloadReport;
+
+/// Asks for a reload, and receives its report.
+pub(crate) type ReloadRequest = oneshot::Sender<ReloadReport>;
 
 /// The state of the server, kept by `serve` and asked by probes.
 #[derive(Debug, Default)]
@@ -27,6 +32,9 @@ struct State {
     issuer: Option<String>,
     /// Why Postgres notifications are not being received.
     notify: Option<String>,
+    /// Why the last reload of the configuration failed.
+    configuration: Option<String>,
+    reloads: Option<mpsc::Sender<ReloadRequest>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -135,6 +143,26 @@ impl Status {
         self.state().notify = problem;
     }
 
+    /// Records why the last reload of the configuration failed, or that it did not.
+    pub(crate) fn configuration(&self, problem: Option<String>) {
+        self.state().configuration = problem;
+    }
+
+    /// Returns the requests for a reload that the admin listener receives from now on.
+    pub(crate) fn accept_reloads(&self) -> mpsc::Receiver<ReloadRequest> {
+        let (sender, requests) = mpsc::channel(1);
+        self.state().reloads = Some(sender);
+        requests
+    }
+
+    /// Returns `None` while the server starts. Cancelling it does not stop a queued reload.
+    pub(super) async fn reload(&self) -> Option<ReloadReport> {
+        let reloads = self.state().reloads.clone()?;
+        let (request, report) = oneshot::channel();
+        reloads.send(request).await.ok()?;
+        report.await.ok()
+    }
+
     /// Says which build of the application is current. False where nobody is to be told.
     pub(super) fn set_build(&self, build: Option<&str>) -> bool {
         let state = self.state();
@@ -173,6 +201,7 @@ impl Status {
                 "sources": {
                     "bus": bus.details,
                     "channels": channels.details,
+                    "configuration": state.problem(state.configuration.as_deref()).details,
                     "database": database.details,
                     "documents": documents.details,
                     "events": events.details,
@@ -192,6 +221,7 @@ impl Status {
         match name {
             "bus" => Some(state.bus()),
             "channels" => Some(state.channels()),
+            "configuration" => Some(state.problem(state.configuration.as_deref())),
             "database" => Some(state.database()),
             "documents" => Some(state.documents()),
             "events" => Some(state.events()),

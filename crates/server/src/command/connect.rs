@@ -40,6 +40,30 @@ pub(crate) struct Connection {
     insecure: bool,
 }
 
+/// The flag with which a command tries a policy.
+#[derive(Args, Debug)]
+pub(super) struct DevUser {
+    /// Act as the user with this `claims.sub`, in place of a token. The server must be in dev mode.
+    #[arg(long = "as", value_name = "USER", value_parser = parse_user)]
+    user: Option<String>,
+}
+
+impl DevUser {
+    pub(super) fn sign_in(&self, client: HttpClient) -> HttpClient {
+        match &self.user {
+            Some(user) => client.token(format!("dev-user:{user}")),
+            None => client,
+        }
+    }
+}
+
+fn parse_user(text: &str) -> Result<String, &'static str> {
+    let user =
+        non_empty(Some(text)).filter(|user| user.bytes().all(|byte| matches!(byte, b' '..=b'~')));
+    user.map(str::to_owned)
+        .ok_or("expected a user id in printable ASCII, such as 42 or ann")
+}
+
 /// One URL of `--url`.
 enum Url {
     Http(HttpUrl),

@@ -37,6 +37,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use failure::Failure;
+pub(crate) use interface::typescript;
 
 /// A command that uses a server or the database.
 #[derive(Debug, Subcommand)]

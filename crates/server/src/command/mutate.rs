@@ -9,7 +9,7 @@ use hyper::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::connect::Connection;
+use super::connect::{Connection, DevUser};
 use super::failure::Failure;
 use super::output::Output;
 use super::query::{RESPONSE_LEN_MAX, parse_param};
@@ -25,6 +25,8 @@ pub(crate) struct MutateArgs {
     /// Repeating the command with the same key does not repeat the write [default: random].
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
+    #[command(flatten)]
+    user: DevUser,
     #[command(flatten)]
     connection: Connection,
 }
@@ -43,7 +45,7 @@ struct Changed {
 }
 
 pub(super) async fn run(args: &MutateArgs) -> Result<(), Failure> {
-    let server = args.connection.web().await?;
+    let server = args.user.sign_in(args.connection.web().await?);
     let key = match &args.idempotency_key {
         Some(key) => key.clone(),
         None => format!("{:016x}", getrandom::u64().map_err(Failure::no)?),

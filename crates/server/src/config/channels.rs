@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use channels::{Declaration, Declarations, Spec};
+use channels::{Declaration, Declarations, Right, Spec};
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -104,27 +104,35 @@ impl ChannelTables {
         Ok(Declarations::new(declared?)?)
     }
 
-    /// The full name of the first `records` key that lists an entity.
-    pub(super) fn first_records_key(&self) -> Option<String> {
-        self.0.iter().find_map(|(name, table)| {
-            table.get(RECORDS)?.get(0)?;
-            Some(format!("{SECTION}.{name}.{RECORDS}"))
+    /// The full name of the first key that needs a database.
+    pub(super) fn first_database_key(&self) -> Option<String> {
+        self.specs().ok()?.iter().find_map(|(name, spec)| {
+            let policy = spec.policies.keys().next().map(String::as_str);
+            let key = spec.records.first().map(|_| RECORDS).or(policy)?;
+            Some(format!("{SECTION}.{name}.{key}"))
         })
     }
 
-    /// What mutations and records need to know about each channel.
+    /// What the planner needs to know about each channel.
     pub(super) fn specs(&self) -> Result<BTreeMap<String, rows::ChannelSpec>, ConfigError> {
         let specs = self.0.iter().map(|(name, table)| {
             let (Spec { params, events, .. }, Extras { records, .. }) = parse(name, table)?;
-            let params = params.into_keys().collect();
-            Ok((
-                name.clone(),
-                rows::ChannelSpec {
-                    params,
-                    events,
-                    records,
-                },
-            ))
+            let declaration = declare(name, table)?;
+            let policies = [Right::Join, Right::Publish]
+                .into_iter()
+                .filter_map(|right| {
+                    Some((
+                        right.key().to_owned(),
+                        declaration.policy_query(right)?.to_owned(),
+                    ))
+                });
+            let spec = rows::ChannelSpec {
+                params: params.into_keys().collect(),
+                events,
+                records,
+                policies: policies.collect(),
+            };
+            Ok((name.clone(), spec))
         });
         specs.collect()
     }

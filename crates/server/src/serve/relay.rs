@@ -27,16 +27,18 @@ pub(crate) struct RelayArgs {
 
 /// Runs a relay until it is stopped.
 pub(crate) fn run_relay(args: &RelayArgs) -> anyhow::Result<()> {
-    let flags = vec![
-        Flag::new("--upstream", "relay.upstream", Some(&args.upstream)),
-        Flag::new("--token", "relay.token", args.token.as_deref()),
-        Flag::new(
-            "--insecure",
-            "relay.insecure",
-            args.insecure.then_some("true"),
-        ),
-    ];
-    super::run_with(&args.serve, &FrontFlags::default(), flags)
+    let flags = || {
+        vec![
+            Flag::new("--upstream", "relay.upstream", Some(&args.upstream)),
+            Flag::new("--token", "relay.token", args.token.as_deref()),
+            Flag::new(
+                "--insecure",
+                "relay.insecure",
+                args.insecure.then_some("true"),
+            ),
+        ]
+    };
+    super::run_with(&args.serve, &FrontFlags::default(), &flags, None)
 }
 
 /// Returns the permissions of a relay, which are empty until it connects.

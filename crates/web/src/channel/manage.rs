@@ -174,11 +174,8 @@ fn covered(
     named: Option<&str>,
     needed: Grant,
 ) -> Result<Vec<String>, Fault> {
-    let declared = channels
-        .hub
-        .declarations()
-        .iter()
-        .map(|it| it.name().to_owned());
+    let declarations = channels.hub.declarations();
+    let declared = declarations.iter().map(|it| it.name().to_owned());
     let Some(name) = named else {
         require_any(call, channels, needed)?;
         return Ok(declared.filter(|it| grant(call, it) >= needed).collect());

@@ -56,8 +56,11 @@ fn require(call: &Call, channel: &str, needed: Grant) -> Result<(), Fault> {
 
 /// Fails unless the caller has the `needed` grant for some channel.
 fn require_any(call: &Call, channels: &ChannelSource, needed: Grant) -> Result<(), Fault> {
-    let mut declarations = channels.hub.declarations().iter();
-    match declarations.any(|it| grant(call, it.name()) >= needed) {
+    let declarations = channels.hub.declarations();
+    match declarations
+        .iter()
+        .any(|it| grant(call, it.name()) >= needed)
+    {
         true => Ok(()),
         false => Err(missing_grant("NAME", needed)),
     }

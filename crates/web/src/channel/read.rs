@@ -198,7 +198,8 @@ async fn roster(call: Call) -> Result<Answer, Fault> {
 async fn records(call: Call) -> Result<Answer, Fault> {
     let (_, topic) = authorize(&call, Grant::None).await?;
     let source = call.app.record_channels.as_ref().ok_or(Code::NotFound)?;
-    Ok(answer::json(StatusCode::OK, &source.read(&topic).await?).into())
+    let records = source.read(&topic, &call.principal.claims).await?;
+    Ok(answer::json(StatusCode::OK, &records).into())
 }
 
 /// The request's topic, if the caller has a `grant` or may subscribe to it.

@@ -7,11 +7,12 @@ mod typescript;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use rows::Manifest;
 use serde_json::json;
 
 use super::failure::Failure;
 use super::output::{Output, printable};
-use crate::config::ConfigError;
+use crate::config::{ConfigError, Settings};
 use crate::engine::{Checked, DatabaseFlags};
 use crate::stderr::say;
 use model::Interface;
@@ -66,6 +67,21 @@ pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
 pub(super) async fn types(flags: &DatabaseFlags) -> Result<(), Failure> {
     let module = typescript::module(&load(flags, false).await?);
     Output::new(false).bytes(module.as_bytes())
+}
+
+/// What `tidings types` prints, given the manifest of a running server.
+pub(crate) fn typescript(
+    mut manifest: Option<Manifest>,
+    settings: &Settings,
+) -> anyhow::Result<String> {
+    // It also lists the statements that were tried with `--sql`.
+    let declared = settings.rows()?.queries;
+    if let Some(manifest) = &mut manifest {
+        manifest
+            .queries
+            .retain(|query| declared.contains_key(&query.name));
+    }
+    Ok(typescript::module(&Interface::new(manifest, settings)?))
 }
 
 async fn load(flags: &DatabaseFlags, diagnose: bool) -> anyhow::Result<Interface> {

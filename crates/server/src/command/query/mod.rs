@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use wire::Cursor;
 
-use super::connect::Connection;
+use super::connect::{Connection, DevUser};
 use super::failure::Failure;
 use super::output::{Output, printable};
 use super::watch::until_told_to_end;
@@ -63,6 +63,8 @@ pub(crate) struct Target {
     /// Use this SELECT instead of a declared query. The server must be in dev mode.
     #[arg(long, value_name = "SELECT")]
     sql: Option<String>,
+    #[command(flatten)]
+    user: DevUser,
     #[command(flatten)]
     connection: Connection,
 }
@@ -273,7 +275,7 @@ fn plain(value: &Value) -> String {
 impl Query {
     /// Declares the query first if it is given as SQL.
     async fn resolve(target: &Target) -> Result<Self, Failure> {
-        let server = target.connection.web().await?;
+        let server = target.user.sign_in(target.connection.web().await?);
         let mut name = target.name.clone().unwrap_or_default();
         let mut params = target.params.clone();
         if let Some(sql) = &target.sql {
