@@ -80,6 +80,8 @@ struct Wait {
     /// The transactions that remain, as an array, once they have been listed.
     xids: Option<Value>,
     has_refreshed: bool,
+    /// Retries do not wait again, because other statements cannot be planned meanwhile.
+    deadline: Option<Instant>,
 }
 
 impl Streamed {
@@ -113,8 +115,8 @@ impl Streamed {
             return Ok(());
         }
         let oids = text::array(missing.iter().map(|member| member.oid(0)));
-        let deadline = Instant::now() + WAIT_MAX;
         let mut wait = lock(&self.waits).remove(&missing).unwrap_or_default();
+        let deadline = *wait.deadline.get_or_insert(Instant::now() + WAIT_MAX);
         loop {
             let params = [oids.clone(), wait.xids.take().unwrap_or(Value::Null)];
             let writers = pool.query(WRITERS, &params).await?;

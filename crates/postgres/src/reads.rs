@@ -99,10 +99,11 @@ const IMMUTABLE_READERS: &str = r#", routine as not materialized (
 )
 select root from callee join routine using (oid)
 where not is_immutable or tree ~ ':relid [1-9]' or prosrc ~* '\mexecute\M' or exists (
-    select from regexp_matches(prosrc,
-        '\m(?:from|join|table)\M[\s(]*(?:only\s+)?(?:(?:\w+|"[^"]+")\.)?(?:(\w+)|"([^"]+)")',
-        'gi') found
-    join pg_class on relname = coalesce(lower(found[1]), found[2])::name)"#;
+    select from regexp_matches(substring(prosrc, '(?i)\m(?:from|table)\M.*'),
+        '(\w+)|"([^"]+)"', 'g') found
+    join pg_class on relname = coalesce(lower(found[1]), found[2])::name
+    where relkind in ('r', 'p', 'v', 'm', 'f')
+        and relnamespace <> 'information_schema'::regnamespace)"#;
 
 /// Extensions whose STABLE functions depend on settings or fixed reference data, not on the
 /// application's tables.

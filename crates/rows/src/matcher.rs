@@ -19,7 +19,7 @@ use wire::ContentHash;
 
 pub(crate) use self::dispatch::{Grant, Work};
 use self::dispatch::{Job, Timer};
-pub(crate) use self::failure::RESTART_WAIT;
+pub(crate) use self::failure::{ERROR_GRACE, RESTART_WAIT};
 use self::gate::Gates;
 use self::instance::{Effect, Instance, State};
 use crate::config::{Limits, MemoryBudget};
@@ -146,6 +146,7 @@ impl Matcher {
             instance.unregister(&mut self.index);
             instance.is_untraced = false;
             instance.outdated_verdicts = 0;
+            instance.output.mark_outdated();
             if instance.state == State::Reading {
                 instance.state = State::Idle;
             }

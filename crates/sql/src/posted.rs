@@ -177,23 +177,17 @@ pub(crate) fn to_value(
     input: &Input,
     dialect: Dialect,
 ) -> Result<Value, &'static str> {
-    if let Some(encoded) = tagged(json, "$bytes") {
-        let bytes = STANDARD.decode(encoded).map_err(|_| "base64")?;
-        if dialect == Dialect::Sqlite {
-            return Ok(Value::Blob(bytes.into()));
-        }
-        let digits = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
-        return Ok(Value::Text(format!("\\x{digits}").into()));
+    if let (Dialect::Sqlite, Some(encoded)) = (dialect, tagged(json, "$bytes")) {
+        return Ok(Value::Blob(
+            STANDARD.decode(encoded).map_err(|_| "base64")?.into(),
+        ));
     }
-    if let Some(digits) = tagged(json, "$int") {
-        let number = digits
-            .parse::<i64>()
-            .map_or_else(|_| Json::from(digits), Json::from);
-        if number.is_string() && dialect == Dialect::Sqlite {
-            return Err("an integer of at most 64 bits");
-        }
-        return to_value(&number, input, dialect);
+    if dialect == Dialect::Sqlite
+        && tagged(json, "$int").is_some_and(|digits| digits.parse::<i64>().is_err())
+    {
+        return Err("an integer of at most 64 bits");
     }
+    let json = &untag(json)?;
     let kind = match (dialect, input.kind, json) {
         // Some drivers bind every number as a real.
         _ if input.max.is_some()
@@ -206,12 +200,35 @@ pub(crate) fn to_value(
         (_, Type::Bool, Json::String(letter)) if letter == "t" || letter == "f" => {
             return Ok(Value::Int((letter == "t").into()));
         }
+        (_, Type::Float, Json::String(text))
+            if !input.is_list
+                && let Ok(float) = text.parse() =>
+        {
+            return Ok(Value::Float(float));
+        }
         (_, kind @ (Type::Array | Type::Bool | Type::Float | Type::Int | Type::Uuid), _) => kind,
         (.., Json::String(_)) => Type::Text,
         // Any other value is printed, and Postgres parses that.
         _ => Type::Json,
     };
     convert::to_value(json, kind, dialect)
+}
+
+/// Replaces `$bytes` and `$int` with their Postgres forms, also in arrays.
+fn untag(json: &Json) -> Result<Json, &'static str> {
+    if let Some(encoded) = tagged(json, "$bytes") {
+        let bytes = STANDARD.decode(encoded).map_err(|_| "base64")?;
+        let digits = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+        Ok(format!("\\x{digits}").into())
+    } else if let Some(digits) = tagged(json, "$int") {
+        Ok(digits
+            .parse::<i64>()
+            .map_or_else(|_| digits.into(), Json::from))
+    } else if let Json::Array(items) = json {
+        items.iter().map(untag).collect()
+    } else {
+        Ok(json.clone())
+    }
 }
 
 /// The text in `{"TAG": "text"}`.

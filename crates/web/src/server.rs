@@ -107,6 +107,7 @@ impl OptionalSources {
     fn register(&self, sources: &mut Sources) {
         if let Some(rows) = &self.rows {
             sources.register("query", Arc::new(rows.clone()));
+            sources.register("live", Arc::new(rows.clone()));
         }
         if let Some(events) = &self.events {
             sources.register("events", Arc::new(events.clone()));
@@ -513,8 +514,8 @@ fn register_channels(
 }
 
 fn token_settings(config: &Config) -> TokenSettings {
-    let hub = &config.streams.channels;
-    let declarations = || hub.iter().flat_map(|it| it.declarations().iter());
+    let declared = config.streams.channels.as_ref().map(Hub::declarations);
+    let declarations = || declared.iter().flat_map(|channels| channels.iter());
     TokenSettings {
         web_tokens: config.web_tokens.clone(),
         cookie: config.token_cookie.clone(),

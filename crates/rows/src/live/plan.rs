@@ -7,7 +7,7 @@ use auth::Claims;
 use database::{Catalog, Error};
 use source::{Code, Fault, RETRY_SOON};
 use sql::{Options, PlanError, Planner, Posted, Values};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::cache::Planned;
@@ -16,6 +16,7 @@ use super::tables;
 use crate::capture::CaptureGuard;
 use crate::config::QuerySpec;
 use crate::fault;
+use crate::matcher::ERROR_GRACE;
 use crate::results::output::Output;
 use crate::scheduling::Caller;
 use crate::schema::{Query, definition_digest};
@@ -84,7 +85,16 @@ pub(super) fn acquire(
 /// Plans a statement that has results again, or ends their subscriptions.
 pub(crate) async fn replan(shared: Arc<Shared>, statement: Arc<Statement>) {
     let name = statement.name();
-    match planned(&shared, statement).await {
+    let mut outcome = planned(&shared, statement.clone()).await;
+    if outcome
+        .as_ref()
+        .is_err_and(|fault| fault.retry_after.is_none())
+    {
+        // The next step of a migration may correct it.
+        sleep(ERROR_GRACE).await;
+        outcome = planned(&shared, statement).await;
+    }
+    match outcome {
         Err(fault) if fault.retry_after.is_none() => {
             warn!(
                 name,

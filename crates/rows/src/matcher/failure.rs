@@ -21,7 +21,7 @@ pub(crate) const RESTART_WAIT: Duration = Duration::from_secs(3);
 const OUTAGE_GRACE: Duration = Duration::from_secs(15);
 
 /// How long they outlast an error that the next step of a migration may remove.
-const ERROR_GRACE: Duration = Duration::from_secs(2);
+pub(crate) const ERROR_GRACE: Duration = Duration::from_secs(2);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 

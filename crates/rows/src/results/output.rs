@@ -46,6 +46,8 @@ struct State {
     log: Option<Box<ChangeLog>>,
     /// Where a stale result has stopped: at 0 before its first read.
     stale_at: Option<u64>,
+    /// True if its stream has ended since its last read. DDL can change rows within one position.
+    is_outdated: bool,
     failure: Option<Box<Fault>>,
     /// The length of the last [`Output::snapshot`].
     snapshot_len: u32,
@@ -99,6 +101,7 @@ impl Output {
             query,
             history: History::default(),
             stale_at: Some(0),
+            is_outdated: false,
             failure: None,
             snapshot_len: 0,
             waiters: 0,
@@ -148,6 +151,7 @@ impl Output {
     pub(crate) fn load(&self, loaded: Loaded<'_>) -> bool {
         let (state, seq) = (&mut *lock(&self.state), loaded.seq);
         let mut before = state.position();
+        state.is_outdated = false;
         if let Some(log) = &mut state.log {
             log.replace(loaded.records, seq.max(before));
             state.stale_at = loaded.is_stale.then_some(seq.max(before));
@@ -232,6 +236,10 @@ impl Output {
         *state.stale_at.insert(position)
     }
 
+    pub(crate) fn mark_outdated(&self) {
+        lock(&self.state).is_outdated = true;
+    }
+
     pub(crate) fn fail(&self, fault: Fault) {
         lock(&self.state).failure = Some(Box::new(fault));
         self.wake();
@@ -254,6 +262,7 @@ impl Output {
                     failure: Some(fault),
                     ..
                 } => return Err(Fault::clone(fault)),
+                state if state.is_outdated && seq > 0 => {}
                 state if state.stale_at.is_none_or(|at| at >= seq.max(1)) => return Ok(()),
                 _ => {}
             }

@@ -107,6 +107,14 @@ def test_equal_statements_share_a_result_that_includes_the_last_write(app, backe
     assert [column["name"] for column in twins["columns"]] == ["id", "id_2"]
 
 
+@only("sqlite")
+def test_the_first_rows_follow_a_migration_that_writes_no_captured_table(app, backend):
+    for team in [1, 2, 1, 2]:
+        view = f"create view own as select id from tasks where team = {team}"
+        app.sql(f"begin; drop view if exists own; {view}; commit")
+        assert rows(backend.live("select id from own")) == [{"id": team}]
+
+
 def test_parameters_mean_what_they_mean_to_a_driver(app, backend):
     cases = [
         ("team = $1", [("1", "'1'"), (None, "null"), ({"$int": "2"}, "2")]),
@@ -119,6 +127,8 @@ def test_parameters_mean_what_they_mean_to_a_driver(app, backend):
         cases += [
             ("team = any($1)", [([2, 3], "'{2,3}'"), ([], "'{}'")]),
             ("team = any($1::int[])", [([2], "'{2}'"), ("{1}", "'{1}'")]),
+            ("title::bytea = any($1::bytea[])", [([{"$bytes": "YQ=="}], "'{a}'")]),
+            ("team::float8 < $1", [("Infinity", "'Infinity'")]),
             ("to_jsonb(team) <@ $1", [("[1]", "'[1]'"), ([2], "'[2]'")]),
             ("title::bytea = $1", [({"$bytes": "YQ=="}, "'a'")]),
             ("true order by id limit $1", [(None, "null")]),
@@ -154,7 +164,8 @@ def test_a_refusal_names_its_reason(app, backend):
         app.sql("""
             create function atomic() returns text stable return (select max(body) from secrets);
             create function opaque() returns text stable language sql as 'select body from secrets';
-            create function liar() returns text immutable language sql as 'select body from secrets';
+            create function liar() returns text immutable language sql
+                as 'select body from (select) nothing, secrets';
             alter table members enable row level security""")
         cases |= {
             "select atomic()": "reads `secrets`",
