@@ -108,6 +108,18 @@ test("an expired handle keeps its rows until new props arrive", async (t) => {
   assert.deepEqual(requests(page), ["live:a h.r:1", "live:b h.r:1"]);
 });
 
+test("renewal waits until the server is reachable", async (t) => {
+  const renew = t.mock.fn(() => issue("b"));
+  const { page, list } = await open(renew);
+  page.accepts = false;
+  page.last.cut();
+  await page.clock.advance(200_000);
+  assert.deepEqual([summary(list), renew.mock.callCount()], ["stale 1,2", 0]);
+  page.accepts = true;
+  await page.clock.advance(60_000);
+  assert.deepEqual([summary(list), renew.mock.callCount()], ["ready 1,2", 1]);
+});
+
 test("renewal backs off while every new handle is expired", async () => {
   let count = 0;
   const { page } = await open(() => issue(`b${count++}`));

@@ -357,13 +357,22 @@ impl Fault {
         }
     }
 
-    /// What to do about it. For a limit, it names the setting that the detail does.
+    /// What to do about it. It is more specific if the detail names a setting.
     pub fn fix(&self) -> Cow<'static, str> {
         let mut quoted = self.detail.iter().flat_map(|detail| detail.split('`'));
-        match quoted.find(|text| text.starts_with("limits.")) {
-            Some(setting) if self.code == Code::SubscriptionLimit => {
+        let is_setting = |text: &&str| {
+            text.starts_with("limits.") || ["auth.session", "live.tables"].contains(text)
+        };
+        match (self.code, quoted.find(is_setting)) {
+            (Code::SubscriptionLimit, Some(setting)) => {
                 format!("unsubscribe from unused scopes, or raise `{setting}`").into()
             }
+            (Code::NotPermitted, Some("auth.session")) => {
+                "sign in, and connect to the host that has the cookie: `localhost` is not \
+                 `127.0.0.1`"
+                    .into()
+            }
+            (_, Some("live.tables")) => "edit `live.tables`, and run `tidings reload`".into(),
             _ => self.code.fix().into(),
         }
     }

@@ -1,10 +1,13 @@
 /** Decides when to ask the application for a new handle. It uses durations, never the date. */
 
+import type { Phase } from "../connection.js";
 import type { Link } from "../link.js";
 
 /** Long enough for `router.refresh()`, which does not report when it has finished. */
 const RETRY_FIRST_MS = 5_000;
 const RETRY_MAX_MS = 60_000;
+
+const DISCONNECTED: readonly Phase[] = ["waiting", "dialling", "greeting", "leaving"];
 
 export class Renewal {
   readonly #link: Link;
@@ -47,6 +50,8 @@ export class Renewal {
   #schedule(delayMs: number): void {
     this.#cancelTimer?.();
     this.#cancelTimer = this.#link.clock.schedule(delayMs, () => {
+      // While Tidings is down, `live()` throws, and `router.refresh()` would show an error page.
+      if (DISCONNECTED.includes(this.#link.phase)) return this.#schedule(RETRY_FIRST_MS);
       this.#isDue = true;
       this.#attempts += 1;
       this.#schedule(this.#retryMs());

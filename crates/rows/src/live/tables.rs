@@ -43,6 +43,6 @@ pub(crate) fn check(
     } else {
         format!("{}.{}", table.schema, table.name)
     };
-    let detail = format!("the statement reads `{name}`; to allow that, add it to `live.tables`");
+    let detail = format!("the statement reads `{name}`, which is not in `live.tables`");
     Err(Fault::detailed(Code::NotPermitted, detail))
 }
