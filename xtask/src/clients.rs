@@ -1,4 +1,4 @@
-//! The JavaScript and Python linters, and the packages that they and the tests need.
+//! The packages that the JavaScript and Python tests and linters need.
 
 use std::fs;
 use std::path::Path;
@@ -13,22 +13,6 @@ pub(crate) const JS_DIR: &str = "clients/js";
 pub(crate) const PYTHON_DIR: &str = "crates/server/tests/python";
 pub(crate) const PYTHON_CLIENT_DIR: &str = "clients/python";
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
-
-/// Runs Biome, tsc, ruff and mypy.
-pub(crate) fn lint() -> anyhow::Result<()> {
-    if install_js()? {
-        run(npm(&["run", "lint"]))?;
-    }
-    if install_python()? {
-        run(python(&["ruff", "check", "--no-cache"]))?;
-        run(python(&["ruff", "format", "--check", "--no-cache"]))?;
-        let mut mypy = python(&["mypy", "--cache-dir"]);
-        mypy.arg(target().join("mypy"))
-            .current_dir(root().join(PYTHON_CLIENT_DIR));
-        run(mypy)?;
-    }
-    Ok(())
-}
 
 /// Installs the npm packages. Returns false if npm is missing.
 pub(crate) fn install_js() -> anyhow::Result<bool> {
@@ -102,6 +86,19 @@ pub(crate) fn install_chromium() -> anyhow::Result<()> {
     if let Err(error) = install("chromium-headless-shell") {
         eprintln!("continuing without Chromium's headless shell: {error}");
     }
+    Ok(())
+}
+
+/// Unpacks Debian's Postgres if none is installed, because the JavaScript tests only look for it.
+/// Needs the Python packages. If it fails, the tests report that Postgres is missing.
+pub(crate) fn install_postgres() -> anyhow::Result<()> {
+    Command::new(target().join("python/bin/python"))
+        .args(["-B", "-c", "import postgres; postgres.program('initdb')"])
+        .env("CARGO_TARGET_DIR", target())
+        .env("PYTHONPATH", "holds")
+        .current_dir(root().join(PYTHON_DIR))
+        .output()
+        .context("start Python")?;
     Ok(())
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn run(
         }
     }
     let status = child.wait()?;
-    ensure!(status.success(), "tests failed with {status}");
+    ensure!(status.success(), "ended with {status}");
     Ok(())
 }
 

@@ -6,6 +6,7 @@ mod deadline;
 mod dist;
 mod failures;
 mod jobs;
+mod lints;
 mod macos;
 mod skipped;
 mod steps;
@@ -68,6 +69,9 @@ enum Command {
         /// Leave out the cluster, browsers, reference servers, packaging and the longest tests.
         #[arg(long, conflicts_with_all = ["package", "rest"])]
         quick: bool,
+        /// Also run all lints, in the time that the tests spend waiting.
+        #[arg(long, conflicts_with_all = ["quick", "package", "rest"])]
+        lint: bool,
         /// Only the Rust tests of this crate, such as `holds`.
         #[arg(short, long, value_name = "CRATE")]
         package: Vec<String>,
@@ -103,9 +107,12 @@ fn main() -> ExitCode {
         Command::Cluster => cluster::start(),
         Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
-        Command::Lint { rust: true, .. } => steps::lint(),
-        Command::Lint { clients: true, .. } => clients::lint(),
-        Command::Lint { .. } => steps::lint().and_then(|()| clients::lint()),
+        Command::Lint { rust: true, .. } => lints::run(lints::rust()),
+        Command::Lint { clients: true, .. } => lints::clients().and_then(lints::run),
+        Command::Lint { .. } => {
+            lints::run(lints::rust()).and_then(|()| lints::clients().and_then(lints::run))
+        }
+        Command::Test { lint: true, .. } => suites::test(Selection::AllAndLints),
         Command::Test { quick: true, .. } => suites::test(Selection::Quick),
         Command::Test { package, rest, .. } if package.is_empty() && rest.is_empty() => {
             suites::test(Selection::All)
@@ -116,7 +123,8 @@ fn main() -> ExitCode {
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),
     };
-    if let Err(error) = result.and(skipped::report()) {
+    let reported = skipped::report();
+    if let Err(error) = result.and(reported) {
         // Returning the error would print this program's backtrace after it.
         eprintln!("error: {error:#}");
         return ExitCode::FAILURE;

@@ -8,17 +8,6 @@ use anyhow::{Context, bail};
 
 use crate::clients;
 
-/// Checks the Rust code's formatting, lints and API documentation without changing anything.
-pub(crate) fn lint() -> anyhow::Result<()> {
-    cargo(&["fmt", "--all", "--check"])?;
-    let mut clippy = cargo_command(&["clippy", "--locked", "--workspace", "--all-targets"]);
-    clippy.args(["--", "--deny", "warnings"]);
-    run(clippy)?;
-    let mut doc = cargo_command(&["doc", "--locked", "--workspace", "--no-deps"]);
-    doc.env("RUSTDOCFLAGS", "--deny warnings");
-    run(doc)
-}
-
 /// Builds server and harness for speed and runs the harness.
 pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
     let needs_browser = |it: &String| matches!(it.as_str(), "all" | "library" | "restore");

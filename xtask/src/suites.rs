@@ -12,12 +12,13 @@ use serde_json::Value;
 use crate::clients::{self, JS_DIR, PYTHON_CLIENT_DIR, PYTHON_DIR};
 use crate::jobs::{self, Job};
 use crate::steps::{cargo_command, root, run, target};
-use crate::{deadline, skipped};
+use crate::{deadline, lints, skipped};
 
 /// Which tests run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Selection {
     All,
+    AllAndLints,
     /// The JavaScript and Python suites.
     Clients,
     /// All but the cluster, browsers, reference servers, packaging and the longest tests.
@@ -46,20 +47,52 @@ const LONG_RUST_TESTS: [&str; 9] = [
 ];
 
 /// The Python suites: a name, pytest's arguments, and whether `--quick` runs it.
-const PYTHON_SUITES: [(&str, &str, bool); 5] = [
+const PYTHON_SUITES: [(&str, &str, bool); 7] = [
     (
         "API",
         "--ignore=deploy --ignore=holds --ignore=manual --ignore=queries",
         true,
     ),
     ("holds", "holds", true),
-    ("queries", "queries", true),
+    (
+        "queries",
+        "queries --ignore-glob=*/test_oracle*.py --ignore-glob=*_adapter.py",
+        true,
+    ),
+    (
+        "query oracles",
+        "queries -o python_files=test_oracle*.py",
+        false,
+    ),
+    (
+        "ORM adapters",
+        "queries -o python_files=test_*_adapter.py",
+        false,
+    ),
     ("packaging", "manual/test_installing.py deploy", false),
     ("manual", "manual --ignore=manual/test_installing.py", false),
 ];
 
-/// Leaves out the reference servers, and the longest of the randomised tests.
-const QUICK_PYTHON_FILTER: &str = "not (pushpin or nginx or made_up_requests or test_oracle)";
+/// Leaves out the reference servers, whole Django sites, and the longest tests.
+const QUICK_PYTHON_FILTER: &str = "not (pushpin or nginx or test_django or test_login \
+    or made_up_requests or test_each_rule or test_memory)";
+
+/// JavaScript tests that `--quick` leaves out, although they start no browser.
+const LONG_JS_FILES: [&str; 3] = ["orm.test.js", "package.test.js", "store-model.test.js"];
+
+/// The longest jobs start first, in this order, so that the short ones fill the cores at the end.
+const LONG_JOBS: [&str; 10] = [
+    "Python queries",
+    "JavaScript browsers and long tests",
+    "Rust server",
+    "Rust server, cluster",
+    "JavaScript client",
+    "Python query oracles",
+    "Python API",
+    "Python holds",
+    "Rust web",
+    "Python packaging",
+];
 
 /// Builds and installs what `selection` needs, and runs it.
 pub(crate) fn test(selection: Selection) -> anyhow::Result<()> {
@@ -68,25 +101,26 @@ pub(crate) fn test(selection: Selection) -> anyhow::Result<()> {
         (build(), preparing.join())
     });
     let executables = executables?;
-    let client_jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
-    if selection == Selection::Clients {
-        return jobs::run(client_jobs);
+    let mut jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
+    // Cargo locks the target directory, so all of its jobs are in this one sequence.
+    let mut background = Vec::new();
+    if selection != Selection::Clients {
+        let has_cluster = selection != Selection::Quick && install_cluster_servers()?;
+        for executable in executables {
+            jobs.extend(executable.jobs(selection, has_cluster));
+        }
+        let doc_tests = cargo_command(&["test", "--locked", "--workspace", "--doc"]);
+        background.push(Job::new("Rust documentation", doc_tests));
     }
-    let has_cluster = selection == Selection::All && install_cluster_servers()?;
-    let rust_jobs = executables
-        .iter()
-        .flat_map(|executable| executable.jobs(selection, has_cluster));
-    let doc_job = Job {
-        name: "Rust documentation".to_owned(),
-        command: cargo_command(&["test", "--locked", "--workspace", "--doc"]),
-    };
-    // Long jobs start first, so that the short ones fill the cores at the end.
-    let (mut jobs, others): (Vec<_>, Vec<_>) =
-        rust_jobs.partition(|job| job.name.starts_with("Rust server"));
-    jobs.extend(client_jobs);
-    jobs.push(doc_job);
-    jobs.extend(others);
-    jobs::run(jobs)
+    if selection == Selection::AllAndLints {
+        jobs.extend(lints::clients()?);
+        background.extend(lints::rust());
+    }
+    jobs.sort_by_key(|job| {
+        let rank = LONG_JOBS.iter().position(|name| *name == job.name);
+        rank.unwrap_or(LONG_JOBS.len())
+    });
+    jobs::run(jobs, background)
 }
 
 /// Runs `cargo test` on `packages`, or on all of them, with further `arguments`.
@@ -203,13 +237,14 @@ fn client_jobs(selection: Selection) -> anyhow::Result<Vec<Job>> {
     if clients::install_js()? {
         // Several suites read the built client, so it is written before any of them starts.
         run(clients::npm(&["run", "--silent", "check"]))?;
-        let (with_browser, others) = js_files()?;
+        let (slow, others) = js_files()?;
         if !is_quick {
-            jobs.push(node_job("browsers and packaging", &with_browser));
+            jobs.push(node_job("browsers and long tests", &slow));
         }
         jobs.push(node_job("client", &others));
     }
     if clients::install_python()? {
+        clients::install_postgres()?;
         for (name, arguments, is_in_quick) in PYTHON_SUITES {
             let mut job = pytest_job(name, PYTHON_DIR, arguments);
             if is_quick {
@@ -222,7 +257,7 @@ fn client_jobs(selection: Selection) -> anyhow::Result<Vec<Job>> {
     Ok(jobs)
 }
 
-/// The JavaScript test files that start a browser or pack the client, and the others.
+/// The JavaScript test files that start a browser or take long, and the others.
 fn js_files() -> anyhow::Result<(Vec<PathBuf>, Vec<PathBuf>)> {
     let mut slow = Vec::new();
     let mut others = Vec::new();
@@ -232,7 +267,8 @@ fn js_files() -> anyhow::Result<(Vec<PathBuf>, Vec<PathBuf>)> {
             continue;
         }
         let source = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        if source.contains("./support/browser.js") || path.ends_with("package.test.js") {
+        let is_long = LONG_JS_FILES.iter().any(|name| path.ends_with(name));
+        if is_long || source.contains("./support/browser.js") {
             slow.push(path);
         } else {
             others.push(path);

@@ -2,8 +2,10 @@
 
 import os
 import re
+import shutil
 import signal
 import subprocess
+from pathlib import Path
 
 import httpx
 import pytest
@@ -55,6 +57,15 @@ def server(tmp_path_factory):
     server.start()
     yield server
     server.kill()
+
+
+@pytest.fixture(scope="session")
+def js_client():
+    """The directory of the built JavaScript client, for tests that run it in Node."""
+    directory = Path(__file__).resolve().parents[4] / "clients/js"
+    if not shutil.which("node") or not (directory / "dist/index.js").exists():
+        pytest.skip("the tests that call Node: run `npm ci && npm run build` in clients/js")
+    return directory
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

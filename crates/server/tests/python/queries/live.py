@@ -17,6 +17,8 @@ from waiting import PATIENCE_S, wait_for, wait_or_kill
 from websockets.sync.client import connect
 
 SECRET = "a secret that signs the tokens of these tests"
+# Shared, because each client would otherwise load the system's certificates.
+TLS = httpx.create_ssl_context()
 BASE = f"""
 [auth]
 jwt_secret = "{SECRET}"
@@ -88,12 +90,12 @@ class App:
 
         def banner():
             assert self.process.poll() is None, self.log()
-            return re.search(
+            return re.match(
                 r"(?s)(?=.*API +(http://[\d.:]+)).*(http://[\d.:]+)/(metrics|readyz)", self.log()
             )
 
         self.url, self.admin, _ = wait_for(banner).groups()
-        self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S)
+        self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S, verify=TLS)
         wait_for(lambda: self.metric("database_connected"))
 
     def stop(self, is_crash=True):

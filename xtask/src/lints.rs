@@ -1,0 +1,65 @@
+//! `cargo xtask lint`: the format, lint and type checks of each language.
+
+use std::path::Path;
+use std::process::Command;
+
+use crate::clients::{self, PYTHON_CLIENT_DIR, npm, python};
+use crate::jobs::Job;
+use crate::steps::{self, cargo_command, root, target};
+
+/// The C libraries, at their level in `[profile.test]`, so that lints and tests share one build.
+const C_LIBRARIES: [&str; 3] = [
+    "--config=profile.dev.package.aws-lc-sys.opt-level=1",
+    "--config=profile.dev.package.libmimalloc-sys.opt-level=1",
+    "--config=profile.dev.package.libsqlite3-sys.opt-level=1",
+];
+
+/// Shows each check's output as it runs, and stops at the first failure.
+pub(crate) fn run(jobs: Vec<Job>) -> anyhow::Result<()> {
+    jobs.into_iter().try_for_each(|job| steps::run(job.command))
+}
+
+/// rustfmt, Clippy and rustdoc.
+pub(crate) fn rust() -> Vec<Job> {
+    let mut clippy = on_workspace(&["clippy", "--all-targets"]);
+    clippy.args(["--", "--deny=warnings"]);
+    let mut rustdoc = on_workspace(&["doc", "--no-deps"]);
+    rustdoc.env("RUSTDOCFLAGS", "--deny warnings");
+    // With the variables that `cargo clippy` sets, `cargo doc` does not check every crate again.
+    let driver = Path::new(rustdoc.get_program()).with_file_name("clippy-driver");
+    if driver.exists() {
+        rustdoc.env("RUSTC_WORKSPACE_WRAPPER", driver);
+        rustdoc.env("CLIPPY_ARGS", "--deny=warnings__CLIPPY_HACKERY__");
+    }
+    vec![
+        Job::new("rustfmt", cargo_command(&["fmt", "--all", "--check"])),
+        Job::new("Clippy", clippy),
+        Job::new("rustdoc", rustdoc),
+    ]
+}
+
+fn on_workspace(arguments: &[&str]) -> Command {
+    let mut command = cargo_command(arguments);
+    command.args(["--locked", "--workspace"]).args(C_LIBRARIES);
+    command
+}
+
+/// Installs Biome, tsc, ruff and mypy, and returns the checks that can run.
+pub(crate) fn clients() -> anyhow::Result<Vec<Job>> {
+    let mut jobs = Vec::new();
+    if clients::install_js()? {
+        jobs.push(Job::new("Biome and tsc", npm(&["run", "lint"])));
+    }
+    if clients::install_python()? {
+        let format = python(&["ruff", "format", "--check", "--no-cache"]);
+        let mut mypy = python(&["mypy", "--cache-dir"]);
+        mypy.arg(target().join("mypy"))
+            .current_dir(root().join(PYTHON_CLIENT_DIR));
+        jobs.extend([
+            Job::new("ruff check", python(&["ruff", "check", "--no-cache"])),
+            Job::new("ruff format", format),
+            Job::new("mypy", mypy),
+        ]);
+    }
+    Ok(jobs)
+}
