@@ -15,12 +15,23 @@ pub(super) struct Ndjson {
 
 impl Ndjson {
     pub(super) fn open(node: SocketAddr, scope: &str, since: Option<&Cursor>) -> io::Result<Self> {
+        Self::open_as(None, node, scope, since)
+    }
+
+    pub(super) fn open_as(
+        token: Option<&str>,
+        node: SocketAddr,
+        scope: &str,
+        since: Option<&Cursor>,
+    ) -> io::Result<Self> {
+        let bearer = token.map(|token| format!("authorization: Bearer {token}\r\n"));
+        let bearer = bearer.unwrap_or_default();
         let mut stream = TcpStream::connect(node)?;
         stream.set_read_timeout(Some(Duration::from_millis(100)))?;
         let scope = scope.replace('?', "%3F").replace('=', "%3D");
         let since = since.map(|it| format!("&since={it}")).unwrap_or_default();
         let request = format!(
-            "GET /v1/watch?scope={scope}{since} HTTP/1.1\r\nhost: localhost\r\n\
+            "GET /v1/watch?scope={scope}{since} HTTP/1.1\r\nhost: localhost\r\n{bearer}\
              connection: close\r\naccept: application/x-ndjson\r\n\r\n"
         );
         stream.write_all(request.as_bytes())?;

@@ -35,7 +35,7 @@ fn start(more: &str) -> (Postgres, Cluster) {
 }
 
 /// Runs a command with the cluster's configuration, and returns its success and output.
-fn run(cluster: &Cluster, command: &str) -> (bool, String) {
+pub(super) fn run(cluster: &Cluster, command: &str) -> (bool, String) {
     let mut tidings = Command::new(BINARY);
     tidings.args(command.split(' ')).arg("--config");
     tidings.arg(cluster.config());
@@ -44,7 +44,7 @@ fn run(cluster: &Cluster, command: &str) -> (bool, String) {
     (output.status.success(), text)
 }
 
-fn metric(node: &ServerProcess, name: &str) -> u64 {
+pub(super) fn metric(node: &ServerProcess, name: &str) -> u64 {
     let (_, metrics) = node.admin_get("/metrics").unwrap();
     let line = metrics.lines().find(|it| it.starts_with(name)).unwrap();
     line.rsplit(' ').next().unwrap().parse().unwrap()
