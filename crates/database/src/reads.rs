@@ -23,6 +23,8 @@ pub struct RoleReads {
     pub statement: Reads,
     /// What the row policies read besides the rows that they judge, also through other policies.
     pub policies: Reads,
+    /// For some of the statement's tables, a condition in SQL that all their visible rows meet.
+    pub conditions: BTreeMap<(String, String), String>,
 }
 
 /// A call of a function, which may be behind an operator, a cast or an aggregate.

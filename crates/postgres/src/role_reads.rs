@@ -13,7 +13,7 @@
 //! Postgres stores no tree for a function whose body is a string. If that is SQL, it is copied to a
 //! temporary function with a BEGIN ATOMIC body, and the walk is repeated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Call, Description, Error, Reads, RoleReads, Statement, Value, Volatility, quote};
 
@@ -134,6 +134,27 @@ const OBSTACLES: &str = "
     where reader = $1 and attribute = 0 and not in_policy and (not may_select
         or relrowsecurity and not relforcerowsecurity and pg_has_role(reader, relowner, 'usage'))";
 
+/// The combined policies of each table that the statement reads only as the role. A policy counts
+/// as true unless both the role and Tidings can name all that it uses.
+const CONDITIONS: &str = "
+    select nspname, relname, concat_ws(' AND ',
+        '(' || string_agg(condition, ' OR ' order by p.oid) filter (where polpermissive) || ')',
+        string_agg(condition, ' AND ' order by p.oid) filter (where not polpermissive))
+    from pg_class c join pg_namespace n on n.oid = relnamespace
+    join pg_policy p on polrelid = c.oid and polcmd in ('r', '*'), lateral (
+        select case when bool_and(has_schema_privilege($1, to_regnamespace(schema), 'usage')
+                and has_schema_privilege(to_regnamespace(schema), 'usage'))
+            then '(' || pg_get_expr(polqual, polrelid) || ')' else 'true' end
+        from pg_depend, pg_identify_object(refclassid, refobjid, 0)
+        where classid = p.tableoid and objid = p.oid
+    ) policy (condition)
+    where relrowsecurity and c.oid in (
+            select id from step where class = 'pg_class' and not in_policy
+            group by id having bool_and(reader = $1 and caller = $1))
+        and exists (select from unnest(polroles) subject
+            where subject = 0 or pg_has_role($1, subject, 'usage'))
+    group by 1, 2";
+
 /// A role's OID and a search path.
 type Context = [Value; 2];
 
@@ -169,11 +190,17 @@ pub(crate) async fn probe(
             .definitions
             .insert(row.text(0).to_ascii_lowercase());
     }
+    let mut conditions = BTreeMap::new();
+    for row in connection.query(&with_steps(CONDITIONS), &context).await? {
+        let table = (row.text(0).to_owned(), row.text(1).to_owned());
+        conditions.insert(table, row.text(2).to_owned());
+    }
     connection.rollback().await?;
     let Some(obstacle) = obstacle else {
         return Ok(RoleReads {
             statement,
             policies,
+            conditions,
         });
     };
     let role = quote(role);

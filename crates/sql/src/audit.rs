@@ -1,8 +1,8 @@
 //! Compares the binder with the database's account of a query, and refuses what could go stale.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Call, Reads, TableId, Type, Volatility};
+use database::{Call, Reads, RoleReads, TableId, Type, Volatility};
 
 use crate::bind::{Op, Tree};
 use crate::clock::{self, TextSource};
@@ -22,6 +22,8 @@ pub struct Audit {
     pub tables: BTreeSet<TableId>,
     /// Those of them that the policies of row-level security read.
     pub policy_tables: BTreeSet<TableId>,
+    /// See [`RoleReads::conditions`].
+    pub row_conditions: BTreeMap<TableId, String>,
     /// The lower-case names of the objects whose definitions affect the plan.
     pub names: BTreeSet<String>,
     /// False if the database could not say what it reads, so that functions were judged by name.
@@ -86,7 +88,10 @@ impl Planner<'_> {
     }
 
     /// What the statement reads, if the database can say, and what its row policies read.
-    async fn ask_database(&self, prepared: &Prepared) -> Result<(Option<Reads>, Reads), PlanError> {
+    async fn ask_database(
+        &self,
+        prepared: &Prepared,
+    ) -> Result<(Option<Reads>, RoleReads), PlanError> {
         let Prepared {
             template,
             description,
@@ -98,11 +103,11 @@ impl Planner<'_> {
                     .database
                     .reads_as(role, &template.sql, description)
                     .await;
-                reads.map(|reads| (Some(reads.statement), reads.policies))
+                reads.map(|reads| (Some(reads.statement.clone()), reads))
             }
             None => {
                 let reads = self.database.reads(&template.sql, description).await;
-                reads.map(|reads| (reads, Reads::default()))
+                reads.map(|reads| (reads, RoleReads::default()))
             }
         };
         let (reads, policies) = account.map_err(PlanError::from_database)?;
@@ -119,7 +124,13 @@ impl Planner<'_> {
         Ok((reads, policies))
     }
 
-    fn add_policies(&self, policies: Reads, audit: &mut Audit) -> Result<(), String> {
+    fn add_policies(&self, reads: RoleReads, audit: &mut Audit) -> Result<(), String> {
+        for ((schema, name), condition) in reads.conditions {
+            audit
+                .row_conditions
+                .insert(self.relation(&schema, &name)?, condition);
+        }
+        let policies = reads.policies;
         let in_policy = |error| format!("in a row-level security policy: {error}");
         for call in &policies.calls {
             self.check_call(call).map_err(in_policy)?;

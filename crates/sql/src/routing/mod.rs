@@ -25,6 +25,7 @@ mod columns;
 mod forest;
 mod graph;
 mod partition;
+mod row_security;
 mod trace;
 
 use std::sync::Arc;
@@ -88,7 +89,7 @@ pub struct Reach {
 pub struct Path {
     /// The conditions on the row alone.
     pub filter: Predicate,
-    /// True if `filter` equates a column with an input.
+    /// True if `filter` equates a column with an input, or with one of the caller's claims.
     pub is_selective: bool,
     /// The row must also match one in another reach.
     pub link: Option<Link>,
@@ -195,8 +196,10 @@ impl Planner<'_> {
                 is_traced: member.is_traced,
             }
         });
+        plan.reaches = reaches.collect();
+        self.narrow_to_caller(&mut plan, audit).await?;
         let policies = audit.policy_tables.iter().map(|id| self.whole_table(*id));
-        plan.reaches = reaches.chain(policies).collect();
+        plan.reaches.extend(policies);
         plan.is_analyzed = true;
         if let Some(anchor) = anchor {
             plan.partitioning = optional(self.partition(prepared, &graph, &anchor, &forest).await)?;

@@ -98,8 +98,10 @@ def test_a_write_that_was_open_at_the_first_use_is_not_missed(app, backend):
             assert "open transaction" in refused.text
             assert rows(backend.live("select n from old")) == [{"n": 1}]
             db.execute("insert into fresh values (2, 2); commit")
-            # A writer that began after the first attempt does not delay the second.
-            db.execute("begin; insert into fresh values (3, 3)")
+            # A later writer does not delay the retry, except on releases that need a second wait.
+            major, minor = divmod(db.info.server_version, 10000)
+            if minor >= {15: 13, 16: 9, 17: 5}.get(major, 0):
+                db.execute("begin; insert into fresh values (3, 3)")
         client = watch(backend, FRESH)
         db.commit()
     app.sql("insert into fresh values (4, 4)")

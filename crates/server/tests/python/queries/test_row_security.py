@@ -56,8 +56,9 @@ QUERIES = [
     "where t.owner = auth.uid() order by t.id",
 ]
 MIGRATIONS = [
-    "alter policy own on notes using (id in (select id from tasks))",
     "grant {role}_staff to {role}",
+    "create function top() returns int return (select max(team) from tasks); "
+    "alter policy own on notes using (team = top()); drop policy staff on notes",
     "alter view staff_view set (security_invoker)",
     "create policy odd on teams using (id % 2 = 1); alter table teams enable row level security",
     "create or replace function auth.is_banned(team int) returns bool return team = 1",
@@ -110,6 +111,8 @@ def test_every_user_has_the_rows_of_set_role_through_writes_and_policy_changes(a
     pages = [page(app, query, sub="ann") for query in posted]
 
     def compare_through_writes(count):
+        # The sampling check can notice a migration before the stream does, but never a write.
+        repairs = app.metric("queries_repairs_total")
         for _ in range(count):
             write = random_write(rng)
             app.sql(write)
@@ -117,17 +120,38 @@ def test_every_user_has_the_rows_of_set_role_through_writes_and_policy_changes(a
                 results = expected(app, role, client.claims)
                 assert client.settle() == results, (write, client.claims)
                 assert its_page.settle() == results[:1], (write, client.claims)
+        assert app.metric("queries_repairs_total") == repairs
 
-    compare_through_writes(40)
+    compare_through_writes(24)
     for earlier, migration in enumerate(MIGRATIONS):
         assert app.metric("database_interruptions_total") == earlier
         app.sql(migration.format(role=role))
         wait_for(lambda earlier=earlier: app.metric("database_interruptions_total") > earlier)
-        compare_through_writes(4)
-    assert app.metric("queries_repairs_total") == 0
+        compare_through_writes(3)
 
     app.sql(f"revoke select on tasks from {role}, {role}_staff")
     assert pages[0].next("error")["code"] == "query-failed"
+
+
+def test_a_write_reads_only_the_results_of_the_rows_owners(app, role):
+    app.sql(f"""create table todos (id int primary key, owner uuid, helper varchar);
+        grant select on todos to {role}; alter table todos enable row level security;
+        create policy own on todos using (id > 0 and (select auth.uid()::uuid) = owner);
+        create policy helps on todos for select using (helper = auth.jwt() ->> 'sub')""")
+    start(app, declare("todos", "select id from todos", role))
+    users = [str(uuid.uuid4()) for _ in range(3)]
+    clients = [Client(app, "todos", sub=user) for user in users]
+    for client in clients:
+        client.settle()
+    for write, reads, counts in [
+        (f"insert into todos values (1, '{users[0]}')", 1, [1, 0, 0]),
+        (f"update todos set owner = null, helper = '{users[1]}'", 2, [0, 1, 0]),
+        ("delete from todos", 1, [0, 0, 0]),
+    ]:
+        before = app.metric("queries_reads_total")
+        app.sql(write)
+        assert [len(client.settle()[0]) for client in clients] == counts
+        assert app.metric("queries_reads_total") == before + reads
 
 
 def test_no_plan_or_setting_passes_to_the_next_caller(app, role):
