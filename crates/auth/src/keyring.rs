@@ -153,7 +153,7 @@ pub enum EditError {
     #[error(transparent)]
     Load(#[from] LoadError),
     /// A token would be good for nothing.
-    #[error("token has no permissions; pass --read GLOB, --publish GLOB or --sql")]
+    #[error("token has no permissions; pass --read GLOB, --publish GLOB or both, or --sql")]
     Nothing,
     /// A label that can't stand in the file as it is.
     #[error("label must be 1 to {LABEL_LEN_MAX} characters of A-Z a-z 0-9 _ -")]

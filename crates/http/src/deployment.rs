@@ -8,7 +8,7 @@ use std::time::Duration;
 use gate::TrustedProxies;
 use thiserror::Error;
 
-use crate::login::LoginResolver;
+use crate::login_resolver::LoginResolver;
 
 /// How the server is deployed. The default suits clients that connect directly.
 #[derive(Clone, Debug, Default)]

@@ -14,6 +14,7 @@ pub mod held;
 pub mod http2;
 pub mod limits;
 pub mod login;
+pub mod login_resolver;
 pub mod metrics;
 pub mod origin;
 pub mod principal;

@@ -1,14 +1,12 @@
 //! Authenticates a request by the application's login cookies (`[auth.session]`).
 
-use std::fmt::Debug;
 use std::future::pending;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Instant;
 
 use hyper::header::{CACHE_CONTROL, HeaderMap, HeaderValue};
 use hyper::http::request::Parts;
-use source::{BoxFuture, Code, Fault, Login, Principal};
+use source::{Code, Fault, Login, Principal};
 use tokio::time::sleep_until;
 
 use crate::answer::Answer;
@@ -17,18 +15,6 @@ use crate::{cookie, principal};
 
 /// Four cookies of the largest size that browsers store.
 const COOKIES_LEN_MAX: usize = 16 << 10;
-
-/// A login, `None` if the caller is signed out, or a temporary error.
-pub type Resolved = Result<Option<Arc<Login>>, Fault>;
-
-/// Finds the login that a request's cookies belong to.
-pub trait LoginResolver: Debug + Send + Sync {
-    /// The names of the cookies that the application receives.
-    fn cookie_names(&self) -> &[String];
-
-    /// Resolves a `Cookie` header value that was sent from `address`. Cancel-safe.
-    fn resolve(self: Arc<Self>, cookies: Arc<str>, address: IpAddr) -> BoxFuture<Resolved>;
-}
 
 /// Adds the request's login, if it has one, to a `principal` without a token.
 pub(crate) async fn authenticate(

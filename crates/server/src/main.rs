@@ -48,8 +48,8 @@ fn main() -> ExitCode {
     match Cli::from_arguments().command {
         Command::Serve(args) => outcome::exit_code(serve::run(&args)),
         Command::Dev(args) => outcome::exit_code(serve::run_dev(&args)),
-Command::Reload(args) => outcome::exit_code(reload::run(&args)),
-Command::Proxy(args) => outcome::exit_code(serve::run_proxy(&args)),
+        Command::Reload(args) => outcome::exit_code(reload::run(&args)),
+        Command::Proxy(args) => outcome::exit_code(serve::run_proxy(&args)),
         Command::Relay(args) => outcome::exit_code(serve::run_relay(&args)),
         Command::Demo(args) => outcome::exit_code(serve::run_demo(&args)),
         Command::Token(command) => outcome::exit_code(token::run(&command)),

@@ -145,6 +145,7 @@ async fn the_suggested_statements_fix_missing_privileges() {
         "wal_level = replica\nmax_replication_slots = 0\nsynchronous_standby_names = '*'";
     cluster.write_file("postgresql.auto.conf", settings);
     cluster.restart();
+    let capture = crate::fixture::capture(&db, &["t"]).await;
     let problems = db.diagnose(&capture).await.unwrap().join("\n");
     for part in [
         "wal_level",

@@ -88,7 +88,7 @@ fn for_page(mut fault: Fault) -> Fault {
 fn check_user(user: Option<&str>, claims: &Claims) -> Result<(), Fault> {
     let detail = match (user, claims.id("sub")) {
         (Some(_), None) => {
-            "the handle is bound to a user, but this connection has no login (`auth.session`) or JWT"
+            "the handle is for one user, but this connection has no login (`auth.session`) or JWT"
         }
         (Some(user), Some(subject)) if user != subject => "the handle is bound to another user",
         _ => return Ok(()),

@@ -244,18 +244,8 @@ async fn a_queued_shape_is_not_read_once_memory_is_full() {
     let query = &matcher.instances[&1].query;
     let shape = Arc::new(Query {
         name: "shape".into(),
-        kind: "t".into(),
-        plan: query.plan.clone(),
-        catalog: query.catalog.clone(),
-        definition: 0,
-        is_channel: false,
-        is_persistent: false,
-        is_ad_hoc: false,
-        description: None,
-        refresh: None,
-        key_secret: None,
         shape_limits: Some(Arc::default()),
-        lane: query.lane.clone(),
+        ..Query::clone(query)
     });
     let (output, _) = matcher
         .acquire(&shape, vec![row(&[1])], [1; 16], Caller::default())

@@ -42,7 +42,7 @@ impl LiveSettings {
         let needs_secret =
             self.previous_secret.is_some() || is_clustered && !self.tables.is_empty();
         if needs_secret && self.secret.is_none() {
-            let problem = "`live.secret` is required in a cluster, and with `live.previous_secret`; \
+            let problem = "a cluster and `live.previous_secret` both require `live.secret`; \
                 set it to the output of `openssl rand -hex 32`, the same on every node";
             return Err(ConfigError::Problems(vec![problem.to_owned()]));
         }

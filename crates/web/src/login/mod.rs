@@ -18,7 +18,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 use source::{BoxFuture, Code, Fault, Login, RETRY_SOON};
-use tidings_http::login::{LoginResolver, Resolved};
+use tidings_http::login_resolver::{LoginResolver, Resolved};
 use tokio::sync::watch;
 use wire::ContentHash;
 
