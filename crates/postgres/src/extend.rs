@@ -116,7 +116,9 @@ impl Streamed {
         }
         let oids = text::array(missing.iter().map(|member| member.oid(0)));
         let mut wait = lock(&self.waits).remove(&missing).unwrap_or_default();
-        let deadline = *wait.deadline.get_or_insert(Instant::now() + WAIT_MAX);
+        let deadline = *wait
+            .deadline
+            .get_or_insert_with(|| Instant::now() + WAIT_MAX);
         loop {
             let params = [oids.clone(), wait.xids.take().unwrap_or(Value::Null)];
             let writers = pool.query(WRITERS, &params).await?;

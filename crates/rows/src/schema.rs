@@ -178,10 +178,15 @@ pub(crate) struct Mutation {
 impl Schema {
     /// What the stream covers once posted statements have used every table that they can.
     pub fn possible_capture(&self) -> Capture {
+        self.capture_with(&self.live_tables)
+    }
+
+    /// Its capture, and those of `tables` that posted statements can read.
+    pub(crate) fn capture_with(&self, tables: &BTreeSet<TableId>) -> Capture {
         let mut capture = self.capture.clone();
-        for &id in &self.live_tables {
+        for &id in self.live_tables.intersection(tables) {
             let table = &self.capture.catalog.tables[id];
-            if table.view.is_none() && table.problem.is_none() {
+            if table.view.is_none() && table.problem.is_none() && !table.is_placeholder() {
                 capture.tables.insert(id);
                 capture.names.insert(table.name.to_ascii_lowercase());
             }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use auth::Claims;
 use bytes::Bytes;
 use database::identity::Digest;
-use database::{Capture, Commit, Database, Error, ResumeStore, Sink};
+use database::{Capture, Commit, Database, Dialect, Error, ResumeStore, Sink};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
 use tokio::task::JoinSet;
@@ -299,6 +299,13 @@ impl Rows {
         }
         let mut schema =
             Schema::plan(&*shared.database, catalog.into(), config, &shared.limits).await?;
+        // In SQLite, a write to a table without triggers does not advance the position. A posted
+        // result would then seem to include it while it waits for its new plan.
+        if let Some(previous) = &*covered
+            && previous.catalog.dialect == Dialect::Sqlite
+        {
+            schema.capture = schema.capture_with(&previous.tables);
+        }
         // At start-up a missing privilege is fatal. Later it must not stop the other queries.
         if matches!(
             *shared.status.borrow(),

@@ -289,13 +289,15 @@ mod tests {
         let schemas = document["components"]["schemas"].as_object().unwrap();
         assert_eq!(
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
-            "Affected AggregatePage Anything Appended AppendedAtomically AppendedBatch \
-             AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo Compacted Cursor \
-             Declaration Disconnect Error Event EventBatch Hash History HoldEvent HoldPublished \
-             KeyedRow ListPage Listed Listing LogEntry LogPage LogStats Matches Mutated NewBatch \
-             NewEvent ParamInfo Parameters Published PublishedBatch Queries QueryInfo Reading \
-             Roster ShardStats Snapshot StoredEvent Subset TopicPage TopicRecords WebTransport \
-             WhoAmI Written"
+            "Affected AggregatePage Anything Appended AppendedAtomically \
+            AppendedBatch AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo \
+            Compacted Cursor Declaration Disconnect Error Event EventBatch Hash \
+            History HoldEvent HoldPublished KeyedRow ListPage Listed Listing \
+            LiveColumn LiveRequest LiveResponse LogEntry LogPage LogStats Matches \
+            Mutated NewBatch NewEvent ParamInfo Parameters Published PublishedBatch \
+            Queries QueryInfo Reading Roster ShardStats Snapshot StoredEvent \
+            StringOrInteger Subset TopicPage TopicRecords WebTransport WhoAmI \
+            Written"
         );
     }
 
