@@ -166,7 +166,7 @@ impl Rows {
             .collect())
     }
 
-    /// Describes every query and mutation, whoever may use it.
+    /// Describes every query and mutation, regardless of its policy.
     pub fn manifest(&self) -> Result<Manifest, Fault> {
         Ok(self.0.stream()?.schema.manifest())
     }
