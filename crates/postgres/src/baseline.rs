@@ -6,6 +6,7 @@ use database::{Capture, Error, Row, Statement};
 
 use crate::pool::Pool;
 use crate::publication::{self, Coverage, Fingerprint};
+use crate::revision::Revision;
 use crate::schema::{self, Schema};
 use crate::text::{self, Fields};
 use crate::transaction::rewrite_check;
@@ -18,6 +19,7 @@ pub(crate) struct Baseline {
     pub(crate) capture: Capture,
     pub(crate) coverage: Coverage,
     pub(crate) rewrite_check: Statement,
+    pub(crate) revision: Revision,
     pub(crate) publication: Fingerprint,
     /// The OIDs of the views whose definitions are unknown because of a lock.
     pub(crate) locked_views: Vec<u32>,
@@ -37,6 +39,7 @@ impl Baseline {
         }
         Ok(Self {
             rewrite_check: rewrite_check(coverage.targets.keys()),
+            revision: Revision::new(&schema.fingerprint, &definitions),
             publication: Fingerprint::default(),
             locked_views: schema.locked_views,
             relations: schema.fingerprint,
@@ -66,11 +69,28 @@ impl Baseline {
     /// Fails if the schema or the publication has changed.
     pub(crate) fn compare(&self, results: [Vec<Row>; 4]) -> Result<(), Error> {
         let [relations, definitions, publication @ ..] = results;
-        if relations != self.relations || schema::revisions(&definitions) != self.definitions {
-            return Err(Error::SchemaChanged);
-        }
+        self.compare_schema(&relations, &definitions)?;
         if publication != self.publication {
             return Err(publication::altered());
+        }
+        Ok(())
+    }
+
+    /// Fails if the schema had changed when [`Revision::query`] returned `revision`.
+    pub(crate) async fn verify(&self, pool: &Pool, revision: Vec<Row>) -> Result<(), Error> {
+        let mut verified = self.revision.verified.lock().await;
+        if *verified != revision {
+            let [relations, definitions, ..] = self.queries();
+            let [relations, definitions] = pool.read([relations, definitions]).await?;
+            self.compare_schema(&relations, &definitions)?;
+            *verified = revision;
+        }
+        Ok(())
+    }
+
+    fn compare_schema(&self, relations: &[Row], definitions: &[Row]) -> Result<(), Error> {
+        if relations != self.relations || schema::revisions(definitions) != self.definitions {
+            return Err(Error::SchemaChanged);
         }
         Ok(())
     }

@@ -25,6 +25,7 @@ mod reader;
 mod reads;
 mod receipts;
 mod replication;
+mod revision;
 mod role_reads;
 mod schema;
 mod setup;

@@ -88,7 +88,10 @@ impl Monitor<'_> {
     pub(crate) async fn run(&self, progress: &Progress) -> Result<Infallible, Error> {
         let mut checked = None;
         loop {
-            sleep(INTERVAL).await;
+            tokio::select! {
+                () = sleep(INTERVAL) => {}
+                () = progress.schema_changed.notified() => {}
+            }
             let sample = progress.probe(self.pool).await?;
             lock(self.health).retained_wal_bytes = sample.retained_bytes;
             // The catalogs can change only when a transaction completes. A wider baseline may

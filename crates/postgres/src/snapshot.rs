@@ -8,8 +8,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use database::{Error, Row, Value, Visibility};
-use tokio::sync::watch;
+use database::{Error, Row, Statement, Value, Visibility};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::baseline::Baseline;
@@ -54,6 +54,8 @@ pub(crate) struct Progress {
     pub(crate) delivered: Mutex<Delivered>,
     /// A position that is known to be flushed. The lock coalesces flushes.
     flushed: tokio::sync::Mutex<u64>,
+    /// Wakes the monitor when a reader has found that the schema has changed.
+    pub(crate) schema_changed: Notify,
 }
 
 /// A snapshot and the state of the server after it.
@@ -85,6 +87,7 @@ impl Progress {
             position,
             unseen,
             flushed: 0.into(),
+            schema_changed: Notify::new(),
         }
     }
 
@@ -99,9 +102,26 @@ impl Progress {
 
     /// Takes a snapshot without reading a table.
     pub(crate) async fn probe(&self, pool: &Pool) -> Result<Sample, Error> {
-        let probe = statement(PROBE, &[self.slot.as_str().into()]);
-        let [rows] = pool.read([probe]).await?;
+        let [rows] = pool.read([self.probe_statement()]).await?;
         self.sample(&rows)
+    }
+
+    fn probe_statement(&self) -> Statement {
+        statement(PROBE, &[self.slot.as_str().into()])
+    }
+
+    /// Like [`Baseline::verify`], but also has the monitor end the stream.
+    pub(crate) async fn verify(
+        &self,
+        control: &Pool,
+        baseline: &Baseline,
+        revision: Vec<Row>,
+    ) -> Result<(), Error> {
+        let outcome = baseline.verify(control, revision).await;
+        if outcome == Err(Error::SchemaChanged) {
+            self.schema_changed.notify_one();
+        }
+        outcome
     }
 
     /// Fixes the snapshot of a new transaction.
@@ -110,7 +130,7 @@ impl Progress {
         let query = if is_verified {
             statement(SNAPSHOT, &[])
         } else {
-            statement(PROBE, &[self.slot.as_str().into()])
+            self.probe_statement()
         };
         connection.queue_prepared(&[query])?;
         let sample = self.sample(&connection.run(usize::MAX).await?.pop())?;
@@ -141,7 +161,7 @@ impl Progress {
     pub(crate) async fn begin_read<'a>(
         self: Arc<Self>,
         reads: &'a Pool,
-        control: &Pool,
+        control: &'a Pool,
     ) -> Result<Transaction<'a>, Error> {
         // A copy, because a later snapshot than ours may remove entries.
         let required = lock(&self.unseen).clone();
@@ -157,6 +177,7 @@ impl Progress {
                     connection: Some(connection),
                     visibility: sample.visibility,
                     progress: self,
+                    control,
                     has_read: false,
                 });
             };
@@ -174,7 +195,11 @@ impl Progress {
     }
 
     pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {
-        let sample = self.probe(control).await?;
+        let baseline = self.baseline.borrow().clone();
+        let queries = [self.probe_statement(), baseline.revision.query.clone()];
+        let [probe, revision] = control.read(queries).await?;
+        let sample = self.sample(&probe)?;
+        self.verify(control, &baseline, revision).await?;
         self.reach(control, &sample, sample.wal_end).await
     }
 

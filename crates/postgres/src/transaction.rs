@@ -7,7 +7,7 @@ use database::{Error, Identity, ReadTransaction, Row, Statement, Visibility};
 
 use crate::connection::statement;
 use crate::impersonate;
-use crate::pool::Lease;
+use crate::pool::{Lease, Pool};
 use crate::snapshot::{Progress, not_running};
 
 pub(crate) struct Transaction<'a> {
@@ -15,6 +15,7 @@ pub(crate) struct Transaction<'a> {
     pub(crate) connection: Option<Lease<'a>>,
     pub(crate) visibility: Visibility,
     pub(crate) progress: Arc<Progress>,
+    pub(crate) control: &'a Pool,
     pub(crate) has_read: bool,
 }
 
@@ -62,15 +63,24 @@ impl ReadTransaction for Transaction<'_> {
 
     async fn finish(self: Box<Self>) -> Result<(), Error> {
         let mut connection = self.connection.ok_or_else(ended)?;
+        let commit = statement("commit", &[]);
         if self.has_read {
-            let baseline = self.progress.baseline.borrow();
-            connection.queue_prepared(std::slice::from_ref(&baseline.rewrite_check))?;
-        }
-        connection.queue_prepared(&[statement("commit", &[])])?;
-        let results = connection.run(usize::MAX).await?.results;
-        if results.iter().any(|rows| !rows.is_empty()) {
-            let message = "a table was truncated or rewritten during the read";
-            return Err(Error::Unavailable(message.into()));
+            let baseline = self.progress.baseline.borrow().clone();
+            let rewrite_check = baseline.rewrite_check.clone();
+            connection.queue_prepared(&[rewrite_check, commit, baseline.revision.query.clone()])?;
+            let mut results = connection.run(usize::MAX).await?.results;
+            drop(connection);
+            let revision = results.pop().unwrap_or_default();
+            if results.iter().any(|rows| !rows.is_empty()) {
+                let message = "a table was truncated or rewritten during the read";
+                return Err(Error::Unavailable(message.into()));
+            }
+            self.progress
+                .verify(self.control, &baseline, revision)
+                .await?;
+        } else {
+            connection.queue_prepared(&[commit])?;
+            connection.run(usize::MAX).await?;
         }
         if !self.progress.is_running() {
             return Err(not_running());

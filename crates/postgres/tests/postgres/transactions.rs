@@ -92,3 +92,28 @@ async fn a_locked_table_does_not_keep_a_connection() {
     assert_eq!(db.reads("table t", &description).await, Err(Error::Locked));
     assert_eq!(select(&db, PID).await, Ok(pid));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_read_with_definitions_that_a_migration_has_replaced() {
+    let (cluster, db) = start(&format!(
+        "{TABLE}; create table secrets (id int primary key); create view v as select id from t;
+        create function f() returns int return 1"
+    ));
+    for migration in [
+        "create or replace view v as select id from secrets",
+        "alter table t enable row level security",
+        "create or replace function f() returns int return 2",
+    ] {
+        let mut stream = Follower::start(&db, &["t", "v", "f"]).await;
+        cluster.sql("truncate t");
+        select(&db, "select f() from v").await.unwrap();
+        // Its snapshot has the old definitions, but Postgres runs the query with the new ones.
+        let mut transaction = db.begin_read().await.unwrap();
+        cluster.sql(migration);
+        let query = sql("select f() from v", &[]);
+        transaction.run(vec![query], 1000).await.unwrap();
+        assert!(db.sync().await.is_err(), "{migration}");
+        assert!(transaction.finish().await.is_err(), "{migration}");
+        assert_eq!(stream.end().await, Error::SchemaChanged);
+    }
+}

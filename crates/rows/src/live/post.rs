@@ -1,5 +1,6 @@
 //! Answers a backend's statement with its first rows and a handle.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Caller;
@@ -132,7 +133,7 @@ impl Rows {
             .validate()
             .map_err(|detail| Fault::detailed(Code::BadBody, detail))?;
         let ttl_s = request.ttl_s.unwrap_or(TTL_DEFAULT_S);
-        let statement = Statement {
+        let statement = Arc::new(Statement {
             sql: request.sql,
             params: request.params.iter().map(ParamClass::of).collect(),
             key: request
@@ -141,7 +142,7 @@ impl Rows {
             refresh_ms: request.refresh.map(|interval| interval.as_millis() as u64),
             search_path: request.schema.unwrap_or_default(),
             role: request.role,
-        };
+        });
         let issuer = caller.token_hash().filter(|_| !access.grants.is_dev());
         let grant = Grant {
             params: request.params,
@@ -151,7 +152,7 @@ impl Rows {
             expires: access.now.as_second() + 1 + i64::from(ttl_s),
             issuer: issuer.map(|hash| hash.hex()),
         };
-        let planned = plan::planned(&self.0, statement.into()).await?;
+        let planned = plan::planned(&self.0, statement.clone()).await?;
         let key = &self.0.handle_keys()?[0];
         let handle = key.seal(&planned.compressed, &grant);
         if handle.len() > HANDLE_LEN_MAX {
@@ -162,9 +163,16 @@ impl Rows {
             );
             return Err(Fault::detailed(Code::TooLarge, detail));
         }
-        let output = self
-            .current(plan::acquire(&self.0, &planned.query, &grant)?)
-            .await?;
+        let acquired = plan::acquire(&self.0, &planned.query, &grant)?;
+        let output = match self.current(acquired).await {
+            Ok(output) => output,
+            // If a migration has outdated the plan, planning again gives the reason.
+            Err(fault) if fault.code == Code::QueryFailed => {
+                plan::planned(&self.0, statement).await?;
+                return Err(fault);
+            }
+            Err(fault) => return Err(fault),
+        };
         let query = output.query();
         let mut db_types = query.plan.column_types.iter().cloned();
         let columns = query.plan.columns.iter().map(|column| LiveColumn {

@@ -107,12 +107,22 @@ def test_equal_statements_share_a_result_that_includes_the_last_write(app, backe
     assert [column["name"] for column in twins["columns"]] == ["id", "id_2"]
 
 
-@only("sqlite")
 def test_the_first_rows_follow_a_migration_that_writes_no_captured_table(app, backend):
     for team in [1, 2, 1, 2]:
         view = f"create view own as select id from tasks where team = {team}"
         app.sql(f"begin; drop view if exists own; {view}; commit")
         assert rows(backend.live("select id from own")) == [{"id": team}]
+
+
+def test_a_view_that_is_redefined_to_read_a_forbidden_table_shows_none_of_it(app, backend):
+    app.sql("insert into secrets values (7, 'hidden')")
+    app.sql("create view titles as select id, title from tasks")
+    sql = "select title from titles where id = $1"
+    assert rows(backend.live(sql, 1)) == [{"title": "a"}]
+    view = "create view titles as select id, body as title from secrets"
+    app.sql(f"begin; drop view titles; {view}; commit")
+    response = backend.post(sql, 7)
+    assert response.is_client_error and "reads `secrets`" in response.text, response.text
 
 
 def test_parameters_mean_what_they_mean_to_a_driver(app, backend):
