@@ -45,6 +45,9 @@ pub trait Environment: Debug + Send + Sync {
 pub trait PolicyQueries: Send + Sync {
     /// The verdict after every commit that precedes this call.
     fn decide(&self, question: &Question, claims: &Claims) -> BoxFuture<Verdict>;
+
+    /// Completes when this node's subscriptions know of every commit that precedes this call.
+    fn sync(&self) -> BoxFuture<()>;
 }
 
 /// What a policy decided.

@@ -67,6 +67,7 @@ pub(crate) async fn publish(
     let quota = quota.clone();
     let first_attempt = tokio::spawn(async move {
         let key = claim.as_ref().map(|claim| &*claim.key);
+        hub.sync_policies(&prepared).await;
         let published = hub.publish_all(prepared.clone(), key).await;
         match (published, claim) {
             (Ok(_), None) => {}

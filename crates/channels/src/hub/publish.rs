@@ -12,6 +12,7 @@ use crate::event::{Content, NewEvent};
 use crate::format::{Entry, EventJson};
 use crate::keys::Key;
 use crate::limits::BATCH_EVENTS_MAX;
+use crate::policy::Right;
 
 /// The result of a publication.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,6 +42,17 @@ impl Hub {
             }
             Ok(receipt)
         })
+    }
+
+    /// Call this before publishing `events` for a backend, which may have just removed a member in
+    /// its database. It returns at once unless one of their policies queries that. Cancel-safe.
+    pub async fn sync_policies(&self, events: &[NewEvent]) {
+        let has_query = |event: &NewEvent| event.topic.has_policy_query(Right::Join);
+        if let Some(queries) = self.policy_queries()
+            && events.iter().any(has_query)
+        {
+            queries.sync().await;
+        }
     }
 
     /// Puts an event that is not in the log into this node's feed.

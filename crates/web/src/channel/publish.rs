@@ -173,10 +173,11 @@ async fn publish(mut call: Call) -> Result<Answer, Fault> {
     let publisher = publisher.excluding(request.exclude.as_deref(), Code::BadBody)?;
     let event = publisher.prepare(&request.event, payload(request.data.as_deref())?)?;
     let key = idempotency_key::digest(&call)?.map(|it| it.to_string());
-    let receipt = channels
-        .hub
-        .publish_all(vec![event], key.as_deref())
-        .await?;
+    let events = vec![event];
+    if request.client.is_none() {
+        channels.hub.sync_policies(&events).await;
+    }
+    let receipt = channels.hub.publish_all(events, key.as_deref()).await?;
     Ok(respond(&receipt, &results(&receipt).next()))
 }
 
@@ -204,6 +205,7 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
         checked.extend(publications.map_err(|it| it.within(&format!("events[{index}]")))?);
     }
     let key = idempotency_key::digest(&call)?.map(|it| it.to_string());
+    channels.hub.sync_policies(&checked).await;
     let receipt = channels.hub.publish_all(checked, key.as_deref()).await?;
     let results = results(&receipt).collect();
     Ok(respond(&receipt, &PublishedBatch { results }))

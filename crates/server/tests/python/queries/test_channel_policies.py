@@ -103,6 +103,21 @@ def test_no_record_follows_a_revocation_and_other_members_miss_none(app):
         assert (member.records, member.gaps) == (set(ids), 1)
 
 
+def test_an_event_that_is_published_after_a_revocation_reaches_only_the_other_members(app):
+    start(app)
+    ann = Member(app, CHAT, sub="ann")
+    assert ann.join() == "ack"
+    for number in range(25):
+        bob = Member(app, CHAT, sub="bob")
+        assert bob.join() == "ack"
+        app.sql("delete from members where user_id = 'bob' and org = 1")
+        assert emit(app, CHAT, number) == 200
+        assert bob.next("error", "events").get("code") == "not-permitted"
+        assert ann.next("events")["events"][0]["data"] == number
+        bob.socket.close()
+        app.sql("insert into members values (1, 'bob', false)")
+
+
 def test_the_policy_follows_the_token_and_each_topic_of_a_stream(app):
     start(app)
     page = Member(app, CHAT, sub="ann")
