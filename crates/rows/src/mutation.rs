@@ -384,6 +384,12 @@ fn events<'a>(
         Some(other) => json!(other).to_string(),
     };
     let event = |(template, event): &'a (ChannelScope, String)| {
+        // A reload replaces the mutations just before the channels.
+        if let Some(channels) = &request.channels
+            && !channels.hub.declares(template.name(), event)
+        {
+            return Err(fault::unavailable());
+        }
         let params: Vec<_> = template
             .params()
             .map(|(name, value)| (name, fill(value)))

@@ -36,6 +36,13 @@ impl Hub {
         }
     }
 
+    /// True if `channel` currently has the event `event`.
+    pub fn declares(&self, channel: &str, event: &str) -> bool {
+        let declarations = self.declarations();
+        let declaration = declarations.get(channel);
+        declaration.is_some_and(|declaration| declaration.event(event).is_some())
+    }
+
     /// Makes the readers of `topic` notice the subscriptions that have ended.
     pub fn wake(&self, topic: &Topic) {
         self.timeline()
