@@ -34,13 +34,14 @@ pub(crate) struct Revision {
 impl Revision {
     /// Covers these relations with their row policies, and the functions among `definitions`.
     pub(crate) fn new(relations: &[Row], definitions: &BTreeMap<String, String>) -> Self {
-        // With parameters, Postgres might plan each execution.
-        let oids = Vec::from_iter(relations.iter().map(|relation| relation.oid(0).to_string()));
-        let oids = format!("'{{{}}}'::oid[]", oids.join(","));
+        let all = oid_array(relations.iter());
+        let views = oid_array(relations.iter().filter(|relation| relation.text(4) == "v"));
+        // The subqueries make Postgres use its indexes, where it would scan a small catalog.
         let mut versions = format!(
-            "select xmin from pg_class where oid = any({oids})
-            union all select xmin from pg_rewrite where ev_class = any({oids})
-            union all select xmin from pg_policy where polrelid = any({oids})"
+            "select (select xmin from pg_class where oid = id) from unnest({all}) id
+            union all select (select xmin from pg_rewrite where ev_class = id and ev_type = '1')
+                from unnest({views}) id
+            union all select xmin from pg_policy where polrelid = any({all})"
         );
         if !definitions.is_empty() {
             let names = Vec::from_iter(definitions.keys().map(|name| literal(name))).join(",");
@@ -49,10 +50,17 @@ impl Revision {
                 where oid >= 16384 and lower(proname::text collate \"C\") in ({names})"
             );
         }
-        let sql = format!("select count(*), sum(xmin::text::int8) from ({versions}) versions");
+        let sql =
+            format!("select count(xid), sum(xid::text::int8) from ({versions}) versions (xid)");
         Self {
             query: statement(&sql, &[]),
             verified: Mutex::default(),
         }
     }
+}
+
+/// A literal, because Postgres might plan each execution of a statement with a parameter.
+fn oid_array<'a>(relations: impl Iterator<Item = &'a Row>) -> String {
+    let oids = Vec::from_iter(relations.map(|relation| relation.oid(0).to_string()));
+    format!("'{{{}}}'::oid[]", oids.join(","))
 }
