@@ -125,7 +125,9 @@ class Session:
         ports = dict(zip([*LISTENERS.values(), *SAMPLE_APP_PORTS], free_ports(), strict=False))
         self.replacements = ports
         checkout = home / "checkout"
-        generated = shutil.ignore_patterns(".venv", "tidings-data", "*.sqlite3")
+        generated = shutil.ignore_patterns(
+            ".next", ".venv", "node_modules", "tidings-data", "*.sqlite3"
+        )
         for directory in ["docs", "examples", "clients/js/dist"]:
             if (ROOT / directory).exists():
                 shutil.copytree(ROOT / directory, checkout / directory, ignore=generated)
