@@ -2,7 +2,8 @@
 //!
 //! While a statement is prepared, the authorizer is called for each column and function. It is not
 //! called for the columns of `USING`, and so can miss a whole table. The tables that the compiled
-//! program opens complete the list.
+//! program opens complete the list. It is also called for the functions in a column's DEFAULT,
+//! which a read does not run, so only those that the program calls count.
 
 use std::sync::{Arc, Mutex};
 
@@ -20,11 +21,11 @@ const TABLE_FUNCTIONS: [&str; 4] = ["json_each", "json_tree", "jsonb_each", "jso
 pub(crate) fn probe(db: &mut Connection, sql: &str) -> Result<Reads> {
     let tables = "SELECT rootpage, tbl_name FROM sqlite_schema WHERE type IN ('table', 'index')";
     let tables: Vec<(i64, String)> = select(db, tables, [])?;
-    let pages = with_legacy_quotes(db, sql, || opened_pages(db, sql))?;
+    let program = with_legacy_quotes(db, sql, || Program::explain(db, sql))?;
     let mut reads = Reads::default();
     let mut virtual_tables = Vec::new();
     for (page, name) in tables.into_iter().chain([(1, "sqlite_schema".to_owned())]) {
-        if pages.contains(&page) {
+        if program.pages.contains(&page) {
             reads.relations.entry(("main".into(), name)).or_default();
         } else if page == 0 {
             virtual_tables.push(name.to_ascii_lowercase());
@@ -39,21 +40,42 @@ pub(crate) fn probe(db: &mut Connection, sql: &str) -> Result<Reads> {
     }))?;
     let prepared = with_legacy_quotes(db, sql, || Ok(db.prepare(sql).map(drop)?));
     db.authorizer(None::<fn(AuthContext<'_>) -> Authorization>)?;
-    prepared.map(|()| lock(&reads).clone())
+    prepared?;
+    let mut reads = lock(&reads).clone();
+    reads
+        .calls
+        .retain(|call| program.functions.contains(&call.function));
+    Ok(reads)
 }
 
-/// The root pages of the tables and indexes that the statement's program opens.
-fn opened_pages(db: &Connection, sql: &str) -> Result<Vec<i64>> {
-    let mut explain = db.prepare(&format!("EXPLAIN {sql}"))?;
-    let mut instructions = explain.raw_query();
-    let mut pages = Vec::new();
-    while let Some(instruction) = instructions.next()? {
-        let opcode: String = instruction.get("opcode")?;
-        if opcode == "OpenRead" || opcode == "ReopenIdx" {
-            pages.push(instruction.get("p2")?);
+/// What the bytecode of a statement uses.
+#[derive(Default)]
+struct Program {
+    /// The root pages of the tables and indexes that it opens.
+    pages: Vec<i64>,
+    functions: Vec<String>,
+}
+
+impl Program {
+    fn explain(db: &Connection, sql: &str) -> Result<Self> {
+        let mut explain = db.prepare(&format!("EXPLAIN {sql}"))?;
+        let mut instructions = explain.raw_query();
+        let mut program = Self::default();
+        while let Some(instruction) = instructions.next()? {
+            let opcode: String = instruction.get("opcode")?;
+            match opcode.as_str() {
+                "OpenRead" | "ReopenIdx" => program.pages.push(instruction.get("p2")?),
+                "Function" | "PureFunc" => {
+                    // The name and the number of arguments, as in `random(0)`.
+                    let signature: String = instruction.get("p4")?;
+                    let name = signature.split('(').next().unwrap_or_default();
+                    program.functions.push(name.to_owned());
+                }
+                _ => {}
+            }
         }
+        Ok(program)
     }
-    Ok(pages)
 }
 
 fn record(context: &AuthContext<'_>, virtual_tables: &[String], reads: &mut Reads) {
