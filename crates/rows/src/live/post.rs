@@ -49,7 +49,7 @@ pub struct LiveRequest {
     schema: Option<Vec<String>>,
     /// Postgres: the role to read as, under row-level security.
     role: Option<String>,
-    /// What that role's policies find in `request.jwt.claims`.
+    /// What that role's policies find in `request.jwt.claims`. By default, `sub` is `user`.
     claims: Option<Map<String, Json>>,
 }
 
@@ -133,6 +133,12 @@ impl Rows {
             .validate()
             .map_err(|detail| Fault::detailed(Code::BadBody, detail))?;
         let ttl_s = request.ttl_s.unwrap_or(TTL_DEFAULT_S);
+        let user = request.user.map(String::from);
+        let own_claims = || {
+            let subject = user.as_ref().filter(|_| request.role.is_some());
+            Map::from_iter(subject.map(|user| ("sub".to_owned(), json!(user))))
+        };
+        let claims = request.claims.unwrap_or_else(own_claims);
         let statement = Arc::new(Statement {
             sql: request.sql,
             params: request.params.iter().map(ParamClass::of).collect(),
@@ -146,8 +152,8 @@ impl Rows {
         let issuer = caller.token_hash().filter(|_| !access.grants.is_dev());
         let grant = Grant {
             params: request.params,
-            claims: request.claims.unwrap_or_default(),
-            user: request.user.map(String::from),
+            claims,
+            user,
             // Rounded up, so that it lasts for at least `ttl_s`.
             expires: access.now.as_second() + 1 + i64::from(ttl_s),
             issuer: issuer.map(|hash| hash.hex()),

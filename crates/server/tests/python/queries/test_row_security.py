@@ -109,6 +109,8 @@ def test_every_user_has_the_rows_of_set_role_through_writes_and_policy_changes(a
     clients = [Client(app, *names, **claims) for claims in USERS]
     posted = [backend.live(QUERIES[0], role=role, claims=claims) for claims in USERS]
     pages = [page(app, query, sub="ann") for query in posted]
+    explicit = backend.live(QUERIES[0], role=role, claims={"sub": "ann"})
+    assert backend.live(QUERIES[0], role=role, user="ann")["id"] == explicit["id"]
 
     def compare_through_writes(count):
         # The sampling check can notice a migration before the stream does, but never a write.
