@@ -47,6 +47,12 @@ impl Rows {
         .await
     }
 
+    /// What is questionable about the current declarations.
+    pub fn warnings(&self) -> Vec<String> {
+        let stream = self.0.stream();
+        stream.map_or_else(|_| Vec::new(), |stream| stream.schema.warnings.clone())
+    }
+
     /// Declares a query without a policy, for as long as the server is in development mode.
     pub async fn declare(&self, sql: &str) -> Result<QueryInfo, Fault> {
         let name = format!("sql-{:016x}", Digest::new().string(sql).finish());
@@ -117,13 +123,6 @@ async fn prepare(
         return Err(Error::Locked.into());
     }
     guard.cover(&schema.capture).await?;
-    for warning in schema
-        .warnings
-        .iter()
-        .filter(|warning| !running.schema.warnings.contains(warning))
-    {
-        tracing::warn!("{warning}");
-    }
     Ok(Stream::new(
         schema.into(),
         running.database.clone(),

@@ -44,12 +44,15 @@ pub(crate) struct ReloadReport {
     pub(crate) differing_nodes: usize,
     /// Why nothing was applied.
     pub(crate) problems: Vec<String>,
+    /// What is questionable about the new declarations.
+    #[serde(default)]
+    pub(crate) declaration_warnings: Vec<String>,
 }
 
 impl ReloadReport {
     /// What remains for the operator to do.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = self.declaration_warnings.clone();
         if !self.needs_restart.is_empty() {
             warnings.push(format!(
                 "restart the server to apply {}",

@@ -109,7 +109,11 @@ impl<'a> Reloader<'a> {
         report.needs_restart = next.changes(&loaded).into_keys().collect();
         let changes = self.running.changes(&next);
         if !changes.is_empty() {
+            let warnings = || self.rows.iter().flat_map(Rows::warnings);
+            let known = Vec::from_iter(warnings());
             self.apply(&next, &changes).await?;
+            let new = warnings().filter(|warning| !known.contains(warning));
+            report.declaration_warnings = new.collect();
         }
         self.running = next;
         report.changes = changes;

@@ -40,6 +40,7 @@ class Backend:
         self.app.configure(config)
         code, output = self.app.run("reload", "--admin", self.app.admin.removeprefix("http://"))
         assert code == 0, output
+        return output
 
 
 @pytest.fixture
@@ -123,6 +124,17 @@ def test_a_view_that_is_redefined_to_read_a_forbidden_table_shows_none_of_it(app
     app.sql(f"begin; drop view titles; {view}; commit")
     response = backend.post(sql, 7)
     assert response.is_client_error and "reads `secrets`" in response.text, response.text
+
+
+def test_a_default_that_changes_by_itself_does_not_affect_a_read(app, backend):
+    app.sql("""create table notes (id integer primary key, luck float default (random()),
+        written text default current_timestamp, day text default CURRENT_DATE)""")
+    app.sql("insert into notes (id) values (1)")
+    assert "warning: live.tables" in backend.reload('[live]\ntables = ["notes", "taks"]\n')
+    assert len(rows(backend.live("select * from notes"))) == 1
+    for condition in ["luck < RANDOM()", "written < cast(current_timestamp as text)"]:
+        refusal = backend.post(f"select * from notes where {condition}")
+        assert "without a write" in refusal.text, refusal.text
 
 
 def test_parameters_mean_what_they_mean_to_a_driver(app, backend):
