@@ -16,6 +16,7 @@ use wire::ChannelScope;
 
 pub(crate) use self::load::definition_digest;
 use crate::config::Limits;
+use crate::origin::RecordOrigin;
 use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
 
@@ -76,6 +77,8 @@ pub(crate) struct Query {
     pub(crate) refresh: Option<Duration>,
     /// The record type.
     pub(crate) kind: String,
+    /// Where its rows contain records, unless they are records themselves.
+    pub(crate) origins: Vec<RecordOrigin>,
     pub(crate) plan: QueryPlan,
     pub(crate) catalog: Arc<Catalog>,
     /// A digest of everything that gives the rows their meaning.
@@ -106,6 +109,7 @@ impl Query {
             description: None,
             refresh: None,
             kind,
+            origins: Vec::new(),
             plan,
             catalog,
             definition: 0,

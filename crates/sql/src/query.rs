@@ -9,6 +9,7 @@ use crate::bind::Tree;
 use crate::error::{PlanError, optional};
 use crate::gate::Gate;
 use crate::input::{Inputs, Source, Template};
+use crate::origin::{self, Origin};
 use crate::output::{self, OutputColumn};
 use crate::planner::{Planner, Prepared};
 use crate::policy::CallerPolicy;
@@ -36,6 +37,8 @@ pub struct QueryPlan {
     pub key: Vec<usize>,
     /// The table, if the rows are its records: its own columns under their own names.
     pub record_table: Option<TableId>,
+    /// Where the rows contain columns of tables.
+    pub origins: Vec<Origin>,
     /// The tables that the SQL reads, without those that only the policy reads.
     pub source_tables: Vec<TableId>,
     /// The incremental plan, or the reason why the query is re-executed.
@@ -84,6 +87,7 @@ impl Planner<'_> {
         };
         let source_tables = audit.tables.iter().copied().filter(is_source).collect();
         let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
+        let origins = origin::find(&declared.tree, &columns, self.catalog);
         let unrestricted = restricted.is_some().then(|| declared.text.clone());
         let input_count = self.inputs.all.len();
         let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
@@ -97,6 +101,7 @@ impl Planner<'_> {
             hidden: Vec::new(),
             key: Vec::new(),
             record_table: None,
+            origins,
             source_tables,
             window: Err(audit.fallback.clone().unwrap_or_default()),
             read: self.table_wide(&prepared, &audit).into(),

@@ -215,5 +215,8 @@ async fn call_action(
         || format!("the action returned {status}"),
         |it| it.to_string(),
     );
-    Err(Fault::detailed(code, detail))
+    let parsed: Option<Value> = serde_json::from_slice(&body).ok();
+    Err(Fault::detailed(code, detail)
+        .member("status", status.as_u16())
+        .member("body", parsed))
 }

@@ -1,12 +1,12 @@
 //! `/v1/queries`: listing queries and reading them once.
 
 use hyper::{Method, StatusCode};
-use rows::{KeyedRow, QueryInfo};
+use rows::{KeyedRow, QueryInfo, RecordOrigin};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, JSON};
-use tidings_http::route::{Content, Parameter, Reply};
+use tidings_http::route::{Content, Parameter, Reply, Shape};
 use tidings_http::upload;
 
 use crate::app::{Call, Route};
@@ -79,6 +79,37 @@ pub(crate) const ROUTES: &[Route] = &[
         handler: |call| Box::pin(read(call)),
         ..Route::BLANK
     },
+    Route {
+        template: "/v1/cursor",
+        id: "readCursor",
+        summary: "Read the database's position",
+        about: "Call it after a write. A live query includes that write once the number after the \
+                colon in its cursor reaches that of this one.",
+        parameters: &[Parameter::query(
+            "scope",
+            Shape::Text,
+            "Any `query:` or `live:` scope that the caller can watch.",
+        )
+        .required()],
+        answers: &[Reply {
+            status: 200,
+            about: "A position that includes every earlier commit.",
+            content: &[Content::of::<DatabasePosition>()],
+            headers: &[],
+        }],
+        errors: &[
+            Code::BadParameter,
+            Code::BadScope,
+            Code::DatabaseUnavailable,
+            Code::HandleExpired,
+            Code::NotFound,
+            Code::NotPermitted,
+            Code::QueryFailed,
+            Code::SubscriptionLimit,
+        ],
+        handler: |call| Box::pin(cursor(call)),
+        ..Route::BLANK
+    },
 ];
 
 #[derive(Debug)]
@@ -117,7 +148,15 @@ pub(crate) struct Snapshot {
     r#type: String,
     /// `incremental` or `re-executed`.
     plan: String,
+    /// Where the rows contain columns of records, unless they are records themselves.
+    origins: Option<Vec<RecordOrigin>>,
     rows: Vec<KeyedRow>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct DatabasePosition {
+    /// `DATABASE:SEQUENCE`, as in the response of a mutation.
+    cursor: String,
 }
 
 fn list(call: &Call) -> Result<Answer, Fault> {
@@ -152,4 +191,12 @@ async fn read(call: Call) -> Result<Answer, Fault> {
         .reserve_then(result.expected_len(), build)
         .await?
         .into())
+}
+
+async fn cursor(call: Call) -> Result<Answer, Fault> {
+    let scope = call.query.one("scope")?.unwrap_or_default();
+    let access = call.context.access();
+    let rows = call.app.rows()?;
+    let cursor = rows.cursor(scope, &call.principal.claims, &access).await?;
+    Ok(answer::json(StatusCode::OK, &DatabasePosition { cursor }).into())
 }

@@ -17,6 +17,7 @@ use crate::capture::CaptureGuard;
 use crate::config::QuerySpec;
 use crate::fault;
 use crate::matcher::ERROR_GRACE;
+use crate::origin;
 use crate::results::output::Output;
 use crate::scheduling::Caller;
 use crate::schema::{Query, definition_digest};
@@ -209,6 +210,7 @@ async fn plan(
         refresh: statement.refresh_ms.map(Duration::from_millis),
         key_secret,
         is_posted: true,
+        origins: origin::describe(&plan, &catalog, |id| catalog.tables[id].name.clone()),
         ..Query::new(name, kind, plan, catalog)
     })
 }

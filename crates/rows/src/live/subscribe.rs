@@ -10,7 +10,7 @@ use source::{
 };
 use wire::{ContentHash, Cursor};
 
-use super::handle::HANDLE_LEN_MAX;
+use super::handle::{Grant, HANDLE_LEN_MAX, Statement};
 use super::plan;
 use crate::service::Rows;
 use crate::subscribe::{QuerySubscription, permits};
@@ -30,12 +30,13 @@ pub(crate) fn parse(scope: &str) -> Result<&str, Fault> {
     ))
 }
 
-pub(crate) fn authorize(
+/// Decrypts a scope's handle, and checks that the caller can use it now.
+pub(crate) fn open(
     rows: &Rows,
     scope: &str,
     claims: &Claims,
     access: &Access,
-) -> Decision<Arc<dyn Subscription>> {
+) -> Result<(Statement, Grant, Validity), Fault> {
     let handle = parse(scope)?;
     let keys = rows.0.handle_keys().map_err(|_| Code::NotPermitted)?;
     let (statement, grant) = keys
@@ -52,6 +53,16 @@ pub(crate) fn authorize(
     };
     check_user(grant.user.as_deref(), claims)?;
     validity.check(access)?;
+    Ok((statement, grant, validity))
+}
+
+pub(crate) fn authorize(
+    rows: &Rows,
+    scope: &str,
+    claims: &Claims,
+    access: &Access,
+) -> Decision<Arc<dyn Subscription>> {
+    let (statement, grant, validity) = open(rows, scope, claims, access)?;
     let permits = permits(&rows.0, claims, &[])?;
     let rows = rows.clone();
     let scope = scope.into();
@@ -98,7 +109,7 @@ fn check_user(user: Option<&str>, claims: &Claims) -> Result<(), Fault> {
 
 /// What can end a handle while it is in use.
 #[derive(Clone, Debug)]
-struct Validity {
+pub(crate) struct Validity {
     expires: i64,
     issuer: Caller,
 }

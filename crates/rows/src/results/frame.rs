@@ -18,13 +18,18 @@ pub(crate) fn snapshot(query: &Query, history: &History, seq: u64) -> Bytes {
         true => r#""persist":true,"#,
         false => "",
     };
+    let origins = if query.origins.is_empty() {
+        String::new()
+    } else {
+        format!(r#""origins":{},"#, serde_json::json!(query.origins))
+    };
     let mut out = Vec::from(match query.is_channel {
         true => format!(
             r#"{{"op":"records","type":{kind},"version":{seq},"reset":true,"remove":[],"adopt":"#
         ),
         false => {
             let start = format!(r#"{{"op":"snapshot","cursor":"{epoch}:{seq}","type":{kind}"#);
-            format!(r#"{start},"plan":"{plan}",{persist}"rows":"#)
+            format!(r#"{start},"plan":"{plan}",{persist}{origins}"rows":"#)
         }
     });
     write_list(b"[]", &history.rows, &mut out, |entry, out| {

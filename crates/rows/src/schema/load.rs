@@ -244,6 +244,7 @@ impl Loader<'_> {
             is_channel,
             is_ad_hoc: spec.is_ad_hoc,
             key_secret,
+            origins: crate::origin::describe(&plan, &catalog, |id| self.schema.entity(id)),
             ..Query::new(name.to_owned(), kind, plan, catalog)
         };
         self.schema.queries.insert(name.to_owned(), Arc::new(query));
