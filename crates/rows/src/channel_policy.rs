@@ -49,11 +49,9 @@ impl PolicyQueries for Evaluator {
         // During an outage, readers hold back everything anyway.
         let is_running = |shared: &Arc<Shared>| shared.status.borrow().error.is_none();
         let shared = self.0.upgrade().filter(is_running);
-        // In a task, because others wait for it even if this future is no longer polled.
-        let task = shared.map(|shared| tokio::spawn(async move { shared.sync().await }));
         Box::pin(async move {
-            if let Some(task) = task {
-                drop(task.await);
+            if let Some(shared) = shared {
+                drop(shared.sync_in_task().await);
             }
         })
     }

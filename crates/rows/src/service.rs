@@ -191,15 +191,7 @@ impl Rows {
         claims: &Claims,
         access: &Access,
     ) -> Result<QueryResult, Fault> {
-        let count = |user| {
-            self.0
-                .quota
-                .acquire(format!("reads {user}"), self.0.limits.per_user)
-        };
-        let permit = claims.members().get("sub").map(count);
-        if matches!(permit, Some(None)) {
-            return Err(self.0.refuse());
-        }
+        let _permit = self.0.count_read(claims)?;
         let acquired = self.acquire(
             &QueryScope::new(name, params.iter().copied())?,
             claims,
@@ -244,14 +236,11 @@ impl Rows {
         &self,
         (output, is_new): (Arc<Output>, bool),
     ) -> Result<Arc<Output>, Fault> {
-        let mut seq = 0;
-        if !is_new {
-            // In a task, because others wait for it even if this future is no longer polled.
-            let shared = self.0.clone();
-            seq = tokio::spawn(async move { shared.sync().await })
-                .await
-                .map_err(|_| Code::Internal)??;
-        }
+        let seq = if is_new {
+            0
+        } else {
+            self.0.sync_in_task().await?
+        };
         self.0.reached(&output, seq).await?;
         Ok(output)
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use auth::Claims;
 use database::{Capture, Database, Error, ResumeId, ResumeStore, Row};
 use source::{Code, Fault};
 use tokio::sync::{Notify, watch};
@@ -15,7 +16,7 @@ use crate::live::handle::HandleKey;
 use crate::matcher::{Grant, Matcher, RESTART_WAIT, Stream, resume_id};
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
-use crate::quota::Quota;
+use crate::quota::{Permit, Quota};
 use crate::results::output::Output;
 use crate::scheduling::Caller;
 use crate::schema::Query;
@@ -166,6 +167,25 @@ impl Shared {
             .await
             .map(drop)
             .map_err(|_| fault::unavailable())
+    }
+
+    /// Like [`sync`](Self::sync), but cancel-safe. That holds a lock for which others wait, so it
+    /// must continue even if its caller is no longer polled.
+    pub(crate) async fn sync_in_task(self: &Arc<Self>) -> Result<u64, Fault> {
+        let shared = self.clone();
+        let task = tokio::spawn(async move { shared.sync().await });
+        task.await.map_err(|_| Code::Internal)?
+    }
+
+    /// Counts a request towards its user's limit, until the permit is dropped.
+    pub(crate) fn count_read(&self, claims: &Claims) -> Result<Option<Permit>, Fault> {
+        let Some(user) = claims.members().get("sub") else {
+            return Ok(None);
+        };
+        let permit = self
+            .quota
+            .acquire(format!("reads {user}"), self.limits.per_user);
+        permit.map(Some).ok_or_else(|| self.refuse())
     }
 
     /// Returns a position that the head has reached, and that follows every earlier commit.
