@@ -30,7 +30,7 @@ fuzz_target!(|input: &[u8]| {
 
 /// Returns the messages up to and including the first error.
 fn decode(input: &[u8], read_len: usize) -> Vec<Result<Message, Violation>> {
-    let mut decoder = Decoder::new(LEN_MAX).with_binary();
+    let mut decoder = Decoder::new(LEN_MAX).with_binary().with_deflate();
     let mut results = Vec::new();
     for mut chunk in input.chunks(read_len) {
         while let Some(result) = decoder.next(&mut chunk).transpose() {

@@ -54,6 +54,7 @@ impl Stream {
 pub(crate) struct WebSocket {
     /// The label in metrics.
     pub(crate) transport: &'static str,
+    pub(crate) is_compressed: bool,
     pub(crate) decoder: Decoder,
     pub(crate) session: Session,
 }

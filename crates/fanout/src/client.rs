@@ -214,7 +214,10 @@ impl<'a> Client<'a> {
                 Code::TooSlow => Disconnect::new(code.as_str(), delay),
                 Code::LogDamaged => Disconnect::new(code.as_str(), None),
                 _ if code.is_denial() => Disconnect::new("revoked", None),
-                _ => Disconnect::new("failed", delay),
+                _ => Disconnect {
+                    error: Some(code),
+                    ..Disconnect::new("failed", delay)
+                },
             });
         }
         match code {

@@ -14,6 +14,8 @@ use crate::lifetime::Lifetime;
 pub(crate) struct Peer {
     /// The label in metrics.
     pub(crate) transport: &'static str,
+    /// True for a WebSocket with `permessage-deflate`.
+    pub(crate) is_compressed: bool,
     pub(crate) watches: Vec<Key>,
     /// Taken out while the session runs.
     pub(crate) websocket: Option<Box<WebSocket>>,

@@ -9,6 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use gate::Rate;
 use http_body_util::BodyExt;
+use hyper::header::SEC_WEBSOCKET_EXTENSIONS;
 use hyper::{HeaderMap, Response, StatusCode};
 use prometheus_client::registry::Registry;
 use source::{Code, Fault, Principal, RETRY_SOON, Sources};
@@ -123,7 +124,8 @@ impl Fanout {
         headers: HeaderMap,
         admitted: Admitted,
     ) -> Answer {
-        let protocol = self.session("websocket", principal, build);
+        let is_compressed = headers.contains_key(SEC_WEBSOCKET_EXTENSIONS);
+        let protocol = self.session("websocket", is_compressed, principal, build);
         let (status, permits) = (StatusCode::SWITCHING_PROTOCOLS, self.permits(admitted));
         self.take_socket(status, headers, Bytes::new(), protocol, permits)
     }
@@ -146,7 +148,7 @@ impl Fanout {
             },
             input: Bytes::new(),
             output: Vec::new(),
-            protocol: self.session("webtransport", principal, build),
+            protocol: self.session("webtransport", false, principal, build),
             permits: self.permits(admitted),
         });
         let _ = dropped.await;
@@ -173,14 +175,20 @@ impl Fanout {
     fn session(
         &self,
         transport: &'static str,
+        is_compressed: bool,
         principal: Principal,
         build: Option<&str>,
     ) -> Protocol {
         let credential = principal.credential();
         let client = self.shared.context.client(principal);
+        let mut decoder = Decoder::new(SYNC_FRAME_LEN_MAX);
+        if is_compressed {
+            decoder = decoder.with_deflate();
+        }
         let socket = Box::new(WebSocket {
             transport,
-            decoder: Decoder::new(SYNC_FRAME_LEN_MAX),
+            is_compressed,
+            decoder,
             session: Session::new(self.sessions.clone(), client, build, Instant::now()),
         });
         Protocol::WebSocket(socket, credential)

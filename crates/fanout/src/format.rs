@@ -2,22 +2,29 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use source::{Batch, Code, Kind, Scopes, Snapshot, Start};
+use source::{Batch, Code, Fault, Kind, Scopes, Snapshot, Start};
 use sync::frames::{self, encode, millis};
+use wire::deflate::Compressor;
 use wire::{Cursor, GapReason, NoticeRecord, sse, websocket, with_scope};
 
 use crate::lifetime::Disconnect;
 
 /// An encoding of a watch. Methods append to `out`.
 ///
-/// A cohort uses the format of its first member, so any setting besides the name must be part of
-/// the subscription's share key.
+/// A cohort uses the format of its first member, so any setting besides the name and compression
+/// must be part of the subscription's share key.
 pub trait Format: Debug + Send + Sync {
     /// The transport's label in metrics.
     fn name(&self) -> &'static str;
+
+    /// True if it compresses large frames.
+    fn is_compressed(&self) -> bool {
+        false
+    }
 
     /// Encodes a batch that leads to the position `after`.
     fn batch(&self, scopes: &Scopes, batch: &Batch, after: &Cursor, out: &mut Vec<u8>);
@@ -194,15 +201,32 @@ impl Format for Records {
             reason: disconnect.reason,
             retry_after_ms: disconnect.retry_after.map(millis),
         };
-        self.notice("closing", cursor, &notice, out);
+        let mut json = encode(|json| notice.encode_into(json));
+        if let Some(code) = disconnect.error {
+            let error = &Fault::new(code).body()["error"];
+            json.pop();
+            json.extend_from_slice(format!(r#","error":{error}}}"#).as_bytes());
+        }
+        self.record("closing", Some(cursor), &json, out);
     }
 }
 
 /// Sync frames in WebSocket text messages. The session opens and closes the connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SyncFrames {
     /// The label in metrics.
     pub(crate) transport: &'static str,
+    /// Set if the client accepts compressed messages.
+    pub(crate) compressor: Option<Arc<Compressor>>,
+}
+
+impl SyncFrames {
+    fn message(&self, json: &[u8], out: &mut Vec<u8>) {
+        match &self.compressor {
+            Some(compressor) => websocket::compressed_text(json, compressor, out),
+            None => websocket::text(json, out),
+        }
+    }
 }
 
 impl Format for SyncFrames {
@@ -210,8 +234,12 @@ impl Format for SyncFrames {
         self.transport
     }
 
+    fn is_compressed(&self) -> bool {
+        self.compressor.is_some()
+    }
+
     fn batch(&self, scopes: &Scopes, batch: &Batch, after: &Cursor, out: &mut Vec<u8>) {
-        frames::batch(&scopes[0], batch, after, |json| websocket::text(json, out));
+        frames::batch(&scopes[0], batch, after, |json| self.message(json, out));
     }
 
     fn beat(&self, scopes: &Scopes, cursor: &Cursor, out: &mut Vec<u8>) {
@@ -232,7 +260,7 @@ impl Format for SyncFrames {
 
     fn snapshot(&self, scope: &str, snapshot: &Snapshot, out: &mut Vec<u8>) {
         let json = encode(|json| frames::typed(snapshot.kind, scope, &snapshot.data, json));
-        websocket::text(&json, out);
+        self.message(&json, out);
     }
 }
 
@@ -246,6 +274,7 @@ mod tests {
 
     const SYNC: SyncFrames = SyncFrames {
         transport: "websocket",
+        compressor: None,
     };
 
     fn encoded(format: &dyn Format, kinds: &[Kind]) -> String {

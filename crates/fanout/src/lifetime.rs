@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use gate::Phase;
+use source::Code;
 use tidings_http::Context;
 
 /// The server's last message on a connection.
@@ -12,6 +13,8 @@ pub struct Disconnect {
     pub reason: &'static str,
     /// When the client should reconnect, if it should.
     pub retry_after: Option<Duration>,
+    /// The error that ended the subscription, if `reason` does not name it.
+    pub error: Option<Code>,
 }
 
 impl Disconnect {
@@ -19,6 +22,7 @@ impl Disconnect {
         Self {
             reason,
             retry_after,
+            error: None,
         }
     }
 }

@@ -120,7 +120,8 @@ pub(crate) struct Watches {
     pub(crate) deferred: Vec<Key>,
     pub(crate) owners: HashMap<Token, Owner>,
     pub(crate) large_frames: LargeFrames,
-    by_key: HashMap<(&'static str, ShareKey), Key>,
+    /// By the format's name, whether it compresses, and the subscription's key.
+    by_key: HashMap<(&'static str, bool, ShareKey), Key>,
 }
 
 impl Watches {
@@ -170,7 +171,8 @@ impl Watches {
             self.timers.clear(watch.cohort, &mut cohort.alarm);
             self.unregister(&*cohort.reader);
             let Encoder { key, format } = cohort.encoder;
-            self.by_key.remove(&(format.name(), key));
+            self.by_key
+                .remove(&(format.name(), format.is_compressed(), key));
         }
     }
 
@@ -250,7 +252,11 @@ impl Watches {
         format: Arc<dyn Format>,
         shared: &Shared,
     ) -> Key {
-        let id = (format.name(), subscription.share_key());
+        let id = (
+            format.name(),
+            format.is_compressed(),
+            subscription.share_key(),
+        );
         if let Some(key) = self.by_key.get(&id) {
             return *key;
         }
@@ -264,7 +270,7 @@ impl Watches {
         let (tokens, now) = (reader.tokens().into_iter(), Instant::now());
         let key = self.cohorts.insert_with(|_| Cohort {
             encoder: Encoder {
-                key: id.1.clone(),
+                key: id.2.clone(),
                 format,
             },
             reader,

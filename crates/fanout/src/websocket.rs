@@ -85,8 +85,13 @@ impl Transport for Subscriber<'_> {
     }
 
     fn open(&mut self, subscription: Arc<dyn Subscription>, since: &Since) -> (Key, Start) {
-        let transport = self.connection.state().transport;
-        self.add(subscription, Arc::new(SyncFrames { transport }), since)
+        let peer = self.connection.state();
+        let compressor = &self.shared.context.compressor;
+        let format = SyncFrames {
+            transport: peer.transport,
+            compressor: peer.is_compressed.then(|| compressor.clone()),
+        };
+        self.add(subscription, Arc::new(format), since)
     }
 
     fn start(&mut self, watch: Key, start: Start) {

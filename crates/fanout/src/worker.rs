@@ -170,6 +170,9 @@ impl Worker {
         lifetime.observe(&shared.context, shared.context.phase());
         let peer = Peer {
             transport,
+            is_compressed: websocket
+                .as_ref()
+                .is_some_and(|socket| socket.is_compressed),
             watches: Vec::new(),
             next_check: Instant::now(),
             websocket,

@@ -20,6 +20,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use wire::deflate::Compressor;
 
 use crate::admission::{Admission, Admitted};
 use crate::answer::Body;
@@ -77,6 +78,8 @@ pub struct Context {
     answers: Arc<Semaphore>,
     /// Tokens and protected paths.
     pub authority: Authority,
+    /// Compresses large frames and responses.
+    pub compressor: Arc<Compressor>,
     /// HTTP connections. A drain waits for them last.
     pub connections: TaskTracker,
     /// One permit for each connection that may be opened, on all listeners together.
@@ -136,6 +139,7 @@ impl Context {
         let context = Arc::new(Self {
             answers: Arc::new(Semaphore::new(limits.answer_bytes)),
             authority,
+            compressor: Arc::default(),
             connections: TaskTracker::new(),
             connection_slots: Arc::new(Semaphore::new(limits.connections)),
             deployment,

@@ -8,6 +8,7 @@ pub mod admission;
 pub mod answer;
 pub mod blocking;
 pub mod call;
+pub mod compression;
 pub mod connection;
 pub mod cookie;
 pub mod held;

@@ -1,8 +1,8 @@
 //! The server side of the WebSocket handshake (RFC 6455, section 4.2).
 
 use hyper::header::{
-    CONNECTION, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
-    SEC_WEBSOCKET_VERSION, UPGRADE,
+    CONNECTION, HeaderMap, HeaderName, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_EXTENSIONS,
+    SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_VERSION, UPGRADE,
 };
 use source::{Code, Fault};
 use wire::websocket;
@@ -38,6 +38,15 @@ pub fn accept(headers: &HeaderMap) -> Result<HeaderMap, Fault> {
     answer.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     answer.insert(SEC_WEBSOCKET_ACCEPT, accept);
     Ok(answer)
+}
+
+/// Accepts the request's offer of compression, if it has one.
+pub fn accept_compression(request: &HeaderMap, response: &mut HeaderMap) {
+    let mut offers = request.get_all(SEC_WEBSOCKET_EXTENSIONS).iter();
+    if offers.any(|offer| offer.to_str().is_ok_and(websocket::offers_deflate)) {
+        let accepted = HeaderValue::from_static(websocket::DEFLATE_ACCEPTED);
+        response.insert(SEC_WEBSOCKET_EXTENSIONS, accepted);
+    }
 }
 
 /// The error for a request that is not a handshake.

@@ -5,9 +5,9 @@ use rows::{KeyedRow, QueryInfo, RecordOrigin};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
-use tidings_http::answer::{self, Answer, JSON};
+use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Parameter, Reply, Shape};
-use tidings_http::upload;
+use tidings_http::{compression, upload};
 
 use crate::app::{Call, Route};
 use crate::schema;
@@ -185,7 +185,7 @@ async fn read(call: Call) -> Result<Answer, Fault> {
         .rows()?
         .get(call.param("name"), &params, &call.principal.claims, &access)
         .await?;
-    let build = || answer::typed(StatusCode::OK, JSON, result.to_json());
+    let build = || compression::json(result.to_json(), call.headers(), &call.context.compressor);
     Ok(call
         .context
         .reserve_then(result.expected_len(), build)

@@ -7,7 +7,7 @@ use source::{Code, Fault};
 use tidings_http::admission::Admitted;
 use tidings_http::answer::{self, Answer};
 use tidings_http::route::{Content, Parameter, Reply, Shape};
-use tidings_http::websocket::{accept, upgrade_required};
+use tidings_http::websocket::{accept, accept_compression, upgrade_required};
 use tidings_http::{Context, origin};
 
 use crate::app::{Call, Route};
@@ -71,7 +71,8 @@ fn open(mut call: Call) -> Result<Answer, Fault> {
     if !call.can_be_held() {
         return Err(upgrade_required());
     }
-    let headers = accept(call.headers())?;
+    let mut headers = accept(call.headers())?;
+    accept_compression(call.headers(), &mut headers);
     let admitted = call.admitted.take().ok_or(Code::Internal)?;
     let (fanout, build) = (&call.app.fanout, call.query.one("build")?);
     Ok(fanout.websocket(call.principal, build, headers, admitted))

@@ -44,6 +44,7 @@ mod verb;
 
 pub mod batch;
 pub mod close;
+pub mod deflate;
 pub mod limits;
 pub mod sse;
 pub mod sync;

@@ -1,14 +1,16 @@
 //! WebSocket frames (RFC 6455), the server's side: what a client sends is read, what we send is
-//! framed. No extension is spoken, so a reserved bit is a fault.
+//! framed. The only extension is `permessage-deflate`; without it, a reserved bit is a fault.
 //!
 //! A [`Decoder`] takes whatever bytes there are and keeps nothing but the message under way, so
 //! that an idle socket has no buffer. A frame is refused by its head, before its payload is kept.
 
+mod compression;
 mod decoder;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use sha1::{Digest, Sha1};
 
+pub use compression::{DEFLATE_ACCEPTED, compressed_text, offers_deflate};
 pub use decoder::{Decoder, Message, Violation};
 
 /// Bytes of the longest payload of a control frame; the protocol's.

@@ -2,6 +2,7 @@
 
 use thiserror::Error;
 
+use super::compression::inflate;
 use super::{CONTROL_LEN_MAX, CloseCode};
 
 const CONTINUATION: u8 = 0;
@@ -13,6 +14,8 @@ pub(super) const PONG: u8 = 10;
 
 const FINAL: u8 = 0x80;
 const RESERVED: u8 = 0x70;
+/// The reserved bit that marks the first frame of a compressed message.
+pub(super) const COMPRESSED: u8 = 0x40;
 const OPCODE: u8 = 0x0f;
 const MASKED: u8 = 0x80;
 const LEN: u8 = 0x7f;
@@ -81,6 +84,9 @@ pub struct Decoder {
     /// The message under way is not text.
     is_binary: bool,
     takes_binary: bool,
+    /// The current message is compressed.
+    is_compressed: bool,
+    takes_compressed: bool,
     /// The payload of the control frame under way, which may come between two fragments.
     control: Vec<u8>,
 }
@@ -111,6 +117,8 @@ impl Decoder {
             is_open: false,
             is_binary: false,
             takes_binary: false,
+            is_compressed: false,
+            takes_compressed: false,
             control: Vec::new(),
         }
     }
@@ -118,6 +126,12 @@ impl Decoder {
     /// The same, for binary messages too.
     pub const fn with_binary(mut self) -> Self {
         self.takes_binary = true;
+        self
+    }
+
+    /// Also accepts compressed text. The limit applies before and after decompression.
+    pub const fn with_deflate(mut self) -> Self {
+        self.takes_compressed = true;
         self
     }
 
@@ -139,7 +153,7 @@ impl Decoder {
                 &mut self.message
             };
             frame.unmask(now, into);
-            if !is_control && !self.is_binary {
+            if !is_control && !self.is_binary && !self.is_compressed {
                 self.check_text()?;
             }
             match self.frame.take_if(|frame| frame.left == 0) {
@@ -186,7 +200,9 @@ impl Decoder {
 
     fn check_head(&self) -> Result<(), Violation> {
         let (first, second) = (self.head[0], self.head[1]);
-        if first & RESERVED != 0 || second & MASKED == 0 {
+        let can_be_compressed = self.takes_compressed && first & OPCODE == TEXT;
+        let allowed = if can_be_compressed { COMPRESSED } else { 0 };
+        if first & RESERVED & !allowed != 0 || second & MASKED == 0 {
             return Err(Violation::Protocol);
         }
         let is_fragment = first & FINAL == 0;
@@ -220,6 +236,7 @@ impl Decoder {
         let opcode = first & OPCODE;
         if matches!(opcode, BINARY | TEXT) {
             self.is_binary = opcode == BINARY;
+            self.is_compressed = first & COMPRESSED != 0;
         }
         let room = self.message_len_max - self.message.len();
         if opcode < CLOSE && left > room {
@@ -257,7 +274,10 @@ impl Decoder {
             _ => {
                 self.is_open = false;
                 self.valid = 0;
-                let message = std::mem::take(&mut self.message);
+                let mut message = std::mem::take(&mut self.message);
+                if self.is_compressed {
+                    message = inflate(message, self.message_len_max)?;
+                }
                 if self.is_binary {
                     return Ok(Some(Message::Binary(message)));
                 }

@@ -156,11 +156,13 @@ class Client:
         self.entries, self.states = {}, {scope: [] for scope in self.cursors}
         self.connect()
 
-    def connect(self):
-        url = self.app.url.replace("http", "ws") + "/v1/socket"
-        self.socket = connect(
+    def open_socket(self, url):
+        return connect(
             url, additional_headers=bearer(self.claims), max_size=None, max_queue=None, legacy=True
         )
+
+    def connect(self):
+        self.socket = self.open_socket(self.app.url.replace("http", "ws") + "/v1/socket")
         self.send(t="hello", v=1)
         self.next("hello")
         self.pending = set()

@@ -1,5 +1,6 @@
 """`tidings reload`, SIGHUP and `tidings dev`."""
 
+import json
 import os
 import re
 import signal
@@ -68,6 +69,16 @@ def test_only_changed_queries_are_interrupted(app):
     app.configure(query("old"))
     app.process.send_signal(signal.SIGHUP)
     wait_for(lambda: app.get("old").is_success)
+
+
+@only("sqlite")
+def test_a_stream_learns_why_it_is_closed(app):
+    start(app, query("narrowed"))
+    headers = {"Accept": "application/x-ndjson"}
+    with app.http.stream("GET", "/v1/watch?scope=query:narrowed", headers=headers) as stream:
+        reload(app, query("narrowed", IS_OWNER))
+        *_, closing = map(json.loads, stream.iter_lines())
+    assert (closing["reason"], closing["error"]["code"]) == ("failed", "database-unavailable")
 
 
 def test_an_invalid_file_changes_nothing(app):
