@@ -1,9 +1,9 @@
 /** The event log: appends, reads, watches and projections. Start with {@link connectEventLog}. */
 
-export { TidingsError } from "./errors.js";
-export { connectEventLog, EventLog } from "./event-log.js";
-export { type ErrorMembers, EventLogError, type VersionConflict } from "./log-error.js";
-export type { EventLogOptions } from "./log-http.js";
-export type { ProjectOptions, Step } from "./log-project.js";
-export type * from "./log-types.js";
-export type { EventWatch, EventWatchOptions } from "./log-watch.js";
+export { TidingsError } from "./core/errors.js";
+export { type ErrorMembers, EventLogError, type VersionConflict } from "./events/error.js";
+export { connectEventLog, EventLog } from "./events/event-log.js";
+export type { EventLogOptions } from "./events/http.js";
+export type { ProjectOptions, Step } from "./events/project.js";
+export type * from "./events/types.js";
+export type { EventWatch, EventWatchOptions } from "./events/watch.js";

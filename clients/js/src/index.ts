@@ -1,15 +1,15 @@
 /** Follow changes and channels of a Tidings server. Start with {@link connect}. */
 
-export { Channel } from "./channel.js";
-export type { CaughtUpNotice, ChannelNotice, ChannelOptions } from "./channel.js";
-export { Client, connect } from "./client.js";
-export type { ConnectOptions } from "./client.js";
-export type { Clock } from "./clock.js";
-export type { Phase } from "./connection.js";
-export type { Cursor } from "./cursor.js";
-export { TidingsError } from "./errors.js";
-export type { ClientErrorCode } from "./errors.js";
-export type { Change, ChannelEvent, GapReason, Member, PresenceKind } from "./frames.js";
+export { Channel } from "./channels/channel.js";
+export type { CaughtUpNotice, ChannelNotice, ChannelOptions } from "./channels/channel.js";
+export { Client, connect } from "./core/client.js";
+export type { ConnectOptions } from "./core/client.js";
+export type { Clock } from "./core/clock.js";
+export type { Phase } from "./core/connection.js";
+export type { Cursor } from "./core/cursor.js";
+export { TidingsError } from "./core/errors.js";
+export type { ClientErrorCode } from "./core/errors.js";
+export type { Change, ChannelEvent, GapReason, Member, PresenceKind } from "./core/frames.js";
 export type {
   ChangeNotice,
   EventNotice,
@@ -19,13 +19,13 @@ export type {
   PresenceNotice,
   StateNotice,
   WatchState,
-} from "./notice.js";
-export type { Published, PublishOptions } from "./publishes.js";
-export type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
-export { Roster } from "./roster.js";
-export type { Params } from "./scope.js";
-export type { TokenSource } from "./token.js";
-export type { Preference, TransportKind } from "./transport.js";
-export { Watch } from "./watch.js";
-export type { Since, WatchOptions } from "./watch.js";
-export type { SocketConstructor, SocketLike } from "./ws.js";
+} from "./core/notice.js";
+export type { Published, PublishOptions } from "./channels/publishes.js";
+export type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
+export { Roster } from "./channels/roster.js";
+export type { Params } from "./core/scope.js";
+export type { TokenSource } from "./core/token.js";
+export type { Preference, TransportKind } from "./transports/transport.js";
+export { Watch } from "./core/watch.js";
+export type { Since, WatchOptions } from "./core/watch.js";
+export type { SocketConstructor, SocketLike } from "./transports/ws.js";

@@ -1,10 +1,10 @@
 /** A store that works offline and is shared by tabs. Start with {@link createOfflineStore}. */
 
-import { OfflineLink, type OfflineOptions } from "./persist-link.js";
-import { type MutationQueue, Outbox } from "./persist-outbox.js";
+import { OfflineLink, type OfflineOptions } from "./persist/link.js";
+import { type MutationQueue, Outbox } from "./persist/outbox.js";
 import { type Observable, Store } from "./store.js";
 
-export type { QueuedWrite } from "./persist-outbox.js";
+export type { QueuedWrite } from "./persist/outbox.js";
 export type { MutationQueue, OfflineOptions, OfflineStore };
 
 /**

@@ -14,7 +14,8 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
-import { type MutationState, provided, queueOf, track } from "./binding.js";
+import { type MutationState, provided, queueOf, track } from "./bindings/binding.js";
+import type { Params } from "./core/scope.js";
 import {
   isLiveQuery,
   type LiveQuery,
@@ -23,8 +24,7 @@ import {
   loadLiveModule,
 } from "./live/query.js";
 import type { MutationQueue } from "./persist.js";
-import type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
-import type { Params } from "./scope.js";
+import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
 import type {
   ChannelResult,
   ConnectionState,

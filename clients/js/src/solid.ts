@@ -12,10 +12,10 @@ import {
   untrack,
   useContext,
 } from "solid-js";
-import { type MutationState, provided, queueOf, track } from "./binding.js";
+import { type MutationState, provided, queueOf, track } from "./bindings/binding.js";
+import type { Params } from "./core/scope.js";
 import type { MutationQueue } from "./persist.js";
-import type { ChannelRef, MutationRef, QueryRef } from "./refs.js";
-import type { Params } from "./scope.js";
+import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
 import type {
   ChannelResult,
   ConnectionState,

@@ -1,10 +1,14 @@
 /** Live queries, records and mutations without a framework. Start with {@link createStore}. */
 
-import type { ConnectOptions } from "./client.js";
-import type { Phase } from "./connection.js";
-import { callListener, closedError, type TidingsError, userChanged } from "./errors.js";
-import { checked, jsonOf } from "./limits.js";
-import { Link, links } from "./link.js";
+import type { Published, PublishOptions } from "./channels/publishes.js";
+import type { ConnectOptions } from "./core/client.js";
+import type { Phase } from "./core/connection.js";
+import { callListener, closedError, type TidingsError, userChanged } from "./core/errors.js";
+import { checked, jsonOf } from "./core/limits.js";
+import { Link, links } from "./core/link.js";
+import type { EventNotice } from "./core/notice.js";
+import { ofChannel, ofQuery, type Params } from "./core/scope.js";
+import type { TokenSource } from "./core/token.js";
 import {
   isLiveQuery,
   type LiveQuery,
@@ -12,19 +16,15 @@ import {
   liveModule,
   loadLiveModule,
 } from "./live/query.js";
-import { type MutationOptions, type MutationResult, Mutations } from "./mutations.js";
-import type { EventNotice } from "./notice.js";
-import type { Published, PublishOptions } from "./publishes.js";
-import { Query, QueryGroup, type QueryState } from "./queries.js";
-import { Records } from "./records.js";
-import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./refs.js";
-import type { Host, Resource } from "./resource.js";
-import { idOf, type Key, type Row, reuse } from "./rows.js";
-import { ofChannel, ofQuery, type Params } from "./scope.js";
-import type { TokenSource } from "./token.js";
-import { type ChannelState, PENDING_CHANNEL, presence, Topic } from "./topic.js";
+import { type MutationOptions, type MutationResult, Mutations } from "./store/mutations.js";
+import { Query, QueryGroup, type QueryState } from "./store/queries.js";
+import { Records } from "./store/records.js";
+import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./store/refs.js";
+import type { Host, Resource } from "./store/resource.js";
+import { idOf, type Key, type Row, reuse } from "./store/rows.js";
+import { type ChannelState, PENDING_CHANNEL, presence, Topic } from "./store/topic.js";
 
-export type { Conflict, ListEditor, Transaction } from "./draft.js";
+export type { Conflict, ListEditor, Transaction } from "./store/draft.js";
 export type { Key, LiveQuery, LiveQueryOptions, MutationOptions, MutationResult, Row };
 
 /** A changing value. Creating or reading one has no side effects; subscribing loads it. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Connection } from "../dist/connection.js";
+import { Connection } from "../dist/core/connection.js";
 
 /** A machine with both of its clocks. */
 class Machine {

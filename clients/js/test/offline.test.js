@@ -5,9 +5,9 @@ import { readFile } from "node:fs/promises";
 import { after, before, describe, test } from "node:test";
 
 import { createOfflineStore } from "@tidings/client/persist";
-import { PENDING_MAX } from "../dist/persist-limits.js";
-import { Outbox } from "../dist/persist-outbox.js";
-import { Records } from "../dist/records.js";
+import { PENDING_MAX } from "../dist/persist/limits.js";
+import { Outbox } from "../dist/persist/outbox.js";
+import { Records } from "../dist/store/records.js";
 import { skip } from "./support/browser.js";
 import { FakeClock, settle, until } from "./support/clock.js";
 import { expect, mutate, reload, Site, shows } from "./support/offline.js";

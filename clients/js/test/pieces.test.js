@@ -3,14 +3,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { delayAfter, directedDelay } from "../dist/backoff.js";
-import { registerChangeReaders } from "../dist/changes.js";
-import * as cursor from "../dist/cursor.js";
-import { EventStreamParser, EVENT_LENGTH_MAX } from "../dist/event-stream.js";
-import { decode } from "../dist/frames.js";
-import { MEMBERS_MAX, Roster } from "../dist/roster.js";
-import * as scope from "../dist/scope.js";
-import { renewAfterMs } from "../dist/token.js";
+import { delayAfter, directedDelay } from "../dist/core/backoff.js";
+import { registerChangeReaders } from "../dist/core/changes.js";
+import * as cursor from "../dist/core/cursor.js";
+import { EventStreamParser, EVENT_LENGTH_MAX } from "../dist/transports/event-stream.js";
+import { decode } from "../dist/core/frames.js";
+import { MEMBERS_MAX, Roster } from "../dist/channels/roster.js";
+import * as scope from "../dist/core/scope.js";
+import { renewAfterMs } from "../dist/core/token.js";
 
 registerChangeReaders();
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { POSITION_ID } from "../dist/frames.js";
+import { POSITION_ID } from "../dist/core/frames.js";
 import { entry, observe, Page } from "./support/store.js";
 
 const scope = "channel:board";

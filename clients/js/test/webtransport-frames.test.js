@@ -6,8 +6,14 @@ import { test } from "node:test";
 
 import { Receiver, Sender } from "ws";
 
-import { CLOSE, encodeFrame, FrameDecoder, PING, TEXT } from "../dist/webtransport-frames.js";
-import { SessionSocket } from "../dist/webtransport-session.js";
+import {
+  CLOSE,
+  encodeFrame,
+  FrameDecoder,
+  PING,
+  TEXT,
+} from "../dist/transports/webtransport-frames.js";
+import { SessionSocket } from "../dist/transports/webtransport-session.js";
 
 /** On both sides of each change in the length's encoding. */
 const PAYLOADS = [0, 1, 125, 126, 127, 65_535, 65_536, 200_000, 3].map((length, index) =>

@@ -6,7 +6,7 @@
 import type { Decoder } from "../live/mapping.js";
 import { MAPPING_VERSION } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../rows.js";
+import type { Row } from "../store/rows.js";
 import { encodeParam, encodeSqliteValue } from "./params.js";
 import { type Column, type LiveOptions, type Posted, post, refusal } from "./post.js";
 

@@ -7,7 +7,7 @@
  */
 
 import { type Decoder, decode } from "../live/mapping.js";
-import { isPlain } from "../rows.js";
+import { isPlain } from "../store/rows.js";
 import type { Connection } from "./connection.js";
 import { type Column, refusal } from "./post.js";
 

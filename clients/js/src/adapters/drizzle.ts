@@ -7,7 +7,7 @@
 
 import type { Decoder } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../rows.js";
+import type { Row } from "../store/rows.js";
 import { type Connection, chain, postFrom, withMapping } from "./connection.js";
 import { type Context, type ValueMapper, valueDecoder } from "./drizzle-values.js";
 import { type Column, type LiveOptions, refusal } from "./post.js";

@@ -12,7 +12,7 @@ import {
 } from "kysely";
 import { type Decoder, decode } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../rows.js";
+import type { Row } from "../store/rows.js";
 import { type Connection, chain, driverNames, postFrom, withMapping } from "./connection.js";
 import { driverDecoder, isSame } from "./driver.js";
 import { type LiveOptions, refusal } from "./post.js";

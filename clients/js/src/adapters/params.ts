@@ -1,6 +1,6 @@
 /** Writes parameters as the JSON text that `POST /v1/live` takes. */
 
-import { jsonOf } from "../limits.js";
+import { jsonOf } from "../core/limits.js";
 import { refusal } from "./post.js";
 
 export function encodeParam(value: unknown): string {

@@ -2,12 +2,12 @@
 
 // Server rendering in this process then has the first rows synchronously.
 import "../live.js";
-import { fetchWithToken } from "../bearer.js";
-import { badRequest, TidingsError, temporary } from "../errors.js";
+import { fetchWithToken } from "../core/bearer.js";
+import { badRequest, TidingsError, temporary } from "../core/errors.js";
+import { errorOf } from "../core/subscription.js";
+import { REQUEST_TIMEOUT_MS } from "../core/timeouts.js";
 import { isLiveQuery, type LiveQuery } from "../live/query.js";
-import { readRefusal } from "../sse.js";
-import { errorOf } from "../subscription.js";
-import { REQUEST_TIMEOUT_MS } from "../timeouts.js";
+import { readRefusal } from "../transports/sse.js";
 
 /** Who may subscribe: one signed-in user, or everyone who has the handle. */
 type Audience = { user: string | number | bigint; public?: false } | { public: true; user?: never };

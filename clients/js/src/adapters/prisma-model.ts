@@ -5,7 +5,7 @@
 
 import { type Decoder, decode, rowsOf } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../rows.js";
+import type { Row } from "../store/rows.js";
 import { type Connection, chain, postFrom, withMapping } from "./connection.js";
 import { isSame } from "./driver.js";
 import { type Column, type LiveOptions, type Posted, refusal } from "./post.js";

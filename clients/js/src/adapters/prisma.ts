@@ -2,7 +2,7 @@
 
 import type { Decoder } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../rows.js";
+import type { Row } from "../store/rows.js";
 import {
   type Connection,
   chain,

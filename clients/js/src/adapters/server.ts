@@ -1,7 +1,7 @@
 /** Makes plain SQL live. Import this only in a backend. */
 
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../rows.js";
+import type { Row } from "../store/rows.js";
 import { encodeParam } from "./params.js";
 import { type LiveOptions, post, refusal } from "./post.js";
 

@@ -1,6 +1,6 @@
 /** The conversions of single values that a row mapping can name. */
 
-import { isPlain } from "../rows.js";
+import { isPlain } from "../store/rows.js";
 
 const DAY_MS = 86_400_000;
 

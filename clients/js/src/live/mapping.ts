@@ -8,8 +8,8 @@
  * turns `[7, "2026-01-02", [["bug"]]]` into `{ id: 7, at: Date, tags: [{ name: "bug" }] }`.
  */
 
-import { badRequest } from "../errors.js";
-import type { Row } from "../rows.js";
+import { badRequest } from "../core/errors.js";
+import type { Row } from "../store/rows.js";
 import { CONVERSIONS, inZone } from "./conversions.js";
 import type { LiveQuery } from "./query.js";
 

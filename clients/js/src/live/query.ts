@@ -1,9 +1,9 @@
 /** What a backend's `live()` returns, and the loader of the code that a page needs for it. */
 
-import type { Cursor } from "../cursor.js";
-import { type TidingsError, temporary } from "../errors.js";
-import { fieldsOf } from "../frames.js";
-import type { Entry, Row } from "../rows.js";
+import type { Cursor } from "../core/cursor.js";
+import { type TidingsError, temporary } from "../core/errors.js";
+import { fieldsOf } from "../core/frames.js";
+import type { Entry, Row } from "../store/rows.js";
 import type { Mapping } from "./mapping.js";
 import type { openLiveQuery } from "./source.js";
 

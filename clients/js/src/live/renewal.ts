@@ -1,7 +1,7 @@
 /** Decides when to ask the application for a new handle. It uses durations, never the date. */
 
-import type { Phase } from "../connection.js";
-import type { Link } from "../link.js";
+import type { Phase } from "../core/connection.js";
+import type { Link } from "../core/link.js";
 
 /** Long enough for `router.refresh()`, which does not report when it has finished. */
 const RETRY_FIRST_MS = 5_000;

@@ -9,14 +9,14 @@
  *     handle C, with rows at 12          the query gets them as a snapshot; subscribe to C since 12
  */
 
-import { type Cursor, isBefore } from "../cursor.js";
-import { TidingsError } from "../errors.js";
-import { Link } from "../link.js";
-import type { Notice } from "../notice.js";
-import { Query, type QueryGroup, type QueryState } from "../queries.js";
-import type { Host, Resource } from "../resource.js";
-import { idOf } from "../rows.js";
-import type { Follower } from "../subscription.js";
+import { type Cursor, isBefore } from "../core/cursor.js";
+import { TidingsError } from "../core/errors.js";
+import { Link } from "../core/link.js";
+import type { Notice } from "../core/notice.js";
+import type { Follower } from "../core/subscription.js";
+import { Query, type QueryGroup, type QueryState } from "../store/queries.js";
+import type { Host, Resource } from "../store/resource.js";
+import { idOf } from "../store/rows.js";
 import { isLiveQuery, type LiveQuery, type LiveQueryOptions } from "./query.js";
 import { Renewal } from "./renewal.js";
 

@@ -1,9 +1,9 @@
 /** Connects a backend's live queries to a store, and presents their rows in the ORM's form. */
 
-import { TidingsError } from "../errors.js";
-import type { QueryGroup, QueryState } from "../queries.js";
-import type { Host, Resource } from "../resource.js";
-import type { Row } from "../rows.js";
+import { TidingsError } from "../core/errors.js";
+import type { QueryGroup, QueryState } from "../store/queries.js";
+import type { Host, Resource } from "../store/resource.js";
+import type { Row } from "../store/rows.js";
 import type { QueryResult } from "../store.js";
 import { mapRow } from "./mapping.js";
 import type { LiveQuery, LiveQueryOptions } from "./query.js";

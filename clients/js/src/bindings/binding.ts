@@ -1,0 +1,36 @@
+/** What the React and Solid bindings share. */
+
+import { badRequest, type TidingsError } from "../core/errors.js";
+import type { MutationQueue, OfflineStore } from "../persist.js";
+import type { Observable, Store } from "../store.js";
+
+export interface MutationState {
+  /** The number of this hook's calls that await a response. */
+  readonly pending: number;
+  /** The last failure. The next call clears it. */
+  readonly error?: TidingsError | undefined;
+}
+
+/** Returns a context's value, or throws if there is no provider. */
+export function provided<T>(value: T | undefined): T {
+  if (value) return value;
+  throw badRequest("no store: wrap the component in <TidingsProvider store={store}>");
+}
+
+/** Returns the outbox, or throws if the store has none. */
+export function queueOf(store: Store): Observable<MutationQueue> {
+  if ("queue" in store) return (store as OfflineStore).queue();
+  throw badRequest("no queue: use createOfflineStore");
+}
+
+/** Reports a call's progress. Its rejection counts as handled, since it appears in `error`. */
+export function track<T>(
+  call: Promise<T>,
+  update: (change: (state: MutationState) => MutationState) => void,
+): Promise<T> {
+  const finish = (error?: TidingsError) =>
+    update((state) => ({ pending: state.pending - 1, error: error ?? state.error }));
+  update((state) => ({ pending: state.pending + 1 }));
+  call.then(() => finish(), finish);
+  return call;
+}

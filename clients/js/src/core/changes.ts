@@ -1,0 +1,24 @@
+/** Reads changes of documents. Only a watch receives them, so a store's bundle omits this. */
+
+import { changeEvents } from "../transports/sse-feed.js";
+import { known, list, malformedGap, READERS, readChange } from "./frames.js";
+import { covers } from "./scope.js";
+
+/** Names of SSE events that are known to carry a change. */
+const CHANGE_EVENTS = ["publish", "append", "archive"];
+
+export function registerChangeReaders(): void {
+  READERS.changes = (fields, scope, cursor) => {
+    if (scope === undefined) return undefined;
+    const changes = list(fields.changes, readChange);
+    if (!changes) return known({ ...malformedGap(scope), cursor });
+    return known({ t: "changes", scope, changes, cursor });
+  };
+  changeEvents.covers = covers;
+  changeEvents.read = (event, scope, fields) => {
+    const change = readChange(fields);
+    if (change) return { t: "changes", scope, cursor: change.cursor, changes: [change] };
+    const isChange = CHANGE_EVENTS.includes(event) || "op" in fields;
+    return isChange ? malformedGap(scope) : undefined;
+  };
+}

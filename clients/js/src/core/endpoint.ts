@@ -1,0 +1,147 @@
+/** The server's address, and the ways to it that this place has. */
+
+import { fetchWithToken } from "./bearer.js";
+import type { Clock } from "./clock.js";
+import { withCookies } from "./cookies.js";
+import { badRequest, TidingsError } from "./errors.js";
+import { StreamTransport } from "../transports/sse.js";
+import type { Preference, Transport, TransportEvents, TransportKind } from "../transports/transport.js";
+import { openSocket, type SocketConstructor } from "../transports/ws.js";
+
+/** Where a server is and how it may be reached. */
+export interface EndpointOptions {
+  /**
+   * The server's address, with its path prefix if it has one; the page's own origin by default.
+   * Given the addresses of several nodes of a cluster, the client fails over between them.
+   */
+  url?: string | URL | readonly (string | URL)[] | undefined;
+  /** The build of this application; the server tells when another one is out. */
+  build?: string | undefined;
+  /** `auto` takes SSE where no socket gets through. */
+  transport?: Preference;
+  /** The constructor of sockets, for a Node without one. */
+  WebSocket?: SocketConstructor;
+  /** The way to make requests. */
+  fetch?: typeof fetch;
+}
+
+/** What is written as an address: one of a server, or a path on the page's own. */
+const ADDRESS = /^(https?:\/\/|wss?:\/\/|\/)/i;
+
+/** Catch-up paths that Tidings serves itself. */
+const SERVER_PATH = /^\/v1\/(queries\/|channels\/[^/]+\/records\b)/;
+
+/** See the module. Making one looks at nothing that only a page has. */
+export class Endpoint {
+  readonly urls: string[];
+  /** Selects the URL in use, modulo their number. */
+  index = 0;
+  #dials = 0;
+  #lastKind: TransportKind | undefined;
+  readonly #options: EndpointOptions;
+  readonly #clock: Clock;
+  /** Sends requests with the page's cookies. Each connection checks the CORS policy anew. */
+  #serverFetch: typeof fetch | undefined;
+
+  constructor(options: EndpointOptions, clock: Clock) {
+    this.urls = [options.url ?? []].flat().map(String);
+    for (const url of this.urls) if (!ADDRESS.test(url)) throw notAnAddress(url);
+    this.#options = options;
+    this.#clock = clock;
+  }
+
+  /** Which transport may be used; streams alone where there are no sockets. */
+  get preference(): Preference {
+    return this.#options.transport ?? (this.#Socket === undefined ? "sse" : "auto");
+  }
+
+  /** The URL whose path ends in `/v1/`. Resolving a path against it drops its query. */
+  get base(): URL {
+    const own = pageOrigin();
+    const given = this.urls[this.index % this.urls.length] ?? own;
+    if (given === undefined) {
+      throw badRequest("the url option is required outside a browser", {
+        fix: 'pass the server URL: connect({ url: "http://localhost:8080" })',
+      });
+    }
+    try {
+      // A socket's address stands for the same server, whose streams are HTTP.
+      const url = new URL(given.replace(/^ws/i, "http"), own);
+      url.pathname = `${url.pathname.replace(/\/+$/, "")}/v1/`;
+      return url;
+    } catch {
+      throw notAnAddress(given);
+    }
+  }
+
+  /** Connects to the next URL. A fallback from a socket to SSE stays with the same one. */
+  open(kind: TransportKind, events: TransportEvents): Transport {
+    if (kind === "socket" || this.#lastKind !== "socket") this.index = this.#dials++;
+    this.#lastKind = kind;
+    const { base } = this;
+    const Socket = this.#Socket;
+    this.#serverFetch = this.#cookieFetch();
+    if (kind === "sse" || Socket === undefined) {
+      return new StreamTransport(base, this.#serverFetch, this.#clock, events);
+    }
+    const url = new URL("socket", base);
+    if (this.#options.build !== undefined) url.searchParams.set("build", this.#options.build);
+    return openSocket(url, Socket, this.#clock, events);
+  }
+
+  /**
+   * Reads a URL of the application as JSON. A path is on the origin that the page is from, since
+   * the server may be another one; without a page it is the server's.
+   */
+  async readJson(text: string, token: string | undefined, signal: AbortSignal): Promise<unknown> {
+    const { base } = this;
+    const isServerPath = SERVER_PATH.test(text);
+    const url = isServerPath ? new URL(`..${text}`, base) : new URL(text, pageOrigin() ?? base);
+    // The URL may lead anywhere; the token is for its own server only.
+    const isOwn = url.origin === base.origin && token !== undefined;
+    const authorization = isOwn && { Authorization: `Bearer ${token}` };
+    const headers = { Accept: "application/json", ...authorization };
+    const fetch = (isServerPath && this.#serverFetch) || this.#fetch;
+    const answer = await fetch(url, { headers, signal, cache: "no-store" });
+    if (!answer.ok) {
+      const message = `${url.origin}${url.pathname} returned HTTP ${answer.status}`;
+      const fix = "correct the channel's `catch_up` setting, or pass a `catchUp` function";
+      throw new TidingsError("bad-answer", message, { fix });
+    }
+    return answer.json();
+  }
+
+  /** Sends a request to a path under `/v1/`. Moves to the next URL if the server is unavailable. */
+  request(path: string, init: RequestInit, token: string | undefined): Promise<Response> {
+    const { index } = this;
+    const send = token ? this.#fetch : (this.#serverFetch ??= this.#cookieFetch());
+    const sent = fetchWithToken(send, new URL(path, this.base), init, token);
+    const failOver = () => (this.index = index + 1);
+    sent.then((response) => response.status > 501 && failOver(), failOver);
+    return sent;
+  }
+
+  #cookieFetch(): typeof fetch {
+    const { base } = this;
+    const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
+    return isCrossOrigin ? withCookies(this.#fetch, base) : this.#fetch;
+  }
+
+  get #Socket(): SocketConstructor | undefined {
+    return this.#options.WebSocket ?? (globalThis as { WebSocket?: SocketConstructor }).WebSocket;
+  }
+
+  get #fetch(): typeof fetch {
+    return this.#options.fetch ?? ((input, init) => fetch(input, init));
+  }
+}
+
+function pageOrigin(): string | undefined {
+  return globalThis.location?.origin;
+}
+
+function notAnAddress(text: string): TidingsError {
+  return badRequest(`invalid server URL: ${JSON.stringify(text)}`, {
+    fix: "include the scheme, as in http://localhost:8080",
+  });
+}

@@ -1,0 +1,95 @@
+/** Authenticated access to the event log's server. */
+
+import { delayAfter, directedDelay, type Random } from "../core/backoff.js";
+import { type Clock, systemClock } from "../core/clock.js";
+import { after } from "../core/deadline.js";
+import { Endpoint, type EndpointOptions } from "../core/endpoint.js";
+import type { TidingsError } from "../core/errors.js";
+import { isFields } from "../core/frames.js";
+import { Session } from "../core/session.js";
+import type { TokenSource } from "../core/token.js";
+import type { Requester } from "../store/http.js";
+import { readRefusal } from "../transports/sse.js";
+import type { SocketConstructor } from "../transports/ws.js";
+import { EventLogError } from "./error.js";
+
+export interface EventLogOptions extends Omit<EndpointOptions, "build"> {
+  /** A token, or a function that gets one. It is called again if the token is old or rejected. */
+  token?: TokenSource | undefined;
+  /** Replaced in tests. */
+  clock?: Clock;
+  /** Replaced in tests. */
+  random?: Random;
+}
+
+/** The statuses whose `Retry-After` is read by `request` in `http.ts`. */
+const OVERLOAD_STATUSES = [429, 502, 503, 504];
+
+export class LogHttp implements Requester {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly endpoint: Endpoint;
+  readonly Socket: SocketConstructor | undefined;
+  readonly #source: TokenSource | undefined;
+  #session: Session;
+
+  constructor(options: EventLogOptions) {
+    this.clock = options.clock ?? systemClock;
+    this.random = options.random ?? Math.random;
+    this.endpoint = new Endpoint(options, this.clock);
+    this.Socket = options.WebSocket ?? globalThis.WebSocket;
+    this.#source = options.token;
+    this.#session = this.#newSession();
+  }
+
+  /** Throws an {@link EventLogError} unless the response is a success or a sign of overload. */
+  request(path: string, init: RequestInit): Promise<Response> {
+    return this.withToken(async (token) => {
+      const response = await this.endpoint.request(path, init, token);
+      if (response.ok || OVERLOAD_STATUSES.includes(response.status)) return response;
+      throw await readLogError(response);
+    });
+  }
+
+  /** Calls `use` with the token, and once more with a new token if the server rejects that one. */
+  async withToken<T>(use: (token: string | undefined) => Promise<T>): Promise<T> {
+    for (let isRenewed = false; ; isRenewed = true) {
+      const session = this.#session;
+      await session.obtain();
+      try {
+        return await use(session.token);
+      } catch (error) {
+        const isRejected = error instanceof EventLogError && error.code === "unauthorized";
+        if (!isRejected || isRenewed || typeof this.#source !== "function") throw error;
+        if (this.#session === session) this.#session = this.#newSession();
+      }
+    }
+  }
+
+  /** Waits before a retry, for at least as long as the server asked, or until `signal` aborts. */
+  async backOff(failures: number, error: TidingsError, signal: AbortSignal): Promise<void> {
+    const askedMs = (error instanceof EventLogError && error.members.retryAfterMs) || 0;
+    const delayMs = Math.max(
+      delayAfter(failures, this.random),
+      directedDelay(askedMs, this.random),
+    );
+    if (!signal.aborted)
+      await new Promise<void>((resolve) => after(this.clock, delayMs, signal, resolve));
+  }
+
+  /** Only its cache is used, so it plans no renewal and there is nothing to close. */
+  #newSession(): Session {
+    const ignore = () => {};
+    const hooks = { onRenewed: ignore, onSignedOut: ignore, onUserChange: ignore, onError: ignore };
+    return new Session(this.#source, this.clock, this.random, hooks);
+  }
+}
+
+/** Reads the error in a response, with all its members. */
+export async function readLogError(response: Response): Promise<EventLogError> {
+  const copy = response.clone();
+  const frame = await readRefusal(response);
+  const body = await copy.json().catch(() => undefined);
+  const { code, retry } = frame;
+  return new EventLogError({ ...frame, ...(isFields(body?.error) && body.error), code, retry });
+}

@@ -1,0 +1,54 @@
+/** JSON requests with a timeout and bounded retries. */
+
+import { delayAfter, directedDelay } from "../core/backoff.js";
+import { after, withDeadline } from "../core/deadline.js";
+import { TidingsError, temporary } from "../core/errors.js";
+import { fieldsOf } from "../core/frames.js";
+import type { Link } from "../core/link.js";
+import { errorOf } from "../core/subscription.js";
+import { REQUEST_TIMEOUT_MS, RETRIES_MAX } from "../core/timeouts.js";
+import { readRefusal } from "../transports/sse.js";
+
+export type Requester = Pick<Link, "clock" | "random" | "request">;
+
+/**
+ * Sends a request, which must be safe to repeat unless `retriesMax` is 0. Rejects with the reason
+ * of `signal` when it aborts.
+ */
+export async function request<T>(
+  link: Requester,
+  path: string,
+  signal: AbortSignal,
+  init?: RequestInit,
+  retriesMax = RETRIES_MAX,
+): Promise<T> {
+  for (let failures = 0; ; failures++) {
+    signal.throwIfAborted();
+    let error: TidingsError;
+    let delayMs = delayAfter(failures, link.random);
+    const attempt = async (attemptSignal: AbortSignal) => {
+      const response = await link.request(path, { ...init, signal: attemptSignal });
+      if (response.ok) {
+        // Every result has a position. A success without one is from a proxy or a captive portal.
+        const body = fieldsOf(await response.json());
+        if ("cursor" in body || "cursors" in body) return body as T;
+        throw new Error("unexpected response body");
+      }
+      const frame = await readRefusal(response);
+      frame.retry ||= frame.code === "idempotency-key-in-progress";
+      if (frame.retryAfterMs) delayMs = directedDelay(frame.retryAfterMs, link.random);
+      throw errorOf(frame);
+    };
+    try {
+      return await withDeadline(link.clock, REQUEST_TIMEOUT_MS, "the request", attempt, signal);
+    } catch (cause) {
+      error =
+        cause instanceof TidingsError
+          ? cause
+          : temporary("connection-lost", `no response from ${path}`, cause);
+    }
+    signal.throwIfAborted();
+    if (!error.retry || failures === retriesMax) throw error;
+    await new Promise<void>((resolve) => after(link.clock, delayMs, signal, resolve));
+  }
+}

@@ -1,0 +1,217 @@
+/** Keeps lists in step with the server: live queries by their frames, one-off queries over HTTP. */
+
+import type { Cursor } from "../core/cursor.js";
+import type { TidingsError } from "../core/errors.js";
+import type { RowsFrame } from "../core/frames.js";
+import type { Notice } from "../core/notice.js";
+import { isQuery } from "../core/scope.js";
+import type { Follower } from "../core/subscription.js";
+import { GROUP_WAIT_MS, RELOAD_MS } from "../core/timeouts.js";
+import type { List } from "./draft.js";
+import { request } from "./http.js";
+import type { Host, Resource } from "./resource.js";
+import { equal, NO_ROWS, patch, type Row, type Rows, snapshotRows } from "./rows.js";
+
+export interface QueryState<R = Row> {
+  /** `stale` rows may be out of date, and the client is retrying. A `failed` query has no rows. */
+  readonly status: "pending" | "ready" | "stale" | "failed";
+  readonly rows: readonly R[];
+  readonly error: TidingsError | undefined;
+}
+
+/** Commits the patches of one transaction together. */
+export class QueryGroup {
+  readonly queries = new Set<Query>();
+  readonly #host: Host;
+  #awaitedSeq = 0;
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(host: Host) {
+    this.#host = host;
+  }
+
+  /** Commits what the queries have received, once every awaited one has reached `seq`. */
+  commit(seq = 0): void {
+    this.#awaitedSeq = Math.max(this.#awaitedSeq, seq);
+    if ([...this.queries].some((query) => query.isBehind(this.#awaitedSeq))) {
+      this.#cancelTimer ??= this.#host.link.clock.schedule(GROUP_WAIT_MS, () => this.#flush());
+    } else {
+      this.#flush();
+    }
+  }
+
+  #flush(): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.#awaitedSeq = 0;
+    for (const query of this.queries) query.flush();
+    this.#host.commit();
+  }
+}
+
+/** One query with its parameters. */
+export class Query implements Resource<QueryState> {
+  readonly list: List;
+  readonly #host: Host;
+  readonly #group: QueryGroup;
+  /** What has been received, which is ahead of `list` while the group waits. */
+  #rows: Rows = NO_ROWS;
+  #seq = 0;
+  #isDirty = false;
+  #status: QueryState["status"] = "pending";
+  #shownStatus = this.#status;
+  #error: TidingsError | undefined;
+  /** False while a snapshot is due. */
+  #isSynced = false;
+  /** True once the query is known to be incremental, or if it is live and `grouped`. */
+  #isAwaited: boolean;
+  #lastFrame: RowsFrame | undefined;
+  #stop: (() => void) | undefined;
+
+  /** The rows of `placeholder` are shown until this query has its own. */
+  constructor(
+    host: Host,
+    group: QueryGroup,
+    scope: string,
+    live: boolean,
+    grouped: boolean,
+    placeholder?: List,
+  ) {
+    this.#host = host;
+    this.#group = group;
+    this.#isAwaited = live && grouped;
+    const versions = live ? undefined : new Map();
+    this.list = { type: scope, synced: NO_ROWS, seq: 0, ...placeholder, scope, versions };
+    host.records.lists.add(this.list);
+    group.queries.add(this);
+  }
+
+  state(): QueryState {
+    return {
+      status: this.#shownStatus,
+      rows: this.#host.records.rows(this.list),
+      error: this.#error,
+    };
+  }
+
+  load(): void {
+    this.#stop?.();
+    this.#isSynced = false;
+    if (this.list.versions) void this.#fetch();
+    else this.#subscribe();
+  }
+
+  close(): void {
+    this.#host.records.lists.delete(this.list);
+    this.#group.queries.delete(this);
+    this.#stop?.();
+  }
+
+  isBehind(seq: number): boolean {
+    return this.#isAwaited && this.#status === "ready" && this.#seq < seq;
+  }
+
+  flush(): void {
+    if (this.#isDirty) this.#host.records.sync(this.list, this.#rows, this.#seq);
+    this.#isDirty = false;
+    this.#shownStatus = this.#status;
+  }
+
+  async #fetch(): Promise<void> {
+    const { link, records } = this.#host;
+    const controller = new AbortController();
+    const { signal } = controller;
+    this.#stop = () => controller.abort();
+    const path = this.list.scope.replace("query:", "queries/");
+    try {
+      const read = () => request<Row & { cursor: Cursor }>(link, path, signal);
+      let body = await read();
+      // A mutation of this page overtook the read.
+      if (records.position(body.cursor) < records.writtenSeq) body = await read();
+      if (!signal.aborted) this.#replace(body, body.cursor);
+    } catch (error) {
+      if (!signal.aborted) this.#fail(error as TidingsError);
+    }
+    this.#group.commit();
+  }
+
+  #subscribe(): void {
+    const { link } = this.#host;
+    const follower: Follower = {
+      scope: this.list.scope,
+      cursor: undefined,
+      minGapMs: 0,
+      take: (notices) => {
+        for (const notice of notices) this.#handleNotice(notice);
+        this.#group.commit();
+        return true;
+      },
+      takeRows: (frame) => {
+        this.#handleRows(frame);
+        this.#group.commit(frame.body.grouped ? this.#seq : 0);
+      },
+    };
+    this.#stop = () => link.leave(follower);
+    link.join(follower);
+  }
+
+  #handleNotice(notice: Notice): void {
+    if (notice.kind === "position" && this.#isSynced) this.#receive(this.#rows, notice.cursor);
+    if (notice.kind === "gap") this.#awaitSnapshot(notice.reason === "malformed");
+    if (notice.kind !== "state") return;
+    this.#error = notice.error;
+    if (notice.state === "refused") this.#fail(notice.error);
+    else if (this.#isSynced) this.#status = notice.state === "live" ? "ready" : "stale";
+    else if (this.#status === "failed") this.#status = "pending";
+    else if (this.#status === "ready" && notice.state !== "live") this.#status = "stale";
+  }
+
+  #handleRows(frame: RowsFrame): void {
+    const { body, cursor = "" } = frame;
+    try {
+      if (frame.kind === "snapshot") {
+        this.#replace(body, cursor);
+        this.#isAwaited ||= body.plan === "incremental";
+      } else if (this.#isSynced && !equal(frame, this.#lastFrame)) {
+        this.#receive(patch(this.#rows, body.set, body.drop), cursor);
+      }
+      this.#lastFrame = frame;
+    } catch (error) {
+      this.#error = error as TidingsError;
+      this.#awaitSnapshot(true);
+    }
+  }
+
+  #replace(body: Row, cursor: Cursor): void {
+    this.#receive(snapshotRows(body), cursor);
+    // Computed rows are private to their list, even among results of the same query.
+    const type = String(body.type);
+    this.list.type = isQuery(type) ? this.list.scope : type;
+    this.#isSynced = true;
+    // The rows that come with a handle are passed like stored ones, but are current.
+    this.#status = body.cached && !body.live ? "stale" : "ready";
+    this.#error = undefined;
+  }
+
+  #receive(rows: Rows, cursor?: Cursor): void {
+    this.#rows = rows;
+    this.#seq = cursor ? this.#host.records.position(cursor) : 0;
+    this.#isDirty = true;
+  }
+
+  /** The server follows its own gaps with a snapshot. After an invalid frame, we must ask. */
+  #awaitSnapshot(mustRequest: boolean): void {
+    this.#isSynced = false;
+    if (this.#status === "ready") this.#status = "stale";
+    if (!mustRequest) return;
+    this.#stop?.();
+    this.#stop = this.#host.link.clock.schedule(RELOAD_MS, () => this.load());
+  }
+
+  #fail(error: TidingsError | undefined): void {
+    this.#receive(NO_ROWS);
+    this.#isSynced = false;
+    this.#status = "failed";
+    this.#error = error;
+  }
+}

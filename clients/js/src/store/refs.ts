@@ -1,0 +1,26 @@
+/** Typed names of queries, mutations and channels, as `tidings types` generates them. */
+
+import type { Params } from "../core/scope.js";
+import type { Row } from "./rows.js";
+
+/** A query with parameters `P` and rows `R`. `types` exists only for the compiler. */
+export interface QueryRef<P = object, R = Row> {
+  readonly name: string;
+  readonly types?: { query: P; row: R };
+}
+
+/** A mutation with parameters `P`. */
+export interface MutationRef<P = object> {
+  readonly name: string;
+  readonly types?: { mutation: P };
+}
+
+/** A channel with parameters `P`. */
+export interface ChannelRef<P = Params> {
+  readonly name: string;
+  readonly types?: { channel: P };
+}
+
+export function nameOf(ref: string | { name: string }): string {
+  return typeof ref === "string" ? ref : ref.name;
+}

@@ -1,0 +1,77 @@
+/** Rows, keys and the patch algorithm. Every function here is pure. */
+
+import { TidingsError } from "../core/errors.js";
+import { isFields } from "../core/frames.js";
+import { Order } from "./order.js";
+
+/** Values by column name. */
+export type Row = Readonly<Record<string, unknown>>;
+
+/** A primary key: one value, or one for each key column. */
+export type Key = string | number | readonly (string | number | null)[];
+
+/** Rows in list order, by {@link idOf} their key. */
+export type Rows = ReadonlyMap<string, Row>;
+
+/** A row as the server sends it. */
+export interface Entry<R = Row> {
+  readonly key: Key;
+  readonly row: R;
+  readonly at?: number;
+}
+
+export const NO_ROWS: Rows = new Map();
+
+/** Encodes a key. The server sends key values as strings, so 17 and "17" are the same key. */
+export function idOf(key: Key): string {
+  return JSON.stringify([key].flat().map((part) => part?.toString()));
+}
+
+/** Compares JSON values by content, and other objects by identity. */
+export function equal(a: unknown, b: unknown): boolean {
+  if (Object.is(a, b)) return true;
+  if (Array.isArray(a) && Array.isArray(b)) {
+    return a.length === b.length && a.every((item, index) => equal(item, b[index]));
+  }
+  if (!isPlain(a) || !isPlain(b)) return false;
+  const keys = Object.keys(a);
+  return keys.length === Object.keys(b).length && keys.every((key) => equal(a[key], b[key]));
+}
+
+export function isPlain(value: unknown): value is Row {
+  return !!value && Object.getPrototypeOf(value) === Object.prototype;
+}
+
+/** Returns `previous` if `next` equals it, so that unchanged values keep their identity. */
+export function reuse<T>(previous: T | undefined, next: T): T {
+  return equal(previous, next) ? (previous as T) : next;
+}
+
+/** Applies `changes` to the columns that `row` has. Returns `row` itself if none differs. */
+export function assign(row: Row, changes: Row): Row {
+  const known = Object.entries(changes).filter(([column]) => Object.hasOwn(row, column));
+  return reuse(row, { ...row, ...Object.fromEntries(known) });
+}
+
+/** The rows of a snapshot. An offline store passes its copy of them as `cached`. */
+export function snapshotRows(body: Row): Rows {
+  return (body.cached as Rows | undefined) ?? patch(NO_ROWS, body.rows);
+}
+
+/** Removes the keys in `drop`, then merges and places `set` in order. Throws on invalid input. */
+export function patch(rows: Rows, set: unknown = [], drop: unknown = []): Rows {
+  const next = new Map(rows);
+  for (const key of drop as Key[]) next.delete(idOf(key));
+  let order: Order | undefined;
+  for (const { key, row, at } of set as Entry[]) {
+    if (!Array.isArray(key) || !isFields(row)) {
+      throw new TidingsError("bad-answer", "the server sent an invalid row");
+    }
+    const id = idOf(key);
+    const old = next.get(id);
+    if (at !== undefined) order ??= new Order(next.keys());
+    if (!old || at !== undefined) order?.place(id, at);
+    next.set(id, { ...old, ...row });
+  }
+  return order ? new Map(order.ids().map((id) => [id, next.get(id) as Row])) : next;
+}
