@@ -1,8 +1,8 @@
 /** Follow changes and channels of a Tidings server. Start with {@link connect}. */
 
+export { Client, connect } from "./core/client.js";
 export { Channel } from "./channels/channel.js";
 export type { CaughtUpNotice, ChannelNotice, ChannelOptions } from "./channels/channel.js";
-export { Client, connect } from "./core/client.js";
 export type { ConnectOptions } from "./core/client.js";
 export type { Clock } from "./core/clock.js";
 export type { Phase } from "./core/connection.js";

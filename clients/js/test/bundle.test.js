@@ -10,8 +10,34 @@ import { build } from "esbuild";
 
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
-/** A page fetches this chunk only if it uses a backend's live query. It has its own budget. */
-const ON_DEMAND = ["../live.js"];
+/** Chunks that a page fetches only if it needs them. Each has its own budget. */
+const ON_DEMAND = ["../live.js", "../transports/sse-transport.js"];
+
+/** Bundles a page as an application's build would. Returns its chunks, and which load at start. */
+async function chunksOf(contents) {
+  const { outputFiles, metafile } = await build({
+    stdin: { contents, resolveDir: new URL("../dist", import.meta.url).pathname },
+    bundle: true,
+    splitting: true,
+    format: "esm",
+    outdir: "out",
+    packages: "external",
+    metafile: true,
+    minify: true,
+    write: false,
+  });
+  const atStart = new Set(["out/stdin.js"]);
+  for (const path of atStart) {
+    for (const imported of metafile.outputs[path].imports) {
+      if (imported.kind === "import-statement" && !imported.external) atStart.add(imported.path);
+    }
+  }
+  return Object.entries(metafile.outputs).map(([path, { inputs }]) => ({
+    isAtStart: atStart.has(path),
+    modules: Object.keys(inputs).filter((input) => inputs[input].bytesInOutput > 0),
+    bytes: gzipSync(outputFiles.find((file) => file.path.endsWith(path)).contents).length,
+  }));
+}
 
 function bundle(format) {
   return build({
@@ -62,7 +88,7 @@ test("only idb is needed at run time, and the lock names no registry", async () 
 });
 
 for (const binding of ["react", "solid"]) {
-  test(`the store, its transports and the ${binding} binding fit in 22,150 bytes gzipped`, async (t) => {
+  test(`the store, its WebSocket transport and the ${binding} binding fit in 22,150 bytes gzipped`, async (t) => {
     const { outputFiles } = await build({
       entryPoints: [new URL(`../dist/${binding}.js`, import.meta.url).pathname],
       bundle: true,
@@ -115,4 +141,24 @@ test("/live is a chunk of at most 3.5 KB gzipped that is loaded on demand", asyn
   const { length } = gzipSync(chunk.contents);
   t.diagnostic(`${length} bytes`);
   assert.ok(length <= 3_584, String(length));
+});
+
+test("a page with useQuery and useMutation loads at most 20 KB gzipped at start", async (t) => {
+  const chunks = await chunksOf(
+    'export { createStore, TidingsProvider, useQuery, useMutation } from "./react.js"',
+  );
+  const atStart = chunks.filter((chunk) => chunk.isAtStart);
+  for (const module of atStart.flatMap((chunk) => chunk.modules)) {
+    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|live\/mapping)/);
+  }
+  const bytes = atStart.reduce((sum, chunk) => sum + chunk.bytes, 0);
+  t.diagnostic(`${bytes} bytes`);
+  assert.ok(bytes <= 20 * 1_024, String(bytes));
+});
+
+test("a store's SSE fallback is a chunk of at most 4.5 KB gzipped", async (t) => {
+  const chunks = await chunksOf('export { createStore } from "./store.js"');
+  const { bytes } = chunks.find(({ modules }) => modules.join().includes("sse-transport.js"));
+  t.diagnostic(`${bytes} bytes`);
+  assert.ok(bytes <= 4_608, String(bytes));
 });

@@ -287,8 +287,7 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   #enter(state: WatchState): void {
     this.#state = state;
     const error = this.#ending();
-    if (error) this.#opening.reject(error);
-    else if (state === "live") this.#opening.resolve();
+    if (error || state === "live") this.#opening.settle(error);
   }
 
   /** Why it can't become live by itself any more. */

@@ -6,11 +6,12 @@
  * more the connection is closed.
  */
 
+import { StreamTransport } from "../transports/sse-transport.js";
+import { BaseLink, links, type LinkOptions } from "./base-link.js";
 import { registerChangeReaders } from "./changes.js";
 import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } from "../channels/channel.js";
 import type { Phase } from "./connection.js";
 import { closedError, type TidingsError } from "./errors.js";
-import { Link, links, type LinkOptions } from "./link.js";
 import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
 import type { Store } from "../store.js";
@@ -29,13 +30,15 @@ export function connect(options: ConnectOptions | Store = {}): Client {
 
 /** See the module. */
 export class Client {
-  readonly #link: Link;
+  readonly #link: BaseLink;
   readonly #host: ChannelHost;
   readonly #open = new Set<{ close(): void }>();
   #isClosed = false;
 
   constructor(options: ConnectOptions | Store) {
-    const link = links.get(options) ?? new Link(options as ConnectOptions);
+    const link =
+      links.get(options) ??
+      new BaseLink(options as ConnectOptions, async () => ({ StreamTransport }));
     this.#link = link;
     this.#host = {
       clock: link.clock,

@@ -256,7 +256,7 @@ export class Connection {
   }
 
   #isLinked(): boolean {
-    return ["dialling", "greeting", "live", "leaving"].includes(this.#phase);
+    return this.#isOpening() || this.#phase === "live" || this.#phase === "leaving";
   }
 
   #dial(now: number): void {

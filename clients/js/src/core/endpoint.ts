@@ -4,7 +4,7 @@ import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
 import { withCookies } from "./cookies.js";
 import { badRequest, TidingsError } from "./errors.js";
-import { StreamTransport } from "../transports/sse.js";
+import type { StreamTransport } from "../transports/sse-transport.js";
 import type { Preference, Transport, TransportEvents, TransportKind } from "../transports/transport.js";
 import { openSocket, type SocketConstructor } from "../transports/ws.js";
 
@@ -74,19 +74,21 @@ export class Endpoint {
     }
   }
 
+  /** True if `open` needs the SSE transport for `kind`. */
+  usesSse(kind: TransportKind): boolean {
+    return kind === "sse" || this.#Socket === undefined;
+  }
+
   /** Connects to the next URL. A fallback from a socket to SSE stays with the same one. */
-  open(kind: TransportKind, events: TransportEvents): Transport {
+  open(kind: TransportKind, events: TransportEvents, Sse?: typeof StreamTransport): Transport {
     if (kind === "socket" || this.#lastKind !== "socket") this.index = this.#dials++;
     this.#lastKind = kind;
     const { base } = this;
-    const Socket = this.#Socket;
     this.#serverFetch = this.#cookieFetch();
-    if (kind === "sse" || Socket === undefined) {
-      return new StreamTransport(base, this.#serverFetch, this.#clock, events);
-    }
+    if (Sse) return new Sse(base, this.#serverFetch, this.#clock, events);
     const url = new URL("socket", base);
     if (this.#options.build !== undefined) url.searchParams.set("build", this.#options.build);
-    return openSocket(url, Socket, this.#clock, events);
+    return openSocket(url, this.#Socket as SocketConstructor, this.#clock, events);
   }
 
   /**

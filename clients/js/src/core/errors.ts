@@ -26,6 +26,10 @@ export interface ErrorDetails {
   retry?: boolean | undefined;
   /** The scope it is about; absent if it is about the connection. */
   scope?: string | undefined;
+  /** The HTTP status of an action's response. */
+  status?: number | undefined;
+  /** The parsed JSON of an action's response. */
+  body?: unknown;
   /** The error beneath. */
   cause?: unknown;
 }
@@ -33,24 +37,25 @@ export interface ErrorDetails {
 /** Everything this library rejects with or hands to a listener. */
 export class TidingsError extends Error {
   /** Stable: compare with this, never with the message. */
-  readonly code: ClientErrorCode | (string & {});
+  declare readonly code: ClientErrorCode | (string & {});
   /** What the reader can do about it. */
-  readonly fix: string | undefined;
+  declare readonly fix: string | undefined;
   /** More of this one request. */
-  readonly detail: string | undefined;
+  declare readonly detail: string | undefined;
   /** True if the same call may succeed later. */
-  readonly retry: boolean;
+  declare readonly retry: boolean;
   /** The scope it is about. */
-  readonly scope: string | undefined;
+  declare readonly scope: string | undefined;
+  /** The HTTP status, if an action refused a mutation. */
+  declare readonly status?: number | undefined;
+  /** The parsed JSON of that response. */
+  declare readonly body?: unknown;
 
   constructor(code: TidingsError["code"], message: string, details: ErrorDetails = {}) {
     super(message, details.cause === undefined ? undefined : details);
-    this.name = "TidingsError";
-    this.code = code;
-    this.fix = details.fix;
-    this.detail = details.detail;
-    this.retry = details.retry ?? false;
-    this.scope = details.scope;
+    const { fix, detail, retry = false, scope, status, body } = details;
+    Object.assign(this, { code, fix, detail, retry, scope, name: "TidingsError" });
+    if (status) Object.assign(this, { status, body });
   }
 }
 

@@ -113,6 +113,9 @@ export interface ErrorFrame {
   /** When to try again. */
   retryAfterMs?: number;
   ended: boolean;
+  /** The status and the parsed JSON of an action's response. */
+  status?: number;
+  body?: unknown;
 }
 
 /** Tells that something was missed and where to go on from. */
@@ -286,6 +289,8 @@ export function readError(fields: Fields): ErrorFrame {
     fix: string(fields["fix"]),
     detail: string(fields["detail"]),
     retryAfterMs: number(fields["retry_after_ms"]),
+    status: number(fields["status"]),
+    body: fields["body"],
   });
 }
 

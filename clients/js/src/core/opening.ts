@@ -2,25 +2,19 @@
 
 import type { TidingsError } from "./errors.js";
 
-interface Waiter {
-  resolve(): void;
-  reject(error: TidingsError): void;
-}
-
 /** Promises that are kept together. */
 export class Opening {
-  #waiters: Waiter[] = [];
+  #waiters: ((error?: TidingsError) => void)[] = [];
 
-  /** Resolves at the next `resolve`, rejects at the next `reject`. */
+  /** Resolves or rejects at the next `settle`. */
   wait(): Promise<void> {
-    return new Promise((resolve, reject) => this.#waiters.push({ resolve, reject }));
+    return new Promise((resolve, reject) => {
+      this.#waiters.push((error) => (error ? reject(error) : resolve()));
+    });
   }
 
-  resolve(): void {
-    for (const waiter of this.#waiters.splice(0)) waiter.resolve();
-  }
-
-  reject(error: TidingsError): void {
-    for (const waiter of this.#waiters.splice(0)) waiter.reject(error);
+  /** Rejects with `error`, or resolves if there is none. */
+  settle(error?: TidingsError): void {
+    for (const waiter of this.#waiters.splice(0)) waiter(error);
   }
 }

@@ -494,10 +494,5 @@ function noticesOf(frame: BatchFrame, scope: string): (ChangeNotice | EventNotic
 
 /** What a server's error frame is to a caller. */
 export function errorOf(frame: ErrorFrame, scope?: string): TidingsError {
-  return new TidingsError(frame.code, frame.message, {
-    fix: frame.fix,
-    detail: frame.detail,
-    retry: frame.retry,
-    scope: scope ?? frame.scope,
-  });
+  return new TidingsError(frame.code, frame.message, { ...frame, scope: scope ?? frame.scope });
 }

@@ -145,7 +145,7 @@ export class Watch implements AsyncIterable<Notice> {
     this.#signal?.removeEventListener("abort", this.#onAbort);
     for (const follower of this.#followers) this.#host.leave(follower);
     this.#host.forget(this);
-    this.#opening.reject(closedError("watch"));
+    this.#opening.settle(closedError("watch"));
   }
 
   #start(): void {
@@ -183,9 +183,9 @@ export class Watch implements AsyncIterable<Notice> {
 
   #handleState(notice: StateNotice): void {
     this.#states.set(notice.scope, notice);
-    if (notice.state === "refused" && notice.error) this.#opening.reject(notice.error);
+    if (notice.state === "refused" && notice.error) this.#opening.settle(notice.error);
     const isLive = (scope: string) => this.#states.get(scope)?.state === "live";
-    if (notice.state === "live" && this.scopes.every(isLive)) this.#opening.resolve();
+    if (notice.state === "live" && this.scopes.every(isLive)) this.#opening.settle();
   }
 
   #handleTaken(notice: Notice): void {

@@ -6,10 +6,10 @@ import { after } from "../core/deadline.js";
 import { Endpoint, type EndpointOptions } from "../core/endpoint.js";
 import type { TidingsError } from "../core/errors.js";
 import { isFields } from "../core/frames.js";
+import { readRefusal } from "../core/response.js";
 import { Session } from "../core/session.js";
 import type { TokenSource } from "../core/token.js";
 import type { Requester } from "../store/http.js";
-import { readRefusal } from "../transports/sse.js";
 import type { SocketConstructor } from "../transports/ws.js";
 import { EventLogError } from "./error.js";
 
