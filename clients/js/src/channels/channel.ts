@@ -78,8 +78,6 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   readonly #follower: Follower;
   readonly #catchUp: CatchUp<T>;
   readonly #read: Read<T> | undefined;
-  readonly #signal: AbortSignal | undefined;
-  readonly #onAbort = () => this.close();
   #roster = new Roster();
   #cursor: Cursor | undefined;
   /** The state of the subscription; `#state` is this and the catch-up together. */
@@ -121,10 +119,9 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
         onReturn: () => this.close(),
       },
       options.queueLengthMax,
+      options.signal,
     );
-    this.#signal = options.signal;
-    this.#signal?.addEventListener("abort", this.#onAbort, { once: true });
-    if (this.#signal?.aborted) this.close();
+    if (options.signal?.aborted) this.close();
     else if (listener) this.#start();
   }
 
@@ -182,7 +179,6 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
     this.#enter("closed");
     this.#delivery.close();
     this.#catchUp.close();
-    this.#signal?.removeEventListener("abort", this.#onAbort);
     this.#host.leave(this.#follower);
     this.#host.forget(this);
   }

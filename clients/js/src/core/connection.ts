@@ -256,7 +256,7 @@ export class Connection {
   }
 
   #isLinked(): boolean {
-    return this.#isOpening() || this.#phase === "live" || this.#phase === "leaving";
+    return ["dialling", "greeting", "live", "leaving"].includes(this.#phase);
   }
 
   #dial(now: number): void {

@@ -25,8 +25,8 @@ export interface DeliveryHooks<N> {
   onTaken(notice: N): void;
   /** There is room again after a refusal. */
   onRoom(): void;
-  /** The consumer wants no more. */
-  onReturn(): void;
+  /** The consumer has left its loop, or its signal has aborted. */
+  onReturn: () => void;
 }
 
 /** See the module. */
@@ -34,6 +34,7 @@ export class Delivery<N extends Deliverable> {
   readonly #listener: ((notice: N) => void) | undefined;
   readonly #hooks: DeliveryHooks<N>;
   readonly #lengthMax: number;
+  readonly #signal: AbortSignal | undefined;
   #queue: N[] = [];
   #takers: ((result: IteratorResult<N, undefined>) => void)[] = [];
   /** Notices in the queue that are not states. */
@@ -47,10 +48,13 @@ export class Delivery<N extends Deliverable> {
     listener: ((notice: N) => void) | undefined,
     hooks: DeliveryHooks<N>,
     lengthMax = QUEUE_LENGTH_MAX,
+    signal?: AbortSignal,
   ) {
     this.#listener = listener;
     this.#hooks = hooks;
     this.#lengthMax = checked("queueLengthMax", lengthMax, 1);
+    this.#signal = signal;
+    signal?.addEventListener("abort", hooks.onReturn);
   }
 
   /** Takes all of `notices`, or none and returns false. */
@@ -110,6 +114,7 @@ export class Delivery<N extends Deliverable> {
   close(): void {
     this.#isClosed = true;
     this.#queue = [];
+    this.#signal?.removeEventListener("abort", this.#hooks.onReturn);
     for (const resolve of this.#takers.splice(0)) resolve({ done: true, value: undefined });
   }
 

@@ -50,8 +50,6 @@ export class Watch implements AsyncIterable<Notice> {
   readonly #states = new Map<string, StateNotice>();
   readonly #behind = new Set<WatchFollower>();
   readonly #opening = new Opening();
-  readonly #signal: AbortSignal | undefined;
-  readonly #onAbort = () => this.close();
   #isStarted = false;
   #isClosed = false;
 
@@ -88,9 +86,8 @@ export class Watch implements AsyncIterable<Notice> {
         onReturn: () => this.close(),
       },
       options.queueLengthMax,
+      options.signal,
     );
-    options.signal?.addEventListener("abort", this.#onAbort, { once: true });
-    this.#signal = options.signal;
     if (options.signal?.aborted) this.close();
     else if (listener) this.#start();
   }
@@ -142,7 +139,6 @@ export class Watch implements AsyncIterable<Notice> {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#delivery.close();
-    this.#signal?.removeEventListener("abort", this.#onAbort);
     for (const follower of this.#followers) this.#host.leave(follower);
     this.#host.forget(this);
     this.#opening.settle(closedError("watch"));
