@@ -4,12 +4,15 @@ import { OfflineLink, type OfflineOptions } from "./persist/link.js";
 import { type MutationQueue, Outbox } from "./persist/outbox.js";
 import { type Observable, Store } from "./store.js";
 
+export { type KeyValueStore, keyValueStorage } from "./persist/key-value.js";
 export type { QueuedWrite } from "./persist/outbox.js";
+export type { OfflineStorage } from "./persist/storage.js";
 export type { MutationQueue, OfflineOptions, OfflineStore };
 
 /**
  * Like `createStore`, but results of entities with `persist = true` and unconfirmed writes are kept
- * in IndexedDB. In a browser it starts at once, to send the writes of earlier visits.
+ * in IndexedDB, or in `options.storage`. In a browser, or with that option, it starts at once, to
+ * send the writes of earlier visits.
  */
 export function createOfflineStore(options: OfflineOptions = {}): OfflineStore {
   return new OfflineStore(new OfflineLink(options));

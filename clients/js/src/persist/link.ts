@@ -6,18 +6,27 @@
  */
 
 import type { Published, PublishOptions } from "../channels/publishes.js";
+import { createAbortController } from "../core/abort.js";
 import { systemClock } from "../core/clock.js";
 import type { Phase } from "../core/connection.js";
-import { callListener, closedError, TidingsError, userChanged } from "../core/errors.js";
+import {
+  badRequest,
+  callListener,
+  closedError,
+  TidingsError,
+  userChanged,
+} from "../core/errors.js";
 import { Link, type LinkOptions } from "../core/link.js";
 import type { Follower } from "../core/subscription.js";
 import { principalOf, type TokenSource } from "../core/token.js";
 import { equal } from "../store/rows.js";
+import { Guard } from "./guard.js";
 import { Identity } from "./identity.js";
+import { IndexedDbStorage } from "./indexed-db.js";
 import { copyJson, fromPlain, type Status } from "./messages.js";
 import type { Outbox } from "./outbox.js";
 import { Relay } from "./relay.js";
-import { Storage } from "./storage.js";
+import type { OfflineStorage, Storage } from "./storage.js";
 
 export interface OfflineOptions extends LinkOptions {
   /** Separates this store's data from that of others on the origin. The default is `url`. */
@@ -27,6 +36,8 @@ export interface OfflineOptions extends LinkOptions {
    * else the token itself. Set it if you use cookies, or opaque tokens that are renewed.
    */
   userOf?: ((token: string | undefined) => string) | undefined;
+  /** Replaces IndexedDB, for example with `keyValueStorage(AsyncStorage)`. */
+  storage?: OfflineStorage | undefined;
 }
 
 export class OfflineLink extends Link {
@@ -40,7 +51,7 @@ export class OfflineLink extends Link {
   #relay: Relay | undefined;
   #opening: Promise<Relay> | undefined;
   /** Aborted when the user may have changed, and on closing. */
-  #session = new AbortController();
+  #session = createAbortController();
   #status: Status = { phase: "idle" };
   #error: TidingsError | undefined;
   /** False once this tab has offered its current token in place of a refused one. */
@@ -68,16 +79,23 @@ export class OfflineLink extends Link {
     this.options = verified;
     this.identity = identity;
     this.name = `tidings:${options.name ?? options.url ?? ""}`;
-    this.storage = new Storage(this.name, this.clock, (cause) => {
+    const guard = new Guard(this.clock, (cause) => {
       callListener(
         options.onError ?? console.warn,
-        new TidingsError("storage-unavailable", `cannot use IndexedDB: ${cause}`, { cause }),
+        new TidingsError("storage-unavailable", `cannot use storage: ${cause}`, { cause }),
       );
     });
-    if (typeof document === "undefined") return;
-    this.#channel = new BroadcastChannel(this.name);
-    this.#channel.onmessage = ({ data }) => this.#follow(data);
-    void this.open();
+    const { storage } = options;
+    if (storage && typeof storage !== "function")
+      throw badRequest("wrap storage in keyValueStorage()");
+    this.storage = storage?.(this.name, guard) ?? new IndexedDbStorage(this.name, guard);
+    const isPage = typeof document !== "undefined";
+    if (isPage && typeof BroadcastChannel !== "undefined") {
+      this.#channel = new BroadcastChannel(this.name);
+      this.#channel.onmessage = ({ data }) => this.#follow(data);
+    }
+    // Otherwise this is server rendering.
+    if (isPage || storage) void this.open();
   }
 
   override get phase(): Phase {
@@ -154,7 +172,7 @@ export class OfflineLink extends Link {
       return;
     }
     this.#stop(userChanged());
-    this.#session = new AbortController();
+    this.#session = createAbortController();
     if (!isDetected && source === undefined && !userOf?.(undefined)) {
       // This does not wait for anything, because the page may be about to navigate.
       void this.storage.setUser("", true);
@@ -171,7 +189,7 @@ export class OfflineLink extends Link {
     this.#start();
     this.outbox.forgetOthers(error);
     super.close();
-    this.storage.close();
+    this.storage.close?.();
     this.#channel?.close();
   }
 

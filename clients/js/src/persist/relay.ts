@@ -7,6 +7,7 @@
  */
 
 import type { Published } from "../channels/publishes.js";
+import { createAbortController } from "../core/abort.js";
 import type { TidingsError } from "../core/errors.js";
 import type { RowsFrame } from "../core/frames.js";
 import { Link } from "../core/link.js";
@@ -31,7 +32,7 @@ export class Relay {
   /** The connection, in the leader. */
   link: Link | undefined;
   /** Aborted when the leader changes. */
-  leadership = new AbortController();
+  leadership = createAbortController();
   readonly #owner: OfflineLink;
   readonly #replicas = new Map<string, Replica>();
   /** This tab's subscriptions by ID. */
@@ -164,7 +165,7 @@ export class Relay {
     const { link } = this;
     this.link = undefined;
     this.leadership.abort();
-    this.leadership = new AbortController();
+    this.leadership = createAbortController();
     link?.close();
     for (const id of this.#served.keys()) this.#stopServing(id);
     if (this.tabs.isLeader) this.#lead();

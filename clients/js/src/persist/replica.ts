@@ -107,11 +107,11 @@ export class Replica implements Follower {
 
   takeRows(frame: RowsFrame): void {
     const { kind, body, cursor = "" } = frame;
-    const { type, plan, persist } = body;
+    const { type, plan, origins, persist } = body;
     const old = this.#result;
     try {
       if (kind === "snapshot") {
-        this.#result = { cursor, type, plan, persist, cached: snapshotRows(body) };
+        this.#result = { cursor, type, plan, origins, persist, cached: snapshotRows(body) };
       } else if (old && !this.#needsSnapshot && !equal(frame, this.#lastFrame)) {
         this.#result = { ...old, cursor, cached: patch(old.cached, body.set, body.drop) };
       } else return;

@@ -9,9 +9,9 @@
 import { delayAfter, directedDelay } from "../core/backoff.js";
 import type { TidingsError } from "../core/errors.js";
 import type { Link } from "../core/link.js";
+import { retryAfterMs } from "../core/response.js";
 import type { Requester } from "../store/http.js";
 import { postMutation } from "../store/mutations.js";
-import { retryAfterMs } from "../transports/sse.js";
 import { RENEW_INTERVAL_MS, WRITE_AGE_MAX_MS } from "./limits.js";
 import { toPlain } from "./messages.js";
 import type { Outbox } from "./outbox.js";

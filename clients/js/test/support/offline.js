@@ -74,6 +74,13 @@ create table notes (
 create table log (seq integer primary key, owner text, tag text);
 `;
 
+export async function startNotes(config = "") {
+  const server = new Tidings(config + CONFIG);
+  server.isDev = false;
+  await server.start(SCHEMA);
+  return server;
+}
+
 export class Site {
   #browser;
   #pages;
@@ -91,9 +98,7 @@ export class Site {
     });
     await once(this.#pages.listen(0, "127.0.0.1"), "listening");
     this.url = `http://127.0.0.1:${this.#pages.address().port}`;
-    this.server = new Tidings(`[serve]\norigins = ["${this.url}"]\n${CONFIG}`);
-    this.server.isDev = false;
-    await this.server.start(SCHEMA);
+    this.server = await startNotes(`[serve]\norigins = ["${this.url}"]`);
     this.#browser = await launch();
   }
 
@@ -129,7 +134,7 @@ export class Site {
 const WORKER = "onmessage = ({ source, data }) => source.postMessage(data)";
 
 /** Calls the server directly, as another device would. */
-class User {
+export class User {
   constructor(url, name) {
     Object.assign(this, { url, name, token: tokenOf(name) });
   }
