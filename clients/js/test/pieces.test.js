@@ -10,6 +10,7 @@ import { EventStreamParser, EVENT_LENGTH_MAX } from "../dist/transports/event-st
 import { decode } from "../dist/core/frames.js";
 import { MEMBERS_MAX, Roster } from "../dist/channels/roster.js";
 import * as scope from "../dist/core/scope.js";
+import { feedOf } from "../dist/transports/sse-scopes.js";
 import { renewAfterMs } from "../dist/core/token.js";
 
 registerChangeReaders();
@@ -50,10 +51,10 @@ test("C18, C35: bad scopes, names and parameters are refused before anything is 
 });
 
 test("scopes of one feed share a stream, others don't", () => {
-  assert.equal(scope.feedOf("doc:/a/"), scope.feedOf("doc:/b"));
-  assert.notEqual(scope.feedOf("doc://one/a"), scope.feedOf("doc://two/a"));
-  assert.equal(scope.feedOf("doc://one/a"), scope.feedOf("doc://one/b"));
-  assert.notEqual(scope.feedOf("channel:a"), scope.feedOf("channel:b"));
+  assert.equal(feedOf("doc:/a/"), feedOf("doc:/b"));
+  assert.notEqual(feedOf("doc://one/a"), feedOf("doc://two/a"));
+  assert.equal(feedOf("doc://one/a"), feedOf("doc://one/b"));
+  assert.notEqual(feedOf("channel:a"), feedOf("channel:b"));
 });
 
 test("L73: unknown kinds are skipped, unknown fields dropped, and junk is no frame", () => {

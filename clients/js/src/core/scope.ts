@@ -1,4 +1,4 @@
-/** Scopes as text: the one spelling this client asks with, and which scopes share a feed. */
+/** Scopes as text: the one spelling this client asks with. */
 
 import { PARAMS_MAX, SCOPE_LENGTH_MAX } from "./bounds.js";
 import { badRequest } from "./errors.js";
@@ -56,22 +56,6 @@ export function isChannel(scope: string): boolean {
   return scope.startsWith("channel:");
 }
 
-/**
- * True if `named` is the server's spelling of the channel scope `requested`. The server omits
- * undeclared parameters, and percent-encodes more characters than `encodeURIComponent`.
- */
-export function isSameTopic(requested: string, named: string): boolean {
-  const [name, params] = splitScope(requested);
-  const [serverName, declared] = splitScope(named);
-  return name === serverName && [...declared].every(([key, value]) => params.get(key) === value);
-}
-
-function splitScope(scope: string): [name: string, params: URLSearchParams] {
-  const name = prefixOf(scope, "?");
-  // In a scope, `+` is not a space.
-  return [name, new URLSearchParams(scope.slice(name.length).replaceAll("+", "%2B"))];
-}
-
 function named(kind: string, name: string, entries: [string, unknown][]): string {
   if (name === "" || /[?#/:\s]/.test(name)) {
     throw badRequest(`invalid ${kind} name: ${JSON.stringify(name)}`);
@@ -83,15 +67,6 @@ function named(kind: string, name: string, entries: [string, unknown][]): string
 /** The channel's name with its query, as an HTTP path under `/v1/channels/` takes it. */
 export function channelPart(scope: string): string {
   return scope.slice("channel:".length);
-}
-
-/**
- * Names the feed a scope belongs to. One SSE stream has one id, so it carries scopes of one feed.
- * Events and queries get a stream per scope: a client can't see which of them share one. So do
- * channels, on a server that predates shared channel streams.
- */
-export function feedOf(scope: string): string {
-  return /^(doc:\/\/[^/]*\/?|doc|hold)/.exec(scope)?.[0] ?? scope;
 }
 
 /** True if a change of the document `name` lies in `scope`. */
@@ -117,7 +92,7 @@ function sortedParams(scope: string): string {
 }
 
 /** The text before the first `separator`, or all of it if there is none. */
-function prefixOf(text: string, separator: string): string {
+export function prefixOf(text: string, separator: string): string {
   return text.split(separator)[0] as string;
 }
 

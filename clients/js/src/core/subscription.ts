@@ -18,13 +18,13 @@ import { delayAfter, directedDelay, type Random } from "./backoff.js";
 import { compare, epochOf, isBefore, isCovered, type Cursor } from "./cursor.js";
 import { TidingsError } from "./errors.js";
 import type {
-  ClientFrame,
   ErrorFrame,
   GapFrame,
   Member,
   PresenceKind,
   RowsFrame,
   ServerFrame,
+  SubscribeFrame,
 } from "./frames.js";
 import { known, malformedGap, OWN_STREAM } from "./frames.js";
 import type { ChangeNotice, EventNotice, GapNotice } from "./notice.js";
@@ -167,7 +167,7 @@ export class Subscription {
   }
 
   /** The frame that asks for it. */
-  ask(id: string): ClientFrame {
+  ask(id: string): SubscribeFrame {
     if (this.#phase !== "asked") this.#isReasking = this.#phase === "live";
     this.#phase = "asked";
     this.#id = id;
@@ -323,7 +323,7 @@ export class Subscription {
     this.#isCatchUpKnown ||= this.#phase === "asked" && this.#probe === "acknowledged";
     if (this.#phase !== "live") return;
     if (isCovered(cursor, this.cursor)) return;
-    this.#noticeEpoch(cursor);
+    this.noticeEpoch(cursor);
     const previous = this.cursor;
     this.cursor = cursor;
     for (const follower of this.#followers) {
@@ -379,7 +379,7 @@ export class Subscription {
 
   #deliver(frame: BatchFrame): void {
     const last = frame.cursor ?? noticesOf(frame, this.scope).at(-1)?.cursor;
-    if (last) this.#noticeEpoch(last);
+    if (last) this.noticeEpoch(last);
     this.#isReasking = false;
     this.#isBeforeLast = false;
     for (const follower of this.#followers) {
@@ -399,7 +399,7 @@ export class Subscription {
   }
 
   /** A sequence that began anew without a word: who followed the old one has missed something. */
-  #noticeEpoch(cursor: Cursor): void {
+  protected noticeEpoch(cursor: Cursor): void {
     if (!this.cursor || epochOf(this.cursor) === epochOf(cursor)) return;
     this.handleGap({ t: "gap", scope: this.scope, reason: "epoch" });
     this.#moveTo(undefined);

@@ -3,19 +3,14 @@
  * messages in the form of SSE data, and run until they fail or their signal aborts.
  */
 
-import type { Cursor } from "../core/cursor.js";
 import { TidingsError } from "../core/errors.js";
+import type { SubscribeFrame } from "../core/frames.js";
 import { PROTOCOL_VERSION } from "../core/protocol.js";
 import { EventStreamParser } from "../transports/event-stream.js";
 import type { SocketConstructor } from "../transports/ws.js";
 import { type Fields, parseMessage, withQuery } from "./codec.js";
 import { connectionLost, EventLogError } from "./error.js";
 import { type LogHttp, readLogError } from "./http.js";
-
-export interface ShardRequest {
-  scope: string;
-  since: Cursor | undefined;
-}
 
 export interface Receiver {
   signal: AbortSignal;
@@ -30,14 +25,13 @@ const SILENCE_MS = 20_000;
 
 export function readSocket(
   http: LogHttp,
-  Socket: SocketConstructor,
   token: string | undefined,
-  requests: ShardRequest[],
+  requests: SubscribeFrame[],
   receiver: Receiver,
 ): Promise<never> {
   return new Promise((_, reject) => {
     const url = new URL("socket", http.endpoint.base).href.replace(/^http/, "ws");
-    const socket = new Socket(url);
+    const socket = new (http.Socket as SocketConstructor)(url);
     const send = (frame: object) => socket.send(JSON.stringify(frame));
     const keepAlive = watchdog(http, receiver.signal, reject);
     const shards = new Map<unknown, number>();
@@ -54,9 +48,7 @@ export function readSocket(
       switch (frame.t) {
         case "hello":
           heartbeatMs = Number(frame.heartbeat_ms);
-          for (const [shard, request] of requests.entries()) {
-            send({ t: "subscribe", id: String(shard), ...request });
-          }
+          for (const request of requests) send(request);
           break;
         case "ack":
           shards.set(scope, Number(frame.id));
@@ -113,14 +105,19 @@ export function readSocket(
 export function readStreams(
   http: LogHttp,
   token: string | undefined,
-  requests: ShardRequest[],
+  requests: SubscribeFrame[],
   receiver: Receiver,
 ): Promise<never> {
   const { signal } = receiver;
 
-  async function read(request: ShardRequest, shard: number, keepAlive: () => void): Promise<never> {
+  async function read(
+    request: SubscribeFrame,
+    shard: number,
+    keepAlive: () => void,
+  ): Promise<never> {
     const init = { headers: { Accept: "text/event-stream" }, signal };
-    const response = await http.endpoint.request(withQuery("watch", { ...request }), init, token);
+    const path = withQuery("watch", { scope: request.scope, since: request.since });
+    const response = await http.endpoint.request(path, init, token);
     if (!response.ok || !response.body) throw await readLogError(response);
     const reader = response.body.getReader();
     const [decoder, parser] = [new TextDecoder(), new EventStreamParser()];

@@ -1,13 +1,27 @@
-/** A watch of the event log, which merges the shards of a scope and resumes after failures. */
+/**
+ * A watch of the event log, which merges the shards of a scope and resumes after failures. Each
+ * shard is a {@link Subscription}, which keeps its cursor and reports its gaps.
+ */
 
 import { type Cursor, parse as parseCursor } from "../core/cursor.js";
 import { TidingsError, temporary } from "../core/errors.js";
+import type { Change } from "../core/frames.js";
 import { checked } from "../core/limits.js";
+import type { Notice } from "../core/notice.js";
+import { Subscription } from "../core/subscription.js";
 import { TransportChoice, type TransportKind } from "../transports/transport.js";
-import { LogConnection } from "./connection.js";
-import { EventLogError, isTransient } from "./error.js";
+import { camelCase, type Fields } from "./codec.js";
+import { connectionLost, EventLogError, isTransient } from "./error.js";
 import type { LogHttp } from "./http.js";
-import type { LogNotice, Position } from "./types.js";
+import { readSocket, readStreams } from "./transport.js";
+import type { LogInterruption, LogNotice, Position } from "./types.js";
+
+type ShardNotice = Exclude<LogNotice, LogInterruption>;
+
+class LogSubscription extends Subscription {
+  /** A cursor stays valid in the new epoch of a restored backup. If not, the server sends a gap. */
+  protected override noticeEpoch(): void {}
+}
 
 export interface EventWatchOptions {
   /** Resume after this position. The default is now. */
@@ -31,9 +45,15 @@ export class EventWatch implements AsyncIterable<LogNotice> {
   readonly #transports: TransportChoice;
   readonly #closed = new AbortController();
   readonly #notices = this.#run();
-  #scopes: string[] = [];
+  #shards: Subscription[] = [];
+  /** What was yielded. The shards' own cursors are ahead by the queue. */
   #cursors: (Cursor | undefined)[] = [];
-  #connection: LogConnection | undefined;
+  #queue: ShardNotice[] = [];
+  #wake = () => {};
+  /** Aborted when the latest connection has ended. */
+  #connection = new AbortController();
+  /** Why it ended, unless it was closed or the queue filled up. */
+  #error: unknown;
   #lastKind: TransportKind | undefined;
 
   private constructor(http: LogHttp, { signal, queueLengthMax = 4_096 }: EventWatchOptions) {
@@ -59,7 +79,7 @@ export class EventWatch implements AsyncIterable<LogNotice> {
         const scopes = Array.from({ length }, (_, shard) => `${scope};shard=${shard}`);
         return watch.#open(scopes, since);
       });
-      checkLength(since, watch.#scopes.length);
+      checkLength(since, watch.#shards.length);
       return watch;
     } catch (error) {
       watch.close();
@@ -75,7 +95,7 @@ export class EventWatch implements AsyncIterable<LogNotice> {
 
   /** The scope that reads each shard, in the order of the position's cursors. */
   get scopes(): readonly string[] {
-    return this.#scopes;
+    return this.#shards.map(({ scope }) => scope);
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<LogNotice, void> {
@@ -85,30 +105,36 @@ export class EventWatch implements AsyncIterable<LogNotice> {
   /** Ends the watch and its iteration. */
   close(): void {
     this.#closed.abort();
-    this.#connection?.close();
+    this.#connection.abort();
   }
 
   async *#run(): AsyncGenerator<LogNotice, void> {
     const { signal } = this.#closed;
-    let connection = this.#connection;
+    let failures = 0;
     try {
-      for (let failures = 0; !signal.aborted; failures++) {
-        try {
-          connection ??= await this.#connect(this.#transports.next());
-          failures = 0;
-          for await (const notice of connection.notices()) {
-            if (signal.aborted) return;
-            this.#cursors[notice.shard] = notice.cursor;
-            yield notice;
-          }
-          if (connection.error) throw connection.error;
-        } catch (error) {
-          if (signal.aborted) return;
+      while (!signal.aborted) {
+        const notice = this.#queue.shift();
+        const error = this.#error;
+        if (notice) {
+          this.#cursors[notice.shard] = notice.cursor;
+          yield notice;
+        } else if (!this.#connection.signal.aborted) {
+          await new Promise<void>((resolve) => {
+            this.#wake = resolve;
+          });
+        } else if (error) {
           if (!isTransient(error)) throw error;
+          this.#error = undefined;
           yield { kind: "interrupted", error };
-          await this.#http.backOff(failures, error, signal);
+          await this.#http.backOff(failures++, error, signal);
+        } else {
+          try {
+            await this.#connect(this.#transports.next());
+            failures = 0;
+          } catch (cause) {
+            this.#error = cause;
+          }
         }
-        connection = undefined;
       }
     } finally {
       this.close();
@@ -117,8 +143,17 @@ export class EventWatch implements AsyncIterable<LogNotice> {
 
   /** Connects for the first time. Tries each URL, and SSE if no WebSocket gets through. */
   async #open(scopes: string[], since: (Cursor | undefined)[]): Promise<void> {
-    this.#scopes = scopes;
     this.#cursors = scopes.map((_, shard) => since[shard]);
+    this.#queue = [];
+    this.#shards = scopes.map((scope, shard) => {
+      const subscription = new LogSubscription(scope);
+      const take = (notices: readonly Notice[]) => {
+        for (const notice of notices) this.#enqueue(shard, notice);
+        return true;
+      };
+      subscription.add({ scope, cursor: since[shard], minGapMs: 0, take });
+      return subscription;
+    });
     for (let urlsLeft = this.#http.endpoint.urls.length; ; ) {
       const kind = this.#transports.next();
       try {
@@ -132,22 +167,13 @@ export class EventWatch implements AsyncIterable<LogNotice> {
     }
   }
 
-  async #connect(kind: TransportKind): Promise<LogConnection> {
-    const requests = this.#scopes.map((scope, shard) => ({ scope, since: this.#cursors[shard] }));
+  async #connect(kind: TransportKind): Promise<void> {
     const { endpoint } = this.#http;
     const [index, isAlternating] = [endpoint.index, kind === "socket" && this.#lastKind === "sse"];
     this.#lastKind = kind;
     try {
-      const connection = await this.#http.withToken(async (token) => {
-        if (this.#closed.signal.aborted) throw new TidingsError("closed", "the watch was closed");
-        const connection = new LogConnection(requests, this.#queueLengthMax);
-        this.#connection = connection;
-        await connection.open(this.#http, kind, token);
-        return connection;
-      });
+      await this.#http.withToken((token) => this.#subscribe(kind, token));
       this.#transports.handleGreeted();
-      this.#cursors = connection.start;
-      return connection;
     } catch (cause) {
       if (!(cause instanceof EventLogError)) this.#transports.handleFailed();
       // While the transports alternate, each URL is tried with both.
@@ -157,6 +183,65 @@ export class EventWatch implements AsyncIterable<LogNotice> {
       throw temporary("connection-lost", "cannot open the watch", cause);
     }
   }
+
+  /** Resolves once every shard is acknowledged. A failure of any shard disconnects all of them. */
+  #subscribe(kind: TransportKind, token: string | undefined): Promise<void> {
+    if (this.#closed.signal.aborted) throw new TidingsError("closed", "the watch was closed");
+    const http = this.#http;
+    const connection = new AbortController();
+    const { signal } = connection;
+    this.#connection = connection;
+    this.#error = undefined;
+    let onOpened: () => void;
+    const opened = new Promise<void>((resolve, reject) => {
+      onOpened = resolve;
+      signal.addEventListener("abort", () => {
+        for (const shard of this.#shards) shard.handleLost();
+        reject(this.#error ?? signal.reason);
+        this.#wake();
+      });
+    });
+    const receive = (shard: number, message: Fields) => {
+      if (signal.aborted) return;
+      applyMessage(this.#shards[shard] as Subscription, message);
+      if (this.#shards.some(({ phase }) => phase !== "live")) return;
+      onOpened();
+      // A WebSocket cannot be paused. The rest of the current frame is still queued.
+      if (this.#queue.length >= this.#queueLengthMax) queueMicrotask(() => connection.abort());
+    };
+    const requests = this.#shards.map((shard, index) => shard.ask(String(index)));
+    const read = kind === "socket" && http.Socket ? readSocket : readStreams;
+    read(http, token, requests, { signal, opened, receive }).catch((cause) => {
+      if (signal.aborted) return;
+      const message = `no response from ${http.endpoint.base.origin}; check that the server is running`;
+      this.#error = cause instanceof TidingsError ? cause : connectionLost(message, cause);
+      connection.abort();
+    });
+    return opened;
+  }
+
+  #enqueue(shard: number, { scope, ...notice }: Notice): void {
+    if (notice.kind === "state") return;
+    const queued = { ...notice, shard } as ShardNotice;
+    // The first position of a shard without `since` is where the watch starts, and not a notice.
+    if (this.#cursors[shard] === undefined && notice.kind === "position") {
+      this.#cursors[shard] = queued.cursor;
+    } else this.#queue.push(queued);
+    this.#wake();
+  }
+}
+
+/** Passes a notification, a `gap` or a `beat` to its shard. The first one acknowledges it. */
+function applyMessage(shard: Subscription, { scope: _, ...message }: Fields): void {
+  const { scope } = shard;
+  const cursor = parseCursor(message.cursor);
+  if (!cursor) throw new TidingsError("bad-answer", "the server sent a message without a cursor");
+  const isGap = message.op === "gap";
+  if (shard.phase === "asked") shard.handleAck({ t: "ack", id: "", cursor, resumed: !isGap });
+  if (isGap) shard.handleGap({ t: "gap", scope, cursor, reason: String(message.reason) });
+  else if ("name" in message) {
+    shard.handleFrame({ t: "changes", scope, changes: [camelCase(message) as unknown as Change] });
+  } else shard.handlePosition(cursor);
 }
 
 /** Splits a position into its cursors. A shard without one is `undefined`. */

@@ -12,9 +12,9 @@ import { SCOPES_LENGTH_MAX, SCOPES_MAX, STREAMS_MAX } from "../core/bounds.js";
 import { type Cursor, compare, isCovered, parse as parseCursor } from "../core/cursor.js";
 import type { Fields, ServerFrame, SubscribeFrame } from "../core/frames.js";
 import { fieldsOf, known } from "../core/frames.js";
-import { isSameTopic } from "../core/scope.js";
 import type { StreamEvent } from "./event-stream.js";
 import { Feed, type Place } from "./sse-feed.js";
+import { isSameTopic } from "./sse-scopes.js";
 
 /** Returns the feed name of a channel subscription: `channel:` and its options as a query. */
 export function channelFeedName(frame: SubscribeFrame): string {

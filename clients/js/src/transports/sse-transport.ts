@@ -25,6 +25,7 @@ import { readBody, readRefusal } from "../core/response.js";
 import * as scopes from "../core/scope.js";
 import { ChannelFeed, channelFeedName, mergeChannelFeeds } from "./sse-channels.js";
 import { Feed, type Place } from "./sse-feed.js";
+import { feedOf } from "./sse-scopes.js";
 import { connectionFailure, UNREACHABLE_FIX } from "./transport.js";
 import type { Transport, TransportEvents } from "./transport.js";
 
@@ -78,7 +79,7 @@ export class StreamTransport implements Transport {
         // A stream reports its position only with events and heartbeats.
         if (frame.id === POSITION_ID) break;
         const { id, scope, since: cursor, min_gap_ms: minGapMs } = frame;
-        const name = this.#isShared(scope) ? channelFeedName(frame) : scopes.feedOf(scope);
+        const name = this.#isShared(scope) ? channelFeedName(frame) : feedOf(scope);
         const place = { id, cursor, minGapMs, startsAlone: frame[OWN_STREAM] };
         const feed = [...this.#feeds].find((each) => each.admits(name, place, scope));
         (feed ?? this.#addFeed(name, false)).add(scope, place);
