@@ -79,3 +79,18 @@ for (const script of JSON.parse(await readFile(file, "utf8"))) {
     }
   });
 }
+
+test("`reconnectAt` is the wall-clock time of the next attempt", async () => {
+  const network = new Network();
+  const link = network.connect({ random: () => 0 }, (options) => new Link(options));
+  link.join({ scope: "doc:/a", minGapMs: 0, take: () => true });
+  await settle();
+  assert.equal(link.reconnectAt, undefined);
+  const dueAt = network.clock.wall() + 3_000;
+  network.last.say({ t: "reconnect", delay_ms: 3_000 });
+  network.last.cut();
+  await network.clock.advance(2_999);
+  assert.equal(link.reconnectAt, dueAt);
+  await network.clock.advance(1);
+  assert.deepEqual([link.reconnectAt, network.sockets.length], [undefined, 2]);
+});

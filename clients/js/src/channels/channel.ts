@@ -110,7 +110,27 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
       observe: options.observe,
       take: (notices) => this.#take(notices),
     };
-    this.#catchUp = this.#makeCatchUp();
+    this.#catchUp = new CatchUp<T>({
+      read: (gap, signal) =>
+        this.#read?.(gap, signal) ?? (host.readJson(gap.catchUp ?? "", signal) as Promise<T>),
+      clock: host.clock,
+      random: host.random,
+      onDone: (data, gap, held) => {
+        const done: CaughtUpNotice<T> = { kind: "caught-up", scope: this.scope, data, gap };
+        this.#delivery.push([done, ...held.filter((notice) => notice.kind !== "change")]);
+        this.#tellState();
+      },
+      onFailed: (cause) => {
+        const error = new TidingsError("catch-up-failed", "catch-up read failed; retrying", {
+          detail: cause instanceof Error ? cause.message : undefined,
+          fix: cause instanceof TidingsError ? cause.fix : undefined,
+          retry: true,
+          scope: this.scope,
+          cause,
+        });
+        this.#delivery.push([{ kind: "state", scope: this.scope, state: this.#state, error }]);
+      },
+    });
     this.#delivery = new Delivery(
       listener,
       {
@@ -147,10 +167,9 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
   /** Starts, and resolves once the channel is live; rejects if it is refused or closed. */
   open(): Promise<void> {
     this.#start();
-    if (this.#state === "live") return Promise.resolve();
-    const error = this.#ending();
-    if (error) return Promise.reject(error);
-    return this.#opening.wait();
+    const opened = this.#opening.wait();
+    this.#enter(this.#state);
+    return opened;
   }
 
   /**
@@ -249,30 +268,6 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
     this.#tellState();
   }
 
-  #makeCatchUp(): CatchUp<T> {
-    return new CatchUp<T>({
-      read: (gap, signal) =>
-        this.#read?.(gap, signal) ?? (this.#host.readJson(gap.catchUp ?? "", signal) as Promise<T>),
-      clock: this.#host.clock,
-      random: this.#host.random,
-      onDone: (data, gap, held) => {
-        const done: CaughtUpNotice<T> = { kind: "caught-up", scope: this.scope, data, gap };
-        this.#delivery.push([done, ...held.filter((notice) => notice.kind !== "change")]);
-        this.#tellState();
-      },
-      onFailed: (cause) => {
-        const error = new TidingsError("catch-up-failed", "catch-up read failed; retrying", {
-          detail: cause instanceof Error ? cause.message : undefined,
-          fix: cause instanceof TidingsError ? cause.fix : undefined,
-          retry: true,
-          scope: this.scope,
-          cause,
-        });
-        this.#delivery.push([{ kind: "state", scope: this.scope, state: this.#state, error }]);
-      },
-    });
-  }
-
   /** Tells the state if it has changed. */
   #tellState(): void {
     const before = this.#state;
@@ -282,14 +277,9 @@ export class Channel<T = unknown> implements AsyncIterable<ChannelNotice<T>> {
 
   #enter(state: WatchState): void {
     this.#state = state;
-    const error = this.#ending();
+    const refusal = state === "refused" ? this.#error : undefined;
+    const error = state === "closed" ? closedError("channel") : refusal;
     if (error || state === "live") this.#opening.settle(error);
-  }
-
-  /** Why it can't become live by itself any more. */
-  #ending(): TidingsError | undefined {
-    if (this.#state === "closed") return closedError("channel");
-    return this.#state === "refused" ? this.#error : undefined;
   }
 
   #handleTaken(notice: ChannelNotice<T>): void {

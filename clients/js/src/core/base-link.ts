@@ -6,27 +6,27 @@
  * to follow or to publish, and what was opened is closed when that is over.
  */
 
-import type { Random } from "./backoff.js";
 import { systemClock, type Clock } from "./clock.js";
-import { Connection, type Action, type Phase } from "./connection.js";
 import { Endpoint, type EndpointOptions } from "./endpoint.js";
 import { badRequest, callListener, closedError, temporary, TidingsError } from "./errors.js";
 import { known, POSITION_ID } from "./frames.js";
 import type { ClientFrame, ErrorFrame, ServerFrame } from "./frames.js";
 import { checked } from "./limits.js";
-import * as page from "./page.js";
+import { Connection, type Action, type Phase } from "./connection.js";
 import { CLOSE_ABNORMAL, PROTOCOL_VERSION } from "./protocol.js";
 import { Publishes, type Published, type PublishOptions } from "../channels/publishes.js";
 import { randomId } from "./random-id.js";
 import { channelPart, isChannel } from "./scope.js";
+import { Subscriptions } from "./subscriptions.js";
 import { Session } from "./session.js";
 import { errorOf, type Follower } from "./subscription.js";
-import { Subscriptions } from "./subscriptions.js";
+import * as page from "./page.js";
 import { KEEP_MS, REPEAT_MS } from "./timeouts.js";
-import type { TokenSource } from "./token.js";
-import type { StreamTransport } from "../transports/sse-transport.js";
 import { connectionFailure } from "../transports/transport.js";
 import type { Transport, TransportEvents, TransportKind } from "../transports/transport.js";
+import type { Random } from "./backoff.js";
+import type { TokenSource } from "./token.js";
+import type { StreamTransport } from "../transports/sse-transport.js";
 
 /** How to be connected. */
 export interface LinkOptions extends EndpointOptions {
@@ -73,11 +73,11 @@ export class BaseLink {
   readonly random: Random;
   readonly #options: LinkOptions;
   readonly #loadSse: SseLoader;
-  readonly #endpoint: Endpoint;
-  readonly #connection: Connection;
-  readonly #subscriptions: Subscriptions;
+  protected readonly endpoint: Endpoint;
+  protected readonly connection: Connection;
+  protected readonly subscriptions: Subscriptions;
   readonly #publishes = new Publishes();
-  readonly #session: Session;
+  protected readonly session: Session;
   #transport: Transport | undefined;
   /** The link whose frames and sends count; undefined while there is none. */
   #liveGeneration: number | undefined;
@@ -99,7 +99,7 @@ export class BaseLink {
   /** When to repeat the frames that the server may have dropped. */
   #repeatAt = Infinity;
   #isHidden = false;
-  #isClosed = false;
+  protected isClosed = false;
   #idCount = 0;
 
   constructor(options: LinkOptions, loadSse: SseLoader) {
@@ -107,11 +107,11 @@ export class BaseLink {
     this.#options = options;
     this.clock = options.clock ?? systemClock;
     this.random = options.random ?? Math.random;
-    this.#endpoint = new Endpoint(options, this.clock);
-    this.#connection = new Connection(this.#endpoint.preference, this.random);
+    this.endpoint = new Endpoint(options, this.clock);
+    this.connection = new Connection(this.endpoint.preference, this.random);
     this.keepMs = checked("keepMs", options.keepMs ?? KEEP_MS);
-    this.#subscriptions = new Subscriptions(this.keepMs, this.random, () => this.#nextId());
-    this.#session = new Session(options.token, this.clock, this.random, {
+    this.subscriptions = new Subscriptions(this.keepMs, this.random, () => this.#nextId());
+    this.session = new Session(options.token, this.clock, this.random, {
       onRenewed: (token) => this.#handleRenewed(token),
       onSignedOut: () => this.#end(this.#signedOut()),
       onUserChange: () => this.observer?.onUserChange(),
@@ -120,11 +120,7 @@ export class BaseLink {
   }
 
   get phase(): Phase {
-    return this.#connection.phase;
-  }
-
-  get token(): string | undefined {
-    return this.#session.token;
+    return this.connection.phase;
   }
 
   get member(): string | undefined {
@@ -141,15 +137,15 @@ export class BaseLink {
   }
 
   join(follower: Follower): void {
-    this.#act((now) => this.#subscriptions.join(follower, now));
+    this.#act((now) => this.subscriptions.join(follower, now));
   }
 
   leave(follower: Follower): void {
-    this.#act((now) => this.#subscriptions.leave(follower, now));
+    this.#act((now) => this.subscriptions.leave(follower, now));
   }
 
   retry(scope: string): void {
-    this.#act((now) => this.#subscriptions.retry(now, { scope }));
+    this.#act((now) => this.subscriptions.retry(now, { scope }));
   }
 
   async publish(
@@ -175,44 +171,32 @@ export class BaseLink {
     return answer;
   }
 
-  /** Sends an authenticated request, unless it is aborted while the token is being obtained. */
-  async request(path: string, init: RequestInit): Promise<Response> {
-    if (this.#isClosed) throw closedError("client");
-    await this.#session.obtain();
-    init.signal?.throwIfAborted();
-    return this.#endpoint.request(path, init, this.#session.token);
-  }
-
-  requestPosition(scope: string): void {
-    this.#subscriptions.requestPosition(scope);
-  }
-
   async readJson(url: string, signal: AbortSignal): Promise<unknown> {
-    await this.#session.obtain();
-    return this.#endpoint.readJson(url, this.#session.token, signal);
+    await this.session.obtain();
+    return this.endpoint.readJson(url, this.session.token, signal);
   }
 
   reconnectNow(): void {
     this.#lastError = undefined;
     this.#act((now) => {
-      this.#connection.reconnectNow(now);
-      this.#subscriptions.retry(now);
+      this.connection.reconnectNow(now);
+      this.subscriptions.retry(now);
     });
   }
 
   setToken(token: TokenSource | undefined): void {
     this.#lastError = undefined;
     this.#isTokenReplaced = true;
-    this.#session.replace(token);
+    this.session.replace(token);
   }
 
   close(): void {
-    this.#isClosed = true;
+    this.isClosed = true;
     this.#publishes.rejectAll(closedError("client"));
-    this.#session.close();
+    this.session.close();
     this.observer?.onClose();
     this.#unlisten?.();
-    this.#act(() => this.#connection.release());
+    this.#act(() => this.connection.release());
   }
 
   /** Does something, then whatever follows from it. Every input of the client goes through here. */
@@ -220,13 +204,13 @@ export class BaseLink {
     input(this.clock.now());
     this.#wantOrRelease();
     let action: Action | undefined;
-    while ((action = this.#connection.pollAction())) this.#perform(action);
+    while ((action = this.connection.pollAction())) this.#perform(action);
     this.#noticeLoss();
     // Also for what was asked for after the failure.
     if (this.#isOver) {
       const error = this.#failure();
       this.#liveGeneration = undefined;
-      this.#subscriptions.refuseAll(error);
+      this.subscriptions.refuseAll(error);
       this.#publishes.rejectAll(error);
     }
     this.#tellPhase();
@@ -235,16 +219,16 @@ export class BaseLink {
 
   /** True if the connection has failed and no other token is awaited. */
   get #isOver(): boolean {
-    return this.#connection.phase === "failed" && !this.#session.isRenewing;
+    return this.connection.phase === "failed" && !this.session.isRenewing;
   }
 
   #wantOrRelease(): void {
-    const isNeeded = !this.#subscriptions.isEmpty || !this.#publishes.isEmpty;
-    if (isNeeded && !this.#isHidden && !this.#isClosed) {
+    const isNeeded = !this.subscriptions.isEmpty || !this.#publishes.isEmpty;
+    if (isNeeded && !this.#isHidden && !this.isClosed) {
       this.#unlisten ??= this.#listenToPage();
-      this.#connection.want(this.clock.now());
-    } else if (this.#connection.phase !== "idle") {
-      this.#connection.release();
+      this.connection.want(this.clock.now());
+    } else if (this.connection.phase !== "idle") {
+      this.connection.release();
     }
   }
 
@@ -254,7 +238,7 @@ export class BaseLink {
         void this.#dial(action.generation, action.transport);
         break;
       case "greet": {
-        const { token } = this.#session;
+        const { token } = this.session;
         const { build } = this.#options;
         const v = PROTOCOL_VERSION;
         this.#transport?.send({ t: "hello", v, ...(build && { build }), ...(token && { token }) });
@@ -262,7 +246,7 @@ export class BaseLink {
       }
       case "beat":
         this.#transport?.send({ t: "beat" });
-        if (this.#connection.isProbing) this.#transport?.probe?.();
+        if (this.connection.isProbing) this.#transport?.probe?.();
         break;
       case "close":
         // A close that is followed by a retry delay is a timeout.
@@ -278,27 +262,27 @@ export class BaseLink {
 
   async #dial(generation: number, kind: TransportKind): Promise<void> {
     try {
-      const sse = this.#endpoint.usesSse(kind) ? await this.#loadSse() : undefined;
-      await this.#session.obtain();
-      if (generation !== this.#connection.generation) return;
-      this.#transport = this.#endpoint.open(kind, this.#eventsOf(generation), sse?.StreamTransport);
+      const sse = kind === "sse" || !this.endpoint.WebSocket ? await this.#loadSse() : undefined;
+      await this.session.obtain();
+      if (generation !== this.connection.generation) return;
+      this.#transport = this.endpoint.open(kind, this.#eventsOf(generation), sse?.StreamTransport);
     } catch (cause) {
       if (cause instanceof TidingsError && cause.code === "bad-request") return this.#end(cause);
       this.#retryCause = temporary("dial-failed", "could not start connecting", cause);
       this.report(this.#retryCause);
-      this.#act((now) => this.#connection.handleClosed(generation, CLOSE_ABNORMAL, now));
+      this.#act((now) => this.connection.handleClosed(generation, CLOSE_ABNORMAL, now));
     }
   }
 
   /** What the caller asks for can't be had, however often it is tried. */
   #end(error: TidingsError): void {
     this.#lastError = error;
-    this.#act(() => this.#connection.refuse());
+    this.#act(() => this.connection.refuse());
   }
 
   /** What one link reports; nothing of it counts once another one has taken its place. */
   #eventsOf(generation: number): TransportEvents {
-    const connection = this.#connection;
+    const connection = this.connection;
     const ifCurrent = (input: (now: number) => void) => {
       if (generation === connection.generation) this.#act(input);
     };
@@ -318,25 +302,25 @@ export class BaseLink {
     switch (frame.t) {
       case "hello":
         this.#member = frame.session;
-        this.#connection.handleHello(generation, frame, now);
-        if (this.#connection.phase === "live") this.#handleLive(generation, now);
+        this.connection.handleHello(generation, frame, now);
+        if (this.connection.phase === "live") this.#handleLive(generation, now);
         break;
       case "reconnect":
-        this.#subscriptions.handleFrame(frame, now);
-        this.#connection.handleReconnect(generation, frame.delayMs, now);
+        this.subscriptions.handleFrame(frame, now);
+        this.connection.handleReconnect(generation, frame.delayMs, now);
         break;
       case "update-available":
         this.handleUpdate(frame.build);
         break;
       case "ack":
-        if (this.#subscriptions.handleFrame(frame, now)) break;
+        if (this.subscriptions.handleFrame(frame, now)) break;
         this.#publishes.handleAck(frame.id, frame.cursor);
         break;
       case "error":
         this.#handleError(frame, now);
         break;
       default:
-        this.#subscriptions.handleFrame(frame, now);
+        this.subscriptions.handleFrame(frame, now);
     }
   }
 
@@ -345,26 +329,26 @@ export class BaseLink {
     this.#liveGeneration = generation;
     this.#lastError = undefined;
     this.#retryCause = undefined;
-    this.#session.handleAccepted();
+    this.session.handleAccepted();
     const send = (frame: ClientFrame) => {
       if (frame.t === "subscribe" && isChannel(frame.scope)) frame.client = this.id;
-      if (generation === this.#connection.generation) this.#transport?.send(frame);
+      if (generation === this.connection.generation) this.#transport?.send(frame);
     };
-    this.#subscriptions.handleLive(send, now);
+    this.subscriptions.handleLive(send, now);
     this.#publishes.handleLive(send, this.#transport?.mayReorder);
   }
 
   #handleError(frame: ErrorFrame, now: number): void {
-    if (this.#subscriptions.handleFrame(frame, now) || this.#publishes.handleError(frame)) return;
+    if (this.subscriptions.handleFrame(frame, now) || this.#publishes.handleError(frame)) return;
     // A position request is the one frame with an id whose loss does no harm.
     if (frame.code === "rate-limited" && frame.id !== POSITION_ID) {
       this.#repeatAt = Math.min(this.#repeatAt, now + REPEAT_MS);
-      this.#subscriptions.handleDropped(frame, now);
+      this.subscriptions.handleDropped(frame, now);
     }
     if (frame.id !== undefined || frame.scope !== undefined) return;
     this.#lastError = errorOf(frame);
-    if (this.#connection.phase === "live" && TOKEN_CODES.includes(frame.code)) {
-      this.#session.renew();
+    if (this.connection.phase === "live" && TOKEN_CODES.includes(frame.code)) {
+      this.session.renew();
     }
     this.report(this.#lastError);
   }
@@ -378,7 +362,7 @@ export class BaseLink {
 
   #handleFailure(cause: "refused" | "protocol-version"): void {
     if (FINAL_CODES.includes(this.#lastError?.code ?? "")) return;
-    if (cause === "refused" && this.#session.renewOnce()) return;
+    if (cause === "refused" && this.session.renewOnce()) return;
     if (cause === "protocol-version") {
       const details = { fix: "reload the page, or update this library or the server" };
       const message = `the server does not support sync protocol version ${PROTOCOL_VERSION}`;
@@ -399,10 +383,10 @@ export class BaseLink {
 
   #handleRenewed(token: string | undefined): void {
     this.#act((now) => {
-      const { phase } = this.#connection;
+      const { phase } = this.connection;
       if (phase === "live" && token !== undefined) this.#sendToken(token);
-      else if (["greeting", "live", "failed"].includes(phase)) this.#connection.reconnectNow(now);
-      this.#subscriptions.retry(now, { isAutomatic: !this.#isTokenReplaced });
+      else if (["greeting", "live", "failed"].includes(phase)) this.connection.reconnectNow(now);
+      this.subscriptions.retry(now, { isAutomatic: !this.#isTokenReplaced });
       this.#isTokenReplaced = false;
     });
   }
@@ -414,28 +398,28 @@ export class BaseLink {
 
   #repeatDropped(now: number): void {
     this.#repeatAt = Infinity;
-    this.#subscriptions.repeatUnsubscribes();
+    this.subscriptions.repeatUnsubscribes();
     if (this.#sentToken === undefined) return;
     this.#sendToken(this.#sentToken);
-    this.#subscriptions.retry(now, { isAutomatic: true });
+    this.subscriptions.retry(now, { isAutomatic: true });
   }
 
   /** The link that was live is not any more, for whichever reason. */
   #noticeLoss(): void {
-    const isUp = this.#connection.phase === "live" || this.#connection.phase === "leaving";
+    const isUp = this.connection.phase === "live" || this.connection.phase === "leaving";
     if (this.#liveGeneration === undefined) return;
-    if (isUp && this.#liveGeneration === this.#connection.generation) return;
+    if (isUp && this.#liveGeneration === this.connection.generation) return;
     this.#liveGeneration = undefined;
     this.#sentToken = undefined;
     this.#repeatAt = Infinity;
-    this.#session.handleLost();
-    this.#subscriptions.handleLost();
+    this.session.handleLost();
+    this.subscriptions.handleLost();
     this.#publishes.handleLost();
     this.#wantOrRelease();
   }
 
   #tellPhase(): void {
-    const { phase } = this.#connection;
+    const { phase } = this.connection;
     if (phase === this.#toldPhase || (phase === "failed" && !this.#isOver)) return;
     this.#toldPhase = phase;
     const error = phase === "failed" ? this.#failure() : undefined;
@@ -445,11 +429,11 @@ export class BaseLink {
 
   #schedule(): void {
     const now = this.clock.now();
-    const timeoutAt = now + (this.#connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
+    const timeoutAt = now + (this.connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
     const nextAt = Math.min(
       timeoutAt,
       this.#repeatAt,
-      this.#subscriptions.nextAt(now),
+      this.subscriptions.nextAt(now),
       this.#publishes.nextAt(),
     );
     const dueAt = Math.max(now, nextAt);
@@ -464,20 +448,20 @@ export class BaseLink {
   #handleTimer(): void {
     this.#timerAt = Infinity;
     this.#act((now) => {
-      this.#connection.handleTime(now, this.clock.wall());
+      this.connection.handleTime(now, this.clock.wall());
       if (now >= this.#repeatAt) this.#repeatDropped(now);
-      this.#subscriptions.handleTime(now);
+      this.subscriptions.handleTime(now);
       this.#publishes.handleTime(now);
     });
   }
 
   #listenToPage(): () => void {
     return page.listen(
-      () => this.#act((now) => this.#connection.probe(now)),
+      () => this.#act((now) => this.connection.probe(now)),
       (isCached) => {
         this.#isHidden = isCached;
         this.#act((now) => {
-          if (!isCached) this.#connection.reconnectNow(now);
+          if (!isCached) this.connection.reconnectNow(now);
         });
       },
     );

@@ -6,17 +6,17 @@
  * more the connection is closed.
  */
 
+import { registerChangeReaders } from "./changes.js";
 import { StreamTransport } from "../transports/sse-transport.js";
 import { BaseLink, links, type LinkOptions } from "./base-link.js";
-import { registerChangeReaders } from "./changes.js";
 import { Channel, type ChannelHost, type ChannelNotice, type ChannelOptions } from "../channels/channel.js";
-import type { Phase } from "./connection.js";
 import { closedError, type TidingsError } from "./errors.js";
+import { Watch, type WatchOptions } from "./watch.js";
+import type { Phase } from "./connection.js";
 import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
 import type { Store } from "../store.js";
 import type { TokenSource } from "./token.js";
-import { Watch, type WatchOptions } from "./watch.js";
 
 registerChangeReaders();
 

@@ -4,7 +4,7 @@
 export interface Clock {
   /** Milliseconds that only move forward; they may stand still while the machine sleeps. */
   now(): number;
-  /** The wall clock in milliseconds; used only to notice that the machine slept. */
+  /** The wall clock in milliseconds; it shows that the machine slept, and dates `reconnectAt`. */
   wall(): number;
   /** Calls `run` once after `delayMs`; the returned function takes it back. */
   schedule(delayMs: number, run: () => void): () => void;

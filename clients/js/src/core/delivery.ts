@@ -79,8 +79,10 @@ export class Delivery<N extends Deliverable> {
   push(notices: readonly N[]): void {
     for (const notice of notices) {
       if (this.#isClosed) return;
-      if (this.#listener) this.#call(this.#listener, notice);
-      else this.#enqueue(notice);
+      if (this.#listener) {
+        this.#hooks.onTaken(notice);
+        callListener(this.#listener, notice);
+      } else this.#enqueue(notice);
     }
   }
 
@@ -116,11 +118,6 @@ export class Delivery<N extends Deliverable> {
     this.#queue = [];
     this.#signal?.removeEventListener("abort", this.#hooks.onReturn);
     for (const resolve of this.#takers.splice(0)) resolve({ done: true, value: undefined });
-  }
-
-  #call(listener: (notice: N) => void, notice: N): void {
-    this.#hooks.onTaken(notice);
-    callListener(listener, notice);
   }
 
   #enqueue(notice: N): void {

@@ -50,12 +50,13 @@ export class Endpoint {
     this.#clock = clock;
   }
 
-  /** Which transport may be used; streams alone where there are no sockets. */
+  /** Which transport may be used. React Native's `fetch` cannot stream, which rules out SSE. */
   get preference(): Preference {
-    return this.#options.transport ?? (this.#Socket === undefined ? "sse" : "auto");
+    const withSockets = isReactNative() ? "socket" : "auto";
+    return this.#options.transport ?? (this.WebSocket ? withSockets : "sse");
   }
 
-  /** The URL whose path ends in `/v1/`. Resolving a path against it drops its query. */
+  /** The URL whose path ends in `/v1/`. It has no query. */
   get base(): URL {
     const own = pageOrigin();
     const given = this.urls[this.index % this.urls.length] ?? own;
@@ -66,29 +67,24 @@ export class Endpoint {
     }
     try {
       // A socket's address stands for the same server, whose streams are HTTP.
-      const url = new URL(given.replace(/^ws/i, "http"), own);
-      url.pathname = `${url.pathname.replace(/\/+$/, "")}/v1/`;
-      return url;
+      const { href } = new URL(given.replace(/^ws/i, "http"), own);
+      // React Native's URL has no setters.
+      return new URL(href.replace(/\/*([?#]|$).*/, "/v1/"));
     } catch {
       throw notAnAddress(given);
     }
   }
 
-  /** True if `open` needs the SSE transport for `kind`. */
-  usesSse(kind: TransportKind): boolean {
-    return kind === "sse" || this.#Socket === undefined;
-  }
-
-  /** Connects to the next URL. A fallback from a socket to SSE stays with the same one. */
+  /** Connects to the next URL, over SSE if `Sse` is given. A fallback stays with the same URL. */
   open(kind: TransportKind, events: TransportEvents, Sse?: typeof StreamTransport): Transport {
     if (kind === "socket" || this.#lastKind !== "socket") this.index = this.#dials++;
     this.#lastKind = kind;
     const { base } = this;
-    this.#serverFetch = this.#cookieFetch();
-    if (Sse) return new Sse(base, this.#serverFetch, this.#clock, events);
+    this.#serverFetch = undefined;
+    if (Sse) return new Sse(base, this.fetchFor(), this.#clock, events);
     const url = new URL("socket", base);
     if (this.#options.build !== undefined) url.searchParams.set("build", this.#options.build);
-    return openSocket(url, this.#Socket as SocketConstructor, this.#clock, events);
+    return openSocket(url, this.WebSocket as SocketConstructor, this.#clock, events);
   }
 
   /**
@@ -98,12 +94,15 @@ export class Endpoint {
   async readJson(text: string, token: string | undefined, signal: AbortSignal): Promise<unknown> {
     const { base } = this;
     const isServerPath = SERVER_PATH.test(text);
-    const url = isServerPath ? new URL(`..${text}`, base) : new URL(text, pageOrigin() ?? base);
+    // React Native resolves a path by appending it, so no URL here relies on `..` or on a base path.
+    const url = isServerPath
+      ? new URL(text.slice("/v1/".length), base)
+      : new URL(text, pageOrigin() ?? base.origin);
     // The URL may lead anywhere; the token is for its own server only.
     const isOwn = url.origin === base.origin && token !== undefined;
     const authorization = isOwn && { Authorization: `Bearer ${token}` };
     const headers = { Accept: "application/json", ...authorization };
-    const fetch = (isServerPath && this.#serverFetch) || this.#fetch;
+    const fetch = isServerPath ? this.fetchFor() : this.#fetch;
     const answer = await fetch(url, { headers, signal, cache: "no-store" });
     if (!answer.ok) {
       const message = `${url.origin}${url.pathname} returned HTTP ${answer.status}`;
@@ -113,23 +112,16 @@ export class Endpoint {
     return answer.json();
   }
 
-  /** Sends a request to a path under `/v1/`. Moves to the next URL if the server is unavailable. */
-  request(path: string, init: RequestInit, token: string | undefined): Promise<Response> {
-    const { index } = this;
-    const send = token ? this.#fetch : (this.#serverFetch ??= this.#cookieFetch());
-    const sent = fetchWithToken(send, new URL(path, this.base), init, token);
-    const failOver = () => (this.index = index + 1);
-    sent.then((response) => response.status > 501 && failOver(), failOver);
-    return sent;
-  }
-
-  #cookieFetch(): typeof fetch {
+  /** The `fetch` for requests to the server. Those without a token carry the page's cookies. */
+  fetchFor(token?: string): typeof fetch {
+    // For `no-store`, React Native adds a query parameter, which the server would reject.
+    if (isReactNative()) return (url, init) => this.#fetch(url, { ...init, cache: "reload" });
     const { base } = this;
-    const isCrossOrigin = (pageOrigin() ?? base.origin) !== base.origin;
-    return isCrossOrigin ? withCookies(this.#fetch, base) : this.#fetch;
+    if (token || (pageOrigin() ?? base.origin) === base.origin) return this.#fetch;
+    return (this.#serverFetch ??= withCookies(this.#fetch, base));
   }
 
-  get #Socket(): SocketConstructor | undefined {
+  get WebSocket(): SocketConstructor | undefined {
     return this.#options.WebSocket ?? (globalThis as { WebSocket?: SocketConstructor }).WebSocket;
   }
 
@@ -138,8 +130,26 @@ export class Endpoint {
   }
 }
 
+/** Sends a request to a path under `/v1/`. Moves to the next URL if the server is unavailable. */
+export function sendRequest(
+  endpoint: Endpoint,
+  path: string,
+  init: RequestInit,
+  token: string | undefined,
+): Promise<Response> {
+  const { index, base } = endpoint;
+  const sent = fetchWithToken(endpoint.fetchFor(token), new URL(path, base), init, token);
+  const failOver = () => (endpoint.index = index + 1);
+  sent.then((response) => response.status > 501 && failOver(), failOver);
+  return sent;
+}
+
 function pageOrigin(): string | undefined {
   return globalThis.location?.origin;
+}
+
+function isReactNative(): boolean {
+  return globalThis.navigator?.product === "ReactNative";
 }
 
 function notAnAddress(text: string): TidingsError {

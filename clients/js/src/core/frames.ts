@@ -24,6 +24,7 @@ export interface SubscribeFrame {
   meta?: unknown;
   last?: number;
   observe?: boolean;
+  inline?: boolean;
   client?: string;
   [OWN_STREAM]?: boolean;
 }

@@ -1,6 +1,11 @@
 /** Random identifiers. */
 
-/** Returns 128 random bits. Unlike `randomUUID`, this also works over plain HTTP. */
+/**
+ * Returns 128 random bits. Unlike `randomUUID`, this also works over plain HTTP. React Native has
+ * no `crypto`, so there they come from `Math.random`.
+ */
 export function randomId(): string {
-  return crypto.getRandomValues(new Uint32Array(4)).join("-");
+  const words = new Uint32Array(4).map(() => Math.random() * 2 ** 32);
+  globalThis.crypto?.getRandomValues(words);
+  return words.join("-");
 }

@@ -45,6 +45,8 @@ export interface Follower {
   readonly last?: number | undefined;
   /** True if it does not need to be a member of the channel. */
   readonly observe?: boolean | undefined;
+  /** True if it asks a relay for the bodies of small documents. */
+  readonly inline?: boolean | undefined;
   /** Takes all of `notices`, or none and returns false: it is then no follower any more. */
   take(notices: readonly Notice[]): boolean;
   /** Receives database rows. Without a cursor, such a follower first gets a snapshot or a gap. */
@@ -78,6 +80,7 @@ export class Subscription {
   #askedMeta: string | undefined;
   #askedLast = 0;
   #askedObserve = false;
+  #askedInline = false;
   /** True from a request with `last` until its first event. A shared stream skips events there. */
   #isBeforeLast = false;
   /** True if a follower with a cursor joined during `#isBeforeLast`. */
@@ -160,7 +163,8 @@ export class Subscription {
     if (this.#awaiting().length > 0) return true;
     if (this.#isGapDue) return false;
     if (this.#needsResume || this.#needsProbe()) return true;
-    for (const { cursor, minGapMs } of this.#followers) {
+    for (const { cursor, minGapMs, inline } of this.#followers) {
+      if (inline && !this.#askedInline) return true;
       if (minGapMs < this.#askedGapMs || isBefore(cursor, this.cursor)) return true;
     }
     return false;
@@ -176,18 +180,20 @@ export class Subscription {
     this.#needsSnapshot = false;
     const startingLast = this.#startingLast();
     this.#askedSince = startingLast ? undefined : this.#since();
-    const lasts = [...this.#followers].map((follower) => follower.last ?? 0);
+    const followers = [...this.#followers];
+    const lasts = followers.map((follower) => follower.last ?? 0);
     // With a position, `last` applies only after a gap.
     this.#askedLast = this.#askedSince ? Math.max(...lasts) : startingLast;
     this.#isBeforeLast = this.#askedLast > 0;
     this.#needsResume = false;
     this.#probe = this.#needsProbe() ? "sent" : undefined;
     if (this.#probe) this.#askedSince = PROBE_CURSOR;
-    this.#askedGapMs = Math.min(...[...this.#followers].map((follower) => follower.minGapMs));
+    this.#askedGapMs = Math.min(...followers.map((follower) => follower.minGapMs));
     this.#askedMeta = this.#meta();
     // The roster names this client's member ID, which an observer does not have.
     if (this.#isObserved() && !this.#askedObserve) this.#roster = undefined;
     this.#askedObserve = this.#isObserved();
+    this.#askedInline = followers.some((follower) => follower.inline);
     return {
       t: "subscribe",
       id,
@@ -198,6 +204,7 @@ export class Subscription {
         meta: this.#askedMeta && (JSON.parse(this.#askedMeta) as unknown),
         last: this.#askedLast || undefined,
         observe: this.#askedObserve || undefined,
+        inline: this.#askedInline || undefined,
       }),
       // Only on its own stream does `last` give a cursor after which no event is skipped.
       ...(startingLast > 0 && { [OWN_STREAM]: this.#served().length < this.#followers.size }),
@@ -212,7 +219,7 @@ export class Subscription {
     this.#id = undefined;
     this.askAt = 0;
     this.#isReasking = false;
-    if (wasLive) this.#tellAll(() => [this.#state("stale")]);
+    if (wasLive) this.#reportState("stale");
   }
 
   /** Asks again after a refusal. An automatic retry does not undo a disconnect by a backend. */
@@ -221,7 +228,7 @@ export class Subscription {
     this.#phase = "waiting";
     this.#error = undefined;
     this.askAt = 0;
-    this.#tellAll(() => [this.#state()]);
+    this.#reportState();
   }
 
   handleAck(frame: Extract<ServerFrame, { t: "ack" }>): void {
@@ -236,7 +243,7 @@ export class Subscription {
     // The head must not be taken for our position while a replay is still to come.
     this.cursor = wasResumed ? this.#askedSince : (frame.cursor ?? this.cursor);
     this.#isGapDue = this.#askedSince !== undefined && !frame.resumed;
-    if (!wasReasked) this.#tellAll(() => [this.#state()]);
+    if (!wasReasked) this.#reportState();
     if (!this.#isGapDue) for (const follower of this.#followers) this.#settle(follower);
     for (const follower of this.#served()) {
       if (!this.#followers.has(follower)) continue;
@@ -348,9 +355,9 @@ export class Subscription {
       const givenMs = frame.retryAfterMs;
       this.askAt = now + (givenMs === undefined ? ownMs : directedDelay(givenMs, random));
       this.#needsSnapshot ||= isUndeclared;
-      if (isUndeclared) return this.#tellAll(() => [this.#state("refused", error)]);
+      if (isUndeclared) return this.#reportState("refused", error);
     }
-    this.#tellAll(() => [this.#state(undefined, error)]);
+    this.#reportState(undefined, error);
   }
 
   /** It is over until `retry`. */
@@ -359,7 +366,7 @@ export class Subscription {
     // The store discards the rows of a refused query, so it cannot resume.
     this.#needsSnapshot = isQuery(this.scope);
     this.#error = error;
-    this.#tellAll(() => [this.#state()]);
+    this.#reportState();
   }
 
   /**
@@ -458,6 +465,10 @@ export class Subscription {
   /** The waiting followers to which the current request gives a position. */
   #served(): Follower[] {
     return this.#awaiting().filter(({ last }) => !this.#askedSince && last === this.#askedLast);
+  }
+
+  #reportState(state?: WatchState, error?: TidingsError): void {
+    this.#tellAll(() => [this.#state(state, error)]);
   }
 
   #tellAll(notices: () => Notice[]): void {

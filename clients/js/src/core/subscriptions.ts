@@ -80,9 +80,12 @@ export class Subscriptions {
     this.#flush(now);
   }
 
-  /** Requests the position of a live query. */
+  get(scope: string): Subscription | undefined {
+    return this.#byScope.get(scope);
+  }
+
+  /** Requests the position of a subscription. */
   requestPosition(scope: string): void {
-    if (this.#byScope.get(scope)?.phase !== "live") return;
     this.#send?.({ t: "subscribe", id: POSITION_ID, scope });
   }
 
@@ -198,7 +201,7 @@ export class Subscriptions {
     if (subscription.answeredAs !== subscription.scope) this.#renamed.add(subscription);
     // Only a probe stays in this phase. The position ends it if the channel reports no gaps.
     if (subscription.phase === "asked" && subscription.id === frame.id) {
-      this.#send?.({ t: "subscribe", id: POSITION_ID, scope: subscription.scope });
+      this.requestPosition(subscription.scope);
     }
     this.#flush(now);
     return true;

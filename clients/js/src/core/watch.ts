@@ -27,6 +27,8 @@ export interface WatchOptions {
   since?: Since | null | undefined;
   /** Changes of one thing within this time may be told as the last of them. */
   minGapMs?: number;
+  /** Asks a relay to include the text of small documents, in the `data` of their changes. */
+  inline?: boolean | undefined;
   /** Ends the watch. */
   signal?: AbortSignal | undefined;
   /** Notices that may wait for a slow consumer. */
@@ -74,6 +76,7 @@ export class Watch implements AsyncIterable<Notice> {
         scope,
         cursor: since,
         minGapMs,
+        inline: options.inline,
         take: (notices) => this.#take(follower, notices),
       };
       return follower;
@@ -115,12 +118,9 @@ export class Watch implements AsyncIterable<Notice> {
    */
   open(): Promise<void> {
     this.#start();
-    if (this.#isClosed) return Promise.reject(closedError("watch"));
-    const states = this.scopes.map((scope) => this.#states.get(scope));
-    const error = states.find((notice) => notice?.state === "refused")?.error;
-    if (error) return Promise.reject(error);
-    const isLive = states.every((notice) => notice?.state === "live");
-    return isLive ? Promise.resolve() : this.#opening.wait();
+    const opened = this.#opening.wait();
+    this.#settle();
+    return opened;
   }
 
   /** Asks again for the scopes that were refused. */
@@ -141,7 +141,7 @@ export class Watch implements AsyncIterable<Notice> {
     this.#delivery.close();
     for (const follower of this.#followers) this.#host.leave(follower);
     this.#host.forget(this);
-    this.#opening.settle(closedError("watch"));
+    this.#settle();
   }
 
   #start(): void {
@@ -151,12 +151,16 @@ export class Watch implements AsyncIterable<Notice> {
   }
 
   #take(follower: WatchFollower, notices: readonly Notice[]): boolean {
-    for (const notice of notices) if (notice.kind === "state") this.#handleState(notice);
+    for (const notice of notices) {
+      if (notice.kind !== "state") continue;
+      this.#states.set(notice.scope, notice);
+      this.#settle();
+    }
     if (this.#delivery.offer(notices)) return true;
     if (this.#isClosed) return false;
     follower.missed = missedIn(follower, notices) ?? follower.missed;
     this.#behind.add(follower);
-    this.#push({ kind: "state", scope: follower.scope, state: "behind" });
+    this.#take(follower, [{ kind: "state", scope: follower.scope, state: "behind" }]);
     return false;
   }
 
@@ -172,21 +176,17 @@ export class Watch implements AsyncIterable<Notice> {
     }
   }
 
-  #push(notice: StateNotice): void {
-    this.#handleState(notice);
-    this.#delivery.push([notice]);
-  }
-
-  #handleState(notice: StateNotice): void {
-    this.#states.set(notice.scope, notice);
-    if (notice.state === "refused" && notice.error) this.#opening.settle(notice.error);
-    const isLive = (scope: string) => this.#states.get(scope)?.state === "live";
-    if (notice.state === "live" && this.scopes.every(isLive)) this.#opening.settle();
+  /** Ends the calls of `open` if the watch is closed, a scope is refused, or all are live. */
+  #settle(): void {
+    const states = this.scopes.map((scope) => this.#states.get(scope));
+    const error = this.#isClosed
+      ? closedError("watch")
+      : states.find((notice) => notice?.state === "refused")?.error;
+    if (error || states.every((notice) => notice?.state === "live")) this.#opening.settle(error);
   }
 
   #handleTaken(notice: Notice): void {
-    if (!("cursor" in notice) || !notice.cursor) return;
-    this.#cursors.set(notice.scope, notice.cursor);
+    if ("cursor" in notice && notice.cursor) this.#cursors.set(notice.scope, notice.cursor);
   }
 }
 
@@ -210,8 +210,7 @@ export function missedIn(
 }
 
 function sinceOf({ since }: WatchOptions, scope: string): Cursor | undefined {
-  if (since === undefined || since === null) return undefined;
-  return checkedCursor(typeof since === "string" ? since : lookUp(since, scope));
+  return checkedCursor(typeof since === "string" ? since : lookUp(since ?? {}, scope));
 }
 
 /** The position that an application gave, if it has one yet. */

@@ -3,7 +3,7 @@
 import { delayAfter, directedDelay, type Random } from "../core/backoff.js";
 import { type Clock, systemClock } from "../core/clock.js";
 import { after } from "../core/deadline.js";
-import { Endpoint, type EndpointOptions } from "../core/endpoint.js";
+import { Endpoint, type EndpointOptions, sendRequest } from "../core/endpoint.js";
 import type { TidingsError } from "../core/errors.js";
 import { isFields } from "../core/frames.js";
 import { readRefusal } from "../core/response.js";
@@ -45,7 +45,7 @@ export class LogHttp implements Requester {
   /** Throws an {@link EventLogError} unless the response is a success or a sign of overload. */
   request(path: string, init: RequestInit): Promise<Response> {
     return this.withToken(async (token) => {
-      const response = await this.endpoint.request(path, init, token);
+      const response = await sendRequest(this.endpoint, path, init, token);
       if (response.ok || OVERLOAD_STATUSES.includes(response.status)) return response;
       throw await readLogError(response);
     });

@@ -3,6 +3,7 @@
  * messages in the form of SSE data, and run until they fail or their signal aborts.
  */
 
+import { sendRequest } from "../core/endpoint.js";
 import { TidingsError } from "../core/errors.js";
 import type { SubscribeFrame } from "../core/frames.js";
 import { PROTOCOL_VERSION } from "../core/protocol.js";
@@ -117,7 +118,7 @@ export function readStreams(
   ): Promise<never> {
     const init = { headers: { Accept: "text/event-stream" }, signal };
     const path = withQuery("watch", { scope: request.scope, since: request.since });
-    const response = await http.endpoint.request(path, init, token);
+    const response = await sendRequest(http.endpoint, path, init, token);
     if (!response.ok || !response.body) throw await readLogError(response);
     const reader = response.body.getReader();
     const [decoder, parser] = [new TextDecoder(), new EventStreamParser()];

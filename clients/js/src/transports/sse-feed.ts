@@ -25,6 +25,7 @@ export interface Place {
   readonly id: string;
   cursor: Cursor | undefined;
   readonly minGapMs?: number | undefined;
+  readonly inline?: boolean | undefined;
   /** True if it must not share its first request with other scopes. */
   readonly startsAlone?: boolean | undefined;
   isAnswered?: boolean;
@@ -101,7 +102,10 @@ export class Feed {
   /** Where to read all scopes from their oldest position on. */
   address(base: URL): URL {
     const url = new URL("watch", base);
-    for (const scope of this.places.keys()) url.searchParams.append("scope", scope);
+    for (const [scope, { inline }] of this.places) {
+      url.searchParams.append("scope", scope);
+      if (inline) url.searchParams.set("inline", "true");
+    }
     const since = this.oldest();
     if (since) url.searchParams.set("since", since);
     const minGapMs = Math.min(...[...this.places.values()].map((place) => place.minGapMs ?? 0));

@@ -78,9 +78,9 @@ export class StreamTransport implements Transport {
       case "subscribe": {
         // A stream reports its position only with events and heartbeats.
         if (frame.id === POSITION_ID) break;
-        const { id, scope, since: cursor, min_gap_ms: minGapMs } = frame;
+        const { id, scope, since: cursor, min_gap_ms: minGapMs, inline } = frame;
         const name = this.#isShared(scope) ? channelFeedName(frame) : feedOf(scope);
-        const place = { id, cursor, minGapMs, startsAlone: frame[OWN_STREAM] };
+        const place = { id, cursor, minGapMs, inline, startsAlone: frame[OWN_STREAM] };
         const feed = [...this.#feeds].find((each) => each.admits(name, place, scope));
         (feed ?? this.#addFeed(name, false)).add(scope, place);
         break;
@@ -268,7 +268,7 @@ export class StreamTransport implements Transport {
       feed.mayReopen = false;
       return feed.reopen();
     }
-    const cause = reason === "failed" ? { code: "query-failed" } : fields["error"];
+    const cause = fields["error"] ?? (reason === "failed" && { code: "query-failed" });
     if (!isFields(cause)) {
       const detail = typeof reason === "string" ? reason : undefined;
       const error = connectionFailure("the server closed the event stream", { detail });
