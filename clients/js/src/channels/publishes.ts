@@ -15,6 +15,7 @@ import type { ClientFrame, ErrorFrame } from "../core/frames.js";
 import { jsonOf } from "../core/limits.js";
 import { errorOf } from "../core/subscription.js";
 import { ANSWER_LIMIT_MS } from "../core/timeouts.js";
+import type { Transport } from "../transports/transport.js";
 
 /** What the server says of an event it has taken; with history, where it stands there. */
 export interface Published {
@@ -38,14 +39,12 @@ interface Publish {
 /** See the module. */
 export class Publishes {
   readonly #pending = new Map<string, Publish>();
-  #send: ((frame: ClientFrame) => void) | undefined;
-  #isSerial = false;
 
   get isEmpty(): boolean {
     return this.#pending.size === 0;
   }
 
-  /** Sends an event as soon as there is a connection. */
+  /** Queues an event for `flush`. */
   add(frame: ClientFrame & { t: "publish" }, now: number): Promise<Published> {
     return new Promise((resolve, reject) => {
       if (this.#pending.size >= PUBLISHES_MAX) {
@@ -57,19 +56,10 @@ export class Publishes {
       }
       const publish = { frame, dueAt: now + ANSWER_LIMIT_MS, resolve, reject, isSent: false };
       this.#pending.set(frame.id, publish);
-      this.#flush();
     });
   }
 
-  /** With `isSerial`, at most one event awaits its response at a time. */
-  handleLive(send: (frame: ClientFrame) => void, isSerial = false): void {
-    this.#send = send;
-    this.#isSerial = isSerial;
-    this.#flush();
-  }
-
   handleLost(): void {
-    this.#send = undefined;
     for (const publish of this.#pending.values()) {
       const message = "connection lost before the response; the event may have been published";
       if (publish.isSent) this.#reject(publish, "connection-lost", message);
@@ -79,14 +69,12 @@ export class Publishes {
   handleAck(id: string, cursor: Cursor | undefined): void {
     const publish = this.#take(id);
     publish?.resolve(cursor === undefined ? {} : { cursor });
-    this.#flush();
   }
 
   /** False if the error is about no event of ours. */
   handleError(frame: ErrorFrame): boolean {
     const publish = frame.id === undefined ? undefined : this.#take(frame.id);
     publish?.reject(errorOf(frame, `channel:${publish.frame.channel}`));
-    this.#flush();
     return publish !== undefined;
   }
 
@@ -95,7 +83,6 @@ export class Publishes {
     for (const publish of this.#pending.values()) {
       if (now >= publish.dueAt) this.#reject(publish, "timeout", message);
     }
-    this.#flush();
   }
 
   /** When `handleTime` has something to do; infinite if never. Older events are due first. */
@@ -106,19 +93,18 @@ export class Publishes {
 
   /** Everything is over. */
   rejectAll(error: TidingsError): void {
-    this.#send = undefined;
     for (const publish of this.#pending.values()) publish.reject(error);
     this.#pending.clear();
   }
 
-  #flush(): void {
-    if (!this.#send) return;
+  /** Sends the queued events over a live transport. */
+  flush(transport: Transport | undefined): void {
     for (const publish of this.#pending.values()) {
       if (!publish.isSent) {
         publish.isSent = true;
-        this.#send(publish.frame);
+        transport?.send(publish.frame);
       }
-      if (this.#isSerial) return;
+      if (transport?.mayReorder) return;
     }
   }
 

@@ -213,6 +213,7 @@ export class BaseLink {
       this.subscriptions.refuseAll(error);
       this.#publishes.rejectAll(error);
     }
+    if (this.#liveGeneration) this.#publishes.flush(this.#transport);
     this.#tellPhase();
     this.#schedule();
   }
@@ -335,7 +336,6 @@ export class BaseLink {
       if (generation === this.connection.generation) this.#transport?.send(frame);
     };
     this.subscriptions.handleLive(send, now);
-    this.#publishes.handleLive(send, this.#transport?.mayReorder);
   }
 
   #handleError(frame: ErrorFrame, now: number): void {
