@@ -68,13 +68,15 @@ type SseLoader = () => Promise<{ StreamTransport: typeof StreamTransport }>;
 /** See the module. */
 export class BaseLink {
   observer: LinkObserver | undefined;
+  /** While the phase is `waiting`, the time of the next attempt in Unix milliseconds. */
+  reconnectAt: number | undefined;
   readonly keepMs: number;
   readonly clock: Clock;
   readonly random: Random;
   readonly #options: LinkOptions;
   readonly #loadSse: SseLoader;
   protected readonly endpoint: Endpoint;
-  protected readonly connection: Connection;
+  readonly #connection: Connection;
   protected readonly subscriptions: Subscriptions;
   readonly #publishes = new Publishes();
   protected readonly session: Session;
@@ -108,7 +110,7 @@ export class BaseLink {
     this.clock = options.clock ?? systemClock;
     this.random = options.random ?? Math.random;
     this.endpoint = new Endpoint(options, this.clock);
-    this.connection = new Connection(this.endpoint.preference, this.random);
+    this.#connection = new Connection(this.endpoint.preference, this.random);
     this.keepMs = checked("keepMs", options.keepMs ?? KEEP_MS);
     this.subscriptions = new Subscriptions(this.keepMs, this.random, () => this.#nextId());
     this.session = new Session(options.token, this.clock, this.random, {
@@ -120,7 +122,7 @@ export class BaseLink {
   }
 
   get phase(): Phase {
-    return this.connection.phase;
+    return this.#connection.phase;
   }
 
   get member(): string | undefined {
@@ -179,7 +181,7 @@ export class BaseLink {
   reconnectNow(): void {
     this.#lastError = undefined;
     this.#act((now) => {
-      this.connection.reconnectNow(now);
+      this.#connection.reconnectNow(now);
       this.subscriptions.retry(now);
     });
   }
@@ -196,7 +198,7 @@ export class BaseLink {
     this.session.close();
     this.observer?.onClose();
     this.#unlisten?.();
-    this.#act(() => this.connection.release());
+    this.#act(() => this.#connection.release());
   }
 
   /** Does something, then whatever follows from it. Every input of the client goes through here. */
@@ -204,7 +206,7 @@ export class BaseLink {
     input(this.clock.now());
     this.#wantOrRelease();
     let action: Action | undefined;
-    while ((action = this.connection.pollAction())) this.#perform(action);
+    while ((action = this.#connection.pollAction())) this.#perform(action);
     this.#noticeLoss();
     // Also for what was asked for after the failure.
     if (this.#isOver) {
@@ -220,16 +222,16 @@ export class BaseLink {
 
   /** True if the connection has failed and no other token is awaited. */
   get #isOver(): boolean {
-    return this.connection.phase === "failed" && !this.session.isRenewing;
+    return this.#connection.phase === "failed" && !this.session.isRenewing;
   }
 
   #wantOrRelease(): void {
     const isNeeded = !this.subscriptions.isEmpty || !this.#publishes.isEmpty;
     if (isNeeded && !this.#isHidden && !this.isClosed) {
       this.#unlisten ??= this.#listenToPage();
-      this.connection.want(this.clock.now());
-    } else if (this.connection.phase !== "idle") {
-      this.connection.release();
+      this.#connection.want(this.clock.now());
+    } else if (this.#connection.phase !== "idle") {
+      this.#connection.release();
     }
   }
 
@@ -247,7 +249,7 @@ export class BaseLink {
       }
       case "beat":
         this.#transport?.send({ t: "beat" });
-        if (this.connection.isProbing) this.#transport?.probe?.();
+        if (this.#connection.isProbing) this.#transport?.probe?.();
         break;
       case "close":
         // A close that is followed by a retry delay is a timeout.
@@ -265,25 +267,25 @@ export class BaseLink {
     try {
       const sse = kind === "sse" || !this.endpoint.WebSocket ? await this.#loadSse() : undefined;
       await this.session.obtain();
-      if (generation !== this.connection.generation) return;
+      if (generation !== this.#connection.generation) return;
       this.#transport = this.endpoint.open(kind, this.#eventsOf(generation), sse?.StreamTransport);
     } catch (cause) {
       if (cause instanceof TidingsError && cause.code === "bad-request") return this.#end(cause);
       this.#retryCause = temporary("dial-failed", "could not start connecting", cause);
       this.report(this.#retryCause);
-      this.#act((now) => this.connection.handleClosed(generation, CLOSE_ABNORMAL, now));
+      this.#act((now) => this.#connection.handleClosed(generation, CLOSE_ABNORMAL, now));
     }
   }
 
   /** What the caller asks for can't be had, however often it is tried. */
   #end(error: TidingsError): void {
     this.#lastError = error;
-    this.#act(() => this.connection.refuse());
+    this.#act(() => this.#connection.refuse());
   }
 
   /** What one link reports; nothing of it counts once another one has taken its place. */
   #eventsOf(generation: number): TransportEvents {
-    const connection = this.connection;
+    const connection = this.#connection;
     const ifCurrent = (input: (now: number) => void) => {
       if (generation === connection.generation) this.#act(input);
     };
@@ -303,12 +305,12 @@ export class BaseLink {
     switch (frame.t) {
       case "hello":
         this.#member = frame.session;
-        this.connection.handleHello(generation, frame, now);
-        if (this.connection.phase === "live") this.#handleLive(generation, now);
+        this.#connection.handleHello(generation, frame, now);
+        if (this.#connection.phase === "live") this.#handleLive(generation, now);
         break;
       case "reconnect":
         this.subscriptions.handleFrame(frame, now);
-        this.connection.handleReconnect(generation, frame.delayMs, now);
+        this.#connection.handleReconnect(generation, frame.delayMs, now);
         break;
       case "update-available":
         this.handleUpdate(frame.build);
@@ -333,7 +335,7 @@ export class BaseLink {
     this.session.handleAccepted();
     const send = (frame: ClientFrame) => {
       if (frame.t === "subscribe" && isChannel(frame.scope)) frame.client = this.id;
-      if (generation === this.connection.generation) this.#transport?.send(frame);
+      if (generation === this.#connection.generation) this.#transport?.send(frame);
     };
     this.subscriptions.handleLive(send, now);
   }
@@ -347,7 +349,7 @@ export class BaseLink {
     }
     if (frame.id !== undefined || frame.scope !== undefined) return;
     this.#lastError = errorOf(frame);
-    if (this.connection.phase === "live" && TOKEN_CODES.includes(frame.code)) {
+    if (this.#connection.phase === "live" && TOKEN_CODES.includes(frame.code)) {
       this.session.renew();
     }
     this.report(this.#lastError);
@@ -383,9 +385,9 @@ export class BaseLink {
 
   #handleRenewed(token: string | undefined): void {
     this.#act((now) => {
-      const { phase } = this.connection;
+      const { phase } = this.#connection;
       if (phase === "live" && token !== undefined) this.#sendToken(token);
-      else if (["greeting", "live", "failed"].includes(phase)) this.connection.reconnectNow(now);
+      else if (["greeting", "live", "failed"].includes(phase)) this.#connection.reconnectNow(now);
       this.subscriptions.retry(now, { isAutomatic: !this.#isTokenReplaced });
       this.#isTokenReplaced = false;
     });
@@ -406,9 +408,9 @@ export class BaseLink {
 
   /** The link that was live is not any more, for whichever reason. */
   #noticeLoss(): void {
-    const isUp = this.connection.phase === "live" || this.connection.phase === "leaving";
+    const isUp = this.#connection.phase === "live" || this.#connection.phase === "leaving";
     if (this.#liveGeneration === undefined) return;
-    if (isUp && this.#liveGeneration === this.connection.generation) return;
+    if (isUp && this.#liveGeneration === this.#connection.generation) return;
     this.#liveGeneration = undefined;
     this.#sentToken = undefined;
     this.#repeatAt = Infinity;
@@ -419,9 +421,12 @@ export class BaseLink {
   }
 
   #tellPhase(): void {
-    const { phase } = this.connection;
+    const { phase } = this.#connection;
     if (phase === this.#toldPhase || (phase === "failed" && !this.#isOver)) return;
     this.#toldPhase = phase;
+    const wall = this.clock.wall();
+    const delayMs = this.#connection.pollTimeout(this.clock.now(), wall) ?? 0;
+    this.reconnectAt = phase === "waiting" ? wall + delayMs : undefined;
     const error = phase === "failed" ? this.#failure() : undefined;
     this.observer?.onPhase(phase, error);
     callListener(() => this.#options.onPhase?.(phase, error));
@@ -429,7 +434,7 @@ export class BaseLink {
 
   #schedule(): void {
     const now = this.clock.now();
-    const timeoutAt = now + (this.connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
+    const timeoutAt = now + (this.#connection.pollTimeout(now, this.clock.wall()) ?? Infinity);
     const nextAt = Math.min(
       timeoutAt,
       this.#repeatAt,
@@ -448,7 +453,7 @@ export class BaseLink {
   #handleTimer(): void {
     this.#timerAt = Infinity;
     this.#act((now) => {
-      this.connection.handleTime(now, this.clock.wall());
+      this.#connection.handleTime(now, this.clock.wall());
       if (now >= this.#repeatAt) this.#repeatDropped(now);
       this.subscriptions.handleTime(now);
       this.#publishes.handleTime(now);
@@ -457,11 +462,11 @@ export class BaseLink {
 
   #listenToPage(): () => void {
     return page.listen(
-      () => this.#act((now) => this.connection.probe(now)),
+      () => this.#act((now) => this.#connection.probe(now)),
       (isCached) => {
         this.#isHidden = isCached;
         this.#act((now) => {
-          if (!isCached) this.connection.reconnectNow(now);
+          if (!isCached) this.#connection.reconnectNow(now);
         });
       },
     );

@@ -57,8 +57,8 @@ export class Connection {
   #failures = 0;
   #heartbeatMs = HEARTBEAT_MS;
   /** When to dial, in `waiting` and `leaving`. */
-  resumeAt = 0;
-  /** True if the server chose `resumeAt`: then waking or coming online does not shorten it. */
+  #resumeAt = 0;
+  /** True if the server chose `#resumeAt`: then waking or coming online does not shorten it. */
   #directed = false;
   /** When to give up, in `dialling` and `greeting`. */
   #dialLimitAt = 0;
@@ -159,7 +159,7 @@ export class Connection {
   handleReconnect(generation: number, delayMs: number | undefined, now: number): void {
     if (generation !== this.#generation || !this.#isLinked()) return;
     this.#directed = delayMs !== undefined;
-    this.resumeAt = now + this.#nextDelay(delayMs);
+    this.#resumeAt = now + this.#nextDelay(delayMs);
     this.#enter("leaving");
   }
 
@@ -178,7 +178,7 @@ export class Connection {
     if (this.#phase === "live") this.#attend(now);
     else if (this.#isOpening() && now >= this.#dialLimitAt) {
       this.#giveUp(now, "handshake timed out");
-    } else if (this.#isDelayed() && now >= this.resumeAt) {
+    } else if (this.#isDelayed() && now >= this.#resumeAt) {
       this.#drop(CLOSE_GIVEN_UP, "reconnect delay elapsed");
       this.#dial(now);
     }
@@ -202,7 +202,7 @@ export class Connection {
   }
 
   #dueAt(now: number): number | undefined {
-    if (this.#isDelayed()) return this.resumeAt;
+    if (this.#isDelayed()) return this.#resumeAt;
     if (this.#isOpening()) return this.#dialLimitAt;
     if (this.#phase !== "live") return undefined;
     return Math.min(now + LOOK_MS, this.#beatAt, this.#deadAt());
@@ -241,12 +241,12 @@ export class Connection {
   #handleWake(now: number, sleptMs: number): void {
     // A clock that stood still has not counted the wait down. One that ran on has, and then the
     // wait is over anyway.
-    if (this.#isDelayed()) this.resumeAt -= sleptMs;
+    if (this.#isDelayed()) this.#resumeAt -= sleptMs;
     if (this.#isOpening()) this.#dialLimitAt = now;
     this.probe(now);
   }
 
-  /** True until `resumeAt`. */
+  /** True until `#resumeAt`. */
   #isDelayed(): boolean {
     return this.#phase === "waiting" || this.#phase === "leaving";
   }
@@ -277,7 +277,7 @@ export class Connection {
     const wasLive = this.#phase === "live" || this.#phase === "leaving";
     if (wasLive && now - this.#liveSince >= STABLE_MS) this.#failures = 0;
     if (this.#isOpening()) this.#choice.handleFailed();
-    if (this.#phase !== "leaving") this.resumeAt = now + this.#nextDelay(undefined);
+    if (this.#phase !== "leaving") this.#resumeAt = now + this.#nextDelay(undefined);
     // What the lost link still reports is about a generation that no longer counts.
     this.#generation += 1;
     this.#enter("waiting");

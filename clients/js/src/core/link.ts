@@ -10,25 +10,12 @@ import { closedError } from "./errors.js";
 export { type LinkObserver, type LinkOptions, links } from "./base-link.js";
 
 export class Link extends BaseLink {
-  #retry: [monotonic: number, wall: number] | undefined;
-
   constructor(options: LinkOptions) {
     super(options, () => import("../transports/sse-transport.js"));
   }
 
   get token(): string | undefined {
     return this.session.token;
-  }
-
-  /** When the next attempt to connect is due, in Unix milliseconds, if one is being waited for. */
-  get reconnectAt(): number | undefined {
-    const { phase, resumeAt } = this.connection;
-    if (phase !== "waiting" && phase !== "leaving") return undefined;
-    // The two clocks tick separately, so each delay is converted once to give a stable value.
-    if (this.#retry?.[0] !== resumeAt) {
-      this.#retry = [resumeAt, this.clock.wall() + resumeAt - this.clock.now()];
-    }
-    return this.#retry[1];
   }
 
   /** Sends an authenticated request, unless it is aborted while the token is being obtained. */
