@@ -1,6 +1,6 @@
-"""Client for the live queries, event log, channels and held streams of a Tidings server."""
+"""Client for the queries, mutations, event log, channels and held streams of a Tidings server."""
 
-from .client import Client, HoldPublished
+from .client import AsyncClient, Client, HoldPublished
 from .errors import (
     AggregateDeleted,
     AggregateRecreated,
@@ -19,7 +19,7 @@ from .errors import (
     UnsupportedQuery,
     VersionConflict,
 )
-from .event_log import EventLog
+from .event_log import AsyncEventLog, EventLog
 from .live import LiveOptions
 from .messages import (
     AggregatePage,
@@ -34,7 +34,10 @@ from .messages import (
     LogPage,
 )
 from .projection import Projection, Step
-from .watch import Gap, Notification, Watch
+from .queries import Mutated
+from .subscription import AsyncSubscription, Gap, Subscription
+from .updates import ChannelEvent, DocumentChange, Presence, Records
+from .watch import Notification, Watch
 
 __all__ = [
     "AggregateDeleted",
@@ -44,11 +47,16 @@ __all__ = [
     "Append",
     "Appended",
     "AppendedAtomically",
+    "AsyncClient",
+    "AsyncEventLog",
+    "AsyncSubscription",
     "Batch",
+    "ChannelEvent",
     "Client",
     "Conflict",
     "ConnectionFailed",
     "CursorInvalid",
+    "DocumentChange",
     "Event",
     "EventLog",
     "EventsTrimmed",
@@ -62,11 +70,15 @@ __all__ = [
     "LogEntry",
     "LogPage",
     "MultipleShards",
+    "Mutated",
     "NotFound",
     "NotPermitted",
     "Notification",
+    "Presence",
     "Projection",
+    "Records",
     "Step",
+    "Subscription",
     "TidingsError",
     "UnexpectedResponse",
     "UnsupportedQuery",

@@ -54,7 +54,10 @@ class ApiError(TidingsError):
         if not self.code:
             # A proxy's 403 or 404 is not the server's decision, but its size limits are final.
             return self.status not in (413, 414, 431)
-        return self.code != "log-damaged" and (self.status in (408, 429) or self.status >= 500)
+        if self.code in ("log-damaged", "mutation-failed", "query-failed"):
+            return False
+        is_in_progress = self.code == "idempotency-key-in-progress"
+        return is_in_progress or self.status in (408, 429) or self.status >= 500
 
     def __str__(self) -> str:
         parts = (self.code, self.members.get("message"), self.members.get("detail"))
@@ -126,7 +129,7 @@ class AggregateDeleted(ApiError):
 
 
 class IdempotencyKeyReused(ApiError):
-    """The idempotency key was already used with other events."""
+    """The idempotency key was already used for another request."""
 
 
 class IdempotencyKeySuperseded(ApiError):
@@ -175,6 +178,11 @@ _CLASSES: dict[str, type[ApiError]] = {
     "unauthorized": NotPermitted,
     "version-conflict": VersionConflict,
 }
+
+
+def retry_after_ms(error: Exception) -> int:
+    """The delay that the server asked for, or 0."""
+    return int(error.members.get("retry_after_ms", 0)) if isinstance(error, ApiError) else 0
 
 
 def api_error(status: int, members: dict[str, Any]) -> ApiError:

@@ -1,8 +1,7 @@
 """The requests of the event log."""
 
 import re
-import weakref
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from .errors import AggregateRecreated, UnexpectedResponse, VersionConflict
@@ -18,17 +17,19 @@ from .messages import (
     LogPage,
     encode_events,
 )
-from .projection import Projection
+from .projection import AsyncProjection, Projection, Step
+from .runtime import blocking, delegate, iterate
 from .streams import OnInterrupt, ShardStreams
+from .subscription import AsyncSubscription, Gap
 from .transport import Json, Transport, path_segment
-from .watch import Watch
+from .watch import Notification, Watch, log_update
 
 PAGE_LEN = 1000
 UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 
 
-class EventLog:
-    """A server's event log, available as `Client.events`. Aggregates are named `ORG/TYPE/ID`.
+class AsyncEventLog:
+    """A server's event log, available as `AsyncClient.events`. Aggregates are named `ORG/TYPE/ID`.
 
     Only watches and projections retry. An append that fails with `ConnectionFailed` may have been
     applied, and is safe to repeat if it has an idempotency key.
@@ -36,10 +37,8 @@ class EventLog:
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
-        # Unlike a `WeakSet`, this can be copied atomically, so it needs no lock.
-        self._streams: set[weakref.ref[ShardStreams]] = set()
 
-    def append(
+    async def append(
         self,
         name: str,
         events: Iterable[Event],
@@ -48,9 +47,11 @@ class EventLog:
         idempotency_key: str | None = None,
     ) -> Appended:
         """Appends one batch, if the aggregate is at version `expect`. 0 means that it is new."""
-        return self._write("POST", name, {"expect": expect}, encode_events(events), idempotency_key)
+        return await self._write(
+            "POST", name, {"expect": expect}, encode_events(events), idempotency_key
+        )
 
-    def append_atomically(
+    async def append_atomically(
         self, appends: Iterable[Append], *, idempotency_key: str | None = None
     ) -> AppendedAtomically:
         """Applies all of `appends` or none. They must be on one shard."""
@@ -64,15 +65,15 @@ class EventLog:
 
         with _check_conflicts([entry["name"] for entry in entries]):
             body = {"appends": entries}
-            return self._transport.request(
+            return await self._transport.request(
                 "POST", "/v1/events", decode, None, body, idempotency_key
             )
 
-    def trim(self, name: str, keep_from: int, *, expect: int | None = None) -> Appended:
+    async def trim(self, name: str, keep_from: int, *, expect: int | None = None) -> Appended:
         """Drops the versions below `keep_from`."""
-        return self._write("POST", name, {"trim": keep_from, "expect": expect})
+        return await self._write("POST", name, {"trim": keep_from, "expect": expect})
 
-    def delete(
+    async def delete(
         self,
         name: str,
         *,
@@ -86,9 +87,9 @@ class EventLog:
         `continue_versions`.
         """
         params = {"expect": expect, "recreate": recreate or None, "continue": continue_versions}
-        return self._write("DELETE", name, params)
+        return await self._write("DELETE", name, params)
 
-    def read(
+    async def read(
         self,
         name: str,
         *,
@@ -97,11 +98,11 @@ class EventLog:
         backwards: bool = False,
         types: Sequence[str] = (),
         limit: int | None = None,
-    ) -> Iterator[Batch]:
+    ) -> AsyncIterator[Batch]:
         """Yields up to `limit` batches, and fetches pages as needed. Both bounds are inclusive."""
         incarnation = None
         while limit is None or limit > 0:
-            page = self.read_page(
+            page = await self.read_page(
                 name,
                 from_version=from_version,
                 to_version=to_version,
@@ -111,14 +112,15 @@ class EventLog:
             )
             if incarnation not in (None, page.incarnation):
                 raise AggregateRecreated(f"`{name}` was deleted and recreated during the read")
-            yield from page.batches
+            for batch in page.batches:
+                yield batch
             if page.next is None:
                 return
             incarnation, from_version = page.incarnation, page.next
             if limit is not None:
                 limit -= len(page.batches)
 
-    def read_page(
+    async def read_page(
         self,
         name: str,
         *,
@@ -141,9 +143,9 @@ class EventLog:
             _check_name(json["name"], {_canonical(name)})
             return AggregatePage._from_json(json)
 
-        return self._transport.request("GET", _aggregate_path(name), decode, params)
+        return await self._transport.request("GET", _aggregate_path(name), decode, params)
 
-    def read_log(
+    async def read_log(
         self,
         scope: str,
         since: str | None = None,
@@ -158,19 +160,20 @@ class EventLog:
         """
         since = since or None
         params = {"scope": scope, "since": since, "type": types, "limit": limit, "split": split}
-        return self._transport.request("GET", "/v1/event-log", LogPage._from_json, params)
+        return await self._transport.request("GET", "/v1/event-log", LogPage._from_json, params)
 
-    def list(
+    async def list(
         self, parent: str = "", *, after: str | None = None, deleted: bool = False
-    ) -> Iterator[Listed]:
+    ) -> AsyncIterator[Listed]:
         """Yields the orgs, the types of `ORG` or the aggregates of `ORG/TYPE`, in byte order."""
         while True:
-            page = self.list_page(parent, after=after, deleted=deleted)
-            yield from page.items
+            page = await self.list_page(parent, after=after, deleted=deleted)
+            for item in page.items:
+                yield item
             if (after := page.next) is None:
                 return
 
-    def list_page(
+    async def list_page(
         self,
         parent: str = "",
         *,
@@ -192,55 +195,73 @@ class EventLog:
                     raise UnexpectedResponse(f"the list of `{parent}` contains `{item.name}`")
             return page
 
-        return self._transport.request("GET", _path(segments), decode, params)
+        return await self._transport.request("GET", _path(segments), decode, params)
 
-    def watch(
+    async def watch(
         self, scope: str, since: str | None = None, *, on_interrupt: OnInterrupt | None = None
-    ) -> Watch:
+    ) -> AsyncSubscription[Notification | Gap]:
         """Watches `scope` after the position `since`, or from now.
 
         Raises any error that prevents it from opening. Afterwards, transient errors are logged and
         passed to `on_interrupt`, and the watch resumes without missing a change.
         """
-        return Watch(self._new_streams(scope, on_interrupt), since)
+        return await AsyncSubscription(self._new_streams(scope, on_interrupt), log_update)._open(
+            since
+        )
 
-    def project(
+    async def project(
         self,
         scope: str,
         checkpoint: str | None = None,
         *,
         types: Sequence[str] = (),
         on_interrupt: OnInterrupt | None = None,
-    ) -> Projection:
+    ) -> AsyncSubscription[Step]:
         """Follows `scope`, with events, after `checkpoint` or from the beginning.
 
         Unless the scope has `op`, the entries are its writes, trims and deletes. Errors are handled
         as in `watch`. `CursorInvalid` means that the log was replaced: rebuild the read model.
         """
 
-        def read_log(shard_scope: str, cursor: str) -> LogPage:
-            return self.read_log(shard_scope, cursor, types=types)
+        async def read_log(shard_scope: str, cursor: str) -> LogPage:
+            return await self.read_log(shard_scope, cursor, types=types)
 
         if ";op=" not in scope:
             scope += ";op=write,trim,delete"
-        return Projection(self._new_streams(scope, on_interrupt), read_log, checkpoint)
+        streams = self._new_streams(scope, on_interrupt)
+        return await AsyncProjection(streams, read_log, checkpoint)._open()
 
-    def _write(
+    async def _write(
         self, method: str, name: str, params: Json, body: object = None, key: str | None = None
     ) -> Appended:
         path = _aggregate_path(name)
         with _check_conflicts([name]):
-            return self._transport.request(method, path, Appended._from_json, params, body, key)
+            return await self._transport.request(
+                method, path, Appended._from_json, params, body, key
+            )
 
     def _new_streams(self, scope: str, on_interrupt: OnInterrupt | None) -> ShardStreams:
-        streams = ShardStreams(self._transport, scope, on_interrupt)
-        self._streams.add(weakref.ref(streams, self._streams.discard))
-        return streams
+        scope = "events:" + scope.removeprefix("events:")
+        return ShardStreams(self._transport, scope, on_interrupt)
 
-    def _close_streams(self) -> None:
-        for reference in self._streams.copy():
-            if streams := reference():
-                streams.close()
+
+class EventLog:
+    """The blocking form of `AsyncEventLog`, available as `Client.events`."""
+
+    def __init__(self, log: AsyncEventLog) -> None:
+        self._async = log
+
+    append = blocking(AsyncEventLog.append)
+    append_atomically = blocking(AsyncEventLog.append_atomically)
+    trim = blocking(AsyncEventLog.trim)
+    delete = blocking(AsyncEventLog.delete)
+    read = delegate(AsyncEventLog.read, iterate)
+    read_page = blocking(AsyncEventLog.read_page)
+    read_log = blocking(AsyncEventLog.read_log)
+    list = delegate(AsyncEventLog.list, iterate)
+    list_page = blocking(AsyncEventLog.list_page)
+    watch = delegate(AsyncEventLog.watch, Watch)
+    project = delegate(AsyncEventLog.project, Projection)
 
 
 def _canonical(name: str) -> str:

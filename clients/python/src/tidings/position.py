@@ -9,6 +9,13 @@ def split_cursor(cursor: str) -> tuple[str, int]:
     return epoch, int(sequence)
 
 
+def covers(cursor: str, other: str) -> bool:
+    """True if `other` is in the same epoch as `cursor`, and not after it."""
+    epoch, sequence = split_cursor(cursor)
+    other_epoch, other_sequence = split_cursor(other)
+    return epoch == other_epoch and other_sequence <= sequence
+
+
 def split_position(position: str | None) -> list[str]:
     """Returns the cursors, with an empty string for a shard that has none."""
     position = (position or "").strip()

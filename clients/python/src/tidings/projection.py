@@ -4,15 +4,14 @@ The watch is opened first and only wakes the projection. Entries always come fro
 after the checkpoint, so catching up and following can neither overlap nor miss a change.
 """
 
-import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Self
 
 from .messages import LogEntry, LogPage
-from .position import fit_to_shards, split_cursor, split_position
+from .position import covers, fit_to_shards, split_position
 from .streams import ShardStreams
+from .subscription import AsyncSubscription, Subscription
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,66 +27,47 @@ class Step:
     is_caught_up: bool
 
 
-class Projection:
+class Projection(Subscription[Step]):
     """An iterator of steps that resumes after transient errors. See `EventLog.project`."""
 
+
+class AsyncProjection(AsyncSubscription[Step]):
+    """Its position is the checkpoint, which the streams do not move."""
+
     def __init__(
-        self, streams: ShardStreams, read_log: Callable[[str, str], LogPage], checkpoint: str | None
+        self,
+        streams: ShardStreams,
+        read_log: Callable[[str, str], Awaitable[LogPage]],
+        checkpoint: str | None,
     ) -> None:
-        self._streams = streams
+        super().__init__(streams, lambda _shard, _item: None)
         self._read_log = read_log
         self._cursors = split_position(checkpoint)
         self._behind: deque[int] = deque()
         self._has_caught_up = False
-        weakref.finalize(self, streams.close)
-        try:
-            self._connect()
-        except BaseException:
-            self.close()
-            raise
 
-    def close(self) -> None:
-        """Ends the iteration. It can be called from any thread."""
-        self._streams.close()
+    @property
+    def position(self) -> str:
+        return ",".join(self._cursors)
 
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Step:
-        while not self._streams.is_closed:
-            try:
-                if not self._streams.is_connected:
-                    self._connect()
-                elif not self._behind:
-                    self._wait()
-                elif step := self._read():
-                    return step
-            except Exception as error:
-                self._streams.recover(error)
-        raise StopIteration
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.close()
-
-    def _connect(self) -> None:
+    async def _connect(self, cursors: list[str]) -> None:
         # Reading every shard again also checks the checkpoint against a restored or replaced log.
-        shards = len(self._streams.connect([]))
+        await self._streams.connect([])
+        shards = len(self._streams.subscribers)
         self._cursors = fit_to_shards(self._cursors, shards)
         self._behind = deque(range(shards))
 
-    def _wait(self) -> None:
-        shard, frame = self._streams.receive()
-        epoch, sequence = split_cursor(frame["cursor"])
-        read_epoch, read_sequence = split_cursor(self._cursors[shard])
-        if epoch != read_epoch or sequence > read_sequence:
+    async def _advance(self) -> Step | None:
+        if self._behind:
+            return await self._read()
+        shard, item = await self._streams.receive()
+        if not covers(self._cursors[shard], item["cursor"]):
             self._behind.append(shard)
+        return None
 
-    def _read(self) -> Step | None:
+    async def _read(self) -> Step | None:
         shard = self._behind[0]
-        page = self._read_log(self._streams.scopes[shard], self._cursors[shard])
+        page = await self._read_log(self._streams.subscribers[shard].scope, self._cursors[shard])
         self._cursors[shard] = page.cursor
         self._behind.popleft()
         if page.next is not None:
@@ -97,5 +77,5 @@ class Projection:
         is_caught_up = not self._behind
         if page.entries or (is_caught_up and not self._has_caught_up):
             self._has_caught_up = is_caught_up
-            return Step(page.entries, ",".join(self._cursors), is_caught_up)
+            return Step(page.entries, self.position, is_caught_up)
         return None

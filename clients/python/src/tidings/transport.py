@@ -3,11 +3,19 @@
 import json
 import math
 import re
-import socket
 import ssl
+import weakref
 from collections import deque
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from time import monotonic
 from typing import Any, TypeVar
@@ -15,14 +23,18 @@ from urllib.parse import quote
 
 import httpx
 
+from . import ndjson
 from .errors import ApiError, ConnectionFailed, TidingsError, UnexpectedResponse, api_error
 from .process_local import ProcessLocal
+from .runtime import Runtime
 
 Json = dict[str, Any]
 _T = TypeVar("_T")
+_Connection = httpx.Client | httpx.AsyncClient
 
-# Three heartbeats of an idle watch.
-_STREAM_TIMEOUT_MIN = 15.0
+# The server's intervals. A stream is lost after three without a heartbeat.
+_HEARTBEAT_S = 20.0
+_LOG_HEARTBEAT_S = 5.0
 # A response body, or one frame of a stream, may take this many times the timeout of one read.
 _BODY_TIMEOUT_FACTOR = 10
 _IDLE_CONNECTIONS_MAX = 128
@@ -40,26 +52,34 @@ class Transport:
     """
 
     def __init__(
-        self, urls: Sequence[str], token: str, timeout: float, tls: ssl.SSLContext | None
+        self,
+        runtime: Runtime,
+        urls: Sequence[str],
+        token: str,
+        timeout: float,
+        tls: ssl.SSLContext | None,
     ) -> None:
         for url in urls:
             if not url.startswith(("http://", "https://")):
                 raise ValueError(f"the URL must start with http:// or https://, found {url!r}")
+        self.runtime = runtime
+        # Unlike a `WeakSet`, this can be copied atomically, so it needs no lock.
+        self.on_close: set[weakref.WeakMethod[Callable[[], None]]] = set()
         self._urls = [url.rstrip("/") for url in urls]
         self._current = 0
         self._timeout = timeout
-        self._body_timeout = (timeout or math.inf) * _BODY_TIMEOUT_FACTOR
-        self._new_connection = partial(
-            httpx.Client,
+        self.body_timeout = (timeout or math.inf) * _BODY_TIMEOUT_FACTOR
+        self._new_connection: Callable[..., _Connection] = partial(
+            runtime.Connection,
             headers={"Authorization": f"Bearer {token}"} if token else {},
             timeout=timeout,
         )
         # OpenSSL takes a context's locks during a handshake.
         self._tls = ProcessLocal(lambda: tls or httpx.create_ssl_context())
-        self._idle: ProcessLocal[deque[httpx.Client]] = ProcessLocal(deque)
+        self._idle: ProcessLocal[deque[_Connection]] = ProcessLocal(deque)
         self._is_closed = False
 
-    def request(
+    async def request(
         self,
         method: str,
         path: str,
@@ -75,45 +95,54 @@ class Transport:
         headers = {} if idempotency_key is None else {"Idempotency-Key": idempotency_key}
         query = _query(params or {})
 
-        def send(url: str) -> _T:
-            with _connection_errors(), self._connection() as http:
-                request = http.stream(method, url + path, params=query, json=body, headers=headers)
-                with request as response:
-                    self._raise_for_status(response)
-                    return _parse(self._read_body(response), decode)
+        async def send(url: str) -> _T:
+            async with self._connection() as http, AsyncExitStack() as resources:
+                # Without parameters, httpx keeps the query of `path`.
+                request = http.build_request(
+                    method, url + path, params=query or None, json=body, headers=headers
+                )
+                response = await self._send(http, request, resources)
+                return _parse(await self._read_body(response), decode)
 
-        return self._with_failover(send, is_read or method == "GET" or idempotency_key is not None)
+        is_repeatable = is_read or method == "GET" or idempotency_key is not None
+        return await self._with_failover(send, is_repeatable)
 
-    def watch(self, scope: str, since: str | None) -> "Stream":
-        """Opens a stream of the changes after the cursor `since`, or from now."""
-        timeout = httpx.Timeout(self._timeout, read=max(self._timeout, _STREAM_TIMEOUT_MIN))
-        params = _query({"scope": scope, "since": since})
+    async def watch(self, scope: str, options: Json) -> "Stream":
+        """Opens a stream of the changes after the cursor `options["since"]`, or from now."""
+        heartbeat = _LOG_HEARTBEAT_S if scope.startswith("events:") else _HEARTBEAT_S
+        timeout = httpx.Timeout(self._timeout, read=max(self._timeout, 3 * heartbeat))
+        params = _query({"scope": scope} | options)
         headers = {"Accept": "application/x-ndjson"}
 
-        def send(url: str) -> Stream:
-            with _connection_errors(), ExitStack() as resources:
-                http = resources.enter_context(closing(self._acquire()))
-                request = http.stream(
+        async def send(url: str) -> Stream:
+            async with AsyncExitStack() as resources:
+                http = self._acquire()
+                resources.push_async_callback(self.runtime.close, http)
+                request = http.build_request(
                     "GET", url + "/v1/watch", params=params, headers=headers, timeout=timeout
                 )
-                response = resources.enter_context(request)
-                self._raise_for_status(response)
-                return Stream(response, resources.pop_all(), self._body_timeout)
+                response = await self._send(http, request, resources)
+                return Stream(self, scope, response, resources.pop_all())
 
-        return self._with_failover(send, is_repeatable=True)
+        return await self._with_failover(send, is_repeatable=True)
 
-    def close(self) -> None:
-        """Closes the idle connections, and the others when their requests end."""
+    async def close(self) -> None:
+        """Closes the watches and the idle connections, and the others when their requests end."""
         self._is_closed = True
+        for reference in self.on_close.copy():
+            if close := reference():
+                close()
         with suppress(IndexError):
             while True:
-                self._idle.get().pop().close()
+                await self.runtime.close(self._idle.get().pop())
+        await self.runtime.join_aborted()
 
-    def _with_failover(self, send: Callable[[str], _T], is_repeatable: bool) -> _T:
+    async def _with_failover(self, send: Callable[[str], Awaitable[_T]], is_repeatable: bool) -> _T:
         first, count = self._current, len(self._urls)
         for index in range(first, first + count):
             try:
-                return send(self._urls[index % count])
+                with _connection_errors():
+                    return await send(self._urls[index % count])
             except (ApiError, ConnectionFailed) as error:
                 if isinstance(error, ApiError) and not _is_unavailable(error):
                     raise
@@ -123,41 +152,47 @@ class Transport:
                     raise
         raise failure
 
-    def _acquire(self) -> httpx.Client:
+    def _acquire(self) -> _Connection:
         if self._is_closed:
             raise TidingsError("the client is closed")
         with suppress(IndexError):
             return self._idle.get().pop()
         return self._new_connection(verify=self._tls.get())
 
-    @contextmanager
-    def _connection(self) -> Iterator[httpx.Client]:
+    @asynccontextmanager
+    async def _connection(self) -> AsyncIterator[_Connection]:
         http, idle = self._acquire(), self._idle.get()
         try:
             yield http
         except UnexpectedResponse:
             # The right response may still arrive, and the next request must not receive it.
-            http.close()
+            await self.runtime.close(http)
             raise
         finally:
             if len(idle) >= _IDLE_CONNECTIONS_MAX:
-                http.close()
+                await self.runtime.close(http)
             elif not http.is_closed:
                 idle.append(http)
             if self._is_closed:
-                self.close()
+                await self.close()
 
-    def _read_body(self, response: httpx.Response) -> bytes:
+    async def _read_body(self, response: httpx.Response) -> bytes:
         started, chunks = monotonic(), []
-        for chunk in response.iter_bytes():
-            _check_deadline(started, self._body_timeout)
+        read_chunk = self.runtime.body(response)
+        while chunk := await read_chunk():
+            _check_deadline(started, self.body_timeout)
             chunks.append(chunk)
         return b"".join(chunks)
 
-    def _raise_for_status(self, response: httpx.Response) -> None:
+    async def _send(
+        self, http: _Connection, request: httpx.Request, resources: AsyncExitStack
+    ) -> httpx.Response:
+        """Returns a successful response, which `resources` will close, before its body is read."""
+        response = await self.runtime.send(http, request)
+        resources.push_async_callback(self.runtime.close, response)
         if response.is_success:
-            return
-        body = self._read_body(response)
+            return response
+        body = await self._read_body(response)
         with suppress(ValueError, KeyError, TypeError):
             members = json.loads(body)["error"]
             if _ERROR_CODE.fullmatch(members["code"]):
@@ -166,45 +201,38 @@ class Transport:
 
 
 class Stream:
-    """The frames of one NDJSON response. One thread reads and closes it; any may abort it."""
+    """The frames of one NDJSON response."""
 
     def __init__(
-        self, response: httpx.Response, resources: ExitStack, frame_timeout: float
+        self, transport: Transport, scope: str, response: httpx.Response, resources: AsyncExitStack
     ) -> None:
-        self._response = response
-        self._resources = resources
-        self._frame_timeout = frame_timeout
-        self._socket = response.extensions["network_stream"].get_extra_info("socket")
-        self._lines = self._split_lines()
+        self.scope = scope
+        self.response = response
+        self.aclose = resources.aclose
+        self._frame_timeout = transport.body_timeout
+        self._read_chunk = transport.runtime.body(response)
+        self._lines: deque[bytes] = deque()
+        self._partial_line: list[bytes] = []
+        self._translate = ndjson.opening_frames
 
-    def read(self) -> Json:
-        """Waits for the next frame."""
-        with _connection_errors():
-            line = next(self._lines, None)
-        if line is None:
-            raise ConnectionFailed("the server closed the stream")
-        return _parse(line, _frame)
-
-    def abort(self) -> None:
-        """Makes a blocked `read` fail, which closing the socket would not."""
-        with suppress(OSError):
-            # `SSLSocket.shutdown` would also discard the TLS state that the reader is using.
-            socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
-
-    def close(self) -> None:
-        """Releases the connection."""
-        self._resources.close()
-
-    def _split_lines(self) -> Iterator[bytes]:
-        # `iter_lines` also splits at U+2028, which a name may contain.
-        started, rest = monotonic(), b""
-        for chunk in self._response.iter_bytes():
-            *lines, rest = (rest + chunk).split(b"\n")
-            if lines:
-                yield from lines
-                started = monotonic()
-            else:
-                _check_deadline(started, self._frame_timeout)
+    async def read(self) -> list[Json | TidingsError]:
+        """Waits for the next line, and returns its frames."""
+        started = monotonic()
+        while not self._lines:
+            _check_deadline(started, self._frame_timeout)
+            with _connection_errors():
+                chunk = await self._read_chunk()
+            if not chunk:
+                raise ConnectionFailed("the server closed the stream")
+            self._partial_line.append(chunk)
+            # `iter_lines` also splits at U+2028, which a name may contain.
+            if b"\n" in chunk:
+                *lines, rest = b"".join(self._partial_line).split(b"\n")
+                self._lines.extend(lines)
+                self._partial_line = [rest]
+        frames = _parse(self._lines.popleft(), partial(self._translate, self.scope))
+        self._translate = ndjson.frames
+        return frames
 
 
 def path_segment(text: str) -> str:
@@ -228,12 +256,6 @@ def _parse(text: bytes, decode: Callable[[Json], _T]) -> _T:
         return decode(json.loads(text))
     except (ValueError, LookupError, TypeError, AttributeError) as error:
         raise UnexpectedResponse(f"expected a Tidings response, found {text[:100]!r}") from error
-
-
-def _frame(frame: Json) -> Json:
-    if not isinstance(frame["op"], str) or not isinstance(frame["cursor"], str):
-        raise TypeError("`op` and `cursor` must be strings")
-    return frame
 
 
 def _check_deadline(started: float, timeout: float) -> None:

@@ -1,12 +1,10 @@
 """Notifications of the changes in a scope."""
 
-import weakref
 from dataclasses import dataclass
-from typing import Self
+from typing import Self, get_args
 
 from .messages import Op
-from .position import split_position
-from .streams import ShardStreams
+from .subscription import Gap, Subscription
 from .transport import Json
 
 
@@ -40,57 +38,12 @@ class Notification:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class Gap:
-    """The cursor at index `shard` was rejected, so the watch continues from that shard's head."""
-
-    shard: int
-    reason: str
-
-
-class Watch:
+class Watch(Subscription[Notification | Gap]):
     """An iterator of notifications that resumes after transient errors. See `EventLog.watch`."""
 
-    def __init__(self, streams: ShardStreams, since: str | None) -> None:
-        self._streams = streams
-        weakref.finalize(self, streams.close)
-        self._cursors = streams.connect(split_position(since))
 
-    @property
-    def position(self) -> str:
-        """Everything up to here has been returned. Pass it as `since` to resume."""
-        return ",".join(self._cursors)
-
-    def close(self) -> None:
-        """Ends the iteration. It can be called from any thread."""
-        self._streams.close()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Notification | Gap:
-        while not self._streams.is_closed:
-            try:
-                if update := self._advance():
-                    return update
-            except Exception as error:
-                self._streams.recover(error)
-        raise StopIteration
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exception: object) -> None:
-        self.close()
-
-    def _advance(self) -> Notification | Gap | None:
-        if not self._streams.is_connected:
-            self._cursors = self._streams.connect(self._cursors)
-        shard, frame = self._streams.receive()
-        update: Notification | Gap | None = None
-        if frame["op"] == "gap":
-            update = Gap(shard, frame["reason"])
-        elif frame["op"] in ("create", "write", "trim", "delete"):
-            update = Notification._from_json(frame)
-        self._cursors[shard] = frame["cursor"]
-        return update
+def log_update(shard: int, item: Json) -> Notification | Gap | None:
+    """Decodes an item of the event log."""
+    if item["op"] == "gap":
+        return Gap._from_json(shard, item)
+    return Notification._from_json(item) if item["op"] in get_args(Op) else None

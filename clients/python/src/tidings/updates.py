@@ -1,0 +1,73 @@
+"""What the watches of channels and documents yield."""
+
+from dataclasses import dataclass
+from typing import Any, Literal
+
+from .subscription import Gap
+from .transport import Json
+
+
+@dataclass(frozen=True, slots=True)
+class ChannelEvent:
+    """`cursor` is `None` if the channel has no history. `actor` is the publisher's user ID."""
+
+    event: str
+    data: Any
+    cursor: str | None
+    actor: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Presence:
+    """A change to a channel's roster. `sync` replaces it, and gives the exact `total`."""
+
+    kind: Literal["sync", "join", "leave", "update"]
+    members: list[Json]
+    total: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class Records:
+    """Changes to a channel's records of one `type`. With `reset`, `adopt` has all of them."""
+
+    type: str
+    adopt: list[Json]
+    remove: list[list[str]]
+    reset: bool
+
+
+@dataclass(frozen=True, slots=True)
+class DocumentChange:
+    """A change to a document, without its body. `op` is `publish` or `archive`, for example."""
+
+    op: str
+    name: str
+    version: int | None
+    cursor: str
+
+
+ChannelUpdate = ChannelEvent | Presence | Records | Gap
+
+
+def channel_update(shard: int, item: Json) -> ChannelUpdate | None:
+    """Decodes an item of a channel."""
+    match item["op"]:
+        case "event":
+            return ChannelEvent(
+                item["event"], item.get("data"), item.get("cursor"), item.get("actor")
+            )
+        case "presence":
+            return Presence(item["kind"], item["members"], item.get("total"))
+        case "records":
+            changes = (item.get("adopt", []), item.get("remove", []))
+            return Records(item["type"], *changes, item.get("reset", False))
+        case "gap":
+            return Gap._from_json(shard, item)
+    return None
+
+
+def document_update(shard: int, item: Json) -> DocumentChange | Gap:
+    """Decodes an item of a document scope."""
+    if item["op"] == "gap":
+        return Gap._from_json(shard, item)
+    return DocumentChange(item["op"], item["name"], item.get("version"), item["cursor"])
