@@ -4,6 +4,7 @@ from functools import partial
 from typing import Any, Unpack
 
 from django.core.exceptions import EmptyResultSet
+from django.core.serializers.json import DjangoJSONEncoder
 from django.db.models import query as querysets
 
 from ..client import Client
@@ -31,13 +32,38 @@ def live(
     allow_uncommitted: bool = False,
     **options: Unpack[LiveOptions],
 ) -> dict[str, Any]:
-    """Returns the JSON that a page passes to `useQuery`, for a `values` or `values_list` queryset.
+    """Returns the JSON that a page passes to `useQuery`.
 
-    The page's rows equal `list(queryset)` as `JsonResponse` would send it. If they could not,
-    this raises `UnsupportedQuery`. The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
+    The page's rows equal `list(queryset)` as `JsonResponse` would send it, with a model instance
+    as the `values()` of its loaded fields and annotations. If they could not, this raises
+    `UnsupportedQuery`. While Tidings is down, Django reads the rows, and `stale` is true.
+    The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
     """
     check_options(options)
-    return _compile(queryset).post(client, allow_uncommitted, options)
+    if getattr(queryset, "_iterable_class", None) is querysets.ModelIterable:
+        queryset = _loaded_values(queryset)
+    statement = _compile(queryset)
+    query = statement.post(client, allow_uncommitted, options)
+    return query or statement.stale(list(queryset.all()), DjangoJSONEncoder().default, options)
+
+
+def _loaded_values(queryset: Any) -> Any:
+    """Selects what the instances would hold. A bare `values()` would undo `only` and `defer`."""
+    query = queryset.query
+    if queryset._prefetch_related_lookups or query.select_related:
+        raise UnsupportedQuery(
+            "the page's rows have no related instances; replace `select_related` with "
+            "`.values('id', 'assignee__name')`, and `prefetch_related` with a second live query"
+        )
+    mask = query.get_select_mask()
+    fields = queryset.model._meta.concrete_fields
+    names = [field.attname for field in fields if not mask or field in mask]
+    if "password" in names:
+        raise UnsupportedQuery(
+            "the page would receive `password`; list the fields that it can see with `.values()` "
+            "or `.only()`"
+        )
+    return queryset.values(*query.extra_select, *names, *query.annotation_select)
 
 
 def _compile(queryset: Any) -> Statement:
@@ -79,8 +105,8 @@ def _shape(queryset: Any) -> Shape:
         )
     if queryset._iterable_class not in _SHAPES:
         raise UnsupportedQuery(
-            "model instances have no JSON form; list the fields that the page can see with "
-            "`.values('id', 'assignee__name')`, and replace `prefetch_related` with a second query"
+            f"{queryset._iterable_class.__name__} builds the rows in Python; list the fields that "
+            "the page can see with `.values('id', 'assignee__name')`"
         )
     for method in ("__iter__", "_fetch_all"):
         if getattr(kind, method) is not getattr(querysets.QuerySet, method):

@@ -1,14 +1,20 @@
 """Posts an ORM's statement, and adds the mapping from its columns to the ORM's rows."""
 
+import json
+import logging
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from functools import cache
-from typing import Literal
+from hashlib import sha256
+from typing import Any, Literal, cast
+from uuid import uuid4
 
-from ..client import Client
-from ..errors import UnsupportedQuery
+from ..client import AsyncClient, Client
+from ..errors import TidingsError, UnsupportedQuery
 from ..live import LiveOptions
+from ..runtime import run
 from ..transport import Json
 from .connection import ConnectionState, zone_name
 from .decoders import Decoder
@@ -18,7 +24,12 @@ Shape = Literal["object", "tuple", "value"]
 # Tracing libraries append a comment that differs by request, which would prevent sharing a plan.
 _TRAILING_COMMENT = re.compile(r" ?/\*[^*]*\*/;?$")
 
+# No adapter refuses this column, so decoding it raises only the refusals that need no server.
+_PLAIN_COLUMN = {"type": "int", "db_type": "int4"}
+_DEFAULT_TTL_S = 3600
+
 _default_client = cache(Client)
+_logger = logging.getLogger("tidings")
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,14 +50,32 @@ class Statement:
     outputs: Sequence[Output]
     shape: Shape
 
-    def post(self, client: Client | None, allow_uncommitted: bool, options: LiveOptions) -> Json:
-        """Returns the live query. It does not use the application's connection."""
+    def post(
+        self, client: Client | None, allow_uncommitted: bool, options: LiveOptions
+    ) -> Json | None:
+        """The blocking form of `post_async`."""
+        if isinstance(client, AsyncClient):
+            raise TypeError("`client` must be a Client; only live_async() accepts an AsyncClient")
+        posted = self.post_async((client or _default_client())._async, allow_uncommitted, options)
+        return cast(Json | None, run(posted))
+
+    async def post_async(
+        self, client: AsyncClient, allow_uncommitted: bool, options: LiveOptions
+    ) -> Json | None:
+        """Returns the live query, or `None` if Tidings is down and the ORM can read the same rows.
+
+        It does not use the application's connection.
+        """
         if self.connection.has_uncommitted_writes and not allow_uncommitted:
             raise UnsupportedQuery(
                 "the open transaction has written, and Tidings reads only committed rows; call "
                 "live() before the first write or after the commit, or pass "
                 "`allow_uncommitted=True` to let the page receive the writes when they commit"
             )
+        overrides_connection = any(
+            name in options and options.get(name) != self.connection.options.get(name)
+            for name in ("schema", "role", "claims")
+        )
         options = self.connection.options | options
         if not options.get("role") and "role" in self.connection.options:
             options["role"] = self.connection.options["role"]
@@ -54,10 +83,40 @@ class Statement:
             del options["claims"]
         if options.get("key"):
             options["key"] = [self._index(column) for column in options["key"]]
-        sql = _TRAILING_COMMENT.sub("", self.sql)
-        query = (client or _default_client()).live(sql, self.params, **options)
+        try:
+            query = await client.live(self._plain_sql, self.params, **options)
+        except TidingsError as error:
+            if overrides_connection or not error.is_transient:
+                raise
+            self._row_decoder([_PLAIN_COLUMN] * len(self.outputs))
+            _logger.warning("the rows are served, but are not live yet: %s", error)
+            return None
         self._check_server(query.pop("database"), query.pop("time_zone", None))
         return query | {"mapping": {"version": 1, "row": self._row_decoder(query["columns"])}}
+
+    def stale(self, rows: list[Any], encode: Callable[[Any], object], options: LiveOptions) -> Json:
+        """Returns the ORM's own rows as a live query whose handle no server accepts.
+
+        Once Tidings is back, it reports the handle as expired, and the page calls `renew`.
+        """
+        values = json.loads(json.dumps(rows, default=encode), parse_constant=str)
+        identity = json.dumps([self._plain_sql, self.params, options.get("user")], default=str)
+        return {
+            "stale": True,
+            "handle": f"unavailable-{uuid4().hex}",
+            "id": sha256(identity.encode()).hexdigest(),
+            "cursor": "",
+            "expires_at": (datetime.now(UTC) + timedelta(seconds=_DEFAULT_TTL_S)).isoformat(),
+            "ttl_s": _DEFAULT_TTL_S,
+            "plan": "re-executed",
+            "columns": [{"name": "value"}],
+            "rows": [{"key": [str(at)], "row": {"value": row}} for at, row in enumerate(values)],
+            "mapping": {"version": 1, "row": 0},
+        }
+
+    @property
+    def _plain_sql(self) -> str:
+        return _TRAILING_COMMENT.sub("", self.sql)
 
     def _index(self, column: str | int) -> int:
         names = [output.name for output in self.outputs]

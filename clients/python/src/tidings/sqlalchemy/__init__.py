@@ -1,12 +1,14 @@
 """Makes a SQLAlchemy `select` live."""
 
 import asyncio
+from datetime import UTC, date, datetime, time
+from enum import Enum
 from typing import Any, Unpack
 
 from sqlalchemy import Connection, Engine
 from sqlalchemy.orm import Session, scoped_session
 
-from ..client import Client
+from ..client import AsyncClient, Client
 from ..errors import UnsupportedQuery
 from ..live import LiveOptions, check_options
 from ..orm.parameters import from_psycopg, postgres_value, sqlite_value
@@ -30,17 +32,20 @@ def live(
     The page's rows equal `bind.execute(statement).mappings()`, or the loaded column attributes if
     the statement selects one entity. Times are in `isoformat()`, and in UTC if they are aware.
     Decimals and UUIDs are strings, and an enum is its value. If the rows could not be equal, this
-    raises `UnsupportedQuery`. The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
+    raises `UnsupportedQuery`. While Tidings is down, SQLAlchemy reads the rows, and `stale` is
+    true. The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
     """
     check_options(options)
-    return _compile(bind, statement).post(client, allow_uncommitted, options)
+    compiled = _compile(bind, statement)
+    query = compiled.post(client, allow_uncommitted, options)
+    return query or compiled.stale(_read(bind, statement, compiled), _encode, options)
 
 
 async def live_async(
     statement: Any,
     bind: Any,
     *,
-    client: Client | None = None,
+    client: AsyncClient | Client | None = None,
     allow_uncommitted: bool = False,
     **options: Unpack[LiveOptions],
 ) -> dict[str, Any]:
@@ -49,7 +54,35 @@ async def live_async(
     if not hasattr(bind, "run_sync"):
         raise TypeError(f"expected an AsyncSession or AsyncConnection, found {type(bind).__name__}")
     compiled: Statement = await bind.run_sync(_compile, statement)
-    return await asyncio.to_thread(compiled.post, client, allow_uncommitted, options)
+    if isinstance(client, AsyncClient):
+        query = await compiled.post_async(client, allow_uncommitted, options)
+    else:
+        query = await asyncio.to_thread(compiled.post, client, allow_uncommitted, options)
+    return query or compiled.stale(
+        await bind.run_sync(_read, statement, compiled), _encode, options
+    )
+
+
+def _read(bind: Any, statement: Any, compiled: Statement) -> list[dict[str, object]]:
+    if isinstance(bind, Engine):
+        with bind.connect() as connection:
+            return _read(connection, statement, compiled)
+    names = [output.name for output in compiled.outputs]
+    # An outer join gives `None` in place of an entity.
+    return [
+        {name: getattr(row[0], name, None) for name in names}
+        if len(row) < len(names) or hasattr(row[0], "_sa_instance_state")
+        else dict(zip(names, row, strict=True))
+        for row in bind.execute(statement)
+    ]
+
+
+def _encode(value: object) -> object:
+    if isinstance(value, Enum):
+        return value.value
+    if isinstance(value, datetime) and value.tzinfo:
+        value = value.astimezone(UTC)
+    return value.isoformat() if isinstance(value, date | time) else str(value)
 
 
 def _compile(bind: Any, statement: Any) -> Statement:

@@ -29,6 +29,7 @@ from orm_oracle import (
     TENANT,
     USER,
     Writer,
+    as_javascript,
     assert_stays_equal,
     row_mapper,
     serve,
@@ -91,6 +92,37 @@ def test_querysets_stay_equal_under_random_writes(app, live, rows_of):
     assert queries["top"]["plan"] == "incremental"
     assert_stays_equal(app, queries, lambda name: response(querysets[name]), rows_of)
 
+    app.stop()
+    for name, queryset in querysets.items():
+        query = live(queryset)
+        assert query["stale"]
+        assert as_javascript(rows_of(query)) == as_javascript(response(queryset)), name
+    assert live(ids)["id"] == live(ids)["id"] != live(ids, user=USER + 1)["id"]
+    with pytest.raises(UnsupportedQuery, match="Reversed.from_db_value"):
+        live(people.values(a=Cast("name", Reversed())))
+    with pytest.raises(tidings.ConnectionFailed):
+        live(ids, role="reader")
+    app.start()
+    assert app.http.get("/v1/watch", params={"scope": f"live:{query['handle']}"}).status_code == 410
+
+
+def test_instances_become_the_values_that_they_would_hold(app, live, rows_of):
+    querysets = {
+        "all": issues.filter(project=1)[:5],
+        "only": issues.only("title", "assignee"),
+        "defer": people.defer("password").annotate(n=Count("issues")).order_by("id"),
+        "alias": issues.only("id").alias(twice=F("points") * 2).filter(twice__gt=0).distinct(),
+    }
+
+    def attributes(name):
+        rows = [vars(instance) for instance in querysets[name].all()]
+        public = [{key: value for key, value in row.items() if key != "_state"} for row in rows]
+        return json.loads(JsonResponse(public, safe=False).content)
+
+    queries = {name: live(queryset) for name, queryset in querysets.items()}
+    assert rows_of(queries["all"]) == rows_of(live(querysets["all"].values()))
+    assert_stays_equal(app, queries, attributes, rows_of, rounds=1)
+
 
 @only("sqlite")
 def test_any_float_becomes_the_decimal_that_django_makes_of_it(app, rows_of):
@@ -144,6 +176,7 @@ def test_what_would_differ_is_refused(app, live):
     for queryset, message in [
         (people, "list the fields"),
         (people.prefetch_related("issues"), "prefetch_related"),
+        (issues.select_related("assignee"), "select_related"),
         (names.distinct().order_by("password"), "columns of the ordering"),
         (people.order_by().union(people.order_by()).order_by("password").values("id"), "ordering"),
         (people.values_list("id", flat=True).annotate(n=Count("issues")), "hides the column 'n'"),

@@ -105,6 +105,16 @@ def test_statements_stay_equal_under_random_writes(app, session, live, rows_of):
 
     assert_stays_equal(app, queries, expected, rows_of)
 
+    app.stop()
+    for name, statement in statements.items():
+        query = live(statement)
+        session.close()
+        assert query["stale"]
+        assert as_javascript(rows_of(query)) == as_javascript(expected(name)), name
+    assert rows_of(live(ids, bind=session.bind)) == result(session, ids)
+    with pytest.raises(UnsupportedQuery, match="Reversed converts"):
+        live(select(sa.type_coerce(Issue.title, Reversed).label("a")))
+
 
 def test_other_drivers_and_binds(app, live, rows_of):
     names = ["entity", "expanding in", "times", "arithmetic", "json filter"]
@@ -118,17 +128,22 @@ def test_other_drivers_and_binds(app, live, rows_of):
                 query = await adapter.live_async(statement, **live.keywords | {"bind": session})
                 expected = await session.run_sync(result, statement)
                 assert as_javascript(rows_of(query)) == as_javascript(expected), name
+            async with tidings.AsyncClient(app.url, app.sql_token) as client:
+                assert "stale" not in await adapter.live_async(ids, session, client=client, user=1)
+                app.stop()
+                query = await adapter.live_async(ids, session, client=client, user=1)
+            assert (query["stale"], rows_of(query)) == (True, await session.run_sync(result, ids))
             await session.execute(sa.delete(Issue))
             with pytest.raises(UnsupportedQuery, match="open transaction has written"):
                 await adapter.live_async(ids, **live.keywords | {"bind": session})
 
-    asyncio.run(compare_async())
     engine = sa.create_engine(url(app, "psycopg2"))
     with engine.connect() as connection:
         for name, statement in statements.items():
             rows = rows_of(live(statement, bind=engine))
             assert as_javascript(rows) == as_javascript(result(connection, statement)), name
     engine.dispose()
+    asyncio.run(compare_async())
 
 
 class Reversed(sa.TypeDecorator):
