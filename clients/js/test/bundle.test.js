@@ -1,4 +1,4 @@
-/** What is published: a bundle for browsers without anything of Node in it. Only /persist has a dependency. */
+/** What is published: a bundle for browsers without anything of Node in it. */
 
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -79,10 +79,10 @@ test("L74: the bundle runs without any global of Node or of a page", async () =>
   assert.equal(state, "pending");
 });
 
-test("only idb is needed at run time, and the lock names no registry", async () => {
+test("no package is needed at run time, and the lock names no registry", async () => {
   const read = (name) => readFile(new URL(`../${name}`, import.meta.url), "utf8");
   const manifest = JSON.parse(await read("package.json"));
-  assert.deepEqual(Object.keys(manifest.dependencies), ["idb"]);
+  assert.equal(manifest.dependencies, undefined);
   for (const version of Object.values(manifest.devDependencies)) assert.match(version, /^(npm:.+@)?\d/);
   assert.doesNotMatch(await read("package-lock.json"), /"resolved"/);
 });
@@ -105,7 +105,7 @@ for (const binding of ["react", "solid"]) {
   });
 }
 
-test("/persist, with idb, adds at most 8 KB gzipped to the store", async (t) => {
+test("/persist adds at most 8 KB gzipped to the store", async (t) => {
   const sizeWith = async (name, entry) => {
     const { outputFiles } = await build({
       stdin: {

@@ -15,6 +15,7 @@ import { skip } from "./support/tidings.js";
 // React Native lacks these.
 delete globalThis.BroadcastChannel;
 delete globalThis.navigator;
+delete AbortSignal.prototype.throwIfAborted;
 
 /** Behaves like AsyncStorage. Some calls overtake others, unless the caller waits for each. */
 class Items {

@@ -43,9 +43,7 @@ before(async () => {
   const pack = ["pack", "--json", "--ignore-scripts", "--pack-destination", folder];
   [packed] = JSON.parse((await run("npm", pack, { cwd: root })).stdout);
   await writeFile(join(folder, "package.json"), '{ "private": true, "type": "module" }');
-  const [idb] = JSON.parse((await run("npm", pack, { cwd: join(root, "node_modules/idb") })).stdout);
-  const tarballs = [packed, idb].map(({ filename }) => join(folder, filename));
-  const install = ["install", "--offline", "--no-audit", "--no-fund", ...tarballs];
+  const install = ["install", "--offline", "--no-audit", "--no-fund", join(folder, packed.filename)];
   await run("npm", install, { cwd: folder });
   await writeFile(join(folder, "program.js"), PROGRAM);
 });
