@@ -28,6 +28,7 @@ import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
 import type {
   ChannelResult,
   ConnectionState,
+  FunctionResult,
   JoinOptions,
   Key,
   MutationOptions,
@@ -94,8 +95,17 @@ export function useMutationQueue(): MutationQueue {
   return useObservable(queueOf);
 }
 
+/** A mutation that is the page's own function, such as a Server Action. */
+export function useMutation<P, T>(
+  mutation: (params: P) => T,
+  options?: MutationOptions<P>,
+): MutationState & { mutate(params: P): Promise<FunctionResult<T>> };
 /** A declared mutation. The function keeps its identity across renders. */
 export function useMutation<P = Row>(
+  mutation: string | MutationRef<P>,
+  options?: MutationOptions<P>,
+): MutationState & { mutate(params: P): Promise<MutationResult> };
+export function useMutation<P>(
   mutation: string | MutationRef<P>,
   options?: MutationOptions<P>,
 ): MutationState & { mutate(params: P): Promise<MutationResult> } {

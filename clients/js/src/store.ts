@@ -16,7 +16,12 @@ import {
   liveModule,
   loadLiveModule,
 } from "./live/query.js";
-import { type MutationOptions, type MutationResult, Mutations } from "./store/mutations.js";
+import {
+  type FunctionResult,
+  type MutationOptions,
+  type MutationResult,
+  Mutations,
+} from "./store/mutations.js";
 import { Query, QueryGroup, type QueryState } from "./store/queries.js";
 import { Records } from "./store/records.js";
 import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./store/refs.js";
@@ -25,7 +30,15 @@ import { idOf, type Key, type Row, reuse } from "./store/rows.js";
 import { type ChannelState, PENDING_CHANNEL, presence, Topic } from "./store/topic.js";
 
 export type { Conflict, ListEditor, Transaction } from "./store/draft.js";
-export type { Key, LiveQuery, LiveQueryOptions, MutationOptions, MutationResult, Row };
+export type {
+  FunctionResult,
+  Key,
+  LiveQuery,
+  LiveQueryOptions,
+  MutationOptions,
+  MutationResult,
+  Row,
+};
 
 /** A changing value. Creating or reading one has no side effects; subscribing loads it. */
 export interface Observable<T> {
@@ -225,13 +238,25 @@ export class Store {
     return this.observe("", initial, read);
   }
 
+  /** Calls the page's own function after all earlier mutations. Its value is in `result`. */
+  mutate<P, T>(
+    mutation: (params: P) => T,
+    params: NoInfer<P>,
+    options?: MutationOptions<P>,
+  ): Promise<FunctionResult<T>>;
   /** Runs a declared mutation after all earlier ones. Resolves when it has committed. */
   mutate<P = Row>(
     mutation: string | MutationRef<P>,
     params?: NoInfer<P>,
     options?: MutationOptions<P>,
+  ): Promise<MutationResult>;
+  mutate<P>(
+    mutation: string | MutationRef<P> | ((params: P) => unknown),
+    params?: P,
+    options?: MutationOptions<P>,
   ): Promise<MutationResult> {
-    return this.#mutations.run(nameOf(mutation), params as P, options);
+    const target = typeof mutation === "function" ? mutation : nameOf(mutation);
+    return this.#mutations.run(target, params as P, options);
   }
 
   /** Calls `listener` once after each update of the store. Returns a function that unsubscribes. */

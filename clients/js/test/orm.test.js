@@ -59,7 +59,8 @@ async function checkSuite(t, database, suite) {
       this.on("message", (text) => JSON.parse(text).t === "snapshot" && snapshots.push(`${text}`));
     }
   }
-  const store = openStore(t, { WebSocket: Socket });
+  const errors = [];
+  const store = openStore(t, { WebSocket: Socket, onError: (error) => errors.push(error) });
   const lists = [];
   assert.ok(suite.queries.length >= 30);
   for (const [index, build] of suite.queries.entries()) {
@@ -80,8 +81,61 @@ async function checkSuite(t, database, suite) {
       );
     }
   }
+  await checkPrediction(database, suite, store, lists);
+  assert.deepEqual(errors, []);
   for (const [query, reason] of suite.refused)
     await assert.rejects(suite.live(query, { user }), reason);
+}
+
+/** Copies a value, and passes each plain object in it through `replace`. */
+function mapObjects(value, replace) {
+  if (Array.isArray(value)) return value.map((item) => mapObjects(item, replace));
+  if (value?.constructor !== Object) return value;
+  const members = Object.entries(value).map(([name, item]) => [name, mapObjects(item, replace)]);
+  return replace(Object.fromEntries(members));
+}
+
+/** Edits a user and an issue through a function, which finally writes other values. */
+async function checkPrediction(database, suite, store, lists) {
+  await database.execute("insert into users values (1, '', true) on conflict do nothing");
+  await database.execute(
+    "insert into issues (id, title, votes) values (1, '', 1) on conflict do nothing",
+  );
+  await database.execute("update issues set author_id = 1");
+  const write = async (text) => {
+    await database.execute("update users set name = $1 where id = 1", [`${text} name`]);
+    await database.execute("update issues set title = $1 where id = 1", [`${text} title`]);
+  };
+  const converge = async () => {
+    for (const [index, build] of suite.queries.entries()) {
+      await assertConverges(lists[index], await suite.run(build()), `query ${index}`);
+    }
+  };
+  const predict = (value) =>
+    ["old name", "old title"].includes(value) ? value.replace("old", "our") : value;
+  const predictAll = (object) =>
+    Object.fromEntries(Object.entries(object).map(([name, value]) => [name, predict(value)]));
+  await write("old");
+  await converge();
+  const before = lists.map((list) => list.get().rows);
+  const local = (tx) => {
+    tx.update("users", 1, { name: "our name" });
+    tx.update("issues", 1, { title: "our title" });
+  };
+  const written = store.mutate(write, "new", { local });
+  const after = lists.map((list) => list.get().rows);
+  assert.notDeepEqual(after, before);
+  assert.deepEqual(mapObjects(after, predictAll), mapObjects(before, predictAll));
+  const hasOldValue = (object) => Object.values(object).some((value) => predict(value) !== value);
+  for (const [index, rows] of after.entries()) {
+    mapObjects(rows, (object) => {
+      // A flat join of both tables has only one of their IDs.
+      const hasKey = "id" in object && !("name" in object && "title" in object);
+      assert.ok(!(hasKey && hasOldValue(object)), `query ${index} shows an old value`);
+    });
+  }
+  await written;
+  await converge();
 }
 
 /** Declares the tests that both databases run, and returns a getter of the database. */

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 
+import "@tidings/client/live";
 import { entry, observe, Page } from "./support/store.js";
 
 /** Only the page changes this row, and only by increments that succeed. */
@@ -20,7 +21,48 @@ const QUERIES = {
     QUERIES.all(rows)
       .filter(({ rank }) => rank % 2 === 0)
       .map(({ id, likes }) => ({ id, likes })),
+  // A join: it renames a column, and nests each row's neighbours as arrays.
+  joined: (rows) =>
+    QUERIES.all(rows).map(({ id, likes }) => ({
+      id,
+      total: likes,
+      near: QUERIES.even(rows)
+        .filter((other) => Math.abs(other.id - id) <= 1)
+        .map((other) => [other.id, other.likes]),
+    })),
 };
+
+const JOIN = {
+  type: "query:joined",
+  origins: [
+    { type: "task", key: [["id"]], columns: [["likes", ["total"]]] },
+    { type: "task", key: [["near", null, 0]], columns: [["likes", ["near", null, 1]]] },
+  ],
+};
+
+/** The same join as a backend's live query, whose rows {@link mapJoined} predicts. */
+const liveJoin = (rows) => ({
+  ...JOIN,
+  handle: "joined",
+  id: "joined",
+  cursor: "h.r:1",
+  ttl_s: 3_600,
+  columns: [{ name: "id" }, { name: "total" }, { name: "near" }],
+  rows: QUERIES.joined(rows).map((row) => entry(row)),
+  mapping: {
+    version: 1,
+    row: {
+      object: { task: { object: { id: 0, hearts: 1 } }, near: [2, { each: { object: NEAR } }] },
+    },
+  },
+});
+const NEAR = { id: [0, "string"], likes: 1 };
+const mapJoined = ({ id, total, near }) => ({
+  task: { id, hearts: total },
+  near: near.map(([other, likes]) => ({ id: String(other), likes })),
+});
+
+const resultOf = (scope, rows) => QUERIES[scope.split(":")[1]](rows);
 
 /** The predictions are deliberately imprecise: the lists must converge all the same. */
 const MUTATIONS = {
@@ -65,6 +107,7 @@ class Model {
 
   /** Runs a request once per idempotency key. Returns false if it is rejected. */
   execute({ url, headers, body }) {
+    if (url.pathname === "/v1/cursor") return {};
     const [key, params] = [headers.get("Idempotency-Key"), JSON.parse(body)];
     if (!this.#responses.has(key)) {
       const isAccepted = params.id === COUNTER || this.pick(4) > 0;
@@ -78,15 +121,16 @@ class Model {
     if (this.sent.has(scope)) return this.frames.push({ t: "ack", id, scope, cursor });
     const past = this.pick(2) && this.#past.get(Number(since?.split(":")[1]));
     this.frames.push({ t: "ack", id, scope, resumed: !!past, cursor: past ? since : "h.r:0" });
-    this.sent.set(scope, QUERIES[scope.slice(6)](past || this.rows));
+    this.sent.set(scope, resultOf(scope, past || this.rows));
     if (past) return this.#patch(scope);
     if (since) this.frames.push({ t: "gap", scope, reason: "too-old", cursor: "h.r:0" });
     const rows = this.sent.get(scope).map((row) => entry(row));
-    this.frames.push({ t: "snapshot", scope, cursor, type: "task", plan: "incremental", rows });
+    const kind = scope.endsWith("joined") ? JOIN : { type: "task" };
+    this.frames.push({ t: "snapshot", scope, cursor, ...kind, plan: "incremental", rows });
   }
 
   #patch(scope) {
-    const [before, after] = [this.sent.get(scope), QUERIES[scope.slice(6)](this.rows)];
+    const [before, after] = [this.sent.get(scope), resultOf(scope, this.rows)];
     if (isDeepStrictEqual(before, after)) return;
     this.sent.set(scope, after);
     const drop = before
@@ -121,6 +165,7 @@ async function simulate(seed) {
     return frame.t === "subscribe";
   };
   const lists = Object.keys(QUERIES).map((name) => [name, observe(page.store.query(name))]);
+  const live = observe(page.store.query(liveJoin(model.rows)));
   const deliver = (count) => model.frames.splice(0, count).map((frame) => page.last.say(frame));
   const respond = () => {
     const request = page.requests.shift();
@@ -134,13 +179,30 @@ async function simulate(seed) {
   let likes = 0;
   const wrong = [];
   const stopChecking = page.store.subscribe(() => {
-    const shown = lists[0][1].get().rows[0].likes;
-    if (shown !== likes) wrong.push({ shown, likes });
+    const [all, , , joined] = lists.map(([, list]) => list.get().rows[0]);
+    const { task, near } = live.get().rows[0];
+    const shown = [all.likes, joined.total, joined.near[0][1], task.hearts, near[0].likes];
+    if (shown.some((count) => count !== likes)) wrong.push({ shown, likes });
   });
-  const mutate = (name, params) =>
-    page.store
-      .mutate(name, params, MUTATIONS[name])
-      .catch(({ code }) => assert.equal(code, "mutation-rejected"));
+  /** The page's own function. Its application repeats a request whose response was lost. */
+  const ownFunction = (name) => (params) =>
+    new Promise((resolve, reject) => {
+      const request = {
+        url: { pathname: name },
+        headers: new Headers({ "Idempotency-Key": crypto.randomUUID() }),
+        body: JSON.stringify(params),
+        respond: ({ error }) => (error ? reject(error) : resolve(name)),
+        fail: () => page.requests.push(request),
+      };
+      page.requests.push(request);
+    });
+  const mutate = (name, params) => {
+    const isOwn = pick(2) === 0;
+    page.store.mutate(isOwn ? ownFunction(name) : name, params, MUTATIONS[name]).then(
+      ({ result }) => assert.equal(result, isOwn ? name : undefined),
+      ({ code }) => assert.equal(code, "mutation-rejected"),
+    );
+  };
   const anyWrite = () => [Object.keys(MUTATIONS)[pick(3)], { id: 1 + pick(5), rank: pick(9) }];
   const steps = [
     () => mutate(...anyWrite()),
@@ -163,7 +225,8 @@ async function simulate(seed) {
     steps[pick(steps.length)]();
     await page.clock.advance(pick(60));
   }
-  for (let quiet = 0; quiet < 3; quiet += page.store.connection().get().pending ? 0 : 1) {
+  const isBusy = () => page.store.connection().get().pending > 0 || page.requests.length > 0;
+  for (let quiet = 0; quiet < 3; quiet += isBusy() ? 0 : 1) {
     respond();
     deliver(Infinity);
     await page.clock.advance(250);
@@ -174,14 +237,17 @@ async function simulate(seed) {
   for (const [name, list] of lists) {
     assert.deepEqual([list.get().status, list.get().rows], ["ready", QUERIES[name](model.rows)]);
   }
+  assert.deepEqual(live.get().rows, QUERIES.joined(model.rows).map(mapJoined));
   for (const row of model.rows) assert.deepEqual(page.store.record("task", row.id).get(), row);
   stopChecking();
+  live.stop();
   for (const [, list] of lists) list.stop();
   await page.clock.advance(1);
   assert.equal(page.clock.pending, 0);
 }
 
-test("lists converge, and an increment is never shown twice or undone", async () => {
+test("lists converge, and an increment is never shown twice or undone", async (t) => {
+  t.mock.method(console, "warn", () => {});
   for (let seed = 1; seed <= Number(process.env.TIDINGS_MODEL_RUNS ?? 60); seed++) {
     await simulate(seed).catch((error) => assert.fail(`seed ${seed}: ${error.stack}`));
   }

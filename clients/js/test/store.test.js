@@ -253,7 +253,7 @@ test("a live list corrects the older values that a response gave a one-off resul
   }
 });
 
-test("a large patch places rows as successive array splices do", async () => {
+test("small and large patches place rows as array splices do, and keep the other rows", async () => {
   let state = 1;
   const pick = (count) => {
     state = (state * 48271) % 2147483647;
@@ -262,14 +262,86 @@ test("a large patch places rows as successive array splices do", async () => {
   const expected = Array.from({ length: 1_024 }, (_, id) => ({ id }));
   const page = new Page();
   const list = await page.open("one", expected);
-  const set = Array.from({ length: 4_000 }, (_, step) => {
+  const change = (_, step) => {
     const row = { id: pick(3_000), step };
     const index = expected.findIndex(({ id }) => id === row.id);
     if (index >= 0) expected.splice(index, 1);
     const at = [undefined, 0, expected.length, pick(expected.length)][pick(4)];
     expected.splice(at ?? (index < 0 ? Infinity : index), 0, row);
     return entry(row, at);
-  });
-  page.patch("one", 2, { set });
-  assert.deepEqual(list.get().rows, expected);
+  };
+  const sizes = [4_000, ...Array.from({ length: 60 }, () => 1 + pick(3) * pick(20))];
+  for (const [round, length] of sizes.entries()) {
+    const before = new Set(list.get().rows);
+    const drop = expected.splice(pick(expected.length), pick(2)).map((row) => entry(row).key);
+    page.patch("one", 2 + round, { drop, set: Array.from({ length }, change) });
+    assert.deepEqual(list.get().rows, expected);
+    assert.ok(list.get().rows.filter((row) => !before.has(row)).length <= length);
+  }
+});
+
+test("a function's edits last until a one-off result is read again", async () => {
+  const page = new Page();
+  const once = observe(page.store.query("detail", {}, { live: false }));
+  await page.respond({ cursor: "h.d:1", type: "task", rows: [entry(A)] });
+  const { result } = await page.store.mutate(async (id) => id + 1, 1, edit({ title: "b" }));
+  assert.equal(result, 2);
+  await page.respond({ cursor: "h:2" });
+  await page.respond({ cursor: "h.d:2", type: "task", rows: [entry({ id: 1, title: "B" })] });
+  assert.deepEqual(titles(once), ["a", "b", "B"]);
+});
+
+test("without /v1/cursor, a function's edits last until the list shows them", async () => {
+  const page = new Page();
+  const list = await page.open("one", [A]);
+  await page.store.mutate(async () => {}, {}, edit({ title: "b" }));
+  await page.respond({ error: { code: "not-found" } }, 404);
+  page.patch("one", 2, { set: [entry({ id: 1, title: "b" })] });
+  page.patch("one", 3, { set: [entry({ id: 1, title: "c" })] });
+  assert.deepEqual([titles(list), page.errors], [["a", "b", "c"], []]);
+});
+
+test("a function that awaits a later mutation holds it up for only 10 s", async () => {
+  const page = new Page();
+  const outer = page.store.mutate(() => page.store.mutate(() => "inner"));
+  await page.clock.advance(10_000);
+  assert.equal((await outer).result.result, "inner");
+});
+
+test("a join counts an increment once if `local` also edits it by hand", async () => {
+  const page = new Page();
+  const list = await page.open("join", []);
+  const origins = [{ type: "task", key: [["id"]], columns: [["likes", ["likes"]]] }];
+  const rows = [entry({ id: 1, likes: 0 })];
+  page.patch("join", 2, { t: "snapshot", type: "query:join", origins, rows });
+  const like = ({ likes }) => ({ likes: likes + 1 });
+  const local = (tx) => {
+    tx.update("task", 1, like);
+    tx.list("join").update(1, like);
+  };
+  page.store.mutate("m", {}, { local });
+  assert.deepEqual(list.get().rows, [{ id: 1, likes: 1 }]);
+});
+
+test("an edit that matches nothing warns once, except in production", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {});
+  const page = new Page();
+  await page.open("one", [A]);
+  const local = (tx) => {
+    tx.update("task", 1, { title: "b" });
+    tx.update("tasks", 1, { title: "b" });
+    tx.update("task", 1, { titel: "b" });
+    tx.delete("task", 9);
+    tx.list("two").insert(2, B);
+  };
+  page.store.mutate("m", {}, { local });
+  page.patch("one", 2, { set: [entry(B)] });
+  const { env } = process;
+  t.after(() => Object.assign(process, { env }));
+  process.env = { ...env, NODE_ENV: "production" };
+  page.store.mutate("m", {}, { local });
+  assert.deepEqual(
+    warn.mock.calls.map((call) => /optimistic (.*) matches/.exec(call.arguments[0])[1]),
+    ["update of tasks 1", "update of task 1", "removal of task 9", "insertion of query:two 2"],
+  );
 });

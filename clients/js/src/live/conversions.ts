@@ -43,10 +43,14 @@ function parseNested(input: unknown): unknown {
 function camelCaseKeys(value: unknown): unknown {
   if (!isPlain(value)) return value;
   const members = Object.entries(value).map(([key, item]) => [
-    key.replace(/(?<=_)[^_]/g, (letter) => letter.toUpperCase()).replace(/(?!^)_/g, ""),
+    camelCase(key),
     Array.isArray(item) ? item.map(camelCaseKeys) : camelCaseKeys(item),
   ]);
   return Object.fromEntries(members);
+}
+
+export function camelCase(name: string): string {
+  return name.replace(/(?<=_)[^_]/g, (letter) => letter.toUpperCase()).replace(/(?!^)_/g, "");
 }
 
 /** A time without a zone is in UTC, whatever the browser's zone is. */

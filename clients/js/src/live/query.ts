@@ -3,6 +3,7 @@
 import type { Cursor } from "../core/cursor.js";
 import { type TidingsError, temporary } from "../core/errors.js";
 import { fieldsOf } from "../core/frames.js";
+import type { Origin } from "../store/origins.js";
 import type { Entry, Row } from "../store/rows.js";
 import type { Mapping } from "./mapping.js";
 import type { openLiveQuery } from "./source.js";
@@ -19,6 +20,7 @@ export interface LiveQuery<R = Row> {
   readonly columns: readonly { readonly name: string }[];
   /** As the server sent them. `rowsOf` returns the ORM's rows. */
   readonly rows: readonly Entry[];
+  readonly origins?: readonly Origin[];
   readonly mapping?: Mapping;
   readonly types?: { row: R };
 }

@@ -19,13 +19,14 @@ import type { Host, Resource } from "../store/resource.js";
 import { idOf } from "../store/rows.js";
 import { isLiveQuery, type LiveQuery, type LiveQueryOptions } from "./query.js";
 import { Renewal } from "./renewal.js";
+import { firstState, shapeOf } from "./shape.js";
 
 type Live = LiveQuery<unknown>;
 type Renew = LiveQueryOptions<unknown>["renew"];
 
 /** What the live queries of one store share. */
 export interface Registry {
-  /** The open results, by `id`. */
+  /** The open results, by {@link keyOf}. */
   readonly results: Map<string, LiveResult>;
   readonly renewers: WeakMap<Live, Renew>;
   /** These need a snapshot, because the link may still hold a subscription that has moved on. */
@@ -37,12 +38,13 @@ export interface Registry {
 }
 
 /** An offline store overrides these to store scopes and share them among tabs. */
-const { join, leave } = Link.prototype;
+const { join, leave, requestPosition } = Link.prototype;
 
 export class LiveResult implements Resource<QueryState> {
   /** The handle in use. */
   live: Live;
   readonly #id: string;
+  readonly #key: string;
   readonly #link: Link;
   readonly #registry: Registry;
   readonly #renewal: Renewal;
@@ -59,6 +61,7 @@ export class LiveResult implements Resource<QueryState> {
   constructor(host: Host, group: QueryGroup, registry: Registry, live: Live, grouped: boolean) {
     this.live = live;
     this.#id = live.id;
+    this.#key = keyOf(live);
     this.#link = host.link;
     this.#registry = registry;
     this.#renewal = new Renewal(host.link, () => void this.#renew());
@@ -74,7 +77,7 @@ export class LiveResult implements Resource<QueryState> {
   /** Also called after `close`, when the user has changed. */
   open(): this {
     this.#query = this.#createQuery();
-    this.#registry.results.set(this.#id, this);
+    this.#registry.results.set(this.#key, this);
     this.#renewal.start(this.live.ttl_s * 1_000);
     return this;
   }
@@ -84,7 +87,7 @@ export class LiveResult implements Resource<QueryState> {
   }
 
   close(): void {
-    this.#registry.results.delete(this.#id);
+    this.#registry.results.delete(this.#key);
     this.#renewal.stop();
     this.#downstream = undefined;
     this.#query?.close();
@@ -95,7 +98,7 @@ export class LiveResult implements Resource<QueryState> {
     const state = (this.#query as Query).state();
     // The page shows the first rows before the query has committed them.
     if (state.status === "pending" && this.#registry.mayShow.get(this.#id) !== false) {
-      return { ...state, status: "ready", rows: this.live.rows.map(({ row }) => row) };
+      return firstState(this.live);
     }
     return state.status === "ready" && this.#link.lastError ? { ...state, status: "stale" } : state;
   }
@@ -137,13 +140,14 @@ export class LiveResult implements Resource<QueryState> {
 
   /** Gives the query the rows that came with the handle. */
   #seed(): void {
+    (this.#query as Query).shape = shapeOf(this.live);
     if (this.#registry.mayShow.get(this.#id) === false) return;
     this.#registry.mayShow.set(this.#id, true);
-    const { cursor, plan, rows } = this.live;
+    const { cursor, plan, origins, rows } = this.live;
     const scope = `live:${this.#id}`;
     const cached = new Map(rows.map(({ key, row }) => [idOf(key), row]));
     this.#cursor = cursor;
-    const body = { type: scope, plan, cached, live: true };
+    const body = { type: scope, plan, origins, cached, live: true };
     this.#downstream?.takeRows?.({ t: "rows", kind: "snapshot", scope, cursor, body });
   }
 
@@ -166,6 +170,9 @@ export class LiveResult implements Resource<QueryState> {
       },
     };
     this.#upstream = upstream;
+    const { scope } = upstream;
+    const handle = { scope, requestPosition: () => requestPosition.call(this.#link, scope) };
+    (this.#query as Query).list.handle = handle;
     this.#registry.subscribed.add(this.live);
     if (this.#link.phase !== "idle") this.#registry.untried.add(this);
     // In this order, the connection stays open.
@@ -243,6 +250,11 @@ export class LiveResult implements Resource<QueryState> {
       throw new TypeError("it must return the result of live(), null or nothing");
     }
   }
+}
+
+/** One statement can have several mappings, and a result holds the rows of one. */
+export function keyOf({ id, mapping }: Live): string {
+  return JSON.stringify([id, mapping]);
 }
 
 /** By the server's clock. */

@@ -331,7 +331,7 @@ export class Outbox extends Mutations {
     const pending = queue.filter((entry) => !entry.stored.failed);
     const failed = queue.filter((entry) => entry.stored.failed);
     this.head = pending[0]?.stored;
-    this.pending = pending.length + unsaved.length;
+    this.queued = pending.length + unsaved.length;
     this.state = reuse(this.state, {
       ...this.state,
       pending: pending.map((entry) => entry.view),

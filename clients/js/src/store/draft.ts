@@ -2,19 +2,28 @@
 
 import { isFields } from "../core/frames.js";
 import { ofChannel, ofQuery, type Params } from "../core/scope.js";
+import type { LiveQuery } from "../live/query.js";
+import { editRecord, type Origin, readRecord } from "./origins.js";
 import { type ChannelRef, nameOf, type QueryRef } from "./refs.js";
+import type { RowList } from "./row-list.js";
 import { assign, equal, idOf, type Key, type Row, type Rows } from "./rows.js";
 
 /** A query's result, or a channel's records of one type. */
 export interface List {
   readonly scope: string;
   type: string;
-  /** The rows that the server sent. Replaced, never modified. */
-  synced: Rows;
+  /** The rows that the server sent, in the form that the page sees. */
+  synced: RowList;
+  /** Where those rows contain records, unless they are records themselves. */
+  origins?: readonly Origin[] | undefined;
   /** The sequence number of the last commit that `synced` includes. */
   seq: number;
   /** Only on one-off results: when each column of each row was last updated from elsewhere. */
   readonly versions?: Map<string, number> | undefined;
+  /** Only on one-off results: reads the result again. */
+  readonly reload?: (() => void) | undefined;
+  /** Only on a backend's live query: the subscription of its current handle. */
+  handle?: { readonly scope: string; requestPosition(): void };
 }
 
 /** New column values, or a function that computes them from the current row. */
@@ -23,13 +32,13 @@ export type Changes<R> = Partial<R> | ((row: R) => Partial<R>);
 /** What a `local` function can read and change. Updating a missing row does nothing. */
 export interface Transaction {
   get<R = Row>(type: string, key: Key): R | undefined;
-  /** Changes a record in every list that has it. */
+  /** Changes a record in every list that has it, also inside joins and nested rows. */
   update<R = Row>(type: string, key: Key, changes: Changes<NoInfer<R>>): void;
   /** Removes a record from every list. */
   delete(type: string, key: Key): void;
   /** Selects the open results of a query whose parameters include `params`. */
   list<R = Row, P = object>(
-    query: string | QueryRef<P, R>,
+    query: string | QueryRef<P, R> | LiveQuery<R>,
     params?: Partial<NoInfer<P>>,
   ): ListEditor<R>;
   /** Selects the records of one type in the open channels whose parameters include `params`. */
@@ -73,83 +82,139 @@ export interface Edit {
 /** Every list with the edits applied so far. */
 export class Draft {
   /** Ordered by position, so that later lists have newer values. */
-  readonly lists: Map<List, Rows>;
+  readonly lists: Map<List, RowList>;
 
-  constructor(lists: Iterable<List>) {
-    const sorted = [...lists].sort((a, b) => a.seq - b.seq);
-    this.lists = new Map(sorted.map((list) => [list, list.synced]));
+  constructor(lists: Iterable<readonly [List, RowList]>) {
+    this.lists = new Map([...lists].sort(([a], [b]) => a.seq - b.seq));
   }
 
   /** Combines the columns that the selected lists have for `key`. */
   get(selects: Selector, key: Key): Row | undefined {
     const id = idOf(key);
-    let record: Row | undefined;
-    for (const [list, rows] of this.lists) {
-      const row = selects(list) && rows.get(id);
-      if (row) record = record ? { ...record, ...row } : row;
+    return combine([...this.lists].map(([list, rows]) => selects(list) && rows.get(id)));
+  }
+
+  /** Applies edits to the lists that `isBehind` accepts. Returns true if that made a difference. */
+  replay(edits: Edit[], conflict?: Conflict, isBehind = (_list: List) => true): boolean {
+    const before = [...this.lists];
+    for (const edit of edits) {
+      const { selects, key } = edit;
+      const server = conflict && combine([...this.#embedded(selects, key), this.get(selects, key)]);
+      const changes = resolve(edit, server, conflict);
+      this.#apply(edit, changes, isBehind);
+      for (const [list, origin] of this.#origins(selects)) {
+        const rows = this.lists.get(list) as RowList;
+        if (isBehind(list)) this.lists.set(list, editRecord(rows, origin, key, changes));
+      }
     }
-    return record;
+    return before.some(([list, old]) => {
+      const { ids, rows } = this.lists.get(list) as RowList;
+      return !equal([ids, rows], [old.ids, old.rows]);
+    });
   }
 
   /**
-   * Applies edits. Those of a write confirmed at `seq` apply only to live lists that are behind it,
-   * and the result is false once they make no difference.
+   * Runs `local` and returns its edits, without applying them. `onMiss` receives a description of
+   * each edit that matches nothing.
+   *
+   * While it runs, a record's edits do not reach the joins that contain the record. A `local` that
+   * increments both the record and a join's row therefore shows one increment in the join.
    */
-  replay(edits: Edit[], conflict?: Conflict, seq?: number): boolean {
-    const before = seq === undefined ? undefined : new Map(this.lists);
-    for (const edit of edits) {
-      const changes = resolve(edit, this.get(edit.selects, edit.key), conflict);
-      for (const [list, rows] of this.lists) {
-        const isBehind = seq === undefined || (list.seq < seq && !list.versions);
-        if (!isBehind || !edit.selects(list)) continue;
-        if (!edit.insert && !rows.has(idOf(edit.key))) continue;
-        // Only the first edit copies the list.
-        const isShared = rows === (before?.get(list) ?? list.synced);
-        const copy = isShared ? new Map(rows) : (rows as Map<string, Row>);
-        this.lists.set(list, applyEdit(copy, list.synced, edit, changes));
-      }
-    }
-    const differs = ([list, rows]: [List, Rows]) =>
-      rows !== this.lists.get(list) && !equal([...rows], [...(this.lists.get(list) ?? [])]);
-    return !before || [...before].some(differs);
-  }
-
-  /** Runs `local`, applies its edits and returns them. */
-  record(local: (tx: Transaction) => void, conflict?: Conflict): Edit[] {
+  record(
+    local: (tx: Transaction) => void,
+    conflict?: Conflict,
+    onMiss?: (edit: string) => void,
+  ): Edit[] {
     const edits: Edit[] = [];
+    const scratch = new Draft(this.lists);
     const add = (edit: Edit) => {
       edits.push(edit);
-      this.replay([edit], conflict);
+      scratch.#apply(edit, resolve(edit, edit.base, conflict));
     };
+    const get = (selects: Selector, key: Key) => {
+      let embedded = combine(this.#embedded(selects, key));
+      for (const edit of edits) {
+        const isSameType = equal(edit.selects.pattern, selects.pattern);
+        if (embedded && isSameType && idOf(edit.key) === idOf(key)) {
+          embedded = edit.row && assign(embedded, edit.row);
+        }
+      }
+      return combine([embedded, scratch.get(selects, key)]);
+    };
+    /** Returns false if no list has the row, or any of the changed columns. */
     const update = (selects: Selector, key: Key, changes: Changes<Row>) => {
-      const base = this.get(selects, key);
-      if (base)
-        add({ selects, key, base, row: typeof changes === "function" ? changes(base) : changes });
+      const base = get(selects, key);
+      if (!base) return false;
+      const row = typeof changes === "function" ? changes(base) : changes;
+      add({ selects, key, base, row });
+      const columns = Object.keys({ ...row });
+      return columns.length === 0 || columns.some((column) => column in base);
+    };
+    const miss = (verb: string, { pattern }: Selector, key: Key) =>
+      onMiss?.(`${verb} of ${pattern?.scope ?? pattern?.type} ${key}`);
+    const remove = (selects: Selector, key: Key) => {
+      if (onMiss && !get(selects, key)) miss("removal", selects, key);
+      add({ selects, key });
     };
     const editor = (scope: string, type?: string): ListEditor<Row> => {
       const selects = select(type, scope);
-      const selected = () => [...this.lists].filter(([list]) => selects(list));
+      const selected = [...this.lists.keys()].filter(selects);
       return {
         insert(key, row, at = Infinity) {
-          const known = selected().map(([list]) => list.synced);
-          add({ selects, key, row, insert: { at, known } });
+          if (selected.length === 0) miss("insertion", selects, key);
+          add({ selects, key, row, insert: { at, known: selected.map((list) => list.synced) } });
         },
         update(key, changes) {
           // Aggregates have different rows under the same key, so each list is computed alone.
-          for (const [list] of selected()) update((other) => other === list, key, changes);
+          const matches = selected.map((list) => update((other) => other === list, key, changes));
+          if (!matches.includes(true)) miss("update", selects, key);
         },
-        remove: (key) => add({ selects, key }),
+        remove: (key) => remove(selects, key),
       };
     };
     local({
-      get: (type, key) => this.get(select(type), key),
-      update: (type, key, changes) => update(select(type), key, changes as Changes<Row>),
-      delete: (type, key) => add({ selects: select(type), key }),
-      list: (query, params) => editor(ofQuery(nameOf(query), params)),
+      get: (type, key) => get(select(type), key),
+      update(type, key, changes) {
+        if (!update(select(type), key, changes as Changes<Row>)) miss("update", select(type), key);
+      },
+      delete: (type, key) => remove(select(type), key),
+      list(query, params) {
+        const { id } = query as LiveQuery;
+        return editor(id ? `live:${id}` : ofQuery(nameOf(query as QueryRef), params));
+      },
       channel: (channel, type, params) => editor(ofChannel(nameOf(channel), params), type),
     } as Transaction);
     return edits;
   }
+
+  /** Edits the rows whose own key is the edit's. */
+  #apply(edit: Edit, changes: Row | undefined, isBehind = (_list: List) => true): void {
+    for (const [list, rows] of this.lists) {
+      if (isBehind(list) && edit.selects(list)) {
+        this.lists.set(list, applyEdit(rows, list.synced, edit, changes));
+      }
+    }
+  }
+
+  /** The origins of the record type that `selects` stands for, with their lists. */
+  #origins(selects: Selector): [List, Origin][] {
+    return [...this.lists.keys()]
+      .filter((list) => !selects(list))
+      .flatMap((list) => (list.origins ?? []).map((origin): [List, Origin] => [list, origin]))
+      .filter(([list, { type }]) => selects({ ...list, type }));
+  }
+
+  #embedded(selects: Selector, key: Key): (Row | undefined)[] {
+    return this.#origins(selects).map(([list, origin]) =>
+      readRecord(this.lists.get(list) as RowList, origin, key),
+    );
+  }
+}
+
+/** Merges parts of a record. Later ones take precedence, and a single one keeps its identity. */
+function combine(parts: (Row | false | undefined)[]): Row | undefined {
+  const rows = parts.filter(Boolean) as Row[];
+  return rows.length > 1 ? Object.assign({}, ...rows) : rows[0];
 }
 
 /** Selects the lists of a record type, those whose scope includes `scope`, or both. */
@@ -182,14 +247,12 @@ function resolve({ row, base }: Edit, server?: Row, conflict?: Conflict): Row | 
   return merged;
 }
 
-/** Returns the edited rows. It may modify `rows`. */
-function applyEdit(rows: Map<string, Row>, synced: Rows, { key, insert }: Edit, row?: Row): Rows {
+function applyEdit(rows: RowList, synced: RowList, { key, insert }: Edit, row?: Row): RowList {
   const id = idOf(key);
   const old = rows.get(id);
-  if (!row || insert) rows.delete(id);
-  if (!row) return rows;
+  if (!row) return rows.without(id);
   const next = old ? assign(old, row) : row;
-  if (!insert) return rows.set(id, next);
+  if (!insert) return old ? rows.with(id, next) : rows;
 
   const { at, known } = insert;
   // If the database generates the key, the real row replaces the placeholder with equal values.
@@ -197,9 +260,7 @@ function applyEdit(rows: Map<string, Row>, synced: Rows, { key, insert }: Edit, 
   const isReal = ([other, real]: [string, Row]) =>
     !known.some((earlier) => earlier.has(other)) && assign(real, values) === real;
   if (!old && !known.includes(synced) && [...synced].some(isReal)) return rows;
-  if (at === Infinity) return rows.set(id, next);
-  const others = [...rows];
-  const index = typeof at === "number" ? at : others.findIndex(([, other]) => at(row, other) < 0);
-  others.splice(index < 0 ? Infinity : index, 0, [id, next]);
-  return new Map(others);
+  const others = rows.without(id);
+  const index = typeof at === "number" ? at : others.rows.findIndex((other) => at(row, other) < 0);
+  return others.with(id, next, index < 0 ? Infinity : index);
 }

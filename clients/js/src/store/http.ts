@@ -5,9 +5,9 @@ import { after, withDeadline } from "../core/deadline.js";
 import { TidingsError, temporary } from "../core/errors.js";
 import { fieldsOf } from "../core/frames.js";
 import type { Link } from "../core/link.js";
+import { readRefusal } from "../core/response.js";
 import { errorOf } from "../core/subscription.js";
 import { REQUEST_TIMEOUT_MS, RETRIES_MAX } from "../core/timeouts.js";
-import { readRefusal } from "../transports/sse.js";
 
 export type Requester = Pick<Link, "clock" | "random" | "request">;
 

@@ -1,5 +1,6 @@
 /** Keeps lists in step with the server: live queries by their frames, one-off queries over HTTP. */
 
+import { createAbortController } from "../core/abort.js";
 import type { Cursor } from "../core/cursor.js";
 import type { TidingsError } from "../core/errors.js";
 import type { RowsFrame } from "../core/frames.js";
@@ -9,14 +10,23 @@ import type { Follower } from "../core/subscription.js";
 import { GROUP_WAIT_MS, RELOAD_MS } from "../core/timeouts.js";
 import type { List } from "./draft.js";
 import { request } from "./http.js";
+import type { Origin } from "./origins.js";
 import type { Host, Resource } from "./resource.js";
-import { equal, NO_ROWS, patch, type Row, type Rows, snapshotRows } from "./rows.js";
+import { RowList } from "./row-list.js";
+import { equal, NO_ROWS, patchList, type Row, reuse, snapshotRows } from "./rows.js";
 
 export interface QueryState<R = Row> {
   /** `stale` rows may be out of date, and the client is retrying. A `failed` query has no rows. */
   readonly status: "pending" | "ready" | "stale" | "failed";
   readonly rows: readonly R[];
   readonly error: TidingsError | undefined;
+}
+
+/** The form in which a page sees the rows of a backend's live query. */
+export interface Shape {
+  /** Converts a row that the server has sent. It throws a `TidingsError` where the ORM would fail. */
+  decode(row: Row): Row;
+  readonly origins: readonly Origin[];
 }
 
 /** Commits the patches of one transaction together. */
@@ -52,10 +62,16 @@ export class QueryGroup {
 /** One query with its parameters. */
 export class Query implements Resource<QueryState> {
   readonly list: List;
+  /** Set it before passing a snapshot. */
+  shape: Shape | undefined;
   readonly #host: Host;
   readonly #group: QueryGroup;
   /** What has been received, which is ahead of `list` while the group waits. */
-  #rows: Rows = NO_ROWS;
+  #rows = NO_ROWS;
+  /** What `list.synced` was decoded from, or nothing if all rows must be decoded again. */
+  #decoded = NO_ROWS;
+  /** Fails the query for as long as a row cannot be decoded. */
+  #decodeError: TidingsError | undefined;
   #seq = 0;
   #isDirty = false;
   #status: QueryState["status"] = "pending";
@@ -81,16 +97,17 @@ export class Query implements Resource<QueryState> {
     this.#group = group;
     this.#isAwaited = live && grouped;
     const versions = live ? undefined : new Map();
-    this.list = { type: scope, synced: NO_ROWS, seq: 0, ...placeholder, scope, versions };
+    const reload = live ? undefined : () => this.load();
+    this.list = { type: scope, synced: NO_ROWS, seq: 0, ...placeholder, scope, versions, reload };
     host.records.lists.add(this.list);
     group.queries.add(this);
   }
 
   state(): QueryState {
     return {
-      status: this.#shownStatus,
+      status: this.#decodeError ? "failed" : this.#shownStatus,
       rows: this.#host.records.rows(this.list),
-      error: this.#error,
+      error: this.#decodeError ?? this.#error,
     };
   }
 
@@ -112,14 +129,28 @@ export class Query implements Resource<QueryState> {
   }
 
   flush(): void {
-    if (this.#isDirty) this.#host.records.sync(this.list, this.#rows, this.#seq);
+    if (this.#isDirty) this.#host.records.sync(this.list, this.#decodeRows(), this.#seq);
     this.#isDirty = false;
     this.#shownStatus = this.#status;
   }
 
+  #decodeRows(): RowList {
+    if (!this.shape) return this.#rows;
+    try {
+      const rows = this.#rows.mapChanged(this.#decoded, this.list.synced, this.shape.decode);
+      this.#decoded = this.#rows;
+      this.#decodeError = undefined;
+      return rows;
+    } catch (error) {
+      this.#decoded = NO_ROWS;
+      this.#decodeError = error as TidingsError;
+      return NO_ROWS;
+    }
+  }
+
   async #fetch(): Promise<void> {
     const { link, records } = this.#host;
-    const controller = new AbortController();
+    const controller = createAbortController();
     const { signal } = controller;
     this.#stop = () => controller.abort();
     const path = this.list.scope.replace("query:", "queries/");
@@ -173,7 +204,7 @@ export class Query implements Resource<QueryState> {
         this.#replace(body, cursor);
         this.#isAwaited ||= body.plan === "incremental";
       } else if (this.#isSynced && !equal(frame, this.#lastFrame)) {
-        this.#receive(patch(this.#rows, body.set, body.drop), cursor);
+        this.#receive(patchList(this.#rows, body.set, body.drop), cursor);
       }
       this.#lastFrame = frame;
     } catch (error) {
@@ -183,7 +214,11 @@ export class Query implements Resource<QueryState> {
   }
 
   #replace(body: Row, cursor: Cursor): void {
-    this.#receive(snapshotRows(body), cursor);
+    const keepEqual = (row: Row, previous: Row | undefined) => reuse(previous, row);
+    const rows = RowList.from(snapshotRows(body));
+    this.#receive(rows.mapChanged(this.#rows, this.#rows, keepEqual), cursor);
+    this.#decoded = NO_ROWS;
+    this.list.origins = this.shape?.origins ?? (body.origins as Origin[] | undefined);
     // Computed rows are private to their list, even among results of the same query.
     const type = String(body.type);
     this.list.type = isQuery(type) ? this.list.scope : type;
@@ -193,7 +228,7 @@ export class Query implements Resource<QueryState> {
     this.#error = undefined;
   }
 
-  #receive(rows: Rows, cursor?: Cursor): void {
+  #receive(rows: RowList, cursor?: Cursor): void {
     this.#rows = rows;
     this.#seq = cursor ? this.#host.records.position(cursor) : 0;
     this.#isDirty = true;

@@ -7,9 +7,9 @@
 
 import type { Cursor } from "../core/cursor.js";
 import { TidingsError } from "../core/errors.js";
-import { isQuery } from "../core/scope.js";
 import { type Conflict, Draft, type Edit, type List, select, type Transaction } from "./draft.js";
-import { assign, type Entry, idOf, type Key, type Row, type Rows, reuse } from "./rows.js";
+import type { RowList } from "./row-list.js";
+import { assign, type Entry, idOf, type Key, NO_ROWS, type Row, reuse } from "./rows.js";
 
 /** Records by type; `row` is null for a deleted one. */
 export type ChangedRecords = Readonly<Record<string, readonly Entry<Row | null>[]>>;
@@ -22,6 +22,10 @@ export interface Write {
   edits: Edit[];
   /** Set by the response: lists at or after this position include the write. */
   seq?: number;
+  /** True for the page's own function. It returns no records, so one-off results are read again. */
+  isFunction?: boolean;
+  /** Receives the edits that match nothing when `local` first runs. */
+  onMiss?: ((edit: string) => void) | undefined;
 }
 
 export class Records {
@@ -32,7 +36,7 @@ export class Records {
   writtenSeq = 0;
   #history: string | undefined;
   #draft = new Draft([]);
-  readonly #views = new WeakMap<List, { source: Rows; byId: Rows; rows: readonly Row[] }>();
+  readonly #views = new WeakMap<List, { source: RowList; byId: RowList; rows: readonly Row[] }>();
 
   /** The rows of a list at the last rebase. */
   rows(list: List): readonly Row[] {
@@ -44,14 +48,10 @@ export class Records {
     return this.#draft.get(select(type), key);
   }
 
-  /** The queries that show edits and are behind the last confirmed write, oldest first. */
-  lagging(): List[] {
-    return [...this.#draft.lists.keys()].filter(
-      (list) =>
-        isQuery(list.scope) &&
-        list.seq < this.writtenSeq &&
-        this.#views.get(list)?.source !== list.synced,
-    );
+  /** The lists that show edits, oldest first. */
+  edited(): List[] {
+    const lists = [...this.#draft.lists.keys()];
+    return lists.filter((list) => this.#views.get(list)?.source !== list.synced);
   }
 
   /** Returns a cursor's sequence number. A new history invalidates all earlier positions. */
@@ -70,7 +70,7 @@ export class Records {
   }
 
   /** Replaces a list's synced rows, and exchanges newer values with one-off results. */
-  sync(list: List, rows: Rows, seq: number): void {
+  sync(list: List, rows: RowList, seq: number): void {
     // Unchanged rows were copied before, but a mutation's response may have overwritten them.
     const mayCorrect = list.seq < this.writtenSeq && seq >= this.writtenSeq;
     const previous = mayCorrect ? undefined : list.synced;
@@ -80,7 +80,7 @@ export class Records {
     if (rows === previous) return;
     for (const other of this.lists) {
       if (other === list || other.type !== list.type) continue;
-      refresh(other, rows, seq, previous);
+      if (other.versions && other.synced !== rows) refresh(other, changedRows(rows, previous), seq);
       refresh(list, other.synced, other.seq);
     }
   }
@@ -88,10 +88,16 @@ export class Records {
   /** Applies a mutation's response. Live lists keep showing the write until they reach `cursor`. */
   confirm(write: Write, cursor: Cursor | null, changed: ChangedRecords = {}): void {
     const seq = cursor ? this.position(cursor) : Infinity;
-    if (cursor) this.writtenSeq = seq;
+    if (cursor) this.writtenSeq = Math.max(this.writtenSeq, seq);
+    // The position includes the writes that had finished before this one, too.
+    for (const earlier of this.writes.has(write) ? this.writes : []) {
+      if (earlier === write) break;
+      earlier.seq &&= Math.min(earlier.seq, seq);
+    }
     const touched = new Set(write.edits.map(({ key }) => idOf(key)));
     for (const [type, entries] of Object.entries(changed)) {
-      const selects = select(type);
+      // A backend's live query has the ORM's values, which these are not.
+      const selects = (list: List) => list.type === type && !list.handle;
       const rows = new Map(entries.map(({ key, row }) => [idOf(key), row]));
       const lists = [...this.lists].filter(selects);
       for (const list of lists) {
@@ -103,16 +109,21 @@ export class Records {
         if (touched.has(idOf(key))) write.edits.push({ selects, key, ...(row && { row }) });
       }
     }
-    write.seq = seq;
+    write.seq = Math.min(write.seq ?? seq, seq);
   }
 
   /** Recomputes the visible rows, and returns the errors of `local` functions that threw. */
   rebase(): TidingsError[] {
-    const draft = new Draft(this.lists);
+    const draft = new Draft([...this.lists].map((list) => [list, list.synced]));
     for (const write of this.writes) {
+      const { local, conflict, seq, onMiss } = write;
+      const isBehind = (list: List) =>
+        seq === undefined || (list.seq < seq && (!list.versions || !!write.isFunction));
+      write.onMiss = undefined;
       try {
-        if (write.local) write.edits = draft.record(write.local, write.conflict);
-        else if (!draft.replay(write.edits, write.conflict, write.seq)) this.writes.delete(write);
+        if (local) write.edits = draft.record(local, conflict, onMiss);
+        const isVisible = draft.replay(write.edits, conflict, isBehind);
+        if (!isVisible && seq !== undefined) this.writes.delete(write);
       } catch (cause) {
         write.edits = [];
         this.writes.delete(write);
@@ -126,40 +137,50 @@ export class Records {
   }
 
   /** Updates a list's view, reusing each equal row from its last view or from another list. */
-  #show(list: List, source: Rows): Rows {
+  #show(list: List, source: RowList): RowList {
     const view = this.#views.get(list);
     if (view?.source === source) return view.byId;
-    const peers = [...this.lists, list]
-      .filter(select(list.type))
-      .map((peer) => this.#views.get(peer));
-    const byId = new Map<string, Row>();
-    for (const [id, row] of source) {
-      const kept = view?.source.get(id) === row && view.byId.get(id);
-      byId.set(id, kept || peers.reduce((best, peer) => reuse(peer?.byId.get(id), best), row));
-    }
-    this.#views.set(list, { source, byId, rows: reuse(view?.rows, [...byId.values()]) });
+    const peers = [...this.lists]
+      .filter((peer) => peer !== list && peer.type === list.type)
+      .map((peer) => this.#views.get(peer)?.byId);
+    const share = (row: Row, previous: Row | undefined, id: string) =>
+      reuse(
+        previous,
+        peers.reduce((best, peer) => reuse(peer?.get(id), best), row),
+      );
+    const byId = source.mapChanged(view?.source ?? NO_ROWS, view?.byId ?? NO_ROWS, share);
+    this.#views.set(list, { source, byId, rows: reuse(view?.rows, byId.rows) });
     return byId;
   }
+}
+
+/** The rows that differ from those of `previous`, by ID. */
+function changedRows(rows: RowList, previous = NO_ROWS): Map<string, Row> {
+  const changed = new Map<string, Row>();
+  rows.mapChanged(previous, previous, (row, _old, id) => {
+    changed.set(id, row);
+    return row;
+  });
+  return changed;
 }
 
 /** Copies values read at `seq` into a one-off result, except where it has newer ones. */
 function refresh(
   list: List,
-  rows: ReadonlyMap<string, Row | null>,
+  rows: { get(id: string): Row | null | undefined },
   seq?: number,
-  alreadyCopied?: Rows,
 ): void {
-  const { versions } = list;
-  if (!versions || rows === list.synced) return;
-  const next = new Map(list.synced);
-  for (const [id, old] of next) {
+  const { versions, synced } = list;
+  if (!versions || rows === synced) return;
+  const next = synced.rows.map((old, index) => {
+    const id = synced.ids[index] as string;
     const row = rows.get(id);
+    if (row === undefined) return old;
     const isNewer = (column: string) => (seq ?? Infinity) > (versions.get(id + column) ?? list.seq);
-    if (row === null && isNewer("")) next.delete(id);
-    if (!row || row === alreadyCopied?.get(id)) continue;
+    if (row === null) return isNewer("") ? undefined : old;
     const newer = Object.entries(row).filter(([column]) => isNewer(column));
     if (seq) for (const [column] of newer) versions.set(id + column, seq);
-    next.set(id, assign(old, Object.fromEntries(newer)));
-  }
-  list.synced = next;
+    return assign(old, Object.fromEntries(newer));
+  });
+  list.synced = synced.withRows(next);
 }

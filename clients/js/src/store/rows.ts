@@ -3,6 +3,7 @@
 import { TidingsError } from "../core/errors.js";
 import { isFields } from "../core/frames.js";
 import { Order } from "./order.js";
+import { RowList } from "./row-list.js";
 
 /** Values by column name. */
 export type Row = Readonly<Record<string, unknown>>;
@@ -10,8 +11,8 @@ export type Row = Readonly<Record<string, unknown>>;
 /** A primary key: one value, or one for each key column. */
 export type Key = string | number | readonly (string | number | null)[];
 
-/** Rows in list order, by {@link idOf} their key. */
-export type Rows = ReadonlyMap<string, Row>;
+/** Rows in list order, by {@link idOf} their key: a `Map` or a {@link RowList}. */
+export type Rows = Pick<RowList, "get" | "has" | "keys" | "values" | typeof Symbol.iterator>;
 
 /** A row as the server sends it. */
 export interface Entry<R = Row> {
@@ -20,19 +21,27 @@ export interface Entry<R = Row> {
   readonly at?: number;
 }
 
-export const NO_ROWS: Rows = new Map();
+export const NO_ROWS = new RowList([], []);
+
+/** Up to here, copying a list's arrays for each change is faster than rebuilding it once. */
+const SMALL_PATCH_MAX = 32;
 
 /** Encodes a key. The server sends key values as strings, so 17 and "17" are the same key. */
 export function idOf(key: Key): string {
   return JSON.stringify([key].flat().map((part) => part?.toString()));
 }
 
-/** Compares JSON values by content, and other objects by identity. */
+/** Compares JSON values and dates by content, and other objects by identity. */
 export function equal(a: unknown, b: unknown): boolean {
   if (Object.is(a, b)) return true;
   if (Array.isArray(a) && Array.isArray(b)) {
-    return a.length === b.length && a.every((item, index) => equal(item, b[index]));
+    if (a.length !== b.length) return false;
+    for (let index = 0; index < a.length; index++) {
+      if (a[index] !== b[index] && !equal(a[index], b[index])) return false;
+    }
+    return true;
   }
+  if (a instanceof Date && b instanceof Date) return +a === +b;
   if (!isPlain(a) || !isPlain(b)) return false;
   const keys = Object.keys(a);
   return keys.length === Object.keys(b).length && keys.every((key) => equal(a[key], b[key]));
@@ -63,15 +72,31 @@ export function patch(rows: Rows, set: unknown = [], drop: unknown = []): Rows {
   const next = new Map(rows);
   for (const key of drop as Key[]) next.delete(idOf(key));
   let order: Order | undefined;
-  for (const { key, row, at } of set as Entry[]) {
-    if (!Array.isArray(key) || !isFields(row)) {
-      throw new TidingsError("bad-answer", "the server sent an invalid row");
-    }
-    const id = idOf(key);
+  for (const entry of set as Entry[]) {
+    const { row, at } = entry;
+    const id = checkedId(entry);
     const old = next.get(id);
     if (at !== undefined) order ??= new Order(next.keys());
     if (!old || at !== undefined) order?.place(id, at);
     next.set(id, { ...old, ...row });
   }
   return order ? new Map(order.ids().map((id) => [id, next.get(id) as Row])) : next;
+}
+
+/** Like {@link patch}, but a small patch does not rebuild the list. */
+export function patchList(rows: RowList, set: unknown = [], drop: unknown = []): RowList {
+  const count = (set as Entry[]).length + (drop as Key[]).length;
+  if (count > SMALL_PATCH_MAX) return RowList.from(patch(rows, set, drop));
+  let next = rows;
+  for (const key of drop as Key[]) next = next.without(idOf(key));
+  for (const entry of set as Entry[]) {
+    const id = checkedId(entry);
+    next = next.with(id, { ...next.get(id), ...entry.row }, entry.at);
+  }
+  return next;
+}
+
+function checkedId({ key, row }: Entry): string {
+  if (Array.isArray(key) && isFields(row)) return idOf(key);
+  throw new TidingsError("bad-answer", "the server sent an invalid row");
 }

@@ -7,7 +7,8 @@ import type { EventNotice, GapNotice, Notice, WatchState } from "../core/notice.
 import type { Follower } from "../core/subscription.js";
 import type { List } from "./draft.js";
 import type { Host, Resource } from "./resource.js";
-import { NO_ROWS, patch, type Row, type Rows } from "./rows.js";
+import type { RowList } from "./row-list.js";
+import { NO_ROWS, patchList, type Row } from "./rows.js";
 
 export interface ChannelState {
   readonly status: WatchState;
@@ -46,7 +47,7 @@ interface CatchUpBody {
 }
 
 /** The complete records of one type at a position. */
-type Snapshot = [type: string, rows: Rows, seq: number];
+type Snapshot = [type: string, rows: RowList, seq: number];
 
 /** A channel and the options that select its events. */
 export interface TopicOptions {
@@ -150,7 +151,7 @@ export class Topic implements Resource<ChannelState> {
     if (!body.reset && seq <= (this.#versions.get(type) ?? -1)) return;
     const rows = (!body.reset && this.#lists.get(type)?.synced) || NO_ROWS;
     try {
-      this.#sync(type, patch(rows, body.adopt, body.remove), seq);
+      this.#sync(type, patchList(rows, body.adopt, body.remove), seq);
     } catch {
       this.#beginCatchUp();
     }
@@ -187,17 +188,17 @@ export class Topic implements Resource<ChannelState> {
   /** Throws on an invalid row, so that the read is retried. */
   #parse({ records, versions, type, rows, cursor }: CatchUpBody): Snapshot[] {
     if (type && rows && cursor) {
-      return [[type, patch(NO_ROWS, rows), this.#host.records.position(cursor)]];
+      return [[type, patchList(NO_ROWS, rows), this.#host.records.position(cursor)]];
     }
     if (!records || !versions) return [];
     return Object.entries(versions).map(([name, seq]) => [
       name,
-      patch(NO_ROWS, records[name]),
+      patchList(NO_ROWS, records[name]),
       seq,
     ]);
   }
 
-  #sync(type: string, rows: Rows, seq: number): void {
+  #sync(type: string, rows: RowList, seq: number): void {
     const list = this.#lists.get(type) ?? {
       scope: this.#follower.scope,
       type,
