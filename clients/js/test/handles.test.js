@@ -67,7 +67,7 @@ test("React suspends until the module is loaded; then the first rows are synchro
     },
   };
   assert.equal(
-    renderSolid(() => createComponent(solid.TidingsProvider, props)),
+    renderSolid(() => createComponent(solid.TidingsProvider, props)).split("<script")[0],
     "ready 1,2",
   );
   assert.deepEqual([idle.sockets, idle.clock.pending], [[], 0]);
@@ -129,6 +129,29 @@ test("renewal backs off while every new handle is expired", async () => {
   };
   end(page, "handle-expired");
   await page.clock.advance(36_000);
+  assert.equal(count, 4);
+});
+
+test("a refused handle is renewed with backoff, and recovers when the cause has gone", async () => {
+  let count = 0;
+  const { page, list } = await open(() => issue(`b${count++}`));
+  page.onFrame = (socket, { t, id, scope }) => {
+    if (t !== "subscribe" || count > 3) return false;
+    queueMicrotask(() => socket.say({ t: "error", id, scope, code: "query-failed" }));
+    return true;
+  };
+  end(page, "not-permitted");
+  await page.clock.advance(39_000);
+  assert.deepEqual([count, summary(list)], [3, "failed"]);
+  await page.clock.advance(2_000);
+  page.last.say({
+    t: "snapshot",
+    scope: "live:b3",
+    cursor: "h.r:4",
+    rows: issue("b", 4, [3]).rows,
+  });
+  assert.equal(summary(list), "ready 3");
+  await page.clock.advance(60_000);
   assert.equal(count, 4);
 });
 

@@ -10,7 +10,8 @@ import type { LiveQuery } from "../live/query.js";
 import type { Row } from "../store/rows.js";
 import { type Connection, chain, postFrom, withMapping } from "./connection.js";
 import { type Context, type ValueMapper, valueDecoder } from "./drizzle-values.js";
-import { type Column, type LiveOptions, refusal } from "./post.js";
+import { fallBack } from "./fallback.js";
+import { type Column, type LiveOptions, type Posted, refusal } from "./post.js";
 
 export type { LiveOptions, LiveQuery };
 
@@ -72,7 +73,12 @@ export async function live<Q extends PromiseLike<unknown> & { toSQL(): unknown }
   if (params.some((param) => is(param, "Placeholder") || is(param, "Param"))) {
     throw refusal("it has a sql.placeholder()", "put the value in the query");
   }
-  const posted = await postFrom(connection, sql, params, options);
+  let posted: Posted;
+  try {
+    posted = await postFrom(connection, sql, params, options);
+  } catch (error) {
+    return fallBack(error, [sql, params], options, () => query);
+  }
   // The query's own class, because an application can have several copies of Drizzle.
   const Sql = (relational?.query.sql ?? builder.getSQL()).constructor;
   const context = { connection, noop: Reflect.construct(Sql, [[]]).decoder };

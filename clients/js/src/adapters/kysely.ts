@@ -15,7 +15,8 @@ import type { LiveQuery } from "../live/query.js";
 import type { Row } from "../store/rows.js";
 import { type Connection, chain, driverNames, postFrom, withMapping } from "./connection.js";
 import { driverDecoder, isSame } from "./driver.js";
-import { type LiveOptions, refusal } from "./post.js";
+import { fallBack } from "./fallback.js";
+import { type LiveOptions, type Posted, refusal } from "./post.js";
 
 export type { LiveOptions, LiveQuery };
 
@@ -31,7 +32,13 @@ export async function live<R>(query: Compilable<R>, options: LiveOptions): Promi
       return (await executor.withoutPlugins().executeQuery<Row>(raw)).rows;
     },
   };
-  const posted = await postFrom(connection, sql, parameters, options);
+  let posted: Posted;
+  try {
+    posted = await postFrom(connection, sql, parameters, options);
+  } catch (error) {
+    const read = async () => (await executor.executeQuery(compiled)).rows;
+    return fallBack(error, [sql, parameters], options, read);
+  }
   const names = await driverNames(connection, sql, parameters, posted.columns);
   const parsesJson = executor.plugins.some((plugin) => plugin instanceof ParseJSONResultsPlugin);
   let object: Record<string, Decoder> = {};

@@ -2,17 +2,16 @@
 
 // Server rendering in this process then has the first rows synchronously.
 import "../live.js";
-import { fetchWithToken } from "../core/bearer.js";
-import { badRequest, TidingsError, temporary } from "../core/errors.js";
-import { errorOf } from "../core/subscription.js";
-import { REQUEST_TIMEOUT_MS } from "../core/timeouts.js";
-import { isLiveQuery, type LiveQuery } from "../live/query.js";
-import { readRefusal } from "../transports/sse.js";
+import { badRequest, TidingsError } from "../core/errors.js";
+import type { LiveQuery } from "../live/query.js";
+import { callServer, environment, type ServerOptions } from "./http.js";
 
 /** Who may subscribe: one signed-in user, or everyone who has the handle. */
 type Audience = { user: string | number | bigint; public?: false } | { public: true; user?: never };
 
-export type LiveOptions = Audience & {
+export type LiveOptions = Audience & Settings;
+
+interface Settings extends ServerOptions {
   /** The SQL names or zero-based positions of the columns that identify a row. */
   key?: readonly (string | number)[];
   /** The handle's lifetime in seconds: an hour by default, and at most a day. */
@@ -24,12 +23,9 @@ export type LiveOptions = Audience & {
   /** The role and claims for Postgres row-level security. */
   role?: string;
   claims?: Readonly<Record<string, unknown>>;
-  /** The default is `TIDINGS_URL`. Separate the nodes of a cluster with commas. */
-  url?: string | URL | undefined;
   /** From `tidings token add --sql`. The default is `TIDINGS_TOKEN`. */
   token?: string | undefined;
-  fetch?: typeof fetch;
-};
+}
 
 export interface Column {
   readonly name: string;
@@ -45,8 +41,6 @@ export interface Posted {
   readonly timeZone: string | undefined;
 }
 
-const DEFAULT_URL = "http://127.0.0.1:8080";
-
 /** Each of `params` is JSON text, in which `2` and `2.0` differ. */
 export async function post(sql: string, params: string[], options: LiveOptions): Promise<Posted> {
   const { user, public: isPublic, key, ttl_s, refresh, schema, role, claims } = { ...options };
@@ -57,57 +51,22 @@ export async function post(sql: string, params: string[], options: LiveOptions):
     ? { public: true }
     : { user: typeof user === "bigint" ? `${user}` : user };
   const members = JSON.stringify({ sql, ...audience, key, ttl_s, refresh, schema, role, claims });
-  const response = await send(`{"params":[${params}],${members.slice(1)}`, options);
-  if (!response.ok) {
-    const frame = await readRefusal(response);
-    throw errorOf({ ...frame, message: [frame.message, frame.detail].filter(Boolean).join(": ") });
-  }
-  const body = await response.json().catch(() => undefined);
-  if (!isLiveQuery(body as unknown)) {
-    throw new TidingsError("bad-answer", `${response.url} did not return a handle`, {
-      fix: "set TIDINGS_URL to the address of the Tidings server",
-    });
-  }
+  const init = {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: `{"params":[${params}],${members.slice(1)}`,
+  };
+  const token = (options.token ?? environment("TIDINGS_TOKEN"))?.trim() || undefined;
+  const body = await callServer("live", "handle", init, token, options).catch((error) => {
+    if (error.code !== "unauthorized") throw error;
+    const fix = "set TIDINGS_TOKEN to a token from `tidings token add --sql`";
+    throw new TidingsError(error.code, `${error.message}; ${fix}`, { fix, detail: error.detail });
+  });
   const { database, time_zone: timeZone, ...live } = body;
-  return { live, columns: live.columns, database, timeZone };
+  return { live, columns: live.columns, database, timeZone } as unknown as Posted;
 }
 
 /** The fix is part of the message, because a framework's error page shows nothing else. */
 export function refusal(cause: string, fix: string): TidingsError {
   return badRequest(`cannot make the query live: ${cause}; ${fix}`, { fix });
-}
-
-/** Tries each node in turn. The request only reads, so it is safe to repeat. */
-async function send(body: string, options: LiveOptions): Promise<Response> {
-  const env: Record<string, string | undefined> = Reflect.get(globalThis, "process")?.env ?? {};
-  const token = (options.token ?? env.TIDINGS_TOKEN)?.trim() || undefined;
-  const urls = String(options.url || env.TIDINGS_URL || DEFAULT_URL)
-    .split(",")
-    .map(endpointOf);
-  const headers = { "Content-Type": "application/json" };
-  let failure: unknown;
-  for (const url of urls) {
-    try {
-      const init = {
-        method: "POST",
-        headers,
-        body,
-        signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
-      };
-      const response = await fetchWithToken(options.fetch ?? fetch, url, init, token);
-      if (response.status < 502 || url === urls.at(-1)) return response;
-      await response.body?.cancel();
-    } catch (cause) {
-      const message = `no response from ${url.origin} (start Tidings, or correct TIDINGS_URL)`;
-      failure = temporary("connection-failed", message, cause);
-    }
-  }
-  throw failure;
-}
-
-function endpointOf(server: string): URL {
-  const url = `${server.trim().replace(/\/+$/, "")}/v1/live`;
-  if (/^https?:\/\//i.test(url) && URL.canParse(url)) return new URL(url);
-  const fix = `set TIDINGS_URL or the url option to an address such as ${DEFAULT_URL}`;
-  throw refusal(`${JSON.stringify(server)} is not an HTTP URL`, fix);
 }

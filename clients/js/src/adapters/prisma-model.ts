@@ -8,6 +8,7 @@ import type { LiveQuery } from "../live/query.js";
 import type { Row } from "../store/rows.js";
 import { type Connection, chain, postFrom, withMapping } from "./connection.js";
 import { isSame } from "./driver.js";
+import { canFallBack, fallBack } from "./fallback.js";
 import { type Column, type LiveOptions, type Posted, refusal } from "./post.js";
 import { type DriverQuery, type DriverResult, type Execute, intercept } from "./prisma-capture.js";
 
@@ -53,10 +54,19 @@ export async function liveModel(
   const fields = client._runtimeDataModel.models[query.spec.model]?.fields ?? [];
   checkSupported(client, query, fields);
   let live: LiveQuery<never> | undefined;
+  let withOwnRows: ((rows: unknown) => Promise<LiveQuery<never>>) | undefined;
   const result = await intercept(query, async (statement, execute) => {
     const params = dialect === "sqlite" ? statement.args : postgresArgs(statement);
     const connection = connectionOf(dialect, statement, execute);
-    const posted = await postFrom(connection, statement.sql, params, options);
+    let posted: Posted;
+    try {
+      posted = await postFrom(connection, statement.sql, params, options);
+    } catch (error) {
+      if (!canFallBack(error, options)) throw error;
+      // A Prisma query runs only once, so this run must read the rows.
+      withOwnRows = (rows) => fallBack(error, [statement.sql, params], options, async () => rows);
+      return execute(statement);
+    }
     const object: Record<string, Decoder> = {};
     const types = posted.columns.map((column, position) => {
       const field = fields.find(({ name, dbName }) => (dbName ?? name) === column.name);
@@ -71,6 +81,7 @@ export async function liveModel(
     live = withMapping(posted, { object });
     return driverResult(posted, types);
   });
+  if (withOwnRows) return withOwnRows(result);
   if (live && isSame([result ?? []].flat(), rowsOf(live))) return live;
   throw refusal("Prisma or an extension changes its rows after reading them", USE_SQL);
 }

@@ -12,7 +12,8 @@ import {
   withoutRows,
 } from "./connection.js";
 import { driverDecoder } from "./driver.js";
-import { type Column, type LiveOptions, refusal } from "./post.js";
+import { fallBack } from "./fallback.js";
+import { type Column, type LiveOptions, type Posted, refusal } from "./post.js";
 import { type Client, liveModel, type ModelQuery, postgresArg } from "./prisma-model.js";
 
 export { capture } from "./prisma-capture.js";
@@ -66,7 +67,12 @@ export async function live(
   const isSqlite = dialect === "sqlite";
   const sql = isSqlite ? given.sql : (given.text ?? given.sql);
   const params = isSqlite ? given.values : given.values.map((value) => postgresArg(value));
-  const posted = await postFrom(connection, sql, params, options);
+  let posted: Posted;
+  try {
+    posted = await postFrom(connection, sql, params, options);
+  } catch (error) {
+    return fallBack(error, [sql, params], options, () => connection.run(sql, params));
+  }
   const names = await driverNames(connection, sql, params, posted.columns);
   const decoders = isSqlite ? await sqliteDecoders(connection, sql, params, posted.columns) : [];
   const object: Record<string, Decoder> = {};

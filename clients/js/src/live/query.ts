@@ -22,6 +22,8 @@ export interface LiveQuery<R = Row> {
   readonly rows: readonly Entry[];
   readonly origins?: readonly Origin[];
   readonly mapping?: Mapping;
+  /** True if Tidings was unavailable, and the ORM read the rows. `renew` makes them live. */
+  readonly stale?: boolean;
   readonly types?: { row: R };
 }
 
@@ -30,12 +32,14 @@ type Renewed<R> = LiveQuery<R> | null | void;
 
 export interface LiveQueryOptions<R = Row> {
   /**
-   * Called before the handle expires. It returns a new live query, or returns nothing and has the
+   * Called before the handle expires, and after it has ended. It returns a new live query, or returns nothing and has the
    * page rendered with one. Null means that the user has lost access, and clears the rows.
    */
   renew?: (() => Renewed<R> | Promise<Renewed<R>>) | undefined;
   /** The page waits up to 100 ms for this re-executed query, to render a transaction once. */
   grouped?: boolean;
+  /** While a changed query is `pending`, the component keeps its previous rows. */
+  keepPrevious?: boolean;
 }
 
 export function isLiveQuery(query: unknown): query is LiveQuery<unknown> {

@@ -7,7 +7,7 @@ import type { Link } from "../core/link.js";
 const RETRY_FIRST_MS = 5_000;
 const RETRY_MAX_MS = 60_000;
 
-const DISCONNECTED: readonly Phase[] = ["waiting", "dialling", "greeting", "leaving"];
+const DISCONNECTED: readonly Phase[] = ["waiting", "dialling", "greeting", "leaving", "failed"];
 
 export class Renewal {
   readonly #link: Link;
@@ -38,6 +38,11 @@ export class Renewal {
     if (!this.#isDue) this.#schedule(this.#attempts === 0 ? 0 : this.#retryMs());
   }
 
+  /** The cause may go away, as when a table is allowed again or the user signs in elsewhere. */
+  handleRefused(): void {
+    if (!this.#isDue) this.#schedule(Math.max(RETRY_FIRST_MS, this.#retryMs()));
+  }
+
   stop(): void {
     this.#isDue = false;
     this.#cancelTimer?.();
@@ -50,7 +55,7 @@ export class Renewal {
   #schedule(delayMs: number): void {
     this.#cancelTimer?.();
     this.#cancelTimer = this.#link.clock.schedule(delayMs, () => {
-      // While Tidings is down, `live()` throws, and `router.refresh()` would show an error page.
+      // While Tidings is down, `live()` may throw, and `router.refresh()` would show an error page.
       if (DISCONNECTED.includes(this.#link.phase)) return this.#schedule(RETRY_FIRST_MS);
       this.#isDue = true;
       this.#attempts += 1;

@@ -146,8 +146,8 @@ export class LiveResult implements Resource<QueryState> {
     const { cursor, plan, origins, rows } = this.live;
     const scope = `live:${this.#id}`;
     const cached = new Map(rows.map(({ key, row }) => [idOf(key), row]));
-    this.#cursor = cursor;
-    const body = { type: scope, plan, origins, cached, live: true };
+    this.#cursor = cursor || undefined;
+    const body = { type: scope, plan, origins, cached, live: !this.live.stale };
     this.#downstream?.takeRows?.({ t: "rows", kind: "snapshot", scope, cursor, body });
   }
 
@@ -199,7 +199,7 @@ export class LiveResult implements Resource<QueryState> {
         this.#registry.untried.delete(this);
       }
       if (notice.error?.code === "not-permitted" && this.#reconnectOnce()) return;
-      if (notice.error?.code === "handle-expired" && this.#renewer()) {
+      if (notice.error?.code === "handle-expired" && (this.#renewer() || this.live.stale)) {
         this.#renewal.handleExpired();
         this.#downstream?.take([{ ...notice, state: "stale" }]);
         return;
@@ -207,7 +207,9 @@ export class LiveResult implements Resource<QueryState> {
       if (notice.state === "refused") {
         this.#cursor = undefined;
         this.#registry.mayShow.set(this.#id, false);
-        this.#renewal.stop();
+        // There is no subscription after `renew` has returned null, which is final.
+        if (this.#upstream) this.#renewal.handleRefused();
+        else this.#renewal.stop();
       }
     }
     this.#downstream?.take([notice]);

@@ -36,7 +36,7 @@ export function firstState(query: LiveQuery<unknown>): QueryState {
   try {
     const shape = shapeOf(query);
     const rows = query.rows.map(({ row }) => (shape ? shape.decode(row) : row));
-    return { status: "ready", rows, error: undefined };
+    return { status: query.stale ? "stale" : "ready", rows, error: undefined };
   } catch (error) {
     return { status: "failed", rows: [], error: error as TidingsError };
   }
