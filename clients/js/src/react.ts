@@ -14,7 +14,10 @@ import {
   useState,
   useSyncExternalStore,
 } from "react";
-import { type MutationState, provided, queueOf, track } from "./bindings/binding.js";
+import { type MutationState, provided, queueOf, switchTo, track } from "./bindings/binding.js";
+import { untilLoaded } from "./bindings/suspense.js";
+import { withChannels } from "./bindings/with-channels.js";
+import { badRequest } from "./core/errors.js";
 import type { Params } from "./core/scope.js";
 import {
   isLiveQuery,
@@ -23,6 +26,13 @@ import {
   liveModule,
   loadLiveModule,
 } from "./live/query.js";
+import {
+  type LivePagesOptions,
+  type PagesOptions,
+  type PagesParams,
+  type PagesResult,
+  queryPages,
+} from "./paging/pages.js";
 import type { MutationQueue } from "./persist.js";
 import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
 import type {
@@ -34,12 +44,15 @@ import type {
   MutationOptions,
   MutationResult,
   Observable,
+  PreloadedQuery,
+  PreloadedQueryOptions,
   QueryOptions,
   QueryResult,
   Row,
   Store,
 } from "./store.js";
 
+export { createStore } from "./bindings/binding.js";
 export * from "./store.js";
 
 const Context = createContext<Store | undefined>(undefined);
@@ -54,6 +67,11 @@ export function useQuery<R = Row>(
   query: LiveQuery<R>,
   options?: LiveQueryOptions<NoInfer<R>>,
 ): QueryResult<R>;
+/** The result of a declared query, starting with the rows that `preload()` has read. */
+export function useQuery<R = Row>(
+  query: PreloadedQuery<R>,
+  options?: PreloadedQueryOptions,
+): QueryResult<R>;
 /** The result of a declared query, live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
@@ -63,6 +81,61 @@ export function useQuery<R = Row, P = object>(
 export function useQuery(query: unknown, params?: object, options?: QueryOptions): QueryResult {
   if (isLiveQuery(query) && !liveModule.open) throw liveModule.error ?? loadLiveModule();
   return useObservable((store) => store.query(query as string, params, options));
+}
+
+/** Like `useQuery`, but it suspends while the query is pending, and throws if it fails. */
+export function useSuspenseQuery<R = Row>(
+  query: LiveQuery<R> | PreloadedQuery<R>,
+  options?: Omit<LiveQueryOptions<NoInfer<R>>, "keepPrevious">,
+): QueryResult<R>;
+/** A query by name is not read on the server, which renders the nearest fallback instead. */
+export function useSuspenseQuery<R = Row, P = object>(
+  query: string | QueryRef<P, R>,
+  params?: NoInfer<P>,
+  options?: Pick<QueryOptions, "grouped" | "live">,
+): QueryResult<R>;
+export function useSuspenseQuery(
+  query: unknown,
+  params?: object,
+  options?: QueryOptions,
+): QueryResult {
+  const store = useStore();
+  const result = useQuery(query as string, params, options);
+  const isOnServer = useSyncExternalStore(
+    subscribeToNothing,
+    () => false,
+    () => true,
+  );
+  if (result.status === "failed") throw result.error;
+  if (result.status !== "pending") return result;
+  if (isOnServer) {
+    throw badRequest("useSuspenseQuery has no rows on the server: pass it the result of preload()");
+  }
+  throw untilLoaded(store, store.query(query as string, params, options));
+}
+
+/** A backend's live queries as one list, starting with the range `{ limit: size }`. */
+export function usePages<R = Row>(
+  first: LiveQuery<R>,
+  options: LivePagesOptions<NoInfer<R>>,
+): PagesResult<R>;
+/** A declared query in pages, starting with what `preload()` has read with `limit: size`. */
+export function usePages<R = Row>(first: PreloadedQuery<R>, options: PagesOptions): PagesResult<R>;
+/** A declared query with the parameters `limit`, `after_COLUMN` and `through_COLUMN`, in pages. */
+export function usePages<R = Row, P = object>(
+  query: string | QueryRef<P, R>,
+  params: PagesParams<NoInfer<P>>,
+  options: PagesOptions,
+): PagesResult<R>;
+export function usePages(query: unknown, params: object, options?: PagesOptions): PagesResult {
+  const given = params as LivePagesOptions;
+  const latest = useLatest(given);
+  const load: typeof given.load = (range) => latest.current.load(range);
+  const stable =
+    isLiveQuery(query) && typeof given?.load === "function" ? { ...given, load } : params;
+  return useObservable((store) =>
+    queryPages(store, query as string, stable, options as PagesOptions),
+  );
 }
 
 /** A record that an open query or channel holds. */
@@ -78,7 +151,7 @@ export function useChannel<P = Params>(
 ): ChannelResult {
   const latest = useLatest(options);
   return useObservable((store) =>
-    store.channel(channel, params, {
+    withChannels(store).channel(channel, params, {
       ...options,
       onEvent: (event) => latest.current?.onEvent?.(event),
     }),
@@ -123,9 +196,17 @@ function useStore(): Store {
 function useObservable<T>(select: (store: Store) => Observable<T>): T {
   const store = useStore();
   const next = select(store);
+  const committed = useRef<Observable<T>>(undefined);
   // biome-ignore lint/correctness/useExhaustiveDependencies: the ID identifies the observable
-  const { subscribe, get, initial } = useMemo(() => next, [store, next.id]);
-  return useSyncExternalStore(subscribe, get, () => initial);
+  const observable = useMemo(() => switchTo(committed.current, next), [store, next.id]);
+  useInsertionEffect(() => {
+    committed.current = observable;
+  });
+  return useSyncExternalStore(observable.subscribe, observable.get, () => observable.initial);
+}
+
+function subscribeToNothing(): () => void {
+  return () => {};
 }
 
 function useLatest<T>(value: T): { current: T } {

@@ -8,12 +8,23 @@ import {
   createMemo,
   createSignal,
   type JSX,
+  lazy,
   onCleanup,
+  sharedConfig,
   untrack,
   useContext,
 } from "solid-js";
-import { type MutationState, provided, queueOf, track } from "./bindings/binding.js";
+import { type MutationState, provided, queueOf, switchTo, track } from "./bindings/binding.js";
+import { withChannels } from "./bindings/with-channels.js";
 import type { Params } from "./core/scope.js";
+import { isLiveQuery, liveModule, loadLiveModule } from "./live/query.js";
+import {
+  type LivePagesOptions,
+  type PagesOptions,
+  type PagesParams,
+  type PagesResult,
+  queryPages,
+} from "./paging/pages.js";
 import type { MutationQueue } from "./persist.js";
 import type { ChannelRef, MutationRef, QueryRef } from "./store/refs.js";
 import type {
@@ -27,20 +38,43 @@ import type {
   MutationOptions,
   MutationResult,
   Observable,
+  PreloadedQuery,
+  PreloadedQueryOptions,
   QueryOptions,
   QueryResult,
   Row,
   Store,
 } from "./store.js";
 
+export { createStore } from "./bindings/binding.js";
 export * from "./store.js";
 
 type MaybeAccessor<T> = T | Accessor<T>;
 
 const Context = createContext<{ store: Accessor<Store>; version: Accessor<number> }>();
 
+/** Set in the HTML if the page needs the code for a backend's live queries to hydrate. */
+const NEEDS_LIVE_MODULE = "tidings-live";
+
+/** What Solid's hydration context has on the server. `async` means that it streams. */
+type ServerContext = { async?: boolean; serialize?(id: string, value: unknown): void };
+
 /** Provides the store to the primitives below it. */
 export function TidingsProvider(props: { store: Store; children?: JSX.Element }): JSX.Element {
+  // A stream may render such a query after the page has begun to hydrate.
+  if ((sharedConfig.context as ServerContext | undefined)?.async) requireLiveModule();
+  const mustWait = sharedConfig.context && sharedConfig.has?.(NEEDS_LIVE_MODULE);
+  if (!mustWait || liveModule.open) return createComponent(Provider, props);
+  // Solid leaves the HTML of a lazy component in place until it can hydrate it.
+  const Deferred = lazy(() => loadLiveModule().then(() => ({ default: Provider })));
+  return createComponent(Deferred, props);
+}
+
+function requireLiveModule(): void {
+  (sharedConfig.context as ServerContext | undefined)?.serialize?.(NEEDS_LIVE_MODULE, true);
+}
+
+function Provider(props: { store: Store; children?: JSX.Element }): JSX.Element {
   // One signal for the whole store makes a transaction one update. It is 0 until hydration ends.
   const [version, setVersion] = createSignal(0);
   const store = createMemo(() => props.store);
@@ -62,6 +96,11 @@ export function useQuery<R = Row>(
   query: MaybeAccessor<LiveQuery<R>>,
   options?: MaybeAccessor<LiveQueryOptions<NoInfer<R>>>,
 ): Accessor<QueryResult<R>>;
+/** The result of a declared query, starting with the rows that `preload()` has read. */
+export function useQuery<R = Row>(
+  query: MaybeAccessor<PreloadedQuery<R>>,
+  options?: MaybeAccessor<PreloadedQueryOptions>,
+): Accessor<QueryResult<R>>;
 /** The result of a declared query, live by default. */
 export function useQuery<R = Row, P = object>(
   query: string | QueryRef<P, R>,
@@ -73,7 +112,34 @@ export function useQuery(
   params?: MaybeAccessor<object>,
   options?: MaybeAccessor<QueryOptions>,
 ): Accessor<QueryResult> {
+  if (isLiveQuery(untrack(() => read(query)))) requireLiveModule();
   return useObservable((store) => store.query(read(query) as string, read(params), read(options)));
+}
+
+/** A backend's live queries as one list, starting with the range `{ limit: size }`. */
+export function usePages<R = Row>(
+  first: MaybeAccessor<LiveQuery<R>>,
+  options: MaybeAccessor<LivePagesOptions<NoInfer<R>>>,
+): Accessor<PagesResult<R>>;
+/** A declared query in pages, starting with what `preload()` has read with `limit: size`. */
+export function usePages<R = Row>(
+  first: MaybeAccessor<PreloadedQuery<R>>,
+  options: MaybeAccessor<PagesOptions>,
+): Accessor<PagesResult<R>>;
+/** A declared query with the parameters `limit`, `after_COLUMN` and `through_COLUMN`, in pages. */
+export function usePages<R = Row, P = object>(
+  query: string | QueryRef<P, R>,
+  params: MaybeAccessor<PagesParams<NoInfer<P>>>,
+  options: MaybeAccessor<PagesOptions>,
+): Accessor<PagesResult<R>>;
+export function usePages(
+  query: unknown,
+  params: MaybeAccessor<object>,
+  options?: MaybeAccessor<PagesOptions>,
+): Accessor<PagesResult> {
+  return useObservable((store) =>
+    queryPages(store, read(query) as string, read(params), read(options) as PagesOptions),
+  );
 }
 
 /** A record that an open query or channel holds. */
@@ -87,7 +153,9 @@ export function useChannel<P = Params>(
   params?: MaybeAccessor<NoInfer<P>>,
   options?: MaybeAccessor<JoinOptions>,
 ): Accessor<ChannelResult> {
-  return useObservable((store) => store.channel(channel, read(params), read(options)));
+  return useObservable((store) =>
+    withChannels(store).channel(channel, read(params), read(options)),
+  );
 }
 
 /** The state of the connection. */
@@ -129,7 +197,10 @@ export function useMutation<P>(
 
 function useObservable<T>(select: (store: Store) => Observable<T>): Accessor<T> {
   const { store, version } = provided(useContext(Context));
-  const observable = createMemo(() => select(store()));
+  const observable = createMemo<Observable<T>>((previous) => {
+    const next = select(store());
+    return untrack(() => switchTo(previous, next));
+  });
   createEffect(() => {
     const { subscribe } = observable();
     onCleanup(untrack(() => subscribe(() => {})));

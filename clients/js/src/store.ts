@@ -1,9 +1,20 @@
 /** Live queries, records and mutations without a framework. Start with {@link createStore}. */
 
+import { channelModule, loadChannelModule } from "./bindings/channel-module.js";
+import { type Internals, internals } from "./bindings/internals.js";
+import { keepers } from "./bindings/keep-previous.js";
+import {
+  checkAwaited,
+  isPreloaded,
+  type PreloadedQuery,
+  resumingLink,
+} from "./bindings/preloaded.js";
+import { withChannels } from "./bindings/with-channels.js";
 import type { Published, PublishOptions } from "./channels/publishes.js";
 import type { ConnectOptions } from "./core/client.js";
 import type { Phase } from "./core/connection.js";
 import { callListener, closedError, type TidingsError, userChanged } from "./core/errors.js";
+import { fieldsOf } from "./core/frames.js";
 import { checked, jsonOf } from "./core/limits.js";
 import { Link, links } from "./core/link.js";
 import type { EventNotice } from "./core/notice.js";
@@ -27,8 +38,16 @@ import { Records } from "./store/records.js";
 import { type ChannelRef, type MutationRef, nameOf, type QueryRef } from "./store/refs.js";
 import type { Host, Resource } from "./store/resource.js";
 import { idOf, type Key, type Row, reuse } from "./store/rows.js";
-import { type ChannelState, PENDING_CHANNEL, presence, Topic } from "./store/topic.js";
+import type { ChannelState } from "./store/topic.js";
 
+export type {
+  LivePagesOptions,
+  PageRange,
+  PagesOptions,
+  PagesParams,
+  PagesResult,
+} from "./paging/pages.js";
+export { queryPages } from "./paging/pages.js";
 export type { Conflict, ListEditor, Transaction } from "./store/draft.js";
 export type {
   FunctionResult,
@@ -37,6 +56,7 @@ export type {
   LiveQueryOptions,
   MutationOptions,
   MutationResult,
+  PreloadedQuery,
   Row,
 };
 
@@ -61,7 +81,11 @@ export interface QueryOptions {
   limitParam?: string;
   /** The page waits up to 100 ms for this re-executed query, to render a transaction once. */
   grouped?: boolean;
+  /** While a changed query is `pending`, the component keeps its previous rows. */
+  keepPrevious?: boolean;
 }
+
+export type PreloadedQueryOptions = Pick<QueryOptions, "grouped" | "keepPrevious">;
 
 export interface QueryResult<R = Row> extends QueryState<R> {
   /** Reads the result again, also after a failure. */
@@ -88,6 +112,8 @@ export interface ConnectionState {
   readonly error: TidingsError | undefined;
   /** Why the connection has failed or is being retried. */
   readonly lastError: TidingsError | undefined;
+  /** When the next attempt to connect is due, in Unix milliseconds. */
+  readonly reconnectAt?: number | undefined;
   /** The number of mutations that await a response. */
   readonly pending: number;
   reconnect(): void;
@@ -105,7 +131,7 @@ interface Lease {
 
 /** Creates a page's store. It connects when something is subscribed to, and not before. */
 export function createStore(options: ConnectOptions = {}): Store {
-  return new Store(new Link(options));
+  return withChannels(new Store(new Link(options)));
 }
 
 /** A page's queries, records and mutations. Create one with {@link createStore}. */
@@ -113,9 +139,11 @@ export class Store {
   readonly #host: Host;
   readonly #group: QueryGroup;
   readonly #mutations: Mutations;
+  readonly #internals: Internals;
+  /** Preloaded queries whose rows the store's own result has replaced. */
+  readonly #superseded = new WeakSet<PreloadedQuery>();
   readonly #leases = new Map<string, Lease>();
   readonly #listeners = new Set<() => void>();
-  readonly #eventListeners = new Set<(id: string, event: EventNotice) => void>();
   #error: TidingsError | undefined;
   #lastError: TidingsError | undefined;
 
@@ -124,6 +152,15 @@ export class Store {
     this.#host = { link, records: new Records(), commit: () => this.#commit() };
     this.#group = new QueryGroup(this.#host);
     this.#mutations = createMutations(this.#host);
+    this.#internals = {
+      host: this.#host,
+      group: this.#group,
+      userChanges: 0,
+      observe: (...args) => this.observe(...args),
+      acquire: (id, create) => this.#acquire(id, create),
+      find: (id) => this.#leases.get(id)?.resource,
+    };
+    internals.set(this, this.#internals);
     link.observer = {
       onPhase: (_phase, error) => {
         this.#error = error;
@@ -145,36 +182,29 @@ export class Store {
     query: LiveQuery<R>,
     options?: LiveQueryOptions<NoInfer<R>>,
   ): Observable<QueryResult<R>>;
+  /** The result of a declared query, starting with the rows that `preload()` has read. */
+  query<R = Row>(
+    query: PreloadedQuery<R>,
+    options?: PreloadedQueryOptions,
+  ): Observable<QueryResult<R>>;
   /** The result of a declared query. */
   query<R = Row, P = object>(
     query: string | QueryRef<P, R>,
     params?: NoInfer<P>,
     options?: QueryOptions,
   ): Observable<QueryResult<R>>;
-  query<R>(
-    query: string | QueryRef | LiveQuery<R>,
+  query(
+    query: string | QueryRef | LiveQuery<unknown> | PreloadedQuery<unknown>,
     params?: object,
-    { live = true, enabled = true, grouped = false, limitParam }: QueryOptions = {},
-  ): Observable<QueryResult<R>> {
-    if (isLiveQuery(query)) return this.#liveQuery(query, params) as Observable<QueryResult<R>>;
-    const scope = ofQuery(nameOf(query), { ...params });
-    const id = [scope, live, enabled, grouped].join();
-    const family = limitParam && ofQuery(nameOf(query), { ...params, [limitParam]: null });
-    const previous = () =>
-      [...this.#leases.values()].findLast((lease) => family && lease.family === family)?.resource as
-        | Query
-        | undefined;
-    const current = () => this.#leases.get(id)?.resource as Query | undefined;
-    const refetch = () => current()?.load();
-    const initial: QueryResult<R> = { status: "pending", rows: [], error: undefined, refetch };
-    if (!enabled) return this.observe(id, initial, () => initial);
-    const read = () =>
-      ({
-        ...initial,
-        ...(current()?.state() ?? { rows: previous()?.state().rows ?? [] }),
-      }) as QueryResult<R>;
-    const create = () => new Query(this.#host, this.#group, scope, live, grouped, previous()?.list);
-    return this.observe(id, initial, read, () => this.#acquire(id, create, family));
+    options?: QueryOptions,
+  ): Observable<QueryResult<unknown>> {
+    checkAwaited(query);
+    const given: QueryOptions | undefined = "rows" in fieldsOf(query) ? params : options;
+    const observable = isLiveQuery(query)
+      ? this.#liveQuery(query, given)
+      : this.#declaredQuery(query as QueryRef, params, given);
+    if (given?.keepPrevious && given.enabled !== false) keepers.set(observable, this.#internals);
+    return observable;
   }
 
   /** A record that an open query or channel holds. This loads nothing. */
@@ -193,27 +223,28 @@ export class Store {
     const last = checked("last", options.last ?? 0);
     const topic = { scope, last, minGapMs: checked("minGapMs", options.minGapMs ?? 0) };
     const topicId = Object.values(topic).join();
-    const id = [topicId, meta].join();
+    const { link } = this.#host;
     const initial: ChannelResult = {
-      ...PENDING_CHANNEL,
-      publish: (...event) => this.#host.link.publish(scope, ...event),
+      status: "pending",
+      records: {},
+      members: [],
+      total: 0,
+      self: undefined,
+      events: [],
+      data: undefined,
+      error: undefined,
+      // An earlier subscription is sent first, so that it receives the event.
+      publish: (...event) =>
+        channelModule.loading?.then(() => link.publish(scope, ...event)) ??
+        link.publish(scope, ...event),
     };
     const read = () => ({ ...initial, ...(this.#leases.get(topicId)?.resource.state() as object) });
-    const create = () =>
-      new Topic(this.#host, topic, (event) => emit(this.#eventListeners, topicId, event));
-    return this.observe(id, initial, read, () => {
-      const listener = (from: string, event: EventNotice) =>
-        from === topicId && options.onEvent?.(event);
-      this.#eventListeners.add(listener);
-      // The metadata is sent with the topic's first request, but needs no replay of its own.
-      const request = { ...topic, last: this.#leases.has(topicId) ? 0 : last };
-      const releaseMeta = meta && this.#acquire(id, () => presence(this.#host, request, meta));
-      const release = this.#acquire(topicId, create);
-      return () => {
-        this.#eventListeners.delete(listener);
-        release();
-        if (releaseMeta) releaseMeta();
-      };
+    const onEvent = (event: EventNotice) => options.onEvent?.(event);
+    const open = () => channelModule.open?.(this.#internals, topicId, topic, meta, onEvent);
+    return this.observe([topicId, meta].join(), initial, read, () => {
+      if (channelModule.open) return open();
+      const opened = loadChannelModule().then((error) => (error ? link.report(error) : open()));
+      return () => opened.then((release) => release?.());
     });
   }
 
@@ -225,6 +256,7 @@ export class Store {
       phase: "idle",
       error: undefined,
       lastError: undefined,
+      reconnectAt: undefined,
       pending: 0,
       reconnect,
     };
@@ -232,6 +264,7 @@ export class Store {
       phase: link.phase,
       error: this.#error,
       lastError: this.#lastError,
+      reconnectAt: link.reconnectAt,
       pending: this.#mutations.pending,
       reconnect,
     });
@@ -301,6 +334,49 @@ export class Store {
     return { id, initial, get, subscribe };
   }
 
+  #declaredQuery(
+    query: string | QueryRef | PreloadedQuery,
+    params?: object,
+    { live = true, enabled = true, grouped = false, limitParam }: QueryOptions = {},
+  ): Observable<QueryResult> {
+    const { link } = this.#host;
+    const preloaded = isPreloaded(query) ? query : undefined;
+    const name = nameOf(query as QueryRef);
+    const scope = preloaded?.scope ?? ofQuery(name, { ...params });
+    const id = [scope, live, enabled, grouped].join();
+    const family = limitParam && ofQuery(name, { ...params, [limitParam]: null });
+    const previous = () =>
+      [...this.#leases.values()].findLast((lease) => family && lease.family === family)?.resource as
+        | Query
+        | undefined;
+    const current = () => this.#leases.get(id)?.resource as Query | undefined;
+    const refetch = () => current()?.load();
+    const initial: QueryResult = {
+      status: preloaded ? "ready" : "pending",
+      rows: preloaded?.rows.map(({ row }) => row) ?? [],
+      error: undefined,
+      refetch,
+    };
+    if (!enabled) return this.observe(id, initial, () => initial);
+    // Props do not say whom they were read for, and a router's cache can outlast a sign-out.
+    const usable = () =>
+      preloaded && !this.#internals.userChanges && !this.#superseded.has(preloaded) && preloaded;
+    const read = (): QueryResult => {
+      const own = current()?.state() ?? { status: "pending", rows: previous()?.state().rows ?? [] };
+      if (preloaded && own.status !== "pending") this.#superseded.add(preloaded);
+      const state = usable() ? initial : { ...initial, ...own };
+      // No notice follows if the first attempt to connect fails.
+      const isStale = preloaded && state.status === "ready" && link.lastError;
+      return isStale ? { ...state, status: "stale" } : state;
+    };
+    const create = () => {
+      const host =
+        preloaded && live ? { ...this.#host, link: resumingLink(link, usable) } : this.#host;
+      return new Query(host, this.#group, scope, live, grouped, previous()?.list);
+    };
+    return this.observe(id, initial, read, () => this.#acquire(id, create, family));
+  }
+
   /** It is pending until the code for such queries is loaded. */
   #liveQuery(query: LiveQuery<unknown>, options?: object): Observable<QueryResult<unknown>> {
     const create = () => liveModule.open?.(this.#host, this.#group, query, options);
@@ -362,6 +438,7 @@ export class Store {
 
   /** Discards the previous user's rows and writes, and the connection with its frames in transit. */
   #reset(): void {
+    this.#internals.userChanges += 1;
     const leases = [...this.#leases];
     this.#clear(userChanged());
     for (const [id, lease] of leases) {
@@ -375,10 +452,6 @@ export class Store {
 
   #commit(): void {
     for (const error of this.#host.records.rebase()) this.#host.link.report(error);
-    emit(this.#listeners);
+    for (const listener of this.#listeners) callListener(listener);
   }
-}
-
-function emit<A extends unknown[]>(listeners: Set<(...args: A) => void>, ...args: A): void {
-  for (const listener of listeners) callListener(listener, ...args);
 }

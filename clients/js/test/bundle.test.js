@@ -11,7 +11,7 @@ import { build } from "esbuild";
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
 /** Chunks that a page fetches only if it needs them. Each has its own budget. */
-const ON_DEMAND = ["../live.js", "../transports/sse-transport.js"];
+const ON_DEMAND = ["../live.js", "../transports/sse-transport.js", "./paging/pages.js"];
 
 /** Bundles a page as an application's build would. Returns its chunks, and which load at start. */
 async function chunksOf(contents) {
@@ -131,6 +131,7 @@ test("/live is a chunk of at most 3.5 KB gzipped that is loaded on demand", asyn
     entryPoints: [new URL("../dist/store.js", import.meta.url).pathname],
     bundle: true,
     splitting: true,
+    external: ["./paging/pages.js"],
     format: "esm",
     outdir: "out",
     minify: true,
@@ -149,11 +150,21 @@ test("a page with useQuery and useMutation loads at most 20 KB gzipped at start"
   );
   const atStart = chunks.filter((chunk) => chunk.isAtStart);
   for (const module of atStart.flatMap((chunk) => chunk.modules)) {
-    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|live\/mapping)/);
+    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|store\/topic|live\/mapping)/);
   }
   const bytes = atStart.reduce((sum, chunk) => sum + chunk.bytes, 0);
   t.diagnostic(`${bytes} bytes`);
   assert.ok(bytes <= 20 * 1_024, String(bytes));
+});
+
+test("usePages adds at most 5.5 KB gzipped to a page, with the row mapping", async (t) => {
+  const sizeWith = async (names) => {
+    const chunks = await chunksOf(`export { createStore, ${names} } from "./react.js"`);
+    return chunks.filter((chunk) => chunk.isAtStart).reduce((sum, chunk) => sum + chunk.bytes, 0);
+  };
+  const added = (await sizeWith("useQuery, usePages")) - (await sizeWith("useQuery"));
+  t.diagnostic(`${added} bytes`);
+  assert.ok(added <= 5_632, String(added));
 });
 
 test("a store's SSE fallback is a chunk of at most 4.5 KB gzipped", async (t) => {

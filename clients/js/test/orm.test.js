@@ -51,6 +51,22 @@ async function assertConverges(list, rows, label) {
   assert.deepEqual(actual(), expected);
 }
 
+/** While Tidings is down, `live()` returns the rows that the ORM reads itself. */
+async function checkFallback(t, suite) {
+  t.mock.method(console, "warn", () => {});
+  const down = { user, fetch: () => Promise.reject(new TypeError("fetch failed")) };
+  for (const [index, build] of suite.queries.entries()) {
+    const result = JSON.parse(JSON.stringify(await suite.live(build(), down)));
+    assert.deepEqual(
+      [index, result.stale, rowsOf(result)],
+      [index, true, await suite.run(build())],
+    );
+  }
+  // The ORM's connection may bypass row-level security.
+  const restricted = suite.live(suite.queries[0](), { ...down, role: "reader" });
+  await assert.rejects(restricted, { code: "connection-failed" });
+}
+
 async function checkSuite(t, database, suite) {
   const snapshots = [];
   class Socket extends WebSocket {
@@ -71,6 +87,7 @@ async function checkSuite(t, database, suite) {
     lists.push(observe(observable));
   }
   assert.deepEqual(snapshots, []);
+  if (suite.live !== live) await checkFallback(t, suite);
   for (let round = 0; round < ROUNDS; round++) {
     await database.write(6);
     for (const [index, build] of suite.queries.entries()) {
@@ -156,6 +173,21 @@ function testAdapters(engine) {
 describe("SQLite", { skip: noBinary }, () => {
   const database = testAdapters("SQLite");
 
+  test("a page that is rendered during an outage becomes live through renew", async (t) => {
+    t.mock.method(console, "warn", () => {});
+    const suite = drizzleSuite(database());
+    const [build] = suite.queries;
+    const renew = t.mock.fn(() => suite.live(build(), { user }));
+    await database().server.kill();
+    const list = observe(openStore(t).query(await suite.live(build(), { user }), { renew }));
+    assert.deepEqual([list.get().status, list.get().rows], ["stale", await suite.run(build())]);
+    await database().write(6);
+    await database().server.restart();
+    await assertConverges(list, await suite.run(build()));
+    assert.equal(renew.mock.callCount(), 1);
+    assert.ok(list.seen.every(({ status }) => status === "stale" || status === "ready"));
+  });
+
   for (const transport of ["socket", "sse"]) {
     test(`${transport}: an invalid handle is renewed, and another user's is refused`, async (t) => {
       const store = openStore(t, { transport });
@@ -215,4 +247,16 @@ test("live() checks its options, and tries each node with the token", async (t) 
   await assert.rejects(live(USERS, { fetch, user, url: "mark://a.test" }), /not an HTTP URL/);
   assert.equal((await live(USERS, { ...options, public: true })).handle, "b.test");
   assert.equal(fetch.mock.calls[1].arguments[1].headers.get("Authorization"), "Bearer secret");
+});
+
+test("live() names the setting to correct, and a promise of its result is refused", async () => {
+  const options = (response) => ({ user, url: "http://a.test", fetch: async () => response });
+  await assert.rejects(live(USERS, options(new Response("", { status: 404 }))), {
+    message: /a\.test\/v1\/live returned HTTP 404; set TIDINGS_URL/,
+    retry: false,
+  });
+  await assert.rejects(live(USERS, options(new Response("", { status: 502 }))), { retry: true });
+  const unauthorized = Response.json({ error: { code: "unauthorized" } }, { status: 401 });
+  await assert.rejects(live(USERS, options(unauthorized)), /TIDINGS_TOKEN.*token add --sql/);
+  assert.throws(() => createStore({ url: "http://a.test" }).query(Promise.resolve()), /await/);
 });

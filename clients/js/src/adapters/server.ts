@@ -1,10 +1,12 @@
-/** Makes plain SQL live. Import this only in a backend. */
+/** Makes plain SQL live, and preloads declared queries. Import this only in a backend. */
 
 import type { LiveQuery } from "../live/query.js";
 import type { Row } from "../store/rows.js";
 import { encodeParam } from "./params.js";
 import { type LiveOptions, post, refusal } from "./post.js";
 
+export type { PreloadedQuery } from "../bindings/preloaded.js";
+export { type PreloadOptions, preload } from "./preload.js";
 export type { LiveOptions, LiveQuery };
 
 /** SQL with `$1` placeholders, or `?` on SQLite. `{ text, values }` is as in node-postgres. */

@@ -1,14 +1,24 @@
 /** What the React and Solid bindings share. */
 
+import type { ConnectOptions } from "../core/client.js";
 import { badRequest, type TidingsError } from "../core/errors.js";
+import { Link } from "../core/link.js";
 import type { MutationQueue, OfflineStore } from "../persist.js";
-import type { Observable, Store } from "../store.js";
+import { type Observable, Store } from "../store.js";
+
+export { switchTo } from "./keep-previous.js";
 
 export interface MutationState {
   /** The number of this hook's calls that await a response. */
   readonly pending: number;
   /** The last failure. The next call clears it. */
   readonly error?: TidingsError | undefined;
+}
+
+/** Creates a page's store. It connects when something is subscribed to, and not before. */
+export function createStore(options: ConnectOptions = {}): Store {
+  // Unlike that of `/store`, it leaves the code for channels to `useChannel`.
+  return new Store(new Link(options));
 }
 
 /** Returns a context's value, or throws if there is no provider. */

@@ -1,0 +1,32 @@
+/** Reads a declared query for server rendering. */
+
+import type { PreloadedQuery } from "../bindings/preloaded.js";
+import { badRequest } from "../core/errors.js";
+import { ofQuery } from "../core/scope.js";
+import { nameOf, type QueryRef } from "../store/refs.js";
+import type { Row } from "../store/rows.js";
+import { callServer, type ServerOptions } from "./http.js";
+
+/** Without `cookie` and `token`, the query is read anonymously. `TIDINGS_TOKEN` is never sent. */
+export interface PreloadOptions extends ServerOptions {
+  /** The `Cookie` header of the page's request. */
+  cookie?: string | null | undefined;
+  /** The user's token. */
+  token?: string | undefined;
+}
+
+/** Reads a declared query as the page's user, and returns JSON for the page's `useQuery`. */
+export async function preload<R = Row, P = object>(
+  query: string | QueryRef<P, R>,
+  params?: NoInfer<P>,
+  options: PreloadOptions = {},
+): Promise<PreloadedQuery<R>> {
+  const { cookie, token } = options;
+  if (typeof (cookie ?? "") !== "string" || typeof (token ?? "") !== "string") {
+    throw badRequest("`cookie` and `token` must be strings; pass the request's Cookie header");
+  }
+  const scope = ofQuery(nameOf(query), { ...params });
+  const init = { headers: cookie ? { Cookie: cookie } : {} };
+  const body = await callServer(scope.replace("query:", "queries/"), "rows", init, token, options);
+  return { ...body, scope } as unknown as PreloadedQuery<R>;
+}
