@@ -11,7 +11,7 @@ import { build } from "esbuild";
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
 /** Chunks that a page fetches only if it needs them. Each has its own budget. */
-const ON_DEMAND = ["../live.js", "../transports/sse-transport.js", "./paging/pages.js"];
+const ON_DEMAND = ["../live.js", "../transports/sse-transport.js", "../bindings/channel.js", "./paging/pages.js"];
 
 /** Bundles a page as an application's build would. Returns its chunks, and which load at start. */
 async function chunksOf(contents) {

@@ -7,6 +7,7 @@ import type { Decoder } from "../live/mapping.js";
 import { MAPPING_VERSION } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
 import type { Row } from "../store/rows.js";
+import { mapOrigins } from "./origins.js";
 import { encodeParam, encodeSqliteValue } from "./params.js";
 import { type Column, type LiveOptions, type Posted, post, refusal } from "./post.js";
 
@@ -52,7 +53,8 @@ export async function postFrom(
 }
 
 export function withMapping({ live }: Posted, row: Decoder): LiveQuery<never> {
-  return { ...live, mapping: { version: MAPPING_VERSION, row } };
+  const { origins: _, ...rest } = live;
+  return { ...rest, mapping: { version: MAPPING_VERSION, row, origins: mapOrigins(live, row) } };
 }
 
 /** Runs `decoders` in order. It omits those that do nothing, to keep a mapping small. */

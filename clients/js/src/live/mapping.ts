@@ -9,6 +9,7 @@
  */
 
 import { badRequest } from "../core/errors.js";
+import type { Origin } from "../store/origins.js";
 import type { Row } from "../store/rows.js";
 import { CONVERSIONS, inZone } from "./conversions.js";
 import type { LiveQuery } from "./query.js";
@@ -33,6 +34,8 @@ export type Decoder =
 export interface Mapping {
   readonly version: number;
   readonly row: Decoder;
+  /** The response's origins, as paths in the mapped rows. */
+  readonly origins?: readonly Origin[];
 }
 
 export const MAPPING_VERSION = 1;

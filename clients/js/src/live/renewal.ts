@@ -40,7 +40,7 @@ export class Renewal {
 
   /** The cause may go away, as when a table is allowed again or the user signs in elsewhere. */
   handleRefused(): void {
-    if (!this.#isDue) this.#schedule(Math.max(RETRY_FIRST_MS, this.#retryMs()));
+    if (!this.#isDue) this.#schedule(this.#retryMs());
   }
 
   stop(): void {
@@ -49,7 +49,7 @@ export class Renewal {
   }
 
   #retryMs(): number {
-    return Math.min(RETRY_FIRST_MS * 2 ** (this.#attempts - 1), RETRY_MAX_MS);
+    return Math.min(RETRY_FIRST_MS * 2 ** Math.max(this.#attempts - 1, 0), RETRY_MAX_MS);
   }
 
   #schedule(delayMs: number): void {

@@ -143,11 +143,11 @@ export class LiveResult implements Resource<QueryState> {
     (this.#query as Query).shape = shapeOf(this.live);
     if (this.#registry.mayShow.get(this.#id) === false) return;
     this.#registry.mayShow.set(this.#id, true);
-    const { cursor, plan, origins, rows } = this.live;
+    const { cursor, rows, stale } = this.live;
     const scope = `live:${this.#id}`;
     const cached = new Map(rows.map(({ key, row }) => [idOf(key), row]));
     this.#cursor = cursor || undefined;
-    const body = { type: scope, plan, origins, cached, live: !this.live.stale };
+    const body = { ...this.live, type: scope, cached, live: !stale };
     this.#downstream?.takeRows?.({ t: "rows", kind: "snapshot", scope, cursor, body });
   }
 

@@ -30,14 +30,12 @@ export function openLiveQuery(
   const current = () => registry.results.get(key);
   const refetch = () => current()?.load();
   const first = firstState(query);
-  const present = (state: QueryState) => ({ ...state, refetch });
   return {
-    initial: present(first),
+    initial: { ...first, refetch },
     read() {
-      const result = current();
-      if (result) return present(result.state());
       const isHidden = registry.mayShow.get(query.id) === false;
-      return present(isHidden ? { ...first, status: "pending", rows: [] } : first);
+      const closed: QueryState = isHidden ? { ...first, status: "pending", rows: [] } : first;
+      return { ...(current()?.state() ?? closed), refetch };
     },
     open(acquire) {
       const result = current() ?? new LiveResult(host, group, registry, query, grouped);

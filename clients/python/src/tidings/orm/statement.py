@@ -18,6 +18,7 @@ from ..runtime import run
 from ..transport import Json
 from .connection import ConnectionState, zone_name
 from .decoders import Decoder
+from .origins import map_origins
 
 Shape = Literal["object", "tuple", "value"]
 
@@ -92,7 +93,9 @@ class Statement:
             _logger.warning("the rows are served, but are not live yet: %s", error)
             return None
         self._check_server(query.pop("database"), query.pop("time_zone", None))
-        return query | {"mapping": {"version": 1, "row": self._row_decoder(query["columns"])}}
+        row = self._row_decoder(query["columns"])
+        origins = self._map_origins(query.pop("origins", []), query["columns"])
+        return query | {"mapping": {"version": 1, "row": row, "origins": origins}}
 
     def stale(self, rows: list[Any], encode: Callable[[Any], object], options: LiveOptions) -> Json:
         """Returns the ORM's own rows as a live query whose handle no server accepts.
@@ -137,6 +140,15 @@ class Statement:
                 f"Tidings evaluates SQL in the time zone {time_zone}, unlike the application; set "
                 f'`database.time_zone = "{self.connection.time_zone}"` in tidings.toml'
             )
+
+    def _map_origins(self, origins: list[Json], columns: list[Json]) -> list[Json]:
+        if self.shape == "value":
+            return []
+        members: dict[str, str | int] = {
+            column["name"]: self.outputs[index].name if self.shape == "object" else index
+            for index, column in enumerate(columns)
+        }
+        return map_origins(origins, members)
 
     def _row_decoder(self, columns: list[Json]) -> object:
         # The page receives every column, also one that the mapping leaves out.
