@@ -10,3 +10,6 @@ export { rowsOf } from "./live/mapping.js";
 export type { LiveQuery, LiveQueryOptions } from "./live/query.js";
 
 liveModule.open = openLiveQuery;
+
+// `chunks/sse.ts` explains this dependency.
+export {} from "./store.js";

@@ -1,5 +1,6 @@
 /** A store that works offline and is shared by tabs. Start with {@link createOfflineStore}. */
 
+import { withChannels } from "./bindings/with-channels.js";
 import { OfflineLink, type OfflineOptions } from "./persist/link.js";
 import { type MutationQueue, Outbox } from "./persist/outbox.js";
 import { type Observable, Store } from "./store.js";
@@ -15,7 +16,10 @@ export type { MutationQueue, OfflineOptions, OfflineStore };
  * send the writes of earlier visits.
  */
 export function createOfflineStore(options: OfflineOptions = {}): OfflineStore {
-  return new OfflineStore(new OfflineLink(options));
+  const store = new OfflineStore(new OfflineLink(options));
+  // An offline page could not fetch that code later.
+  withChannels(store);
+  return store;
 }
 
 class OfflineStore extends Store {

@@ -11,7 +11,7 @@ import { build } from "esbuild";
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
 /** Chunks that a page fetches only if it needs them. Each has its own budget. */
-const ON_DEMAND = ["../live.js", "../transports/sse-transport.js", "../bindings/channel.js", "./paging/pages.js"];
+const ON_DEMAND = ["../live.js", "../chunks/sse.js", "../chunks/channel.js", "./paging/pages.js"];
 
 /** Bundles a page as an application's build would. Returns its chunks, and which load at start. */
 async function chunksOf(contents) {
@@ -150,7 +150,7 @@ test("a page with useQuery and useMutation loads at most 20 KB gzipped at start"
   );
   const atStart = chunks.filter((chunk) => chunk.isAtStart);
   for (const module of atStart.flatMap((chunk) => chunk.modules)) {
-    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|store\/topic|live\/mapping)/);
+    assert.doesNotMatch(module, /dist\/(transports\/(sse-|event-stream)|paging\/|store\/topic|channels\/(roster|catch-up)|live\/mapping)/);
   }
   const bytes = atStart.reduce((sum, chunk) => sum + chunk.bytes, 0);
   t.diagnostic(`${bytes} bytes`);

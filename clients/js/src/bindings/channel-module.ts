@@ -10,7 +10,7 @@ export const channelModule: {
 } = {};
 
 export function loadChannelModule(): Promise<TidingsError | undefined> {
-  channelModule.loading ??= import("../bindings/channel.js").then(
+  channelModule.loading ??= import("../chunks/channel.js").then(
     ({ openChannel }) => {
       channelModule.open = openChannel;
       channelModule.loading = undefined;

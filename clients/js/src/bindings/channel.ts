@@ -1,9 +1,13 @@
 /** Opens a channel in a store. Only pages that use channels load this module. */
 
+import { Roster } from "../channels/roster.js";
 import { callListener } from "../core/errors.js";
 import type { EventNotice } from "../core/notice.js";
+import { lazy } from "../core/subscription.js";
 import { presence, Topic, type TopicOptions } from "../store/topic.js";
 import type { Internals } from "./internals.js";
+
+lazy.Roster = Roster;
 
 type Listener = (topicId: string, event: EventNotice) => void;
 

@@ -17,8 +17,11 @@ import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
 import type { Store } from "../store.js";
 import type { TokenSource } from "./token.js";
+import { Roster } from "../channels/roster.js";
+import { lazy } from "./subscription.js";
 
 registerChangeReaders();
+lazy.Roster = Roster;
 
 /** How to reach a server, and what to be told of the connection. */
 export interface ConnectOptions extends LinkOptions {}

@@ -11,7 +11,7 @@ export { type LinkObserver, type LinkOptions, links } from "./base-link.js";
 
 export class Link extends BaseLink {
   constructor(options: LinkOptions) {
-    super(options, () => import("../transports/sse-transport.js"));
+    super(options, () => import("../chunks/sse.js"));
   }
 
   get token(): string | undefined {

@@ -29,8 +29,11 @@ import type {
 import { known, malformedGap, OWN_STREAM } from "./frames.js";
 import type { ChangeNotice, EventNotice, GapNotice } from "./notice.js";
 import type { Notice, StateNotice, WatchState } from "./notice.js";
-import { Roster } from "../channels/roster.js";
+import type { Roster } from "../channels/roster.js";
 import { isQuery } from "./scope.js";
+
+/** Set by `connect()` and by a store's code for channels, so that other pages do not load it. */
+export const lazy = {} as { Roster: typeof Roster };
 
 /** One consumer of one scope. */
 export interface Follower {
@@ -296,7 +299,7 @@ export class Subscription {
   }
 
   #handlePresence(frame: Extract<ServerFrame, { t: "presence" }>): void {
-    const roster = this.#roster ?? new Roster();
+    const roster = this.#roster ?? new lazy.Roster();
     const members = roster.apply(frame);
     if (!members) return this.handleGap(malformedGap(this.scope));
     this.#roster = roster;
