@@ -36,6 +36,7 @@ export class PagedList implements Resource<PagesState<unknown>> {
   /** The rows of each page that were last given to the query. */
   #shown: Page["shown"][] = [];
   #cursor = "";
+  #seq = 0;
   #hasMore = false;
   #waitedMs = 0;
   #cancelPoll: (() => void) | undefined;
@@ -127,7 +128,9 @@ export class PagedList implements Resource<PagesState<unknown>> {
       this.#isScheduled = false;
       if (this.#isClosed) return;
       this.#ranges.update();
-      this.#show(latestCommon(this.#ranges.pages));
+      const points = latestCommon(this.#ranges.pages);
+      // New pages start with rows that may be older than those that they replace.
+      this.#show(points?.every(({ seq }) => seq >= this.#seq) ? points : undefined);
       if (this.#isWaiting) this.#startPolling();
     });
   }
@@ -152,6 +155,7 @@ export class PagedList implements Resource<PagesState<unknown>> {
     const { scope } = this.#query.list;
     const cursor = oldest?.cursor ?? this.#cursor;
     this.#cursor = cursor;
+    this.#seq = oldest?.seq ?? this.#seq;
     if (isChanged && shown.every(Boolean)) {
       this.#shown = shown;
       this.#hasMore = last.isFilledBy(last.shown);
