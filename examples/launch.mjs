@@ -8,8 +8,8 @@ import { join, resolve } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
-const PORT = Number(process.env.PORT || 3000);
-const API = `http://${process.env.TIDINGS_SERVE_HTTP || "127.0.0.1:8080"}`;
+export const PORT = Number(process.env.PORT || 3000);
+export const API = `http://${process.env.TIDINGS_SERVE_HTTP || "127.0.0.1:8080"}`;
 
 export const PAGE = `http://127.0.0.1:${PORT}`;
 
@@ -75,20 +75,27 @@ function isListening() {
   );
 }
 
+/** Serves the bundle of `entryPoints`, and then does what `startTidings` does. */
+export function launch(folder, entryPoints) {
+  return startTidings(folder, async () => {
+    const page = await bundler(folder, { entryPoints, loader: { ".html": "copy" } });
+    await page.serve({ host: "127.0.0.1", port: PORT }).catch((error) => {
+      throw new Error(`${error.message}; set PORT to another port`);
+    });
+  });
+}
+
 /**
- * Serves the page, runs the example's `schema.sql` and starts the server. This process exits when
- * the server does.
+ * Awaits `servePage(binary)`, runs the example's `schema.sql` and starts the server. This process
+ * exits when the server does.
  *
  * @returns the server's binary and process, once it is listening
  */
-export async function launch(folder, entryPoints) {
+export async function startTidings(folder, servePage) {
   if (await isListening())
     throw new Error(`${API} is in use; stop that server or set TIDINGS_SERVE_HTTP`);
   const tidings = findOrBuildTidings(folder);
-  const page = await bundler(folder, { entryPoints, loader: { ".html": "copy" } });
-  await page.serve({ host: "127.0.0.1", port: PORT }).catch((error) => {
-    throw new Error(`${error.message}; set PORT to another port`);
-  });
+  await servePage(tidings);
   const env = { ...process.env, TIDINGS_SERVE_ORIGINS: `${PAGE},http://localhost:${PORT}` };
   const options = { cwd: folder, env, stdio: "inherit" };
   execFileSync(tidings, ["sql", "--create", "--file", "schema.sql"], options);
