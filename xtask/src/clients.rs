@@ -65,10 +65,7 @@ fn install_if_changed(
 
 /// Installs Chromium where that needs no password. Elsewhere its tests report that it is missing.
 pub(crate) fn install_chromium() -> anyhow::Result<()> {
-    let has_browser = BROWSERS
-        .iter()
-        .any(|name| matches!(is_there(name), Ok(true)));
-    if has_browser || !is_root()? || !is_there("apt-get")? {
+    if has_browser() || !is_root()? || !is_there("apt-get")? {
         return Ok(());
     }
     let apt = |arguments: &[&str]| {
@@ -87,6 +84,23 @@ pub(crate) fn install_chromium() -> anyhow::Result<()> {
         eprintln!("continuing without Chromium's headless shell: {error}");
     }
     Ok(())
+}
+
+fn has_browser() -> bool {
+    BROWSERS
+        .iter()
+        .any(|name| matches!(is_there(name), Ok(true)))
+}
+
+/// Builds the Next.js example ahead of its browser test, whose deadline that could exceed.
+pub(crate) fn build_tracker() -> anyhow::Result<()> {
+    if !has_browser() {
+        return Ok(());
+    }
+    let script = "import('./examples/tracker/build.mjs').then((tracker) => tracker.build())";
+    let mut node = Command::new("node");
+    node.args(["--eval", script]).current_dir(root());
+    run(node)
 }
 
 /// Unpacks Debian's Postgres if none is installed, because the JavaScript tests only look for it.

@@ -239,6 +239,7 @@ fn client_jobs(selection: Selection) -> anyhow::Result<Vec<Job>> {
         run(clients::npm(&["run", "--silent", "check"]))?;
         let (slow, others) = js_files()?;
         if !is_quick {
+            clients::build_tracker()?;
             jobs.push(node_job("browsers and long tests", &slow));
         }
         jobs.push(node_job("client", &others));
