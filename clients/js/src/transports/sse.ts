@@ -1,1 +1,0 @@
-export { readRefusal, retryAfterMs } from "../core/response.js";
