@@ -205,7 +205,8 @@ impl Format for Records {
         if let Some(code) = disconnect.error {
             let error = &Fault::new(code).body()["error"];
             json.pop();
-            json.extend_from_slice(format!(r#","error":{error}}}"#).as_bytes());
+            // Clients take a record with a member `error` for a refusal.
+            json.extend_from_slice(format!(r#","cause":{error}}}"#).as_bytes());
         }
         self.record("closing", Some(cursor), &json, out);
     }

@@ -268,7 +268,8 @@ export class StreamTransport implements Transport {
       feed.mayReopen = false;
       return feed.reopen();
     }
-    const cause = fields["error"] ?? (reason === "failed" && { code: "query-failed" });
+    const cause =
+      fields["error"] ?? fields["cause"] ?? (reason === "failed" && { code: "query-failed" });
     if (!isFields(cause)) {
       const detail = typeof reason === "string" ? reason : undefined;
       const error = connectionFailure("the server closed the event stream", { detail });

@@ -78,7 +78,7 @@ def test_a_stream_learns_why_it_is_closed(app):
     with app.http.stream("GET", "/v1/watch?scope=query:narrowed", headers=headers) as stream:
         reload(app, query("narrowed", IS_OWNER))
         *_, closing = map(json.loads, stream.iter_lines())
-    assert (closing["reason"], closing["error"]["code"]) == ("failed", "database-unavailable")
+    assert (closing["reason"], closing["cause"]["code"]) == ("failed", "database-unavailable")
 
 
 def test_an_invalid_file_changes_nothing(app):
