@@ -93,8 +93,12 @@ impl ServerProcess {
 
     /// Starts the process again, on the same ports, and waits until it is ready.
     pub fn restart(&mut self) {
+        let banners = |server: &Self| server.log().matches("Tidings is serving").count();
+        let earlier = banners(self);
         self.spawn();
         self.wait_until_ready();
+        // It prints its banner and its warnings just after it has become ready.
+        wait_for("the banner", || banners(self) > earlier);
     }
 
     /// Starts the process again without waiting.
