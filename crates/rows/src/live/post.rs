@@ -133,31 +133,11 @@ impl Rows {
             .validate()
             .map_err(|detail| Fault::detailed(Code::BadBody, detail))?;
         let ttl_s = request.ttl_s.unwrap_or(TTL_DEFAULT_S);
-        let user = request.user.map(String::from);
-        let own_claims = || {
-            let subject = user.as_ref().filter(|_| request.role.is_some());
-            Map::from_iter(subject.map(|user| ("sub".to_owned(), json!(user))))
-        };
-        let claims = request.claims.unwrap_or_else(own_claims);
-        let statement = Arc::new(Statement {
-            sql: request.sql,
-            params: request.params.iter().map(ParamClass::of).collect(),
-            key: request
-                .key
-                .map(|key| key.into_iter().map(String::from).collect()),
-            refresh_ms: request.refresh.map(|interval| interval.as_millis() as u64),
-            search_path: request.schema.unwrap_or_default(),
-            role: request.role,
-        });
         let issuer = caller.token_hash().filter(|_| !access.grants.is_dev());
-        let grant = Grant {
-            params: request.params,
-            claims,
-            user,
-            // Rounded up, so that it lasts for at least `ttl_s`.
-            expires: access.now.as_second() + 1 + i64::from(ttl_s),
-            issuer: issuer.map(|hash| hash.hex()),
-        };
+        // Rounded up, so that it lasts for at least `ttl_s`.
+        let expires = access.now.as_second() + 1 + i64::from(ttl_s);
+        let (statement, grant) = request.split(expires, issuer.map(|hash| hash.hex()));
+        let statement = Arc::new(statement);
         let planned = plan::planned(&self.0, statement.clone()).await?;
         let key = &self.0.handle_keys()?[0];
         let handle = key.seal(&planned.compressed, &grant);
@@ -204,6 +184,34 @@ impl Rows {
 }
 
 impl LiveRequest {
+    /// Separates what is planned once from what differs for each handle.
+    fn split(self, expires: i64, issuer: Option<String>) -> (Statement, Grant) {
+        let user = self.user.map(String::from);
+        let own_claims = || {
+            let subject = user.as_ref().filter(|_| self.role.is_some());
+            Map::from_iter(subject.map(|user| ("sub".to_owned(), json!(user))))
+        };
+        let claims = self.claims.unwrap_or_else(own_claims);
+        let statement = Statement {
+            sql: self.sql,
+            params: self.params.iter().map(ParamClass::of).collect(),
+            key: self
+                .key
+                .map(|key| key.into_iter().map(String::from).collect()),
+            refresh_ms: self.refresh.map(|interval| interval.as_millis() as u64),
+            search_path: self.schema.unwrap_or_default(),
+            role: self.role,
+        };
+        let grant = Grant {
+            params: self.params,
+            claims,
+            user,
+            expires,
+            issuer,
+        };
+        (statement, grant)
+    }
+
     fn validate(&self) -> Result<(), String> {
         let is_blank = matches!(&self.user, Some(StringOrInteger::String(user)) if user.is_empty());
         if self.user.is_some() == self.public || is_blank {
