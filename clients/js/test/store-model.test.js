@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 
 import "@tidings/client/live";
+import { withMapping } from "../dist/adapters/connection.js";
 import { entry, observe, Page } from "./support/store.js";
 
 /** Only the page changes this row, and only by increments that succeed. */
@@ -41,21 +42,19 @@ const JOIN = {
 };
 
 /** The same join as a backend's live query, whose rows {@link mapJoined} predicts. */
-const liveJoin = (rows) => ({
-  ...JOIN,
-  handle: "joined",
-  id: "joined",
-  cursor: "h.r:1",
-  ttl_s: 3_600,
-  columns: [{ name: "id" }, { name: "total" }, { name: "near" }],
-  rows: QUERIES.joined(rows).map((row) => entry(row)),
-  mapping: {
-    version: 1,
-    row: {
-      object: { task: { object: { id: 0, hearts: 1 } }, near: [2, { each: { object: NEAR } }] },
-    },
-  },
-});
+function liveJoin(rows) {
+  const live = {
+    ...JOIN,
+    handle: "joined",
+    id: "joined",
+    cursor: "h.r:1",
+    ttl_s: 3_600,
+    columns: [{ name: "id" }, { name: "total" }, { name: "near" }],
+    rows: QUERIES.joined(rows).map((row) => entry(row)),
+  };
+  const task = { object: { id: 0, hearts: 1 } };
+  return withMapping({ live }, { object: { task, near: [2, { each: { object: NEAR } }] } });
+}
 const NEAR = { id: [0, "string"], likes: 1 };
 const mapJoined = ({ id, total, near }) => ({
   task: { id, hearts: total },

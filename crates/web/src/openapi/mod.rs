@@ -291,11 +291,11 @@ mod tests {
             schemas.keys().cloned().collect::<Vec<_>>().join(" "),
             "Affected AggregatePage Anything Appended AppendedAtomically \
             AppendedBatch AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo \
-            Compacted Cursor Declaration Disconnect Error Event EventBatch Hash \
+            Compacted Cursor DatabasePosition Declaration Disconnect Error Event EventBatch Hash \
             History HoldEvent HoldPublished KeyedRow ListPage Listed Listing \
             LiveColumn LiveRequest LiveResponse LogEntry LogPage LogStats Matches \
             Mutated NewBatch NewEvent ParamInfo Parameters Published PublishedBatch \
-            Queries QueryInfo Reading Roster ShardStats Snapshot StoredEvent \
+            Queries QueryInfo Reading RecordOrigin Roster ShardStats Snapshot StoredEvent \
             StringOrInteger Subset TopicPage TopicRecords WebTransport WhoAmI \
             Written"
         );

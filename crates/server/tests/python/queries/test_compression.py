@@ -15,7 +15,8 @@ CONFIG = """
 sql = "select * from issues order by id"
 policy = "true"
 """
-WORDS = "fix add crash login slow page export search filter button error mobile when after".split()
+WORDS = ["fix", "add", "crash", "login", "slow", "page", "export", "search", "filter", "button"]
+WORDS += ["error", "mobile", "when", "after"]
 
 
 def start(app):

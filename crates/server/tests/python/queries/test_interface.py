@@ -144,7 +144,7 @@ def test_generated_types_need_no_casts(tracker):
     assert code == 0, module
     assert "/** The latest issues */\n  board:" in module
     options = {"target": "esnext", "module": "preserve", "types": []}
-    options["paths"] = {"@tidings/client": [str(JS / "src/refs.ts")]}
+    options["paths"] = {"@tidings/client": [str(JS / "src/store/refs.ts")]}
     (tracker.folder / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
     (tracker.folder / "generated.ts").write_text(module)
     (tracker.folder / "usage.ts").write_text(USAGE)
