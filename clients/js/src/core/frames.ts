@@ -142,7 +142,7 @@ export interface RowsFrame {
 /** What a server sends, as far as this client knows it. */
 export type ServerFrame =
   | { t: "hello"; v: number; session?: string; heartbeatMs?: number; build?: string }
-  | { t: "ack"; id: string; scope?: string; cursor?: Cursor; resumed: boolean }
+  | { t: "ack"; id: string; scope?: string; cursor?: Cursor; resumed: boolean; catchUp?: string }
   | { t: "changes"; scope: string; cursor?: Cursor; changes: readonly Change[] }
   | { t: "events"; scope: string; cursor?: Cursor; events: readonly ChannelEvent[] }
   | {
@@ -217,6 +217,7 @@ export const READERS: Record<string, Reader> = {
       resumed: fields["resumed"] === true,
       scope,
       cursor,
+      catchUp: string(fields["catch_up"]),
     });
   },
   events(fields, scope, cursor) {
