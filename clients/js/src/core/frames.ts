@@ -117,6 +117,8 @@ export interface ErrorFrame {
   /** The status and the parsed JSON of an action's response. */
   status?: number;
   body?: unknown;
+  /** The error as the server sent it, with any further members. */
+  cause?: Fields;
 }
 
 /** Tells that something was missed and where to go on from. */
@@ -293,6 +295,7 @@ export function readError(fields: Fields): ErrorFrame {
     retryAfterMs: number(fields["retry_after_ms"]),
     status: number(fields["status"]),
     body: fields["body"],
+    cause: fields,
   });
 }
 

@@ -19,6 +19,8 @@ import { Subscription, type Follower } from "./subscription.js";
 
 /** See the module. */
 export class Subscriptions {
+  /** The class of new subscriptions. The event log has a subclass. */
+  Kind = Subscription;
   readonly #byScope = new Map<string, Subscription>();
   /** By the id of their latest subscribe on this connection. */
   readonly #asked = new Map<string, Subscription>();
@@ -48,7 +50,7 @@ export class Subscriptions {
   join(follower: Follower, now: number): void {
     let subscription = this.#byScope.get(follower.scope);
     if (!subscription) {
-      subscription = new Subscription(follower.scope);
+      subscription = new this.Kind(follower.scope);
       this.#byScope.set(follower.scope, subscription);
     }
     subscription.add(follower);
