@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fanout::{Disconnect, Format, Gap, Opening};
+use fanout::{Disconnect, Format, Gap};
 use holds::{Dialect, Lost, Terms};
-use source::{Batch, Scopes};
+use source::{Batch, Scopes, Start};
 use wire::Cursor;
 
 /// The label of holds in metrics.
@@ -33,8 +33,7 @@ impl Format for HeldFormat {
         }
     }
 
-    fn opening(&self, _: &Scopes, opening: &Opening<'_>, out: &mut Vec<u8>) {
-        let start = opening.start;
+    fn opening(&self, start: &Start, _: Duration, out: &mut Vec<u8>) {
         if self.0.dialect == Dialect::Grip || start.gap.is_some() {
             return;
         }

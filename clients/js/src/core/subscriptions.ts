@@ -19,8 +19,6 @@ import { Subscription, type Follower } from "./subscription.js";
 
 /** See the module. */
 export class Subscriptions {
-  /** The class of new subscriptions. The event log has a subclass. */
-  Kind = Subscription;
   readonly #byScope = new Map<string, Subscription>();
   /** By the id of their latest subscribe on this connection. */
   readonly #asked = new Map<string, Subscription>();
@@ -50,7 +48,7 @@ export class Subscriptions {
   join(follower: Follower, now: number): void {
     let subscription = this.#byScope.get(follower.scope);
     if (!subscription) {
-      subscription = new this.Kind(follower.scope);
+      subscription = new Subscription(follower.scope);
       this.#byScope.set(follower.scope, subscription);
     }
     subscription.add(follower);
@@ -155,11 +153,15 @@ export class Subscriptions {
       case "presence":
       case "rows":
       case "gap":
-        for (const each of this.#answeredAs(frame.scope)) each.handleFrame(frame);
+        for (const each of this.#answeredAs(frame.scope)) {
+          const wasLive = each.phase === "live";
+          each.handleFrame(frame);
+          if (frame.t === "gap" && !wasLive && each.needsReask) this.#flush(now);
+        }
         return true;
       case "beat":
       case "reconnect":
-        for (const [scope, cursor] of frame.cursors) this.#handlePosition(scope, cursor);
+        for (const [scope, cursor] of frame.cursors) this.#handlePosition(scope, cursor, now);
         return true;
       case "error":
         return this.#handleError(frame, now);
@@ -190,19 +192,27 @@ export class Subscriptions {
     const { scope = "", cursor } = frame;
     if (this.#unsubscribes.get(scope) === frame.id) return this.#unsubscribes.delete(scope);
     if (frame.id === POSITION_ID && scope && cursor) {
-      this.#handlePosition(scope, cursor);
+      this.#handlePosition(scope, cursor, now);
       return true;
     }
     const subscription = this.#byId(frame.id);
     if (!subscription) return false;
     subscription.handleAck(frame);
     if (subscription.answeredAs !== subscription.scope) this.#renamed.add(subscription);
+    // Only a probe stays in this phase. The position ends it if the channel reports no gaps.
+    if (subscription.phase === "asked" && subscription.id === frame.id) {
+      this.requestPosition(subscription.scope);
+    }
     this.#flush(now);
     return true;
   }
 
-  #handlePosition(scope: string, cursor: Cursor): void {
-    for (const each of this.#answeredAs(scope)) each.handlePosition(cursor);
+  #handlePosition(scope: string, cursor: Cursor, now: number): void {
+    for (const each of this.#answeredAs(scope)) {
+      const wasLive = each.phase === "live";
+      each.handlePosition(cursor);
+      if (!wasLive && each.needsReask) this.#flush(now);
+    }
   }
 
   #handleError(frame: ErrorFrame, now: number): boolean {

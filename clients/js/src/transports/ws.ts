@@ -66,11 +66,9 @@ export function openSocket(
     removeListeners();
     events.onClosed(code, connectionFailure(message, { fix, detail: reason || detail }));
   };
-  // Outside browsers, the error names the cause.
+  // A close event always follows. Outside browsers, the error names the cause.
   socket.onerror = (event?: { message?: string }) => {
     detail = event?.message;
-    // Node 22 fires no close event after a failed handshake.
-    if (!isOpen) socket.onclose?.({});
   };
   return {
     send,
