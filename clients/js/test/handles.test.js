@@ -155,6 +155,21 @@ test("a refused handle is renewed with backoff, and recovers when the cause has 
   assert.equal(count, 4);
 });
 
+test("a statement that keeps failing is renewed, and its rows stay until then", async () => {
+  const { page, list } = await open(() => issue("b", 4, [3]));
+  const failure = { t: "error", scope: "live:a", code: "query-failed", retry: true };
+  page.onFrame = (socket, { t, id, scope }) => {
+    if (t !== "subscribe" || scope !== "live:a") return false;
+    queueMicrotask(() => socket.say({ ...failure, id }));
+    return true;
+  };
+  page.last.say({ ...failure, ended: true });
+  await page.clock.advance(4_900);
+  assert.equal(summary(list), "stale 1,2");
+  await page.clock.advance(200);
+  assert.equal(summary(list), "ready 3");
+});
+
 for (const [cause, revoke, renew] of [
   ["a refusal", (page) => end(page, "not-permitted"), () => issue("b")],
   ["expiry without renew", (page) => end(page, "handle-expired")],

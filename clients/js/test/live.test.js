@@ -144,6 +144,9 @@ for (const transport of ["socket", "sse"]) {
       const total = await loaded(store.query("total"));
       await server.sql("update tasks set likes = 9223372036854775807");
       await until(() => total.get().error?.code === "query-failed");
+      const failedAt = total.seen.length;
+      await until(() => total.seen.length > failedAt);
+      assert.equal(total.seen[failedAt].status, "stale", "a retry that fails is never ready");
       await server.sql("update tasks set likes = 4");
       await until(
         () => total.get().status === "ready" && column(total.get().rows, "likes") === "8,4",

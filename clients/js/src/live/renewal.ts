@@ -16,6 +16,8 @@ export class Renewal {
   #attempts = 0;
   /** True from the first call until a new handle arrives. */
   #isDue = false;
+  /** True from the first refusal until a new handle arrives. */
+  #isRefused = false;
   #cancelTimer: (() => void) | undefined;
 
   constructor(link: Link, renew: () => void) {
@@ -25,7 +27,7 @@ export class Renewal {
 
   /** A new handle has arrived. The spread lets one refresh renew all handles of a page. */
   start(ttlMs: number): void {
-    this.#isDue = false;
+    this.stop();
     this.#schedule(ttlMs * (0.7 + 0.2 * this.#link.random()));
   }
 
@@ -40,11 +42,13 @@ export class Renewal {
 
   /** The cause may go away, as when a table is allowed again or the user signs in elsewhere. */
   handleRefused(): void {
-    if (!this.#isDue) this.#schedule(this.#retryMs());
+    if (!this.#isDue && !this.#isRefused) this.#schedule(this.#retryMs());
+    this.#isRefused = true;
   }
 
   stop(): void {
     this.#isDue = false;
+    this.#isRefused = false;
     this.#cancelTimer?.();
   }
 

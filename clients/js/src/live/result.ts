@@ -204,6 +204,8 @@ export class LiveResult implements Resource<QueryState> {
         this.#downstream?.take([{ ...notice, state: "stale" }]);
         return;
       }
+      // After a migration, only the backend has a statement that works.
+      if (notice.error?.code === "query-failed") this.#renewal.handleRefused();
       if (notice.state === "refused") {
         this.#cursor = undefined;
         this.#registry.mayShow.set(this.#id, false);

@@ -115,13 +115,11 @@ export class Feed {
     return url;
   }
 
-  /** The stream is open, and its position is known if the answer's head says so. */
+  /** Without a position, a response proves nothing yet: a temporary error is a stream too. */
   handleOpened(position: string | null): void {
     const cursor = parseCursor(position);
-    for (const [scope, place] of this.#active()) {
-      // Only a channel's starting position shows whether it was resumed.
-      if (cursor || (place.cursor && !isChannel(scope))) this.#answer(scope, place, cursor, {});
-    }
+    if (!cursor) return;
+    for (const [scope, place] of this.#active()) this.#answer(scope, place, cursor, {});
   }
 
   handleEvent(event: StreamEvent): void {
