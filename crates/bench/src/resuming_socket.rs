@@ -24,11 +24,19 @@ pub(crate) struct ResumingSocket {
 impl ResumingSocket {
     pub(crate) fn new(nodes: Vec<SocketAddr>, source: Ipv4Addr, scopes: &[String]) -> Self {
         let subscriber = |scope: &String| Subscriber::new(scope, None, Instant::now());
+        Self::with_subscribers(nodes, source, scopes.iter().map(subscriber).collect())
+    }
+
+    pub(crate) fn with_subscribers(
+        nodes: Vec<SocketAddr>,
+        source: Ipv4Addr,
+        subscribers: Vec<Subscriber>,
+    ) -> Self {
         Self {
             nodes,
             source,
             link: None,
-            subscribers: scopes.iter().map(subscriber).collect(),
+            subscribers,
             hello: json!({"t": "hello", "v": 1}),
             last_error: anyhow!("no connection failed"),
         }
@@ -48,11 +56,16 @@ impl ResumingSocket {
                 }
                 Err(error) => self.last_error = error,
             }
-            self.link = None;
-            self.nodes.rotate_left(1);
-            for subscriber in &mut self.subscribers {
-                subscriber.handle_disconnect(None, Instant::now());
-            }
+            self.disconnect();
+        }
+    }
+
+    /// Drops the connection. The next call of `next` resumes on the next node.
+    pub(crate) fn disconnect(&mut self) {
+        self.link = None;
+        self.nodes.rotate_left(1);
+        for subscriber in &mut self.subscribers {
+            subscriber.handle_disconnect(None, Instant::now());
         }
     }
 

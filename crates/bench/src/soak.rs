@@ -1,4 +1,5 @@
-//! All five sources on one TLS server, with client churn. `bench/README.md` describes the method.
+//! Client churn on two servers: one with all five sources over TLS, and one with the tracker on
+//! Postgres. `bench/README.md` describes the method.
 
 pub(crate) mod chart;
 mod connection;
@@ -10,6 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::fs;
 use std::future::{Ready, ready};
+use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
@@ -26,6 +28,7 @@ use tokio::time::Instant;
 
 use self::connection::Connector;
 use crate::queries::fixture::{Engine, Fixture};
+use crate::queries::joins::soak::Soak;
 use crate::report::{Figure, Section};
 
 /// The retention settings. Each is reached within ten minutes.
@@ -91,11 +94,13 @@ struct Run {
 
 pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     let duration = match std::env::var("TIDINGS_SOAK_MINUTES") {
-        _ if is_quick => Duration::from_secs(3),
+        _ if is_quick => Duration::from_secs(6),
         Ok(minutes) => Duration::from_mins(minutes.parse().context("TIDINGS_SOAK_MINUTES")?),
         Err(_) => Duration::from_mins(30),
     };
     let backend = TcpListener::bind("127.0.0.1:0").await?;
+    let (tracker, mut tracker_writes) = Soak::start(binary, is_quick).await?;
+    let tracker = Rc::new(tracker);
     let run = Rc::new(Run::start(binary, backend.local_addr()?, duration).await?);
     let load = async {
         let mut tasks = JoinSet::new();
@@ -113,16 +118,25 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
         anyhow::Ok(())
     };
     let (local, holding) = (LocalSet::new(), tokio::spawn(hold_requests(backend)));
-    let outcome = tokio::try_join!(local.run_until(load), resources::sample(&run));
+    let loads = async { tokio::try_join!(load, tracker.run(&mut tracker_writes, run.end())) };
+    let sampling = resources::sample(&run, &tracker.server);
+    let outcome = tokio::try_join!(local.run_until(loads), sampling);
     holding.abort();
     run.server.assert_quiet(&[" WARN "]);
+    tracker.server.assert_quiet(&[" WARN "]);
     let mut figures = run.figures();
-    figures.extend(outcome?.1);
+    figures.extend(tracker.figures());
+    figures.extend(outcome.with_context(|| tracker.server.log())?.1);
     Ok(Section {
-        title: "Soak: five sources with client churn",
+        title: "Soak: five sources, and the tracker, with client churn",
         file: "soak",
         figures,
     })
+}
+
+/// A random number in `0..below`.
+pub(crate) fn random(below: u64) -> u64 {
+    RandomState::new().hash_one(()) % below
 }
 
 /// A backend that holds each request on the channel that its path names.

@@ -12,8 +12,8 @@ const PLOT_HEIGHT: f64 = 80.0;
 pub(crate) fn svg(figure: impl Fn(&str) -> Option<f64>) -> Option<String> {
     let minutes = figure("duration")?;
     let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"720\" height=\"350\" \
-         viewBox=\"0 0 720 350\" font-family=\"sans-serif\" font-size=\"13\">\n\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"720\" height=\"494\" \
+         viewBox=\"0 0 720 494\" font-family=\"sans-serif\" font-size=\"13\">\n\
          <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n\
          <text x=\"12\" y=\"24\" font-size=\"16\" font-weight=\"bold\">\
          Do memory, descriptors and disk use level off?</text>\n\

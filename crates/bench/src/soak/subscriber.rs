@@ -1,6 +1,5 @@
 //! A client that keeps changing its topic and its connection, and fails on a silent miss.
 
-use std::hash::{BuildHasher, RandomState};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::connection::Stream;
 use super::writer::RESULT_ROWS;
-use super::{ACTIVE_TOPICS, Run, Source, Topic};
+use super::{ACTIVE_TOPICS, Run, Source, Topic, random};
 use crate::queries::fixture::TIMEOUT;
 
 /// The longest time that a client stays subscribed, or away. A history covers about half of it.
@@ -68,10 +67,6 @@ pub(super) async fn churn(run: Rc<Run>, source: Source) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-fn random(below: u64) -> u64 {
-    RandomState::new().hash_one(()) % below
 }
 
 impl Subscription {

@@ -11,7 +11,7 @@ use crate::queries::node::Node;
 use crate::report::{Figure, Section};
 
 /// The first line continues `[limits.web]`, because all requests come from one address.
-const POSTED_TRACKER: Workload = Workload {
+pub(super) const POSTED_TRACKER: Workload = Workload {
     queries: "rate_per_second = 0\n[live]\ntables = [\"*\"]",
     ..TRACKER
 };

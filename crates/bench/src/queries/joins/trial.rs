@@ -81,12 +81,16 @@ impl Trial {
     }
 
     pub(super) fn serve(&self, binary: &Path) -> anyhow::Result<ServerProcess> {
+        self.serve_with(binary, self.workload.queries)
+    }
+
+    /// Starts Tidings with other declarations than the workload's.
+    pub(super) fn serve_with(&self, binary: &Path, queries: &str) -> anyhow::Result<ServerProcess> {
         // The Rust clients send no heartbeats.
         let settings = format!(
             "[database]\nurl = {:?}\n[auth]\njwt_secret = {JWT_SECRET:?}\n\
-             [limits.web]\nidle_timeout_ms = 600000\n{}",
-            self.cluster.url(),
-            self.workload.queries
+             [limits.web]\nidle_timeout_ms = 600000\n{queries}",
+            self.cluster.url()
         );
         fixture::serve(binary, self.directory.path(), &settings)
     }

@@ -73,6 +73,44 @@ pub(super) const RENAME_LABEL: Write = Write {
     effects: &[("board", "labels", 0)],
 };
 
+/// The soak compares whole results, so its own writes need no counters.
+pub(super) const SOAK_MIX: &Mix = &[
+    (RENAME_ISSUE, 30),
+    (COMMENT, 40),
+    (REASSIGN_ISSUE, 40),
+    (DELETE_COMMENT, 20),
+    (RENAME_USER, 20),
+    (SET_MEMBERSHIP, 20),
+    (LAST_SEEN, 10),
+];
+
+/// Moves an issue to the top of its board, often from beyond the `LIMIT`, and changes `mine`.
+const REASSIGN_ISSUE: Write = Write {
+    sql: "update issues set assignee_id = $1, updated_at = now(),
+            status = (array['todo', 'doing', 'done'])[$3 % 3 + 1]
+          where id = $2 - 1 + 2000 * ($3 % 48 + 1)",
+    effects: &[],
+};
+const DELETE_COMMENT: Write = Write {
+    sql: "with deleted as (
+            delete from comments
+            where id = (select min(id) from comments where issue_id = $2 + 97999))
+          select",
+    effects: &[],
+};
+const RENAME_USER: Write = Write {
+    sql: "update users set name = '@' || $3 where id = $1",
+    effects: &[],
+};
+/// Every fourth execution removes the user from the team, which empties the board.
+const SET_MEMBERSHIP: Write = Write {
+    sql: "with removed as (delete from members where user_id = $1 and $3 % 4 = 1),
+            added as (
+              insert into members select $1 % 200 + 1, $1 where $3 % 4 <> 1 on conflict do nothing)
+          select",
+    effects: &[],
+};
+
 pub(super) const SHOP: Workload = Workload {
     schema: workload_file!("shop.sql"),
     queries: workload_file!("shop.toml"),
