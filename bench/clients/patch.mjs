@@ -1,8 +1,8 @@
 /**
  * Measures the CPU time that a store in Chromium spends on a one-row patch in 20,000 rows, from the
- * socket's message to the listener. Prints a line of JSON for each kind of query and patch.
+ * socket's message to the listener. Prints each figure as a line of JSON.
  *
- * Usage: node bench/clients/patch.mjs [DIST], where DIST is another build of the client.
+ * Usage: node bench/clients/patch.mjs [--quick]
  */
 
 import { createRequire } from "node:module";
@@ -10,9 +10,9 @@ import { fileURLToPath } from "node:url";
 import { launch } from "../../clients/js/test/support/browser.js";
 
 const CLIENT = new URL("../../clients/js/", import.meta.url);
-const DIST = process.argv[2] ?? fileURLToPath(new URL("dist", CLIENT));
+const DIST = fileURLToPath(new URL("dist", CLIENT));
 const ROWS = 20_000;
-const PATCHES = 200;
+const PATCHES = process.argv.includes("--quick") ? 10 : 200;
 const TARGET_MS = 2;
 
 /** Runs in the page: opens a list on a stand-in socket, and defines `patch`. */
@@ -98,9 +98,14 @@ try {
         },
         [change, PATCHES],
       );
-      const cpu_ms = Number((((await threadMs()) - started) / PATCHES).toFixed(2));
-      const new_rows = await page.evaluate((change) => countNewRows(change), change);
-      console.log(JSON.stringify({ kind, change, cpu_ms, target_ms: TARGET_MS, new_rows }));
+      const millis = ((await threadMs()) - started) / PATCHES;
+      const newRows = await page.evaluate((change) => countNewRows(change), change);
+      for (const figure of [
+        { name: `${kind}, ${change}, CPU`, unit: "ms", value: millis, aim: TARGET_MS },
+        { name: `${kind}, ${change}, new row objects`, unit: "rows", value: newRows, aim: 1 },
+      ]) {
+        console.log(JSON.stringify(figure));
+      }
     }
     await page.close();
   }

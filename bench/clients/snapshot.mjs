@@ -1,6 +1,6 @@
 /**
  * Measures the TCP bytes with which Chromium receives a snapshot of 1,000 rows of the tracker's
- * board, with and without compression. Prints a line of JSON for each kind of text.
+ * board, with and without compression. Prints each figure as a line of JSON.
  *
  * Usage: TIDINGS_BIN=PATH node bench/clients/snapshot.mjs
  */
@@ -14,6 +14,7 @@ import { startDatabase } from "../../clients/js/test/orm/databases.js";
 import { launch } from "../../clients/js/test/support/browser.js";
 
 const ROWS = 1_000;
+const TARGET = 0.2;
 const workload = (name) => readFileSync(new URL(`../workloads/${name}`, import.meta.url), "utf8");
 const BOARD = /"""(.*?)"""/s
   .exec(workload("tracker.toml"))[1]
@@ -89,10 +90,10 @@ try {
     if (text === "varied") await varyText(database);
     const options = { url, public: true, schema: "tracker", key: ["id"] };
     const { handle } = await live({ sql: BOARD, params: [] }, options);
-    const plain_bytes = await bytesOf(browser, url, handle, false);
-    const compressed_bytes = await bytesOf(browser, url, handle, true);
-    const share = Number((compressed_bytes / plain_bytes).toFixed(3));
-    console.log(JSON.stringify({ text, plain_bytes, compressed_bytes, share, target: 0.2 }));
+    const floor = (await bytesOf(browser, url, handle, false)) / 1024;
+    const value = (await bytesOf(browser, url, handle, true)) / 1024;
+    const name = `snapshot of ${text} text`;
+    console.log(JSON.stringify({ name, unit: "KiB", value, floor, aim: TARGET * floor }));
   }
 } finally {
   await browser.close();

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::report::{Figure, Section};
 
-const UNITS: [&str; 3] = ["ms", "renders", "s"];
+const UNITS: [&str; 6] = ["KiB", "MiB", "ms", "renders", "rows", "s"];
 
 pub(crate) fn library(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     Ok(Section {
@@ -23,6 +23,16 @@ pub(crate) fn restore(binary: &Path, is_quick: bool) -> anyhow::Result<Section> 
         title: "Restoring rows in a browser",
         file: "restore",
         figures: run("bench/clients/restore.mjs", binary, is_quick)?,
+    })
+}
+
+pub(crate) fn client(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
+    let mut figures = run("bench/clients/patch.mjs", binary, is_quick)?;
+    figures.extend(run("bench/clients/snapshot.mjs", binary, is_quick)?);
+    Ok(Section {
+        title: "The JavaScript client in a browser",
+        file: "client",
+        figures,
     })
 }
 

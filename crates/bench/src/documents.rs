@@ -39,11 +39,7 @@ struct Latencies {
     checkpoint: Option<[Spread; 2]>,
 }
 
-pub(crate) fn measure(
-    binary: &Path,
-    baseline: Option<&Path>,
-    is_quick: bool,
-) -> anyhow::Result<Section> {
+pub(crate) fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     let (scratch, count) = (tempfile::tempdir()?, DOCUMENTS[usize::from(is_quick)]);
     let dir = scratch.path();
     let notes = dir.join("notes");
@@ -56,29 +52,19 @@ pub(crate) fn measure(
     }
     let (server, own) = import(binary, &notes, &dir.join("data"))?;
     let latencies = publish(&server, dir, count, is_quick)?;
-    drop(server);
-    let before = baseline.map(|binary| import(binary, &notes, &dir.join("baseline")));
-    let before = before.transpose()?.map(|(_, import)| import);
-
     let mut figures = latencies.figures();
-    let figure = |name: &str, unit, value: fn(&Import) -> f64| Figure {
-        floor: before.as_ref().map(value),
-        ..Figure::new(name.replace("COUNT", &grouped(count)), unit, value(&own))
-    };
-    let time = figure("Import of COUNT documents", "s", |it| it.seconds);
+    let documents = format!("{} documents", grouped(count));
+    let memory = |name: String, mib| Figure::new(name, "MiB", mib).aim(MEMORY_AIM_MIB);
     figures.extend([
-        Figure {
-            aim: time.floor.map(|seconds| seconds / 4.0),
-            ..time
-        },
-        figure("Memory after importing COUNT documents", "MiB", |it| {
-            it.imported_mib
-        })
-        .aim(MEMORY_AIM_MIB),
-        figure("Memory after a restart with COUNT documents", "MiB", |it| {
-            it.restarted_mib
-        })
-        .aim(MEMORY_AIM_MIB),
+        Figure::new(format!("Import of {documents}"), "s", own.seconds),
+        memory(
+            format!("Memory after importing {documents}"),
+            own.imported_mib,
+        ),
+        memory(
+            format!("Memory after a restart with {documents}"),
+            own.restarted_mib,
+        ),
     ]);
     Ok(Section {
         title: "Documents",
@@ -87,7 +73,7 @@ pub(crate) fn measure(
     })
 }
 
-/// Imports `notes` into a new server with the same binary's client, and restarts the server.
+/// Imports `notes` into a new server, and restarts the server.
 fn import(binary: &Path, notes: &Path, data: &Path) -> anyhow::Result<(ServerProcess, Import)> {
     // Keeps the write-back of earlier steps out of the measurement.
     rustix::fs::sync();

@@ -54,7 +54,7 @@ struct Arguments {
     /// The server to measure.
     #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
-    /// Another build of the server, for `compare` and `documents`.
+    /// Another build of the server, for `compare`.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// Write the results and a preview of the page here, and leave the repository unchanged.
@@ -105,7 +105,7 @@ enum Part {
     Comeback,
     /// Fan-out CPU and idle memory against `--baseline`; not run by default.
     Compare,
-    /// Publish latency, and the import and memory of 50,000 documents beside `--baseline`.
+    /// Publish latency, and the import and memory of 50,000 documents.
     Documents,
     /// Appends to the event log over HTTP, beside Postgres and JetStream.
     EventsAppend,
@@ -138,13 +138,15 @@ enum Part {
     QueryRestart,
     /// Peak memory during a transaction of a million rows.
     QueryTransaction,
+    /// A patch in 20,000 rows, and the size of a compressed snapshot, in a browser.
+    Client,
     /// Restoring 10,000 stored rows in a browser.
     Restore,
     /// Up to 100,000 watches on a relay.
     Relay,
     /// A multi-tenant shop with the SQL of ORMs: 1,000 users, 100 commits per second.
     Shop,
-    /// All five sources for 30 minutes with client churn: memory, descriptors and disk use.
+    /// All five sources and the tracker for 30 minutes: silent misses, memory and disk use.
     Soak,
     Suspended,
     Throughput,
@@ -188,10 +190,9 @@ impl Part {
     /// The members of `all`, most important first.
     const PAGE: &str = "tracker tracker-reads tracker-load tracker-restart tracker-label shop \
         tracker-drizzle large-result tls documents topics tls-restart query-latency \
-        events-append peers \
-        query-restart events-watch latency cluster-latency cluster-failover cluster-append \
-        query-matcher comeback proxy throughput library restore events-embedded fan-out \
-        cluster-channels query-replication relay";
+        events-append query-restart events-watch latency cluster-latency cluster-failover \
+        cluster-append query-matcher comeback proxy throughput library restore client \
+        query-replication peers events-embedded cluster-channels fan-out relay";
 
     /// The parts that its name selects.
     fn members(self) -> Vec<Self> {
@@ -298,6 +299,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
     let joins = queries::joins::Joins { binary, is_quick };
     let section = match part {
         Part::All | Part::Cluster | Part::TrackerScale => unreachable!("`members` replaces it"),
+        Part::Client => browser::client(binary, is_quick)?,
         Part::ClusterAppend => {
             on_one_thread(events::append::replicated::measure(binary, is_quick))?
         }
@@ -310,7 +312,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
             let largest = extent.shapes[extent.shapes.len() - 1];
             compare::compare([binary, baseline], largest, progress)?
         }
-        Part::Documents => documents::measure(binary, arguments.baseline.as_deref(), is_quick)?,
+        Part::Documents => documents::measure(binary, is_quick)?,
         Part::EventsAppend => on_one_thread(events::append::measure(binary, is_quick))?,
         Part::EventsEmbedded => events::embedded::measure(is_quick)?,
         Part::EventsWatch => on_one_thread(events::watch::measure(binary, is_quick))?,

@@ -11,7 +11,7 @@ pub(crate) struct Figure {
     pub(crate) value: f64,
     /// The baseline or peer, measured in the same run.
     pub(crate) floor: Option<f64>,
-    /// What the design asks for.
+    /// What the design asks for. Only the terminal shows it.
     pub(crate) aim: Option<f64>,
     /// Larger is better, as for throughput; everything else counts downwards.
     pub(crate) larger_is_better: bool,
@@ -44,6 +44,14 @@ impl Figure {
         self.larger_is_better = true;
         self
     }
+
+    fn misses_aim(&self) -> bool {
+        if self.larger_is_better {
+            self.aim.is_some_and(|aim| self.value < aim)
+        } else {
+            self.aim.is_some_and(|aim| self.value > aim)
+        }
+    }
 }
 
 /// The figures of one part.
@@ -66,8 +74,9 @@ impl Section {
                 value.map_or_else(String::new, |value| format!(", {label} {value:.2}"))
             };
             let (floor, aim) = (optional("floor", figure.floor), optional("aim", figure.aim));
+            let verdict = if figure.misses_aim() { ": MISSED" } else { "" };
             println!(
-                "  {}: {:.2} {}{floor}{aim}",
+                "  {}: {:.2} {}{floor}{aim}{verdict}",
                 figure.name, figure.value, figure.unit
             );
         }

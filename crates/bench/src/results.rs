@@ -38,7 +38,6 @@ pub(crate) struct Record {
     /// `None` if the measurement was not a finite number.
     pub(crate) value: Option<f64>,
     pub(crate) floor: Option<f64>,
-    pub(crate) aim: Option<f64>,
     pub(crate) larger_is_better: bool,
 }
 
@@ -91,18 +90,6 @@ impl Results {
     }
 }
 
-impl Record {
-    /// `None` if the figure has no target.
-    pub(crate) fn meets_target(&self) -> Option<bool> {
-        let (value, aim) = (self.value?, self.aim?);
-        Some(if self.larger_is_better {
-            value >= aim
-        } else {
-            value <= aim
-        })
-    }
-}
-
 /// Writes the figures of a part for [`read_figures`] in the parent process.
 pub(crate) fn write_figures(path: &Path, section: &Section) -> anyhow::Result<()> {
     let records = section.figures.iter().map(|figure| Record {
@@ -111,7 +98,6 @@ pub(crate) fn write_figures(path: &Path, section: &Section) -> anyhow::Result<()
         unit: figure.unit.to_owned(),
         value: Some(figure.value),
         floor: figure.floor,
-        aim: figure.aim,
         larger_is_better: figure.larger_is_better,
     });
     Ok(fs::write(

@@ -107,7 +107,7 @@ fn figures(products: &[Product; 5], postgres: &str) -> Vec<Figure> {
     for (product, name) in products.iter().zip(["Tidings", postgres, jetstream::NAME]) {
         let rate = Figure::new(format!("{name}, appends"), "/s", product.rate()).larger_is_better();
         figures.push(if figures.is_empty() {
-            rate.floor(baseline).aim(5.0 * baseline)
+            rate.floor(baseline)
         } else {
             rate
         });
@@ -122,9 +122,7 @@ fn figures(products: &[Product; 5], postgres: &str) -> Vec<Figure> {
     figures.extend([
         rate("hyper with an empty handler", no_op),
         rate("hyper with only a group commit", syncing),
-        rate("Tidings beside hyper with only a group commit", tidings)
-            .floor(syncing)
-            .aim(syncing / 1.2),
+        rate("Tidings beside hyper with only a group commit", tidings).floor(syncing),
     ]);
     figures
 }

@@ -11,14 +11,12 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
 use super::PAYLOAD;
-use crate::peers::install;
 use crate::peers::servers::Running;
 
 pub(super) const NAME: &str = "JetStream 2.15.3";
 
 pub(super) async fn start(scratch: &Path) -> anyhow::Result<(Running, SocketAddr)> {
-    let package = "github.com/nats-io/nats-server/v2@v2.15.3";
-    let program = install::go(&crate::target_dir().join("peers"), package, "nats-server")?;
+    let program = testkit::programs::nats_server()?;
     let (address, config) = (free_tcp_port(), scratch.join("nats.conf"));
     let store = scratch.join("jetstream");
     let settings =

@@ -36,16 +36,20 @@ pub(super) fn provenance(runs: &[&Run]) -> String {
     lines.join("\n")
 }
 
+/// Names the binary that measured the most parts, and the parts that another one measured.
 fn builds(runs: &[&Run]) -> String {
-    let hashes = runs
+    let hashes = runs.iter().map(|run| &run.provenance.binary_sha256);
+    let count = |hash: &&String| hashes.clone().flatten().filter(|own| own == hash).count();
+    let Some(hash) = hashes.clone().flatten().max_by_key(count) else {
+        return "**The figures are not known to come from one build.**".to_owned();
+    };
+    let others = runs
         .iter()
-        .map(|run| run.provenance.binary_sha256.as_deref());
-    match Vec::from_iter(hashes.collect::<BTreeSet<_>>())[..] {
-        [Some(hash)] => format!("All figures come from one binary, SHA-256 `{hash:.12}…`."),
-        [] | [None, ..] => "**The figures are not known to come from one build.**".to_owned(),
-        ref hashes => format!(
-            "**The figures come from {} different builds.**",
-            hashes.len()
-        ),
+        .filter(|run| run.provenance.binary_sha256.as_ref() != Some(hash));
+    let others: Vec<_> = others.map(|run| format!("`{}`", run.part)).collect();
+    let text = format!("The figures come from one binary, SHA-256 `{hash:.12}…`");
+    if others.is_empty() {
+        return format!("{text}.");
     }
+    format!("{text}, **except those of {}**.", others.join(", "))
 }

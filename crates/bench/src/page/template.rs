@@ -15,14 +15,12 @@ use crate::soak;
 
 const NOT_MEASURED: &str = "not measured";
 const TABLE_HEADER: &str =
-    "| Measurement | Tidings | Peer or baseline | Tidings is | Target |\n|---|--:|---|---|---|";
+    "| Measurement | Tidings | Peer or baseline | Tidings is |\n|---|--:|---|---|";
 
 pub(super) struct Renderer<'a> {
     results: &'a Results,
     /// The sections that the templates refer to.
     sections: BTreeSet<String>,
-    /// The section and name of each figure whose target is shown in a row.
-    shown: BTreeSet<(&'a str, &'a str)>,
     /// The SVG of each chart, by its path relative to the page.
     pub(super) charts: BTreeMap<String, String>,
     pub(super) warnings: BTreeSet<String>,
@@ -40,7 +38,6 @@ impl<'a> Renderer<'a> {
         Self {
             results,
             sections: BTreeSet::new(),
-            shown: BTreeSet::new(),
             charts: BTreeMap::new(),
             warnings: BTreeSet::new(),
         }
@@ -48,7 +45,7 @@ impl<'a> Renderer<'a> {
 
     /// Fails if the template is malformed. A missing figure only adds a warning.
     pub(super) fn render(&mut self, template: &str) -> anyhow::Result<String> {
-        // The summaries at the top depend on what the rest of the page refers to.
+        // The provenance depends on what the rest of the page refers to.
         self.expand(template)?;
         self.expand(template)
     }
@@ -87,14 +84,14 @@ impl<'a> Renderer<'a> {
                 }
             }
             ["provenance"] => summary::provenance(&self.runs()),
-            ["targets"] => self.targets(),
             _ => bail!("unknown function, or wrong number of arguments"),
         })
     }
 
     fn row(&mut self, label: &str, figure: &str, peer: Option<(&str, &str)>) -> String {
         let ours = self.find(figure);
-        let (mut baseline, mut comparison, mut target) = <(String, String, String)>::default();
+        let mut baseline = String::new();
+        let mut comparison = String::new();
         if let Some((name, other)) = peer {
             let theirs = self.find(other);
             baseline = format!("{name}: {}", format(theirs));
@@ -103,14 +100,7 @@ impl<'a> Renderer<'a> {
                 comparison = quantity::compare(ours.number, theirs.number, direction);
             }
         }
-        if let Some(Value { record, .. }) = ours {
-            self.shown.insert((&record.section, &record.name));
-            target = verdict(record).unwrap_or_default();
-        }
-        format!(
-            "| {label} | {} | {baseline} | {comparison} | {target} |",
-            format(ours)
-        )
+        format!("| {label} | {} | {baseline} | {comparison} |", format(ours))
     }
 
     fn bars(&mut self, question: &str, subtitle: &str, pairs: &[&str]) -> anyhow::Result<String> {
@@ -130,31 +120,6 @@ impl<'a> Renderer<'a> {
     fn image(&mut self, path: &str, question: &str, svg: String) -> String {
         self.charts.insert(path.to_owned(), svg);
         format!("![{question}]({path})")
-    }
-
-    /// Counts the targets of the parts on the page, and lists any miss that has no row.
-    fn targets(&self) -> String {
-        let figures = self.runs().into_iter().flat_map(|run| &run.figures);
-        let targets: Vec<_> = figures.filter(|it| it.meets_target().is_some()).collect();
-        let missed = || targets.iter().filter(|it| it.meets_target() == Some(false));
-        let mut text = format!(
-            "Tidings misses {} of the {} targets that these benchmarks check.",
-            missed().count(),
-            targets.len()
-        );
-        let hidden = missed().filter(|it| !self.shown.contains(&(&*it.section, &*it.name)));
-        for (index, record) in hidden.enumerate() {
-            if index == 0 {
-                text += " These misses have no row below:\n";
-            }
-            let value = format(record.value.map(|number| Value { number, record }));
-            let target = verdict(record).unwrap_or_default();
-            text += &format!(
-                "\n- `{}`, {}: {value} ({target})",
-                record.section, record.name
-            );
-        }
-        text
     }
 
     /// The runs that the page depends on.
@@ -204,19 +169,6 @@ fn format(value: Option<Value<'_>>) -> String {
     )
 }
 
-fn verdict(record: &Record) -> Option<String> {
-    let sign = if record.larger_is_better {
-        '≥'
-    } else {
-        '≤'
-    };
-    let aim = quantity::format(record.aim?, &record.unit);
-    Some(match record.meets_target()? {
-        true => format!("{sign} {aim}: met"),
-        false => format!("{sign} {aim}: **missed**"),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -230,7 +182,7 @@ mod tests {
             json!({"part": part, "binary_sha256": hash, "quick": quick, "failed": failed})
         };
         let figure = |name| {
-            json!({"section": "a", "name": name, "unit": "ms", "value": 4, "floor": 2, "aim": 3,
+            json!({"section": "a", "name": name, "unit": "ms", "value": 4, "floor": 2,
                 "larger_is_better": false})
         };
         let lines = [
@@ -241,15 +193,13 @@ mod tests {
         ];
         let results = Results::parse(&lines.map(|it| it.to_string()).join("\n")).unwrap();
         let mut renderer = Renderer::new(&results);
-        let template = "{{provenance}}{{targets}}{{row|A|a: p50|Peer}}{{row|B|b: p50}}";
+        let template = "{{provenance}}{{row|A|a: p50|Peer}}{{row|B|b: p50}}";
         let page = renderer.render(template).unwrap();
         for expected in [
-            "2 different builds",
+            "`2…`, **except those of `a`**.",
             "not meaningful:** `a`.",
             "**Failed:** `b`.",
-            "misses 2 of the 2 targets",
-            "below:\n\n- `a`, p99: 4 ms (≤ 3 ms: **missed**)|",
-            "| A | 4 ms | Peer: 2 ms | **2.0× worse** | ≤ 3 ms: **missed** |",
+            "| A | 4 ms | Peer: 2 ms | **2.0× worse** |",
             "| B | not measured |",
         ] {
             assert!(page.contains(expected), "{expected}\n{page}");

@@ -44,7 +44,7 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
         }
         let [rate, floor] = products.each_ref().map(Product::rate);
         let rate = Figure::new(format!("{count} connections, appends"), "/s", rate);
-        figures.push(rate.larger_is_better().floor(floor).aim(10.0 * floor));
+        figures.push(rate.larger_is_better().floor(floor));
         let p99 = |it: Product| millis(it.latencies.as_ref().map(Spread::p99).unwrap_or_default());
         let [p99, floor] = products.map(p99);
         figures.push(Figure::new(format!("{count} connections, p99"), "ms", p99).floor(floor));
