@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
 use thiserror::Error;
+use wire::attachment::is_attachment;
 use wire::{ContentHash, DocPath, DocumentScope};
 
 use crate::caller::{Caller, TokenDigest};
@@ -293,8 +294,12 @@ impl Grants {
 
     /// True if reading `path` wants a token.
     pub fn is_closed(&self, path: &DocPath) -> bool {
+        let matches = |path: &DocPath| self.closed.iter().any(|place| place.matches_either(path));
+        // Whoever protected `/private/*.md` before there were attachments protected everything.
+        let is_closed_as_note =
+            || DocPath::parse(&format!("{path}.md")).map_or(true, |note| matches(&note));
         !ALWAYS_READABLE.contains(&path.as_str())
-            && self.closed.iter().any(|place| place.matches_either(path))
+            && (matches(path) || is_attachment(path.name()) && is_closed_as_note())
     }
 
     fn check_publish(&self, caller: &Caller, path: &DocPath, now: Timestamp) -> Result<(), Denied> {

@@ -17,6 +17,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
+use wire::attachment::is_attachment;
 use wire::{DocPath, DocumentScope};
 
 use crate::glob::Segment;
@@ -40,10 +41,11 @@ impl Pattern {
     }
 
     /// True if it names a directory and matches none of the documents in it, as `/private/` and
-    /// `/private` do. Document names end in `.md`; channels and aggregates have any name.
+    /// `/private` do. Documents and attachments have extensions; channels and aggregates any name.
     fn is_directory_only(&self) -> bool {
         let name = self.text.rsplit('/').next().unwrap_or_default();
-        let is_document = name.ends_with(".md") || name.contains(['*', '?', '[']);
+        let is_document =
+            name.ends_with(".md") || is_attachment(name) || name.contains(['*', '?', '[']);
         let is_aggregate = self.text.starts_with("/.events") && self.head.len() == 4;
         let is_channel = self.text.starts_with("/.holds/") || self.text.starts_with("/.channels/");
         self.directory || !(is_document || is_aggregate || is_channel)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use wire::{DocPath, Metadata, Request, Response, Status, Verb};
+use wire::{DocPath, Metadata, Request, Response, Status, Verb, attachment};
 
 use crate::address::ServerAddress;
 use crate::backoff::Backoff;
@@ -234,6 +234,9 @@ impl Client {
         if let Some(token) = self.token() {
             metadata.set("auth", token);
         }
+        if verb == Verb::Fetch && attachment::is_attachment_or_version(path) {
+            metadata.set(attachment::KEY, "true");
+        }
         Request {
             metadata,
             ..Request::new(verb, path.to_owned())
@@ -263,7 +266,9 @@ impl Client {
         match &shared.http {
             Some(http) => Box::pin(http.exchange(request, shared.patience)).await,
             None => {
-                let attempt = |key| exchange(&shared.pool, key, encoded.clone(), shared.patience);
+                let len_max = request.response_len_max();
+                let attempt =
+                    |key| exchange(&shared.pool, key, encoded.clone(), len_max, shared.patience);
                 self.with_failover(attempt).await
             }
         }

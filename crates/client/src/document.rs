@@ -66,11 +66,12 @@ pub struct Document {
 }
 
 impl Client {
-    /// Reads a document. A directory gives its `index.md` or else a listing. Cancel safe.
+    /// Reads a document or an attachment. A directory gives its `index.md` or else a listing.
+    /// Cancel safe.
     pub async fn fetch(&self, path: &DocPath, which: Which) -> Result<Document, Error> {
         let path = spelled(path, which);
         let request = self.request(Verb::Fetch, &path);
-        let response = match self.cache() {
+        let response = match self.cache().filter(|_| !request.reads_attachment()) {
             Some(cache) => cache.ask(self, request).await?,
             None => self.ask(&request).await?,
         };

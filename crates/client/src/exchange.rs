@@ -114,11 +114,12 @@ pub(crate) async fn exchange(
     pool: &Pool,
     key: &Key,
     request: Bytes,
+    response_len_max: usize,
     patience: Duration,
 ) -> Result<Response, ExchangeError> {
     let opened = open(pool, key, patience).await?;
     let contact = opened.contact.clone();
-    let answer = answer(opened, request, patience).await;
+    let answer = answer(opened, request, response_len_max, patience).await;
     if let Err(error) = &answer {
         contact.give_up_if_broken(pool, key, error).await;
     }
@@ -128,13 +129,14 @@ pub(crate) async fn exchange(
 async fn answer(
     opened: Opened,
     request: Bytes,
+    len_max: usize,
     patience: Duration,
 ) -> Result<Response, ExchangeError> {
     let deadline = Instant::now() + patience;
     let whole = async {
         let mut receiving = opened.send(request).await?;
         receiving
-            .read_to_end(RESPONSE_LEN_MAX)
+            .read_to_end(len_max)
             .await
             .map_err(|error| match error {
                 ReadToEndError::Read(error) => read_error(error),
@@ -147,7 +149,7 @@ async fn answer(
     if bytes.is_empty() {
         return Err(AnswerError::Empty.into());
     }
-    Ok(Response::decode(&bytes.into()).map_err(AnswerError::from)?)
+    Ok(Response::decode_within(&bytes.into(), len_max).map_err(AnswerError::from)?)
 }
 
 /// True if `connection` answers `request` with anything at all. Cancel safe.

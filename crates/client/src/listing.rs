@@ -3,7 +3,7 @@
 //! The answers are texts for people; what is read here is what `docs/protocol/mark.md` fixes of
 //! them. A line that doesn't look like an entry is passed over.
 
-use wire::{ContentHash, DocPath, Metadata, Verb};
+use wire::{ContentHash, DocPath, Metadata, Request, Status, Verb, attachment};
 
 use crate::address::decode_link;
 use crate::client::Client;
@@ -108,7 +108,11 @@ pub struct LookupPage {
 impl Client {
     /// Reads one page of a directory. Cancel safe.
     pub async fn list(&self, dir: &DocPath, query: &ListQuery) -> Result<Page, Error> {
-        let mut request = self.request(Verb::List, &dir.with_slash());
+        self.read_page(self.request(Verb::List, &dir.with_slash()), query)
+            .await
+    }
+
+    async fn read_page(&self, mut request: Request, query: &ListQuery) -> Result<Page, Error> {
         if let Some(cursor) = &query.cursor {
             request.metadata.set("cursor", cursor);
         }
@@ -135,10 +139,34 @@ impl Client {
 
     /// Reads all pages of a directory. Cancel safe.
     pub async fn list_all(&self, dir: &DocPath, query: &ListQuery) -> Result<Vec<Entry>, Error> {
+        self.read_pages(self.request(Verb::List, &dir.with_slash()), query)
+            .await
+    }
+
+    /// Like [`list_all`](Self::list_all), but includes images and PDFs. Cancel-safe.
+    pub async fn list_with_attachments(
+        &self,
+        dir: &DocPath,
+        query: &ListQuery,
+    ) -> Result<Vec<Entry>, Error> {
+        let request = self.request(Verb::List, &dir.with_slash());
+        match self
+            .read_pages(request.with(attachment::KEY, "true"), query)
+            .await
+        {
+            // The HTTP API of a server without attachments rejects the parameter.
+            Err(error) if error.status() == Some(Status::BadRequest) => {
+                self.list_all(dir, query).await
+            }
+            result => result,
+        }
+    }
+
+    async fn read_pages(&self, request: Request, query: &ListQuery) -> Result<Vec<Entry>, Error> {
         let mut query = query.clone();
         let mut entries: Vec<Entry> = Vec::new();
         loop {
-            let page = self.list(dir, &query).await?;
+            let page = self.read_page(request.clone(), &query).await?;
             let goes_on = match (entries.last(), page.entries.first()) {
                 (Some(last), Some(first)) => last.name < first.name,
                 (None, Some(_)) => true,

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use wire::{ContentHash, DocPath, Metadata, Request, Response, Status, Verb, limits};
+use wire::{ContentHash, DocPath, Metadata, Request, Response, Status, Verb, attachment};
 
 use crate::backoff::Backoff;
 use crate::client::{Client, Tries};
@@ -67,7 +67,7 @@ impl Client {
     /// Cancelling leaves open whether it landed. The same is true after [`Error::UnknownOutcome`],
     /// and after no other error.
     pub async fn publish(&self, path: &DocPath, draft: &Draft) -> Result<Written, Error> {
-        check_body(&draft.body)?;
+        check_body(path, &draft.body)?;
         let result = Content::Whole(ContentHash::of(&draft.body));
         self.write(Verb::Publish, path, draft, result).await
     }
@@ -77,7 +77,7 @@ impl Client {
     /// Without an expected version it reads the document, and reads again when another writer was
     /// faster. Cancelling leaves open whether it landed.
     pub async fn append(&self, path: &DocPath, draft: &Draft) -> Result<Written, Error> {
-        check_body(&draft.body)?;
+        check_body(path, &draft.body)?;
         if draft.expected.is_some() {
             return self
                 .write(Verb::Append, path, draft, Content::Appended)
@@ -432,13 +432,11 @@ fn hash_appended(base: &[u8], addition: &[u8]) -> ContentHash {
     ContentHash::of(&whole)
 }
 
-fn check_body(body: &[u8]) -> Result<(), RequestError> {
+fn check_body(path: &DocPath, body: &[u8]) -> Result<(), RequestError> {
+    let max = attachment::body_len_max(path.name());
     match body.len() {
         0 => Err(RequestError::EmptyBody),
-        len if len > limits::BODY_LEN_MAX => Err(RequestError::BodyTooLong {
-            len,
-            max: limits::BODY_LEN_MAX,
-        }),
+        len if len > max => Err(RequestError::BodyTooLong { len, max }),
         _ => Ok(()),
     }
 }

@@ -41,6 +41,9 @@ pub struct ListRequest {
     pub after: Option<String>,
     /// Archived documents too.
     pub include_archived: bool,
+    /// Attachments too. The [`Service`](crate::Service) applies this through the read filter.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub include_attachments: bool,
 }
 
 /// A name in a directory.

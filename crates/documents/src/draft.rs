@@ -7,9 +7,10 @@
 use bytes::Bytes;
 use thiserror::Error;
 use wire::DocPath;
-use wire::limits::{BODY_LEN_MAX, PUBLISHER_KEYS_MAX, PUBLISHER_LEN_MAX};
+use wire::attachment::is_attachment;
+use wire::limits::{ATTACHMENT_LEN_MAX, BODY_LEN_MAX, PUBLISHER_KEYS_MAX, PUBLISHER_LEN_MAX};
 
-use crate::PublisherMetadata;
+use crate::{PublisherMetadata, attachment};
 
 /// The key that asks for the removal of old versions; it is obeyed and not stored.
 const RETENTION: &str = "retention";
@@ -58,7 +59,11 @@ impl Draft {
         metadata: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, DraftError> {
         check_path(&path)?;
-        check_body(&body)?;
+        if !is_attachment(path.name()) {
+            check_body(&body)?;
+        } else if body.len() > ATTACHMENT_LEN_MAX {
+            return Err(DraftError::AttachmentTooLarge);
+        }
         if body.is_empty() {
             return Ok(Self::bare(path, body));
         }
@@ -72,6 +77,9 @@ impl Draft {
         metadata: impl IntoIterator<Item = (&'a str, &'a str)>,
     ) -> Result<Self, DraftError> {
         check_path(&path)?;
+        if is_attachment(path.name()) {
+            return Err(DraftError::AttachmentAppend);
+        }
         check_body(&body)?;
         if body.is_empty() {
             return Err(DraftError::EmptyAppend);
@@ -85,8 +93,11 @@ impl Draft {
     }
 
     /// Says of a document without a type that it is one; indexes and logs speak for themselves.
+    /// An attachment gets the version of its format instead.
     pub(crate) fn add_default_type(&mut self) {
-        if !UNTYPED.contains(&self.path.name()) {
+        if is_attachment(self.path.name()) {
+            attachment::set_format(&mut self.metadata);
+        } else if !UNTYPED.contains(&self.path.name()) {
             let entry = self.metadata.entry(TYPE.to_owned());
             entry.or_insert_with(|| DEFAULT_TYPE.to_owned());
         }
@@ -136,13 +147,19 @@ impl Draft {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DraftError {
+    /// The target of an append is an attachment.
+    #[error("cannot append to an attachment; publish the whole file")]
+    AttachmentAppend,
+    /// An attachment is over its limit.
+    #[error("the attachment exceeds {ATTACHMENT_LEN_MAX} bytes")]
+    AttachmentTooLarge,
     /// The body of an append is empty.
     #[error("append requires a body")]
     EmptyAppend,
     /// A fault in the metadata.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// The name doesn't end in `.md`.
+    /// The name ends neither in `.md` nor in the extension of an attachment.
     #[error("publish path must end in .md")]
     NotMarkdown,
     /// The body isn't UTF-8.
@@ -193,7 +210,14 @@ fn check_path(path: &DocPath) -> Result<(), DraftError> {
             "a segment named `versions` holds versions",
         ));
     }
-    if !path.name().ends_with(".md") {
+    if is_attachment(path.name()) {
+        // A grant such as `/.holds/chart.png` describes a channel, and must not allow a file.
+        if path.as_str().starts_with("/.") {
+            return Err(DraftError::ReservedPath(
+                "the path of an attachment cannot start with `/.`",
+            ));
+        }
+    } else if !path.name().ends_with(".md") {
         return Err(DraftError::NotMarkdown);
     }
     Ok(())

@@ -14,6 +14,8 @@ pub(crate) struct FrontMatter {
     pub(crate) tags: String,
     /// Other names of the document.
     pub(crate) aliases: Vec<String>,
+    /// See [`is_unpublished`].
+    is_unpublished: bool,
 }
 
 /// Why front matter is ignored.
@@ -28,6 +30,12 @@ pub fn describe_invalid_front_matter(body: &[u8]) -> Option<String> {
     let Invalid { line, reason } = FrontMatter::parse(body).0.err()?;
     let (line, reason) = (line + 1, one_line(&reason));
     Some(format!("invalid front matter on line {line} ({reason})"))
+}
+
+/// Returns true if the front matter has `draft: true` (Hugo), `publish: false` (Obsidian) or
+/// `published: false` (Jekyll).
+pub fn is_unpublished(body: &[u8]) -> bool {
+    FrontMatter::split(body).0.is_unpublished
 }
 
 impl FrontMatter {
@@ -127,6 +135,10 @@ impl FrontMatter {
 
     /// Applies a scalar value. Keys ignore case, as in Hugo.
     fn set(&mut self, key: &str, value: &str) {
+        let is_any =
+            |text: &str, words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+        self.is_unpublished |= is_any(key, &["draft"]) && is_any(value, &["true", "yes"])
+            || is_any(key, &["publish", "published"]) && is_any(value, &["false", "no"]);
         if key.eq_ignore_ascii_case("title") {
             self.title = Some(one_line(value)).filter(|title| !title.is_empty());
         } else if key.eq_ignore_ascii_case("tags") && !value.contains(',') {

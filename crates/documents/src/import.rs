@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use storage::{Kind, Refusal, Storage};
 use thiserror::Error;
+use wire::attachment::is_attachment;
 use wire::limits::BODY_LEN_MAX;
 use wire::{ContentHash, DocPath};
 
@@ -154,6 +155,10 @@ impl<'a> Folder<'a> {
 fn target(prefix: &DocPath, relative: &Path) -> Result<DocPath, ImportError> {
     let relative = layout::path_of(relative).ok_or(ImportError::Name)?;
     let text = format!("{}{relative}", prefix.as_str().trim_end_matches('/'));
+    // In place, an image would get a header and become unreadable for other programs.
+    if is_attachment(&text) {
+        return Err(DraftError::NotMarkdown.into());
+    }
     DocPath::parse(&text).map_err(|_| ImportError::Name)
 }
 

@@ -7,14 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jiff::Timestamp;
 use storage::{File, Stat, Storage, UnixNanos};
-use wire::{ContentHash, limits};
+use wire::{ContentHash, attachment};
 
 use crate::PublisherMetadata;
 use crate::header::{HEADER_LEN_MAX, Header};
 use crate::index::VersionEntry;
 
-/// The longest version file: a whole header before a whole body.
-pub(crate) const FILE_LEN_MAX: u64 = (HEADER_LEN_MAX + limits::BODY_LEN_MAX) as u64;
+/// The longest version file at `path`, whose directory has the name of its document.
+pub(crate) fn file_len_max(path: &Path) -> u64 {
+    let directory = path.parent().and_then(Path::to_str).unwrap_or_default();
+    (HEADER_LEN_MAX + attachment::body_len_max(directory)) as u64
+}
 
 /// A version as its file holds it.
 #[derive(Clone, Debug)]
@@ -39,7 +42,7 @@ pub(crate) fn read(storage: &dyn Storage, path: &Path, number: u64) -> io::Resul
     // The stamp is taken before the bytes: a file that changes meanwhile is noticed by the next
     // reader, because its stamp will differ.
     let stat = file.stat()?;
-    let bytes = Bytes::from(file.read_all(FILE_LEN_MAX)?);
+    let bytes = Bytes::from(file.read_all(file_len_max(path))?);
     let (header, offset) = Header::decode(&bytes)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     let body = bytes.slice(offset..);
@@ -61,7 +64,7 @@ pub(crate) fn read(storage: &dyn Storage, path: &Path, number: u64) -> io::Resul
 
 /// The hash of a whole file, whatever it holds.
 pub(crate) fn hash(storage: &dyn Storage, path: &Path) -> io::Result<ContentHash> {
-    let bytes = storage.open(path)?.read_all(FILE_LEN_MAX)?;
+    let bytes = storage.open(path)?.read_all(file_len_max(path))?;
     Ok(ContentHash::of(&bytes))
 }
 

@@ -21,11 +21,12 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::deflate::Compressor;
+use wire::limits::ATTACHMENT_LEN_MAX;
 
 use crate::admission::{Admission, Admitted};
 use crate::answer::Body;
 use crate::deployment::Deployment;
-use crate::limits::{Limit, Limits};
+use crate::limits::{ATTACHMENT_BYTES_MAX, Limit, Limits};
 use crate::metrics::Metrics;
 use crate::origin::{Origins, RefusalLog};
 use crate::reserved;
@@ -76,6 +77,8 @@ pub struct Signal {
 pub struct Context {
     /// Bytes of responses that may wait for their readers.
     answers: Arc<Semaphore>,
+    /// The same for attachments, including those that are being read.
+    attachments: Arc<Semaphore>,
     /// Tokens and protected paths.
     pub authority: Authority,
     /// Compresses large frames and responses.
@@ -138,6 +141,7 @@ impl Context {
         let (grants, phase) = (authority.revision(), Phase::Serving);
         let context = Arc::new(Self {
             answers: Arc::new(Semaphore::new(limits.answer_bytes)),
+            attachments: Arc::new(Semaphore::new(ATTACHMENT_BYTES_MAX)),
             authority,
             compressor: Arc::default(),
             connections: TaskTracker::new(),
@@ -221,9 +225,32 @@ impl Context {
         self.hold_until_sent(response, permit).await
     }
 
+    /// Runs `read` once the largest attachment fits their budget. The response's actual length
+    /// counts until it is sent.
+    pub async fn reserve_attachment(
+        &self,
+        read: impl Future<Output = Result<Response<Body>, Fault>>,
+    ) -> Result<Response<Body>, Fault> {
+        let mut permit = self
+            .permit(&self.attachments, ATTACHMENT_LEN_MAX as u64)
+            .await?;
+        let response = read.await?;
+        let len = response.body().size_hint().lower() as usize;
+        drop(permit.split(ATTACHMENT_LEN_MAX.saturating_sub(len)));
+        self.hold_until_sent(response, permit).await
+    }
+
     async fn answer_permit(&self, len: u64) -> Result<OwnedSemaphorePermit, Fault> {
-        let bytes = len.min(self.limits.answer_bytes as u64);
-        let permit = self.answers.clone().acquire_many_owned(bytes as u32);
+        self.permit(&self.answers, len.min(self.limits.answer_bytes as u64))
+            .await
+    }
+
+    async fn permit(
+        &self,
+        budget: &Arc<Semaphore>,
+        bytes: u64,
+    ) -> Result<OwnedSemaphorePermit, Fault> {
+        let permit = budget.clone().acquire_many_owned(bytes as u32);
         if let Ok(Ok(permit)) = timeout(self.limits.request_timeout, permit).await {
             return Ok(permit);
         }

@@ -97,6 +97,10 @@ pub const PUBLICATION_BYTES_MAX: usize = 2 << 20;
 /// Bytes with which a back end may begin a held stream; beyond it 502.
 pub const HELD_BODY_BYTES_MAX: usize = 1 << 20;
 
+/// Bytes of attachments that are being read or sent. They do not count in `answer_bytes`, of which
+/// a few slow downloads would leave nothing for other responses.
+pub const ATTACHMENT_BYTES_MAX: usize = 128 << 20;
+
 /// How long a back end may take for them, however little it says at once; beyond it 502. Its client
 /// sees nothing until then.
 pub const HELD_BODY_WAIT: Duration = Duration::from_secs(60);

@@ -1,6 +1,7 @@
 /** A region of the page that the server renders. */
 
 import { describe, request } from "./api.js";
+import { restoreImages } from "./attachments.js";
 import { morph } from "./morph.js";
 
 const RETRY_MS = 2000;
@@ -105,6 +106,7 @@ export function parse(html, url) {
   const template = document.createElement("template");
   template.innerHTML = html;
   resolveLinks(template.content, url);
+  restoreImages(template.content, url);
   return template.content;
 }
 

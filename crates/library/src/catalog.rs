@@ -1,4 +1,4 @@
-//! The links and titles of all listed documents, in memory.
+//! The links and titles of all listed documents, and the names of attachments, in memory.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,14 +7,17 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use documents::Fetched;
 use views::{CanRead, LinkIndex, Links};
+use wire::attachment::is_attachment;
 use wire::{ContentHash, DocPath, Epoch};
 
+use crate::attachment::Attachments;
 use crate::comments::visible_summary;
 use crate::indexer::{Index, Listing};
 
 /// The indexed documents.
 #[derive(Debug, Default)]
 pub(crate) struct Catalog {
+    pub(crate) attachments: Attachments,
     pub(crate) links: LinkIndex,
     documents: BTreeMap<Box<str>, Entry>,
 }
@@ -80,6 +83,7 @@ impl SharedCatalog {
 
 impl Index for SharedCatalog {
     const NAME: &str = "link index";
+    const HAS_ATTACHMENTS: bool = true;
 
     /// Adds new paths at once, so that links to them resolve before they are read.
     fn reconcile(&self, _: &Epoch, listed: Listing) -> io::Result<Vec<DocPath>> {
@@ -87,7 +91,12 @@ impl Index for SharedCatalog {
         gone.retain(|path| !listed.contains_key(path));
         gone.iter().try_for_each(|path| self.remove(path))?;
         let mut stale = Vec::new();
+        let mut attachments = Attachments::default();
         for (path, version) in listed {
+            if is_attachment(path.name()) {
+                attachments.set(&path, Some(version.0));
+                continue;
+            }
             let known = self
                 .read()
                 .documents
@@ -100,7 +109,13 @@ impl Index for SharedCatalog {
                 stale.push(path);
             }
         }
+        self.write().attachments = attachments;
         Ok(stale)
+    }
+
+    fn set_attachment(&self, path: &DocPath, version: Option<u64>) -> io::Result<()> {
+        self.write().attachments.set(path, version);
+        Ok(())
     }
 
     fn insert(&self, fetched: &Fetched) -> io::Result<()> {

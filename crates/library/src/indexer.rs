@@ -18,12 +18,15 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use auth::Caller;
-use documents::{Change, Fetched, ListRequest, ReadError, Service, ServiceError, Store, Which};
+use documents::{
+    Change, Fetched, ListRequest, ReadError, Service, ServiceError, Store, VersionsRequest, Which,
+};
 use feed::{Next, Outlet, Scope, Subscription};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use thiserror::Error;
 use tracing::{debug, error, warn};
+use wire::attachment::is_attachment;
 use wire::limits::PAGE_ENTRIES_MAX;
 use wire::{ContentHash, Cursor, DocPath, Epoch};
 
@@ -48,6 +51,9 @@ pub(crate) trait Index: Debug + Send + Sync + 'static {
     /// The name in logs and metrics.
     const NAME: &str;
 
+    /// True if the index is given the names and versions of attachments. Their bodies are not read.
+    const HAS_ATTACHMENTS: bool = false;
+
     /// Removes the documents that are not `listed`, and returns those that have to be read.
     fn reconcile(&self, epoch: &Epoch, listed: Listing) -> io::Result<Vec<DocPath>>;
 
@@ -60,6 +66,11 @@ pub(crate) trait Index: Debug + Send + Sync + 'static {
     }
 
     fn remove(&self, path: &DocPath) -> io::Result<()>;
+
+    /// Records the current version of an attachment, or with `None` that it is gone.
+    fn set_attachment(&self, _path: &DocPath, _version: Option<u64>) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Ends a batch of updates, and returns the number of documents.
     fn commit(&self) -> io::Result<usize>;
@@ -355,6 +366,7 @@ impl<I: Index> Shared<I> {
                 page_size: PAGE_ENTRIES_MAX,
                 after,
                 include_archived: false,
+                include_attachments: I::HAS_ATTACHMENTS,
             };
             let page = match self.service.list(&Caller::vouched(), &folder, &request) {
                 Err(ServiceError::Read(ReadError::NotFound)) => continue,
@@ -389,12 +401,32 @@ impl<I: Index> Shared<I> {
     }
 
     fn load(&self, path: &DocPath) -> Result<(), StepError> {
+        if is_attachment(path.name()) {
+            return self.load_attachment(path);
+        }
         match self.service.fetch(&Caller::vouched(), path, Which::Current) {
             Ok(fetched) => self.index.insert(&fetched)?,
             Err(error @ ServiceError::Read(ReadError::Unavailable(_))) => return Err(error.into()),
             Err(ServiceError::Read(ReadError::Storage(_))) => self.index.mark_unread(path)?,
             Err(_) => self.index.remove(path)?,
         }
+        Ok(())
+    }
+
+    fn load_attachment(&self, path: &DocPath) -> Result<(), StepError> {
+        if !I::HAS_ATTACHMENTS {
+            return Ok(());
+        }
+        let newest = VersionsRequest {
+            page_size: 1,
+            before: None,
+        };
+        let page = match self.service.versions(&Caller::vouched(), path, &newest) {
+            Err(error @ ServiceError::Read(ReadError::Unavailable(_))) => return Err(error.into()),
+            page => page.ok().filter(|page| !page.archived),
+        };
+        self.index
+            .set_attachment(path, page.map(|page| page.current))?;
         Ok(())
     }
 }

@@ -7,6 +7,7 @@
 //! permissions, including where a link leads, is added per request. Methods block, and this crate
 //! knows nothing of HTTP but status codes.
 
+mod attachment;
 mod block_id;
 mod callout;
 mod catalog;
@@ -139,6 +140,7 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
     const SCRIPT: &str = "text/javascript; charset=utf-8";
     Some(match name {
         "api.js" => (SCRIPT, include_str!("../assets/api.js")),
+        "attachments.js" => (SCRIPT, include_str!("../assets/attachments.js")),
         "client.js" => (SCRIPT, include_str!("../assets/client.js")),
         "editor.js" => (SCRIPT, include_str!("../assets/editor.js")),
         "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),

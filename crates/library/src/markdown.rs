@@ -7,15 +7,10 @@ use comrak::{Anchorizer, Arena, Node, Options, node_matches};
 use views::Outline;
 use wire::DocPath;
 
+use crate::attachment::convert_embed;
 use crate::limits::{HTML_BYTES_MAX, NESTING_MAX, OUTLINE_MAX};
 use crate::sanitize::{self, Sanitized};
 use crate::{block_id, callout, html_cost};
-
-/// An embed with one of these extensions is a file rather than a note.
-const FILE_EXTENSIONS: [&str; 14] = [
-    "avif", "bmp", "gif", "jpeg", "jpg", "m4a", "mov", "mp3", "mp4", "ogg", "pdf", "png", "svg",
-    "webp",
-];
 
 /// A rendered text.
 #[derive(Debug)]
@@ -119,26 +114,12 @@ fn format(root: Node<'_>, options: &Options<'_>) -> String {
     html
 }
 
-/// Turns a wiki link into a link, and an embed into an image or into a box with a link.
+/// Turns a wiki link into a link, and an embed into a box with a link.
 fn convert_wiki_link<'a>(arena: &'a Arena<'a>, node: Node<'a>) {
     let mut ast = node.data_mut();
     let NodeValue::WikiLink(link) = &ast.value else {
         return;
     };
-    let name = link.url.split('#').next().unwrap_or_default();
-    let extension = name
-        .rsplit_once('.')
-        .map(|(_, end)| end.trim().to_lowercase());
-    if link.embed && extension.is_some_and(|end| FILE_EXTENSIONS.contains(&&*end)) {
-        // The label is often a width, so the file's name is the better alternative text.
-        let text = NodeValue::Text(name.to_owned().into());
-        ast.value = NodeValue::Image(Box::default());
-        while let Some(child) = node.first_child() {
-            child.detach();
-        }
-        node.append(arena.alloc(text.into()));
-        return;
-    }
     let allows_box = |parent: Node<'a>| {
         let is_title = |outer: Node<'a>| node_matches!(outer, NodeValue::CalloutTitle);
         node_matches!(parent, NodeValue::Paragraph | NodeValue::TableCell)
@@ -157,6 +138,7 @@ fn convert_wiki_link<'a>(arena: &'a Arena<'a>, node: Node<'a>) {
 fn prepare<'a>(arena: &'a Arena<'a>, root: Node<'a>) {
     let mut stack = vec![(root, 0)];
     while let Some((node, depth)) = stack.pop() {
+        convert_embed(node);
         convert_wiki_link(arena, node);
         // Lists and tables cannot contain text directly.
         let needs_children = node_matches!(

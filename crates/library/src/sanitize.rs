@@ -13,12 +13,13 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use views::{Destination, Link};
 use wire::DocPath;
 
+use crate::attachment::Reference;
 use crate::limits::HTML_BYTES_MAX;
 use crate::lock;
 use crate::visit::encode;
 
 /// Carries the target of a wiki link through the HTML.
-const WIKI_SCHEME: &str = "wiki:";
+pub(crate) const WIKI_SCHEME: &str = "wiki:";
 
 /// Surrounds the number of a slot. An HTML parser never leaves this character in its output.
 const MARKER: char = '\0';
@@ -56,6 +57,17 @@ pub(crate) struct Slot {
     pub(crate) fragment: String,
     /// For an embed, the heading or block as written, or the empty string for the whole document.
     embedded_part: Option<String>,
+    /// Set if the name is that of an image or PDF.
+    pub(crate) attachment: Option<Reference>,
+}
+
+/// Where a [`Slot`] leads. The URLs must need no escaping.
+pub(crate) enum Target {
+    Attachment(String),
+    Document(String),
+    /// The element gets no URL, so that it does not offer to create a note.
+    MissingAttachment,
+    MissingDocument(String),
 }
 
 /// A place between two elements where another document's content belongs.
@@ -74,12 +86,11 @@ impl Sanitized {
         }
     }
 
-    /// Returns the HTML and its embeds. `resolve` gives a slot's URL, which must need no escaping,
-    /// and whether its document is missing. A short link can lead to a long path, so the links that
+    /// Returns the HTML and its embeds. A short link can lead to a long path, so the links that
     /// follow [`HTML_BYTES_MAX`] bytes of URLs are left empty.
     pub(crate) fn fill<'a>(
         &'a self,
-        mut resolve: impl FnMut(&'a Slot) -> (String, bool),
+        mut resolve: impl FnMut(&'a Slot) -> Target,
     ) -> (String, Vec<Embed<'a>>) {
         let mut html = String::with_capacity(self.text.len());
         let mut embeds = Vec::new();
@@ -104,12 +115,7 @@ impl Sanitized {
                     embeds.push(Embed { offset, link, part });
                 }
             } else if let Some(slot) = slot.filter(|_| url_bytes < HTML_BYTES_MAX) {
-                let (url, is_missing) = resolve(slot);
-                url_bytes += url.len();
-                html.push_str(&url);
-                if is_missing {
-                    html.push_str("\" data-missing=\"\" aria-description=\"missing document");
-                }
+                url_bytes += resolve(slot).write(&mut html);
             }
         }
         (html, embeds)
@@ -120,9 +126,35 @@ impl Sanitized {
     }
 }
 
+impl Target {
+    /// Continues `html`, which ends with ` href="` or ` src="`, up to the last closing quote.
+    /// Returns the length of the URL.
+    fn write(&self, html: &mut String) -> usize {
+        let (url, attributes) = match self {
+            Self::Attachment(url) => (&**url, "\" data-attachment=\""),
+            Self::Document(url) => (&**url, ""),
+            Self::MissingAttachment => {
+                html.truncate(html.rfind(' ').unwrap_or(html.len()));
+                ("", " data-no-file=\"\" aria-description=\"missing file")
+            }
+            Self::MissingDocument(url) => (
+                &**url,
+                "\" data-missing=\"\" aria-description=\"missing document",
+            ),
+        };
+        html.extend([url, attributes]);
+        url.len()
+    }
+}
+
 impl Slot {
-    /// Returns `None` unless `href` refers to a document.
-    fn parse(source: &DocPath, href: &str, is_embed: bool) -> Option<Self> {
+    /// Returns `None` unless the value of `attribute` refers to a document or an attachment.
+    fn parse(source: &DocPath, attribute: &str, href: &str) -> Option<Self> {
+        let is_image = attribute == "src";
+        let attachment = Reference::parse(source, href, is_image);
+        if is_image && attachment.is_none() {
+            return None;
+        }
         let mut part = String::new();
         let (destination, fallback) = match href.strip_prefix(WIKI_SCHEME) {
             Some(target) => {
@@ -150,13 +182,16 @@ impl Slot {
             fallback: fallback.clone(),
             fragment: fragment.unwrap_or_default(),
             link: destination.link,
-            embedded_part: is_embed.then_some(part),
+            embedded_part: (attribute == "data-embed").then_some(part),
+            attachment,
         })
     }
 
     fn bytes(&self) -> usize {
         let part_len = self.embedded_part.as_ref().map_or(0, String::len);
-        size_of::<Self>() + 2 * self.fallback.as_str().len() + self.fragment.len() + part_len
+        let links_len = 2 * self.fallback.as_str().len() + self.fragment.len();
+        let copies = 1 + usize::from(self.attachment.is_some());
+        size_of::<Self>() + copies * links_len + part_len
     }
 }
 
@@ -191,8 +226,8 @@ pub(crate) fn clean(source: &DocPath, html: &str) -> Option<Sanitized> {
     let mut builder = builder();
     builder.attribute_filter(move |element, attribute, value| {
         let is_link = (element, attribute) == ("a", "href") && !value.starts_with('#');
-        let is_embed = attribute == "data-embed";
-        let slot = (is_link || is_embed).then(|| Slot::parse(&source, value, is_embed));
+        let is_embed = attribute == "data-embed" || (element, attribute) == ("img", "src");
+        let slot = (is_link || is_embed).then(|| Slot::parse(&source, attribute, value));
         let Some(slot) = slot.flatten() else {
             return is_allowed(attribute, value).then_some(Cow::Borrowed(value));
         };
@@ -244,7 +279,7 @@ fn is_allowed(attribute: &str, value: &str) -> bool {
     match attribute {
         "id" => !value.starts_with(RESERVED_IDS),
         "href" | "cite" => !scheme().is_ok_and(|it| it == "data" || it == "wiki"),
-        // The store holds no images, so a relative one shows its alternative text.
+        // A relative URL that is not an attachment's shows its alternative text.
         "src" => scheme().is_ok_and(|it| it == "https") || value.starts_with("data:image/"),
         _ => true,
     }

@@ -9,13 +9,14 @@ use documents::{Fetched, ListPage, ListRequest, Lookup, LookupPage, LookupReques
 use documents::{ReadError, ServiceError, Which};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use wire::DocPath;
+use wire::attachment::is_attachment_or_version;
 
 use crate::catalog::Catalog;
 use crate::embed::Expansion;
 use crate::indexer::{self, Freshness, Patience};
 use crate::limits::{ENTRIES_MAX, OPEN_FOLDERS_MAX, RESULTS_MAX};
 use crate::markdown::Markup;
-use crate::sanitize::Embed;
+use crate::sanitize::{Embed, Target};
 use crate::{Library, Request, SearchPage, SearchQuery};
 
 /// What remains is literal in a URL and in an HTML attribute.
@@ -80,8 +81,13 @@ impl<'a> Visit<'a> {
         found.unwrap_or_else(DocPath::root)
     }
 
+    /// Reads the requested document. An attachment is not one.
     pub(crate) fn fetch(&self, which: Which) -> Result<Fetched, ServiceError> {
         let service = &self.library.service;
+        if is_attachment_or_version(self.path().as_str()) {
+            service.authorize(&self.request.caller, Operation::Read, self.path())?;
+            return Err(ServiceError::Read(ReadError::NotFound));
+        }
         service.fetch(&self.request.caller, self.path(), which)
     }
 
@@ -107,6 +113,7 @@ impl<'a> Visit<'a> {
             page_size: ENTRIES_MAX,
             after,
             include_archived: false,
+            include_attachments: false,
         };
         let list = || service.list(caller, folder, &request);
         self.library.listings.get(service, key, list)
@@ -171,7 +178,18 @@ impl<'a> Visit<'a> {
         self.with_catalog(|catalog, can_read| {
             // Either query can visit thousands of documents, and a link can be repeated as often.
             let (mut targets, mut folders) = (HashMap::new(), HashMap::new());
+            let mut files = HashMap::new();
             markup.html.fill(|slot| {
+                if let Some(reference) = &slot.attachment {
+                    let resolve = || catalog.attachments.resolve(source, reference, can_read);
+                    if let Some((path, version)) = files.entry(reference).or_insert_with(resolve) {
+                        let url = self.href(path.as_str()) + &reference.url_suffix(*version);
+                        return Target::Attachment(url);
+                    }
+                    if reference.is_image {
+                        return Target::MissingAttachment;
+                    }
+                }
                 let resolve = || catalog.links.resolve(source, &slot.link, can_read);
                 let found = targets.entry(&slot.link).or_insert_with(resolve);
                 let is_folder = || catalog.is_folder(&slot.fallback, can_read);
@@ -180,7 +198,14 @@ impl<'a> Visit<'a> {
                     && !indexer::is_hidden(&slot.fallback)
                     && !*folders.entry(&slot.fallback).or_insert_with(is_folder);
                 let path = found.as_ref().unwrap_or(&slot.fallback);
-                (self.href(path.as_str()) + &slot.fragment, is_missing)
+                let url = self.href(path.as_str()) + &slot.fragment;
+                if !is_missing {
+                    Target::Document(url)
+                } else if slot.attachment.is_some() {
+                    Target::MissingAttachment
+                } else {
+                    Target::MissingDocument(url)
+                }
             })
         })
     }

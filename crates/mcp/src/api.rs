@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Builder;
 use hyper::{Request, Response};
 use rows::{MutationInfo, QueryInfo, Rows};
@@ -63,6 +64,14 @@ impl Api {
             return Err(Code::Internal.into());
         };
         let (head, body) = response.into_parts();
+        let is_attachment = |value: &HeaderValue| {
+            value == wire::attachment::PDF || value.as_bytes().starts_with(b"image/")
+        };
+        if head.headers.get(CONTENT_TYPE).is_some_and(is_attachment) {
+            let detail = "the path is an image or PDF, and only Markdown can be read here; a \
+                          browser shows it at the same path below /library/";
+            return Err(Fault::detailed(Code::BadParameter, detail));
+        }
         let body = body.collect().await.map_err(|_| Code::Internal)?.to_bytes();
         match head.status.is_success() {
             true => Ok(Response::from_parts(head, body)),

@@ -40,6 +40,8 @@ pub(crate) struct Face {
     pub(crate) answers: Semaphore,
     /// What of them one network may leave unread.
     pub(crate) answer_shares: Shares,
+    /// One permit for each attachment that is read and does not count in `answers` yet.
+    pub(crate) attachment_reads: Semaphore,
     pub(crate) authority: Authority,
     pub(crate) feed: Feed<Change>,
     pub(crate) handler: Handler,
@@ -89,6 +91,7 @@ impl Face {
             admission: Admission::new(limits.bounds(), now),
             answers: Semaphore::new(limits.answer_bytes),
             answer_shares: Shares::new(limits.answer_bytes_per_address()),
+            attachment_reads: Semaphore::new(crate::limits::ATTACHMENT_READS_MAX),
             feed: store.feed().clone(),
             handler: Handler::new(Service::new(store.clone(), authority.clone())),
             http3: OnceLock::new(),

@@ -8,6 +8,9 @@ use std::time::Duration;
 use gate::{Bounds, Over};
 use thiserror::Error;
 
+/// Attachments that are read at once. Each may take 16 MiB before it counts in `answer_bytes`.
+pub(crate) const ATTACHMENT_READS_MAX: usize = 4;
+
 /// The bounds of one Mark listener. `Default` is meant for production.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {

@@ -20,6 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
 use tokio::task::{block_in_place, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, Span, debug, debug_span, error};
+use wire::limits::BODY_LEN_MAX;
 use wire::{Request, RequestDecoder, RequestError, Response, Status, Unreadable, Verb};
 
 use crate::connection::{Client, OpenStream};
@@ -38,6 +39,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 
 /// Why there is no request to answer.
 enum Fault {
+    /// The client may not publish the attachment that it is sending.
+    Denied(Response),
     /// The connection is gone.
     Lost,
     /// Over a bound that has an answer without a body.
@@ -131,7 +134,11 @@ async fn receive(
             }
             Ok(Err(_)) => return Err(Fault::Lost),
             Ok(Ok(Some(chunk))) => {
+                let was_within_limit = len <= BODY_LEN_MAX;
                 len += chunk.bytes.len();
+                if was_within_limit && len > BODY_LEN_MAX {
+                    admit_attachment(&mut decoder, client).await?;
+                }
                 face.metrics.request_bytes.inc_by(chunk.bytes.len() as u64);
                 decoder.feed(&chunk.bytes).map_err(Fault::Refused)?;
             }
@@ -144,6 +151,21 @@ async fn receive(
             }
         }
     }
+}
+
+/// Raises the size limit for an attachment, but only if the client may publish it.
+async fn admit_attachment(decoder: &mut RequestDecoder, client: &Client) -> Result<(), Fault> {
+    let is_attachment = |head: &Request| head.body_len_max() > BODY_LEN_MAX;
+    let Some(head) = decoder.head().filter(is_attachment) else {
+        return Ok(());
+    };
+    let handler = client.face.handler.clone();
+    let permission = blocking(move || handler.authorize_upload(head)).await;
+    permission
+        .unwrap_or_else(|| Err(internal_error()))
+        .map_err(Fault::Denied)?;
+    decoder.allow_attachment();
+    Ok(())
 }
 
 /// Waits for a place among the uploads: first of the network's share, so that whoever waits for a
@@ -170,6 +192,11 @@ async fn upload_place(client: &Client, deadline: Instant) -> Result<UploadPlace,
 fn refusal(client: &Client, fault: &Fault) -> Option<Response> {
     let face = &client.face;
     match fault {
+        Fault::Denied(response) => {
+            face.metrics
+                .answered(Verb::Publish.as_str(), response.status.as_str());
+            Some(response.clone())
+        }
         Fault::Lost => None,
         Fault::Over(limit) => Some(rate_limited(face, *limit, "too many concurrent requests")),
         Fault::Refused(error) => {
@@ -205,7 +232,7 @@ async fn answer(received: Received, mut reply: Reply, deadline: Instant, client:
         send(client, &mut reply, &refused).await;
         return;
     };
-    let Some(slot) = request_slot(client, deadline).await else {
+    let Some(slot) = request_slot(client, &received.request, deadline).await else {
         let refused = rate_limited(face, Limit::Requests, "too many concurrent requests");
         send(client, &mut reply, &refused).await;
         return;
@@ -259,11 +286,21 @@ struct Held<'a> {
 
 /// Waits for a slot: first of the network's share. A request keeps its slot while its answer waits
 /// for room, so that a network that reads nothing would otherwise end up with every slot.
-async fn request_slot(client: &Client, deadline: Instant) -> Option<Held<'_>> {
+/// Reads of attachments have their own, fewer slots.
+async fn request_slot<'a>(
+    client: &'a Client,
+    request: &Request,
+    deadline: Instant,
+) -> Option<Held<'a>> {
+    let slots = if request.reads_attachment() {
+        &client.face.attachment_reads
+    } else {
+        &client.face.requests
+    };
     let slot = async {
         Some(Held {
             _of_network: client.network_requests.acquire().await.ok()?,
-            _of_all: client.face.requests.acquire().await.ok()?,
+            _of_all: slots.acquire().await.ok()?,
         })
     };
     timeout_at(deadline, slot).await.ok().flatten()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::{Client, Watch, WatchError};
 use documents::relay::{self, Call, Principal, Reply, Request, Response, Status, SyncOptions};
-use wire::{ContentHash, Cursor, DocPath, DocumentScope, Verb};
+use wire::{ContentHash, Cursor, DocPath, DocumentScope, Verb, attachment};
 
 use crate::Config;
 
@@ -71,8 +71,10 @@ impl From<WatchError> for Error {
 }
 
 /// Clients of the upstream server. Reads have their own connection, so they cannot delay changes.
+/// So have attachments, which would delay reads.
 #[derive(Clone, Debug)]
 pub(crate) struct Upstream {
+    attachments: Client,
     changes: Client,
     reads: Client,
 }
@@ -84,6 +86,7 @@ impl Upstream {
             builder = builder.token(token);
         }
         Self {
+            attachments: builder.clone().patience(REQUEST_TIMEOUT).build(),
             changes: builder.clone().patience(SYNC_TIMEOUT).build(),
             reads: builder.patience(READ_TIMEOUT).build(),
         }
@@ -113,19 +116,33 @@ impl Upstream {
     }
 
     pub(crate) async fn read(&self, request: &Request) -> Result<Response, Error> {
+        if reads_attachment(request) {
+            return send(&self.attachments, request).await;
+        }
         send(&self.reads, request).await
     }
 
     pub(crate) async fn close(&self) {
-        tokio::join!(self.changes.close(), self.reads.close());
+        tokio::join!(
+            self.attachments.close(),
+            self.changes.close(),
+            self.reads.close()
+        );
     }
 }
 
+fn reads_attachment(request: &Request) -> bool {
+    matches!(&request.call, Call::Read(path, _) if attachment::is_attachment(path.name()))
+}
+
 async fn send(client: &Client, request: &Request) -> Result<Response, Error> {
-    let request = wire::Request::new(Verb::Fetch, relay::PATH)
+    let mut message = wire::Request::new(Verb::Fetch, relay::PATH)
         .with(relay::VERSION_KEY, relay::VERSION)
         .with_body(serde_json::to_vec(request).expect("all keys are strings"));
-    let response = tokio::time::timeout(REQUEST_TIMEOUT, client.send_read(request)).await;
+    if reads_attachment(request) {
+        message.metadata.set(attachment::KEY, "true");
+    }
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, client.send_read(message)).await;
     let response = response.map_err(|_| {
         let (server, seconds) = (client.server(), REQUEST_TIMEOUT.as_secs());
         Error::Transient(format!(

@@ -2,8 +2,11 @@
 //!
 //! None of them writes: the editor saves through `PUT /v1/documents`.
 
+use std::sync::Arc;
+
 use auth::Operation;
 use bytes::Bytes;
+use documents::Which;
 use hyper::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, ETAG, HeaderValue, IF_NONE_MATCH};
 use hyper::{Method, Response, StatusCode};
 use library::{Part, Request, View};
@@ -11,18 +14,19 @@ use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, Body};
 use tidings_http::route::{Content, Parameter, Reply, Shape};
 use tidings_http::{blocking, upload};
+use wire::attachment::is_attachment;
 use wire::limits::BODY_LEN_MAX;
 use wire::{ContentHash, DocPath};
 
 use crate::app::{Call, Route};
-use crate::documents::{fault, target};
+use crate::documents::{fault, read_attachment, target};
 
 const HTML: &str = "text/html; charset=utf-8";
 
 /// Scripts and styles come only from this server, and never from the page itself.
 const POLICY: HeaderValue = HeaderValue::from_static(
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' https: data:; \
-     connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' https: data: \
+     blob:; connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
 );
 
 /// A page depends on its caller, who may be identified by a cookie.
@@ -62,7 +66,7 @@ pub(crate) const ROUTES: &[Route] = &[
     Route {
         template: TEMPLATE,
         id: "libraryPage",
-        summary: "View a document or directory in the library",
+        summary: "View a document, attachment or directory in the library",
         about: "For browsers. The markup is not a stable interface.",
         parameters: &[
             PATH,
@@ -87,8 +91,12 @@ pub(crate) const ROUTES: &[Route] = &[
         answers: &[
             Reply {
                 status: 200,
-                about: "An HTML page.",
-                content: &[Content::text("text/html")],
+                about: "An HTML page, or an attachment.",
+                content: &[
+                    Content::text("text/html"),
+                    Content::text("image/*"),
+                    Content::text("application/pdf"),
+                ],
                 headers: &["ETag"],
             },
             NOT_MODIFIED,
@@ -165,6 +173,14 @@ pub(crate) const ROUTES: &[Route] = &[
 
 async fn page(call: Call) -> Result<Answer, Fault> {
     let request = request(&call)?;
+    let call = Arc::new(call);
+    if let Some(which) = attachment_version(&request) {
+        match read_attachment(call.clone(), request.target.path.clone(), which).await {
+            // A page explains these, or shows a folder that has such a name.
+            Err(fault) if fault.code.is_denial() || fault.code == Code::Archived => {}
+            result => return result,
+        }
+    }
     let (turn, context) = (call.turn().await?, call.context.clone());
     let rendering = blocking::run("render a library page", move || {
         let _turn = turn;
@@ -174,6 +190,18 @@ async fn page(call: Call) -> Result<Answer, Fault> {
         conditional(&call, respond(status, HTML, html.clone()), &html)
     });
     Ok(context.reserve(rendering.await?).await?.into())
+}
+
+/// Returns the version to serve if the request is for the bytes of an attachment.
+fn attachment_version(request: &Request) -> Option<Which> {
+    let target = &request.target;
+    if request.part != Part::Page || target.trailing_slash || !is_attachment(target.path.name()) {
+        return None;
+    }
+    Some(match request.view {
+        View::Version(version) => Which::Version(version),
+        _ => Which::Current,
+    })
 }
 
 fn request(call: &Call) -> Result<Request, Fault> {

@@ -42,6 +42,7 @@ mod scope;
 mod status;
 mod verb;
 
+pub mod attachment;
 pub mod batch;
 pub mod close;
 pub mod deflate;

@@ -18,6 +18,9 @@ pub const METADATA_LEN_MAX: usize = 65_536;
 /// Bytes of a body, and of a document.
 pub const BODY_LEN_MAX: usize = 1_048_576;
 
+/// Bytes of an [attachment](crate::attachment): room for a photograph or a scanned paper.
+pub const ATTACHMENT_LEN_MAX: usize = 16 * 1024 * 1024;
+
 /// Bytes of a whole response that a client reads.
 pub const RESPONSE_LEN_MAX: usize = 4 * 1024 * 1024;
 

@@ -66,8 +66,8 @@ impl Request {
         if verb.len() + 1 + self.path.len() > limits::LINE_LEN_MAX {
             return Err(Unreadable::LineTooLong.into());
         }
-        if self.body.len() > limits::BODY_LEN_MAX {
-            return Err(Unreadable::BodyTooLong.into());
+        if self.body.len() > self.body_len_max() {
+            return Err(Unreadable::body_exceeds(self.body_len_max()).into());
         }
         let mut out = BytesMut::with_capacity(limits::LINE_LEN_MAX + self.body.len());
         out.put_slice(verb.as_bytes());
@@ -148,6 +148,9 @@ pub enum Malformed {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Unreadable {
+    /// The body of an attachment exceeds [`limits::ATTACHMENT_LEN_MAX`].
+    #[error("the attachment is longer than {} bytes", limits::ATTACHMENT_LEN_MAX)]
+    AttachmentTooLong,
     /// The body passes [`limits::BODY_LEN_MAX`].
     #[error("the body is longer than {} bytes", limits::BODY_LEN_MAX)]
     BodyTooLong,
@@ -164,4 +167,14 @@ pub enum Unreadable {
     /// The metadata passes [`limits::METADATA_LEN_MAX`].
     #[error("metadata is longer than {} bytes", limits::METADATA_LEN_MAX)]
     MetadataTooLong,
+}
+
+impl Unreadable {
+    const fn body_exceeds(len_max: usize) -> Self {
+        if len_max == limits::ATTACHMENT_LEN_MAX {
+            Self::AttachmentTooLong
+        } else {
+            Self::BodyTooLong
+        }
+    }
 }

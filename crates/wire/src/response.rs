@@ -111,7 +111,12 @@ impl Response {
     /// Bytes that don't begin with a fence are a body with [`Status::Unknown`]; so is a status
     /// outside the list, which then stays in the metadata.
     pub fn decode(bytes: &Bytes) -> Result<Self, ResponseError> {
-        if bytes.len() > limits::RESPONSE_LEN_MAX {
+        Self::decode_within(bytes, limits::RESPONSE_LEN_MAX)
+    }
+
+    /// Like [`decode`](Self::decode), with another size limit.
+    pub fn decode_within(bytes: &Bytes, len_max: usize) -> Result<Self, ResponseError> {
+        if bytes.len() > len_max {
             return Err(ResponseError::TooLong);
         }
         if !bytes.starts_with(b"---\n") {

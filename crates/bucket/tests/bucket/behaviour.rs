@@ -235,6 +235,7 @@ pub(crate) fn describe(store: &impl Store, paths: &[&str]) -> String {
         page_size: 100,
         after: None,
         include_archived: true,
+        include_attachments: false,
     };
     let request = LookupRequest {
         query: "*",

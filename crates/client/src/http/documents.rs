@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use wire::limits::{LOOKUP_ROWS_MAX, RESPONSE_LEN_MAX};
-use wire::{ContentHash, Request, Response, Status, Verb};
+use wire::{ContentHash, Request, Response, Status, Verb, attachment};
 
 use super::api::{ApiError, HttpClient, escaped};
 use crate::exchange::{AnswerError, ExchangeError};
@@ -52,7 +52,7 @@ impl HttpClient {
         patience: Duration,
     ) -> Result<Response, ExchangeError> {
         let path = String::from_utf8_lossy(&request.path);
-        let is_document = path.ends_with(".md") || path.starts_with("/sha256-");
+        let is_document = is_file(&path) || path.starts_with("/sha256-");
         let path = match request.verb {
             Verb::Fetch if !is_document && split_version(&path).is_none() => {
                 format!("{}/index.md", path.trim_end_matches('/')).into()
@@ -77,7 +77,8 @@ impl HttpClient {
         let response = self.send(&target, builder, request.body.clone()).await?;
         let (status, headers) = (response.status(), response.headers().clone());
         // JSON is longer than the Markdown of the same page.
-        let body = self.url().body(response, 4 * RESPONSE_LEN_MAX).await?;
+        let len_max = request.response_len_max().max(4 * RESPONSE_LEN_MAX);
+        let body = self.url().body(response, len_max).await?;
         let mut response = hyper::Response::new(body);
         (*response.status_mut(), *response.headers_mut()) = (status, headers);
         Ok(response)
@@ -97,13 +98,16 @@ fn route(request: &Request, path: &str) -> Result<(String, Builder), ApiError> {
     };
     let mut builder = hyper::Request::builder().method(method);
     if !request.body.is_empty() {
-        builder = builder.header(CONTENT_TYPE, "text/markdown; charset=utf-8");
+        let media_type = attachment::media_type(path).unwrap_or("text/markdown; charset=utf-8");
+        builder = builder.header(CONTENT_TYPE, media_type);
     }
     for (key, value) in request.metadata.iter() {
         if key == "expected-version" {
             query.push(format!("expect={}", escaped(value)));
         } else if request.verb.is_write() {
             builder = builder.header(meta_header(key)?, escaped(value));
+        } else if key == attachment::KEY && request.verb == Verb::List {
+            query.push(key.to_owned());
         } else if key == "limit" {
             // Mark reduces a limit that is too high, but HTTP rejects it.
             let limit = value.parse().unwrap_or(usize::MAX).min(LOOKUP_ROWS_MAX);
@@ -126,7 +130,11 @@ fn route(request: &Request, path: &str) -> Result<(String, Builder), ApiError> {
 fn split_version(path: &str) -> Option<(&str, u64)> {
     let (document, digits) = path.rsplit_once("/v")?;
     let version = digits.parse().ok().filter(|version| *version > 0)?;
-    document.ends_with(".md").then_some((document, version))
+    is_file(document).then_some((document, version))
+}
+
+fn is_file(path: &str) -> bool {
+    path.ends_with(".md") || attachment::is_attachment(path)
 }
 
 /// Checks the key here, because header names lose their case and nginx drops those with a `_`.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use views::{Graph, GraphDiff, GraphLimits, LinkIndex};
+use wire::attachment::is_attachment;
 use wire::{ContentHash, DocPath};
 
 use super::crawl::{Crawled, Crawler};
@@ -89,12 +90,13 @@ impl LiveGraph {
         self.state.graph()
     }
 
-    /// Listings omit names that start with a dot, so their changes are ignored too.
+    /// Listings omit attachments and names that start with a dot, so their changes are ignored too.
     fn includes(&self, path: &DocPath) -> bool {
         let mut names = path
             .segments()
             .skip(self.crawler.directory.segments().count());
-        *path == self.root || !names.any(|name| name.starts_with('.'))
+        *path == self.root
+            || !(is_attachment(path.name()) || names.any(|name| name.starts_with('.')))
     }
 
     fn start(&mut self) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::Stamp;
+use wire::attachment::is_attachment;
 use wire::{ContentHash, DocPath};
 
 use super::fold::fold;
@@ -68,6 +69,9 @@ pub(crate) struct Description {
 impl Description {
     /// Reads what LOOKUP needs out of a version's metadata and body.
     pub(crate) fn of(path: &DocPath, metadata: Arc<PublisherMetadata>, body: &[u8]) -> Self {
+        if is_attachment(path.name()) {
+            return Self::from_parts(metadata, path.name(), "");
+        }
         let (front_matter, text) = FrontMatter::split(body);
         let title = title::title_of(path, &metadata, &front_matter, text);
         Self::from_parts(metadata, &title, &front_matter.tags)

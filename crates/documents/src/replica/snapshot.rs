@@ -14,7 +14,7 @@ use super::record::{KeyRecord, Summary, Text, Version};
 use super::{Bounds, Catalog, FileId, History, Inconsistent, KEY_LIFETIME};
 use crate::index::{Document, Index, Standing, VersionEntry};
 use crate::layout::Place;
-use crate::version_file::FILE_LEN_MAX;
+use crate::version_file::file_len_max;
 use crate::{Change, FileStore, Op};
 
 /// A serialisable copy of a store's index, recent changes and idempotency keys.
@@ -165,7 +165,11 @@ impl FileStore {
     /// Reads a version file unchanged, with its header.
     pub fn read_file(&self, file: &FileId) -> io::Result<Bytes> {
         let name = Place::of(&file.path).version(file.number);
-        let bytes = self.parts.storage.open(&name)?.read_all(FILE_LEN_MAX)?;
+        let bytes = self
+            .parts
+            .storage
+            .open(&name)?
+            .read_all(file_len_max(&name))?;
         match ContentHash::of(&bytes) == file.hash {
             true => Ok(bytes.into()),
             false => Err(io::Error::other(

@@ -1,8 +1,9 @@
 //! The document operations that every transport shares.
 //!
 //! Each operation checks permissions first, so an unauthorised caller cannot learn whether a path
-//! exists. Listings, searches and reads by hash omit unreadable documents. A write is authorised
-//! again at commit. Storage failures are logged here, so transports only render the error.
+//! exists. Listings, searches and reads by hash omit unreadable documents. They omit attachments
+//! too, unless a listing asks for them. A write is authorised again at commit. Storage failures are
+//! logged here, so transports only render the error.
 
 mod idempotent;
 mod relay;
@@ -19,9 +20,11 @@ use bytes::Bytes;
 use feed::Feed;
 use jiff::Timestamp;
 use tracing::{debug, error, warn};
+use wire::attachment::is_attachment;
 use wire::limits::NAME_LEN_MAX;
 use wire::{ContentHash, DocPath};
 
+use crate::attachment::check_format;
 use crate::replica::Submission;
 use crate::{
     Change, Draft, Fetched, Health, ListPage, ListRequest, Lookup, LookupPage, ReadError, Resolved,
@@ -109,14 +112,14 @@ impl Service {
             _ => (path.clone(), which),
         };
         self.authorize(caller, Operation::Read, &document)?;
-        let fetched = log_read(path, self.store.fetch(&document, which))?;
-        self.reauthorize(caller, fetched)
+        let fetched = self.store.fetch(&document, which).and_then(check_format);
+        self.reauthorize(caller, log_read(path, fetched)?)
     }
 
     fn fetch_by_hash(&self, caller: &Caller, hash: &ContentHash) -> Result<Fetched> {
         let fetched = self
             .store_for(caller)
-            .fetch_by_hash(hash, &self.read_filter(caller));
+            .fetch_by_hash(hash, &self.document_filter(caller));
         self.reauthorize(caller, log_read(hash, fetched)?)
     }
 
@@ -143,18 +146,20 @@ impl Service {
     /// Reads one page of a directory.
     pub fn list(&self, caller: &Caller, dir: &DocPath, page: &ListRequest) -> Result<ListPage> {
         self.check_directory(caller, dir)?;
-        log_read(
-            dir,
-            self.store_for(caller)
-                .list(dir, page, &self.read_filter(caller)),
-        )
+        let store = self.store_for(caller);
+        let listed = if page.include_attachments {
+            store.list(dir, page, &self.read_filter(caller))
+        } else {
+            store.list(dir, page, &self.document_filter(caller))
+        };
+        log_read(dir, listed)
     }
 
     /// Searches the live documents below `dir`.
     pub fn lookup(&self, caller: &Caller, dir: &DocPath, query: &Lookup) -> Result<LookupPage> {
         self.check_directory(caller, dir)?;
         let store = self.store_for(caller);
-        query.page(|query| log_read(dir, store.lookup(query, dir, &self.read_filter(caller))))
+        query.page(|query| log_read(dir, store.lookup(query, dir, &self.document_filter(caller))))
     }
 
     /// Reads one page of a document's history.
@@ -246,6 +251,12 @@ impl Service {
     pub fn read_filter(&self, caller: &Caller) -> impl Fn(&DocPath) -> bool {
         let (grants, now) = (self.authority.current(), Timestamp::now());
         move |path| grants.check(caller, Operation::Read, path, now).is_ok()
+    }
+
+    /// Returns a read filter that also rejects attachments.
+    fn document_filter(&self, caller: &Caller) -> impl Fn(&DocPath) -> bool {
+        let can_read = self.read_filter(caller);
+        move |path| !is_attachment(path.name()) && can_read(path)
     }
 }
 

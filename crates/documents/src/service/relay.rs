@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use auth::{Caller, Snapshot};
 use jiff::Timestamp;
+use wire::attachment::is_attachment;
 use wire::{ContentHash, Cursor, DocPath};
 
 use super::{Result, Service, ServiceError, log_read};
@@ -17,8 +18,14 @@ use crate::{Lookup, ReadError, Resolved, Unavailable, Which};
 const INLINE_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl Service {
-    /// Executes a request of the relay that authenticated as `relay`.
-    pub fn serve_relay(&self, relay: &Caller, request: Request) -> Result<Response> {
+    /// Executes a request of the relay that authenticated as `relay`. An attachment is not found
+    /// unless the relay `accepts_attachments`.
+    pub fn serve_relay(
+        &self,
+        relay: &Caller,
+        request: Request,
+        accepts_attachments: bool,
+    ) -> Result<Response> {
         let (grants, now) = (self.authority.current(), Timestamp::now());
         grants.snapshot(relay, now)?;
         let caller = match grants.is_relay(relay, now) {
@@ -36,6 +43,9 @@ impl Service {
                 self.list(&caller, &dir, &page).map(Reply::List)
             }
             Call::Lookup(dir, query) => self.search(&caller, &dir, &query),
+            Call::Read(path, _) if !accepts_attachments && self.has_attachment(&caller, &path) => {
+                Ok(Reply::NotFound)
+            }
             Call::Read(path, version) => self.read_path(&caller, &path, version),
             Call::Sync(options) => {
                 known = options.permissions;
@@ -91,6 +101,11 @@ impl Service {
         Ok(Reply::Read(resolved, Ok(fetched.into())))
     }
 
+    fn has_attachment(&self, caller: &Caller, path: &DocPath) -> bool {
+        is_attachment(path.name())
+            && !matches!(self.resolve(caller, path), Ok(Resolved::Directory(_)))
+    }
+
     fn read_path(&self, caller: &Caller, path: &DocPath, version: Option<u64>) -> Result<Reply> {
         let resolved = self.resolve(caller, path)?;
         if !matches!(resolved, Resolved::Document(_)) {
@@ -114,7 +129,7 @@ impl Service {
         self.check_directory(caller, dir)?;
         let matches = self
             .store_for(caller)
-            .lookup(&lookup, dir, &self.read_filter(caller));
+            .lookup(&lookup, dir, &self.document_filter(caller));
         log_read(dir, matches).map(Reply::Lookup)
     }
 

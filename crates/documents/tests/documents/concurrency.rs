@@ -130,6 +130,7 @@ fn readers_never_see_two_versions_mixed_nor_nothing() {
                         page_size: 10,
                         after: None,
                         include_archived: false,
+                        include_attachments: false,
                     };
                     let list = world
                         .store
@@ -248,6 +249,7 @@ fn listed(store: &FileStore) -> View {
         page_size: 3,
         after: None,
         include_archived: true,
+        include_attachments: false,
     };
     loop {
         let Ok(page) = store.list(&path("/w"), &request, &|_| true) else {

@@ -59,6 +59,7 @@ fn a_directory_swapped_for_a_link_under_requests_shows_and_takes_nothing_outside
                 page_size,
                 after: None,
                 include_archived: true,
+                include_attachments: false,
             };
             let _ = world.store.list(&path("/notes"), &request, &|_| true);
         }

@@ -50,6 +50,7 @@ fn costs(counting: &CountingDisk, store: &FileStore, at: &str) -> BTreeMap<&'sta
         page_size: 10,
         after: None,
         include_archived: true,
+        include_attachments: false,
     };
     BTreeMap::from([
         ("publish", {

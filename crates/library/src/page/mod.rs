@@ -110,6 +110,9 @@ fn content(visit: &Visit<'_>) -> Result<Content, ServiceError> {
     if visit.request.target.trailing_slash || visit.path().is_root() {
         return folder::render(visit);
     }
+    if let Some(content) = notice::of_attachment(visit) {
+        return Ok(content);
+    }
     match visit.request.view {
         View::Diff(version) => history::changes(visit, version),
         View::Edit { base } => editor::render(visit, base),

@@ -5,11 +5,12 @@
 use askama::Template;
 use auth::Operation;
 use documents::{ReadError, ServiceError, Unavailable};
+use wire::attachment::is_attachment;
 
 use super::{Content, is_document_name};
 use crate::comments::without_comments;
 use crate::visit::{Anchor, Visit, stem};
-use crate::{View, html};
+use crate::{Part, View, html};
 
 /// Documents that the not-found page suggests.
 const SUGGESTIONS: usize = 5;
@@ -19,6 +20,10 @@ const SUGGESTIONS: usize = 5;
 pub(super) enum Notice {
     Archived {
         href: String,
+    },
+    /// For a browser that could not send its token when it asked for the file itself.
+    Attachment {
+        link: Anchor,
     },
     Denied {
         has_token: bool,
@@ -52,6 +57,17 @@ impl Notice {
             ..Content::default()
         }
     }
+}
+
+/// Returns a page with a link to the requested path, if that is a readable attachment.
+pub(super) fn of_attachment(visit: &Visit<'_>) -> Option<Content> {
+    let path = visit.path();
+    let exists = is_attachment(path.name())
+        && visit.request.part == Part::Main
+        && visit
+            .with_catalog(|catalog, can_read| can_read(path) && catalog.attachments.contains(path));
+    let link = exists.then(|| visit.anchor(path.as_str(), path.name()))?;
+    Some(Notice::Attachment { link }.titled(path.name()))
 }
 
 /// Returns the status code and page for `error`.

@@ -1,6 +1,7 @@
 //! FETCH: a document, one of its versions, a content by its hash, or a directory.
 
 use documents::{Fetched, ReadError, Resolved, ServiceError, Which};
+use wire::attachment::is_attachment;
 use wire::{DocPath, Metadata, Response, Status};
 
 use super::condition::copy_is_current;
@@ -34,6 +35,9 @@ impl Handler {
             Resolved::Version(path, Some(number)) => (path, Which::Version(*number)),
             Resolved::Nothing(_) | Resolved::Version(..) => return Err(not_found(&ask.spelled)),
         };
+        if is_attachment(path.name()) && !ask.request.accepts_attachments() {
+            return Err(not_found(&ask.spelled));
+        }
         match (self.service.fetch(&ask.caller, path, which), resolved) {
             (Ok(fetched), _) => Ok(self.document(ask, fetched, which)),
             (Err(ServiceError::Read(ReadError::NotFound)), Resolved::ContentAddress(hash)) => {

@@ -3,7 +3,7 @@
 //! The text of a page is the store's ([`documents::Listing`]); here are the keys around it.
 
 use documents::{Detail, ListRequest, Listing, Resolved};
-use wire::{DocPath, ListCursor, Metadata, Response, Status, limits};
+use wire::{DocPath, ListCursor, Metadata, Request, Response, Status, limits};
 
 use super::condition::copy_is_current;
 use super::{Answer, Ask, Handler, bad_request, not_found, read_error, response};
@@ -13,7 +13,7 @@ impl Handler {
         let Resolved::Directory(dir) = self.resolve(ask)? else {
             return Err(not_found(&ask.spelled));
         };
-        let request = list_request(&ask.request.metadata, &dir)?;
+        let request = list_request(&ask.request, &dir)?;
         let detail = match ask.request.metadata.get("details") {
             Some("true") => Detail::Versions,
             _ => Detail::Names,
@@ -41,6 +41,7 @@ impl Handler {
             page_size: limits::PAGE_ENTRIES_MAX,
             after: None,
             include_archived: false,
+            include_attachments: false,
         };
         let listing = self.listing(ask, dir, &request, Detail::Names)?;
         let hash = listing.content_hash();
@@ -71,7 +72,8 @@ impl Handler {
 }
 
 /// Reads the keys of a LIST.
-fn list_request(keys: &Metadata, dir: &DocPath) -> Result<ListRequest, Response> {
+fn list_request(request: &Request, dir: &DocPath) -> Result<ListRequest, Response> {
+    let keys = &request.metadata;
     let page_size = page_size(keys)?;
     let include_archived = match keys.get("include-archived") {
         None | Some("false") => false,
@@ -87,6 +89,7 @@ fn list_request(keys: &Metadata, dir: &DocPath) -> Result<ListRequest, Response>
         page_size,
         after: cursor.map(|cursor| cursor.after),
         include_archived,
+        include_attachments: request.accepts_attachments(),
     })
 }
 

@@ -52,6 +52,25 @@ struct Ask {
     request: Request,
 }
 
+impl Ask {
+    fn new(request: Request) -> Result<Self, Response> {
+        let target = target(&request)?;
+        if target
+            .path
+            .segments()
+            .any(|name| name.len() > limits::NAME_LEN_MAX)
+        {
+            return Err(internal_error());
+        }
+        Ok(Self {
+            caller: caller(&request.metadata),
+            path: target.path,
+            spelled: printable(&request.path),
+            request,
+        })
+    }
+}
+
 /// A read or a write that is refused; the answer says why.
 type Answer = Result<Response, Response>;
 
@@ -77,20 +96,7 @@ impl Handler {
     fn try_answer(&self, request: Request) -> Answer {
         self.service.authority().refresh();
         let verb = request.verb;
-        let target = target(&request)?;
-        if target
-            .path
-            .segments()
-            .any(|name| name.len() > limits::NAME_LEN_MAX)
-        {
-            return Err(internal_error());
-        }
-        let ask = Ask {
-            caller: caller(&request.metadata),
-            path: target.path,
-            spelled: printable(&request.path),
-            request,
-        };
+        let ask = Ask::new(request)?;
         if verb.is_write() && ask.path.content_address().is_some() {
             return Err(reserved_hash());
         }

@@ -21,7 +21,10 @@ impl Handler {
         }
         let request = serde_json::from_slice(&ask.request.body);
         let request = request.map_err(|_| bad_request("malformed relay request"))?;
-        match self.service.serve_relay(&ask.caller, request) {
+        match self
+            .service
+            .serve_relay(&ask.caller, request, ask.request.accepts_attachments())
+        {
             Ok(reply) => Ok(response(Status::Ok, Metadata::new(), reply.encode())),
             Err(error) => Err(read_error(ask, &error)),
         }

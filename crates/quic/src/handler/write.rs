@@ -1,10 +1,10 @@
 //! PUBLISH, APPEND and ARCHIVE.
 
-use auth::Denied;
+use auth::{Denied, Operation};
 use documents::{
     Action, DraftError, Outcome, Precondition, ServiceError, WriteError, WriteRequest, Written,
 };
-use wire::{Metadata, Response, Status};
+use wire::{Metadata, Request, Response, Status};
 
 use super::fetch::time;
 use super::{Answer, Ask, Handler, bad_request, denied, internal_error, not_found, response};
@@ -23,6 +23,16 @@ const APPEND_ADVICE: &str =
 const PUBLISH_ADVICE: &str = "Please fetch the latest version and reapply your edits.";
 
 impl Handler {
+    /// Checks the permission of a PUBLISH whose body has not been read yet.
+    pub(crate) fn authorize_upload(&self, head: Request) -> Result<(), Response> {
+        self.service.authority().refresh();
+        let ask = Ask::new(head)?;
+        let permission = self
+            .service
+            .authorize(&ask.caller, Operation::Publish, &ask.path);
+        permission.map_err(|error| write_error(&ask, Action::Publish, error))
+    }
+
     pub(super) fn write(&self, ask: &Ask, action: Action) -> Answer {
         let keys = &ask.request.metadata;
         let metadata = keys.iter().filter(|(key, _)| !CONTROL_KEYS.contains(key));

@@ -40,6 +40,10 @@ pub(super) async fn run(args: &EditArgs) -> Result<(), Failure> {
 }
 
 async fn edit(args: &EditArgs, client: &Client) -> Result<(), Failure> {
+    if wire::attachment::is_attachment(args.path.name()) {
+        let fix = format!("replace it with `tidings publish {} FILE`", args.path);
+        return Err(Failure::usage("an image or PDF cannot be edited as text").fix(fix));
+    }
     let before = match client.fetch(&args.path, Which::Current).await {
         Ok(document) => Some(document),
         Err(error) if error.status() == Some(Status::NotFound) => None,

@@ -1,4 +1,4 @@
-//! `tidings export`: writes the current version of each listed document as a plain file.
+//! `tidings export`: writes the current version of each document and attachment as a file.
 //!
 //! A file with the same content is left alone, so an interrupted export can be repeated. One with
 //! other content is replaced only with `--update`. Each file appears whole or not at all.
@@ -105,7 +105,7 @@ async fn list(client: &Client, args: &ExportArgs) -> Result<Vec<Item>, Failure> 
     let mut items = Vec::new();
     let mut pending = vec![(args.prefix.clone(), args.dir.clone())];
     while let Some((directory, folder)) = pending.pop() {
-        for entry in client.list_all(&directory, &query).await? {
+        for entry in client.list_with_attachments(&directory, &query).await? {
             let path = directory.child(&entry.name).map_err(Failure::no)?;
             // A segment of a valid path cannot lead out of the folder.
             let file = folder.join(path.name());

@@ -20,6 +20,9 @@ pub(crate) struct ListArgs {
     /// Include archived documents.
     #[arg(long)]
     archived: bool,
+    /// Include images and PDFs.
+    #[arg(long)]
+    attachments: bool,
     /// Show each document's version and content hash.
     #[arg(long)]
     long: bool,
@@ -45,7 +48,11 @@ pub(super) async fn run(args: &ListArgs) -> Result<(), Failure> {
         ..ListQuery::default()
     };
     let client = args.connection.client()?;
-    let entries = client.list_all(&args.dir, &query).await;
+    let entries = if args.attachments {
+        client.list_with_attachments(&args.dir, &query).await
+    } else {
+        client.list_all(&args.dir, &query).await
+    };
     client.close().await;
     let mut output = Output::new(args.connection.json);
     let entries = entries?;

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use wire::attachment::{body_len_max, is_attachment};
 use wire::{DocPath, Metadata, limits};
 
 use super::failure::Failure;
@@ -40,7 +41,7 @@ pub(crate) struct Description {
 impl Source {
     /// Reads the text. An empty one is refused: on the wire it means something else (D12).
     pub(crate) fn read(&self) -> Result<Vec<u8>, Failure> {
-        let body = read_input(self.file.as_ref())?;
+        let body = read_input_within(self.file.as_ref(), body_len_max(self.path.name()))?;
         check(&body, &self.path)?;
         Ok(body)
     }
@@ -48,11 +49,15 @@ impl Source {
 
 /// Reads `file`, or stdin if it is absent or `-`.
 pub(crate) fn read_input(file: Option<&PathBuf>) -> Result<Vec<u8>, Failure> {
+    read_input_within(file, limits::BODY_LEN_MAX)
+}
+
+fn read_input_within(file: Option<&PathBuf>, len_max: usize) -> Result<Vec<u8>, Failure> {
     match file.filter(|file| file.as_os_str() != "-") {
-        Some(file) => {
-            read_file(file).map_err(|error| Failure::usage(format!("{}: {error}", file.display())))
-        }
-        None => Ok(read_stdin()?),
+        Some(file) => File::open(file)
+            .and_then(|opened| read_bounded(opened, len_max))
+            .map_err(|error| Failure::usage(format!("{}: {error}", file.display()))),
+        None => Ok(read_stdin(len_max)?),
     }
 }
 
@@ -63,11 +68,14 @@ pub(crate) fn check(body: &[u8], path: &DocPath) -> Result<(), Failure> {
             "to remove the document, run `tidings archive {path}`"
         )));
     }
-    if body.len() > limits::BODY_LEN_MAX {
-        let max = limits::BODY_LEN_MAX;
+    let max = body_len_max(path.name());
+    if body.len() > max {
         return Err(Failure::usage(format!(
             "the input exceeds the document size limit of {max} bytes"
         )));
+    }
+    if is_attachment(path.name()) {
+        return Ok(());
     }
     check_utf8(body).map_err(Failure::no)
 }
@@ -87,26 +95,26 @@ pub(crate) fn check_utf8(body: &[u8]) -> Result<(), String> {
     ))
 }
 
-fn read_stdin() -> io::Result<Vec<u8>> {
+fn read_stdin(len_max: usize) -> io::Result<Vec<u8>> {
     let stdin = io::stdin();
     if stdin.is_terminal() {
         say!("tidings: reading from the terminal; press Ctrl-D to finish");
     }
-    read_bounded(stdin.lock())
+    read_bounded(stdin.lock(), len_max)
 }
 
-/// Reads one byte more than a document has at most, so that a longer one shows.
-fn read_bounded(source: impl Read) -> io::Result<Vec<u8>> {
+/// Reads one byte more than `len_max`, so that a longer input shows.
+fn read_bounded(source: impl Read, len_max: usize) -> io::Result<Vec<u8>> {
     // Without reserved capacity, `read_to_end` starts with many tiny reads.
     let mut body = Vec::with_capacity(4096);
-    let most = limits::BODY_LEN_MAX as u64 + 1;
+    let most = len_max as u64 + 1;
     source.take(most).read_to_end(&mut body)?;
     Ok(body)
 }
 
-/// Reads a file as [`Source::read`] does, without judging it.
+/// Reads a file up to one byte past the limit for its extension, without judging it.
 pub(crate) fn read_file(file: &Path) -> io::Result<Vec<u8>> {
-    File::open(file).and_then(read_bounded)
+    read_bounded(File::open(file)?, body_len_max(&file.to_string_lossy()))
 }
 
 impl Description {

@@ -131,6 +131,7 @@ fn warn_of_silence(scope: &str) {
     if let Ok(Scope::Document(scope)) = scope.parse()
         && !scope.subtree
         && !scope.path.name().ends_with(".md")
+        && !wire::attachment::is_attachment(scope.path.name())
     {
         let path = &scope.path;
         let dir = path.as_str().trim_end_matches(['*', '/']);

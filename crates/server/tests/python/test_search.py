@@ -2,62 +2,26 @@
 
 import contextlib
 import json
-import os
 import random
 import re
 import shutil
 import sqlite3
-import subprocess
 import unicodedata
 from pathlib import Path
 
-import httpx
 import pytest
-from waiting import wait_for, wait_or_kill
+from node import Node as BaseNode
+from waiting import wait_for
 
 TESTDATA = Path(__file__).resolve().parents[2] / "testdata"
 
 
-class Node:
-    """A server or a relay in `folder`."""
+class Node(BaseNode):
+    """A node with its search index."""
 
-    def __init__(self, folder):
-        folder.mkdir(exist_ok=True)
-        self.folder = folder
-        self.index = folder / "data/.tidings/search/index.db"
-        self.client = httpx.Client(timeout=60)
-
-    @contextlib.contextmanager
-    def running(self, *command):
-        """Runs it until the block ends, and then kills it."""
-        log = self.folder / "log"
-        flags = ["--data", "data", "--http", "127.0.0.1:0"]
-        flags += ["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
-        with log.open("w") as output:
-            command = [os.environ["TIDINGS_BIN"], *command, *flags]
-            process = subprocess.Popen(command, cwd=self.folder, stderr=output)
-        try:
-            self.url, self.mark, self.admin = (
-                wait_for(lambda pattern=pattern: re.search(pattern, log.read_text()))[1]
-                for pattern in (r"API +(http://[\d.:]+)", r"(mark://[\d.:]+)", r"(\S+)/readyz")
-            )
-            yield self
-        finally:
-            process.kill()
-            wait_or_kill(process)
-
-    def run(self, *args):
-        command = [os.environ["TIDINGS_BIN"], *args]
-        done = subprocess.run(command, cwd=self.folder, capture_output=True, text=True, check=True)
-        return done.stdout.strip()
-
-    def request(self, method, path, token=None, **options):
-        headers = {"Authorization": f"Bearer {token}"} if token else {}
-        return self.client.request(method, self.url + path, headers=headers, **options)
-
-    def write(self, path, body, token=None, **params):
-        target = f"/v1/documents{path}"
-        self.request("PUT", target, token, content=body, params=params).raise_for_status()
+    @property
+    def index(self):
+        return self.folder / "data/.tidings/search/index.db"
 
     def search(self, query, token=None, **params):
         """The result from an index that is current, without its cursor."""

@@ -344,7 +344,7 @@ fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
     fs::write(wiki.join("latin.md"), b"caf\xe9").unwrap();
     fs::write(wiki.join("empty.md"), "").unwrap();
     fs::write(wiki.join("long.md"), vec![b'x'; 2 << 20]).unwrap();
-    fs::write(wiki.join("picture.png"), "x").unwrap();
+    fs::write(wiki.join("film.mp4"), "x").unwrap();
     std::os::unix::fs::symlink("/etc/hostname", wiki.join("out.md")).unwrap();
     server.publish("/wiki/taken.md", "other");
     fs::write(wiki.join("taken.md"), "mine").unwrap();
@@ -354,7 +354,7 @@ fn an_import_names_what_it_refuses_and_a_second_run_makes_nothing() {
     let first = server.run(&import);
     assert_eq!(code(&first), 1);
     let told = stderr(&first);
-    for name in ["latin.md", "empty.md", "long.md", "(1 .png)", "out.md"] {
+    for name in ["latin.md", "empty.md", "long.md", "(1 .mp4)", "out.md"] {
         assert!(told.contains(name), "{told}");
     }
     assert!(

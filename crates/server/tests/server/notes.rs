@@ -142,12 +142,12 @@ fn imported_notes_are_found_by_front_matter_and_headings() {
         ("setext.markdown", "Pa\u{302}te brisée\n==\n"),
         ("rice.md", "# 白米"),
         ("blank.md", ""),
-        ("a.jpg", "x"),
-        ("b.JPG", "x"),
+        ("a.mov", "x"),
+        ("b.MOV", "x"),
     ];
     let setup = Setup::new("data", &files);
     let output = setup.run("import notes", 0);
-    let summary = "skipped 2 files that are not Markdown (2 .jpg)";
+    let summary = "skipped 2 files that are not Markdown, image or PDF (2 .mov)";
     assert_contains(&output, &["4 imported", "/blank.md: skipped", summary]);
     assert_eq!(setup.run("fetch /yaml.md", 0), yaml);
     for (query, expected) in [

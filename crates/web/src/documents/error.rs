@@ -40,9 +40,10 @@ pub(crate) fn fault(error: ServiceError) -> Fault {
         Write(WriteError::Collision { .. } | WriteError::FlatFile { .. }) => {
             detailed(Code::Collision)
         }
-        Write(WriteError::Draft(DraftError::TooLarge) | WriteError::TooLarge { .. }) => {
-            detailed(Code::TooLarge)
-        }
+        Write(
+            WriteError::Draft(DraftError::AttachmentTooLarge | DraftError::TooLarge)
+            | WriteError::TooLarge { .. },
+        ) => detailed(Code::TooLarge),
         Write(WriteError::Draft(DraftError::Metadata(error @ MetadataError::Reserved(_)))) => {
             Fault::detailed(Code::BadDocument, format!("{error}; choose another name"))
         }

@@ -29,7 +29,7 @@ pub(super) struct Entry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "schema::Hash")]
     pub(super) hash: Option<ContentHash>,
-    #[schemars(extend("enum" = ["directory", "document"]))]
+    #[schemars(extend("enum" = ["attachment", "directory", "document"]))]
     pub(super) kind: &'static str,
     pub(super) name: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]

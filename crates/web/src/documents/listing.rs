@@ -7,6 +7,7 @@ use hyper::{Response, StatusCode};
 use serde::Serialize;
 use source::{Code, Fault};
 use tidings_http::answer::{self, Body};
+use wire::attachment::is_attachment;
 use wire::{Cursor, DocPath, ListCursor, limits};
 
 use super::error::fault;
@@ -34,6 +35,7 @@ pub(super) fn directory(
         page_size: page_size(call)?,
         after,
         include_archived,
+        include_attachments: call.query.flag("attachments")?,
     };
     let page = service.list(caller, path, &request).map_err(fault)?;
     let last = page.entries.last().filter(|_| !page.complete);
@@ -50,7 +52,11 @@ pub(super) fn directory(
     let entries = page.entries.into_iter().map(|entry| json::Entry {
         archived: entry.document.map(|_| entry.archived),
         hash: entry.document.map(|(_, hash)| hash),
-        kind: entry.document.map_or("directory", |_| "document"),
+        kind: match entry.document {
+            None => "directory",
+            Some(_) if is_attachment(&entry.name) => "attachment",
+            Some(_) => "document",
+        },
         name: entry.name,
         version: entry.document.map(|(version, _)| version),
     });

@@ -21,6 +21,7 @@ use wire::{PathError, Target, limits};
 use crate::app::{Call, Route};
 
 pub(crate) use error::fault;
+pub(crate) use read::read_attachment;
 pub(crate) use write::render_written;
 
 /// Where a document's path stands in the table.
@@ -130,6 +131,7 @@ pub(crate) const ROUTES: &[Route] = &[
                 "Maximum number of entries.",
             ),
             Parameter::query("archived", Shape::Flag, "Include archived documents."),
+            Parameter::query("attachments", Shape::Flag, "Include images and PDFs."),
         ],
         answers: &[
             Reply {
@@ -138,6 +140,8 @@ pub(crate) const ROUTES: &[Route] = &[
                 content: &[
                     Content::text("text/markdown"),
                     Content::of::<json::Reading>(),
+                    Content::text("image/*"),
+                    Content::text("application/pdf"),
                 ],
                 headers: &[
                     "ETag",
@@ -170,7 +174,8 @@ pub(crate) const ROUTES: &[Route] = &[
         template: TEMPLATE,
         id: "publishDocument",
         summary: "Publish a version",
-        about: "The body is the complete document in UTF-8 Markdown. The response is sent once the \
+        about: "The body is the complete document in UTF-8 Markdown, or the bytes of an image or \
+                PDF if the path has such an extension. The response is sent once the \
                 version is durable and published to subscribers.",
         parameters: &[PATH, EXPECT, IF_MATCH, IF_NONE_MATCH, KEY, TAG, TITLE],
         body: Some(Content::text("text/markdown")),

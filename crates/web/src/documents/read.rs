@@ -1,14 +1,17 @@
 //! Reading a document, one of its versions, or a content by its hash.
 
+use std::sync::Arc;
+
 use documents::{ETags, Fetched, ServiceError, Which};
 use hyper::header::{
-    CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, HeaderMap, HeaderName, HeaderValue,
+    IF_MATCH, IF_NONE_MATCH,
 };
 use hyper::{Response, StatusCode};
 use source::{Code, Fault};
 use tidings_http::answer::{self, Answer, Body, REVALIDATE};
 use tidings_http::blocking;
-use wire::{Cursor, DocPath};
+use wire::{Cursor, DocPath, attachment};
 
 use super::condition::etags;
 use super::error::fault;
@@ -22,6 +25,13 @@ const CURRENT_VERSION: HeaderName = HeaderName::from_static("tidings-current-ver
 const MODIFIED: HeaderName = HeaderName::from_static("tidings-modified");
 const MARKDOWN: HeaderValue = HeaderValue::from_static("text/markdown; charset=utf-8");
 
+const PRIVATE: HeaderValue = HeaderValue::from_static("private, no-cache, no-transform");
+
+/// An SVG that is opened directly gets an opaque origin, runs no script and loads nothing.
+const ATTACHMENT_POLICY: HeaderValue = HeaderValue::from_static(
+    "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:; font-src data:",
+);
+
 /// What a read is of.
 enum Wish {
     Directory,
@@ -32,8 +42,13 @@ enum Wish {
 pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
     let target = target(&call)?;
     let wish = wish(&call, target.trailing_slash)?;
-    let turn = call.turn().await?;
     let context = call.context.clone();
+    if let Wish::Document(which) = wish
+        && attachment::is_attachment_or_version(target.path.as_str())
+    {
+        return read_attachment(Arc::new(call), target.path, which).await;
+    }
+    let turn = call.turn().await?;
     let reading = blocking::run("read a document", move || {
         let _turn = turn;
         call.app.documents.refresh().map_err(fault)?;
@@ -48,6 +63,25 @@ pub(super) async fn read(call: Call) -> Result<Answer, Fault> {
     });
     let reply = reading.await??;
     Ok(context.reserve(reply).await?.into())
+}
+
+/// Responds with the bytes of an attachment.
+pub(crate) async fn read_attachment(
+    call: Arc<Call>,
+    path: DocPath,
+    which: Which,
+) -> Result<Answer, Fault> {
+    let context = call.context.clone();
+    let reading = async move {
+        let turn = call.turn().await?;
+        let read = move || {
+            let _turn = turn;
+            call.app.documents.refresh().map_err(fault)?;
+            document(&call, &path, which, &call.app.documents.feed().head())
+        };
+        blocking::run("read an attachment", read).await?
+    };
+    Ok(context.reserve_attachment(reading).await?.into())
 }
 
 fn wish(call: &Call, trailing_slash: bool) -> Result<Wish, Fault> {
@@ -99,7 +133,9 @@ fn document(
     }
     let mut reply = Response::new(answer::whole(fetched.body));
     *reply.headers_mut() = headers;
-    reply.headers_mut().insert(CONTENT_TYPE, MARKDOWN);
+    let media_type = attachment::media_type(fetched.path.name());
+    let media_type = media_type.map_or(MARKDOWN, HeaderValue::from_static);
+    reply.headers_mut().insert(CONTENT_TYPE, media_type);
     Ok(reply)
 }
 
@@ -120,6 +156,10 @@ fn fields(fetched: &Fetched, cursor: &Cursor) -> HeaderMap {
         }
     }
     headers.insert(CACHE_CONTROL, REVALIDATE);
+    if attachment::is_attachment(fetched.path.name()) {
+        headers.insert(CACHE_CONTROL, PRIVATE);
+        headers.insert(CONTENT_SECURITY_POLICY, ATTACHMENT_POLICY);
+    }
     tags::add(&mut headers, &info.metadata);
     headers
 }

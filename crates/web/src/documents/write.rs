@@ -14,8 +14,7 @@ use tidings_http::answer::{self, Answer, Body, JSON};
 use tidings_http::limits::Limit;
 use tidings_http::{blocking, upload};
 use tracing::warn;
-use wire::DocPath;
-use wire::limits::BODY_LEN_MAX;
+use wire::{DocPath, attachment};
 
 use super::condition::etags;
 use super::error::fault;
@@ -38,7 +37,10 @@ pub(super) async fn change(call: Call) -> Result<Answer, Fault> {
 
 pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Fault> {
     let (metadata, len_max) = match action {
-        Action::Append | Action::Publish => (tags::read(&call)?, BODY_LEN_MAX),
+        Action::Append | Action::Publish => (
+            tags::read(&call)?,
+            attachment::body_len_max(call.param("path")),
+        ),
         Action::Archive => (Vec::new(), 0),
         Action::Unarchive => (tags::read(&call)?, 0),
     };

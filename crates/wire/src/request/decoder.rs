@@ -21,6 +21,7 @@ pub struct RequestDecoder {
     /// What was fed and belongs to the part that `stage` names.
     buf: BytesMut,
     stage: Stage,
+    body_len_max: usize,
 }
 
 #[derive(Debug)]
@@ -59,7 +60,24 @@ impl RequestDecoder {
         Self {
             buf: BytesMut::new(),
             stage: Stage::Line,
+            body_len_max: limits::BODY_LEN_MAX,
         }
+    }
+
+    /// Returns the request without its body, if its line and valid metadata have arrived.
+    pub fn head(&self) -> Option<Request> {
+        let Stage::Body { line, metadata } = &self.stage else {
+            return None;
+        };
+        Some(Request {
+            metadata: Metadata::decode(metadata).ok()?,
+            ..Request::new(line.verb, line.path.clone())
+        })
+    }
+
+    /// Raises the limit of the body to that of an attachment.
+    pub const fn allow_attachment(&mut self) {
+        self.body_len_max = limits::ATTACHMENT_LEN_MAX;
     }
 
     /// Takes the next bytes. Fails as soon as no further input can make a request of them.
@@ -113,7 +131,7 @@ impl RequestDecoder {
             Stage::Line => limits::LINE_LEN_MAX + 1,
             Stage::Fence(_) => FENCE.len(),
             Stage::Metadata { .. } => limits::METADATA_LEN_MAX + CLOSING.len(),
-            Stage::Body { .. } => limits::BODY_LEN_MAX + 1,
+            Stage::Body { .. } => self.body_len_max + 1,
             Stage::Failed(_) => 0,
         };
         bound.saturating_sub(self.buf.len()).max(1)
@@ -137,8 +155,8 @@ impl RequestDecoder {
             Stage::Line => self.step_line(),
             Stage::Fence(line) => Ok(self.step_fence(line)),
             Stage::Metadata { line, scanned } => self.step_metadata(line, scanned),
-            Stage::Body { .. } if self.buf.len() > limits::BODY_LEN_MAX => {
-                Err(Unreadable::BodyTooLong.into())
+            Stage::Body { .. } if self.buf.len() > self.body_len_max => {
+                Err(Unreadable::body_exceeds(self.body_len_max).into())
             }
             stage @ Stage::Body { .. } => Ok((stage, false)),
             Stage::Failed(error) => Err(error),

@@ -14,6 +14,7 @@ fn request(after: Option<&str>, page_size: usize) -> ListRequest {
         page_size,
         after: after.map(str::to_owned),
         include_archived: false,
+        include_attachments: false,
     }
 }
 

@@ -247,6 +247,7 @@ fn pages(index: &Index, dir: &DocPath, size: usize, archived: bool, right: Right
             page_size: size,
             after: all.entries.last().map(|entry| entry.name.clone()),
             include_archived: archived,
+            include_attachments: false,
         };
         let page = list_page(index, dir, &request, &|at| right.allows(at)).unwrap();
         assert!(page.complete || page.entries.len() == size);
@@ -270,6 +271,7 @@ fn compare(index: &Index, model: &Model) {
                 page_size: 1,
                 after: None,
                 include_archived: false,
+                include_attachments: false,
             };
             let known = list_page(index, &dir, &first, &|at| right.allows(at)).is_some();
             assert_eq!(known, model.knows(&dir, right), "{dir} {right:?}");
@@ -379,6 +381,7 @@ impl Paged {
             page_size,
             after: self.seen.last().cloned(),
             include_archived: false,
+            include_attachments: false,
         };
         let page = list_page(&self.index, &path("/wide"), &request, &|_| true).unwrap();
         self.seen

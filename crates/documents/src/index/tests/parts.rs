@@ -62,6 +62,7 @@ fn a_writer_waits_for_a_part_of_a_search_and_not_for_all_of_it() {
         page_size: 10,
         after: None,
         include_archived: false,
+        include_attachments: false,
     };
     let found = everything.run(|| busy.look(), &path("/"), &can_read);
     assert!(found.unwrap().rows.is_empty());

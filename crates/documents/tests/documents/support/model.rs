@@ -44,6 +44,7 @@ pub fn view(store: &FileStore) -> View {
             page_size: 1000,
             after: None,
             include_archived: true,
+            include_attachments: false,
         };
         let page = store.list(&dir, &request, &|_| true).expect("a directory");
         for entry in page.entries {

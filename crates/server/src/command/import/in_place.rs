@@ -112,11 +112,14 @@ impl Place {
         self.root.join(self.dir.as_str().trim_start_matches('/'))
     }
 
-    /// Converts the store's result for `file`; `None` if the file is not Markdown.
+    /// Converts the store's result for `file`; `None` if the file is of another type.
     fn outcome(&self, file: &Path, result: Result<Written, ImportError>) -> Option<Outcome> {
         Some(match result {
             Ok(written) if written.outcome == documents::Outcome::Unchanged => Outcome::Unchanged,
             Ok(_) => Outcome::Created,
+            Err(_) if wire::attachment::is_attachment(&file.to_string_lossy()) => Outcome::Skipped(
+                "skipped, because attachments are not imported in place".to_owned(),
+            ),
             Err(_) if !documents::is_markdown(file) => return None,
             Err(ImportError::Draft(DraftError::NotMarkdown)) => {
                 Outcome::Refused("rename the file to end in .md to import it in place".to_owned())

@@ -6,7 +6,8 @@
 //! that is refused is named with its reason on stderr, the rest is imported, and the exit code
 //! is 1.
 //!
-//! Empty files and files that are not Markdown are skipped without failing.
+//! Images and PDFs become attachments. Files of other types, empty files and attachments that
+//! cannot be imported are skipped without failing.
 //!
 //! Without a prefix, a folder inside a data directory is imported where it is: see [`in_place`].
 //! With `--watch`, the folder is followed: see [`mirror`].
@@ -53,6 +54,9 @@ pub(crate) struct ImportArgs {
     /// Update documents whose content differs.
     #[arg(long)]
     update: bool,
+    /// Skip notes whose front matter has `draft: true`, `publish: false` or `published: false`.
+    #[arg(long)]
+    skip_unpublished: bool,
     /// Keep running, and mirror edits, renames and deletions. Never writes to the folder.
     #[arg(long)]
     watch: bool,
@@ -89,8 +93,12 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), Failure> {
     if args.watch {
         return mirror::run(args, prefix).await;
     }
-    let mut tally = Tally::new(args.connection.json, false);
+    let mut tally = Tally::new(args);
     let ended = match place {
+        Some(_) if args.skip_unpublished => {
+            let message = "--skip-unpublished cannot be used in a data directory";
+            return Err(Failure::usage(message).fix("serve another directory, and pass a prefix"));
+        }
         Some(place) => {
             place.confirm(args.yes)?;
             place.import(&mut tally)
@@ -118,15 +126,13 @@ async fn import_over_the_wire(
         tally.count_other(file)?;
     }
     for (file, reason) in found.refused {
-        tally.count(
-            &file.to_string_lossy(),
-            &Outcome::Refused(reason.to_string()),
-        )?;
+        let name = file.to_string_lossy();
+        tally.count(&name, &Outcome::rejected(&name, reason.to_string()))?;
     }
     let client = args.connection.client()?;
     let paths = found.items.iter().map(|item| item.path.clone()).collect();
     let interrupted = interrupt::listen()?;
-    let upload = import(found.items, args.update, &client, tally);
+    let upload = import(found.items, args, &client, tally);
     let ended = interrupted.run_until_cancelled(upload).await;
     let ended = ended.unwrap_or_else(|| Err(interrupt::failure()));
     // Only a repeated import can have left the documents of deleted files behind.
@@ -141,11 +147,11 @@ async fn import_over_the_wire(
 
 async fn import(
     items: Vec<Item>,
-    update: bool,
+    args: &ImportArgs,
     client: &Client,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    let mut uploader = Uploader::new(client, tally, update);
+    let mut uploader = Uploader::new(client, tally, args);
     let mut directory = Directory::default();
     for item in items {
         let known = directory.entry(client, &item.path).await?;
@@ -191,7 +197,7 @@ async fn list(
         details: true,
         ..ListQuery::default()
     };
-    match client.list_all(dir, &query).await {
+    match client.list_with_attachments(dir, &query).await {
         Ok(entries) => Ok(Some(
             entries
                 .into_iter()

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Client, Draft, Entry, Error, Refusal, Which};
-use wire::{ContentHash, Metadata, Status, limits};
+use wire::attachment::is_attachment;
+use wire::{ContentHash, DocPath, Metadata, Status, limits};
 
 use super::Item;
 use crate::command::failure::Failure;
@@ -19,6 +20,13 @@ const RATE_PAUSE: Duration = Duration::from_secs(1);
 /// After so many tries an import gives up: the server isn't busy with it, but with others.
 const RATE_TRIES_MAX: u32 = 60;
 
+/// The reason for skipping a large attachment.
+pub(super) const TOO_LARGE: &str = "skipped, because it exceeds the limit of 16 MiB";
+const _: () = assert!(limits::ATTACHMENT_LEN_MAX == 16 << 20);
+
+/// The reason for skipping a note with `--skip-unpublished`.
+pub(super) const UNPUBLISHED: &str = "skipped, because it is marked as unpublished";
+
 /// What became of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -29,6 +37,17 @@ pub(super) enum Outcome {
     Skipped(String),
     Unchanged,
     Updated,
+}
+
+impl Outcome {
+    /// The outcome for a file that can never be published. Only a note fails the import.
+    pub(super) fn rejected(name: &str, reason: String) -> Self {
+        if is_attachment(name) {
+            Self::Skipped(format!("skipped: {reason}"))
+        } else {
+            Self::Refused(reason)
+        }
+    }
 }
 
 /// Publishes one file, given what the server has in its place. An error ends the import; what
@@ -120,7 +139,7 @@ fn refused(item: &Item, error: Error) -> Result<Outcome, Failure> {
         Error::Refused(ref refusal)
             if !matches!(refusal.status, Status::Unauthorized | Status::RateLimited) =>
         {
-            Ok(refusal_of(&error))
+            Ok(refusal_of(&item.path, &error))
         }
         Error::Conflict { .. } | Error::Request(_) | Error::UnknownOutcome { .. } => {
             Ok(Outcome::Refused(error.to_string()))
@@ -130,8 +149,12 @@ fn refused(item: &Item, error: Error) -> Result<Outcome, Failure> {
 }
 
 /// The outcome for a file that the server refused, with a remedy for a path collision.
-pub(super) fn refusal_of(error: &Error) -> Outcome {
+pub(super) fn refusal_of(path: &DocPath, error: &Error) -> Outcome {
     let mut reason = error.to_string();
+    // A token or an older server that takes only Markdown still imports the notes.
+    if error.status() == Some(Status::NotPermitted) || reason.contains("must end in .md") {
+        return Outcome::rejected(path.name(), reason);
+    }
     // Mark has no status of its own for a collision.
     if reason.contains("path collision") {
         reason +=
@@ -147,16 +170,22 @@ fn archived(item: &Item) -> String {
 
 /// Reads a file, or returns why it cannot be a document.
 pub(super) fn read_note(file: &Path) -> Result<Vec<u8>, Outcome> {
-    check_note(source::read_file(file))
+    check_note(file, source::read_file(file))
 }
 
 /// Returns the content that was read, or why it cannot be a document.
-pub(super) fn check_note(read: io::Result<Vec<u8>>) -> Result<Vec<u8>, Outcome> {
+pub(super) fn check_note(file: &Path, read: io::Result<Vec<u8>>) -> Result<Vec<u8>, Outcome> {
     let body = read.map_err(|error| Outcome::Refused(error.to_string()))?;
     if body.is_empty() {
         return Err(Outcome::Skipped(
             "skipped, because the file is empty".to_owned(),
         ));
+    }
+    if is_attachment(&file.to_string_lossy()) {
+        if body.len() > limits::ATTACHMENT_LEN_MAX {
+            return Err(Outcome::Skipped(TOO_LARGE.to_owned()));
+        }
+        return Ok(body);
     }
     if body.len() > limits::BODY_LEN_MAX {
         let max = limits::BODY_LEN_MAX;
@@ -166,6 +195,11 @@ pub(super) fn check_note(read: io::Result<Vec<u8>>) -> Result<Vec<u8>, Outcome> 
     }
     source::check_utf8(&body).map_err(Outcome::Refused)?;
     Ok(body)
+}
+
+/// Returns true if `file` is a note whose front matter marks it as unpublished.
+pub(super) fn is_unpublished(file: &Path, body: &[u8]) -> bool {
+    documents::is_markdown(file) && documents::is_unpublished(body)
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::path::Path;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use super::place::{Outcome, read_note};
+use super::ImportArgs;
+use super::place::{Outcome, TOO_LARGE, read_note};
 use crate::command::failure::Failure;
 use crate::command::output::{Output, printable};
 use crate::stderr::{self, say};
@@ -30,7 +31,12 @@ pub(super) struct Tally {
     pub(super) unchanged: usize,
     imported: usize,
     skipped: usize,
-    /// The number of files that are not Markdown, by extension.
+    /// The skipped attachments that exceed the size limit.
+    too_large: usize,
+    /// The notes whose front matter marks them as unpublished.
+    unpublished: usize,
+    skips_unpublished: bool,
+    /// The number of files of other types, by extension.
     others: BTreeMap<String, usize>,
     /// Each change is printed, in place of a progress counter.
     is_verbose: bool,
@@ -39,16 +45,20 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    pub(super) fn new(json: bool, is_verbose: bool) -> Self {
+    pub(super) fn new(args: &ImportArgs) -> Self {
+        let is_verbose = args.watch;
         Self {
             hidden: 0,
             refused: 0,
             unchanged: 0,
             imported: 0,
             skipped: 0,
+            too_large: 0,
+            unpublished: 0,
+            skips_unpublished: args.skip_unpublished,
             others: BTreeMap::new(),
             is_verbose,
-            output: Output::new(json),
+            output: Output::new(args.connection.json),
             bar: match is_verbose {
                 true => ProgressBar::hidden(),
                 false => stderr::progress("Importing files"),
@@ -78,6 +88,7 @@ impl Tally {
             Outcome::Skipped(_) => self.skipped += 1,
             Outcome::Archived => {}
         }
+        self.too_large += usize::from(reason == Some(TOO_LARGE));
         if let Some(reason) = reason {
             let (name, reason) = (printable(name), printable(reason));
             self.bar.suspend(|| say!("tidings: {name}: {reason}"));
@@ -91,7 +102,7 @@ impl Tally {
         self.print(&record, self.is_verbose && is_change)
     }
 
-    /// Counts a file that is not Markdown.
+    /// Counts a file that is neither a note nor an attachment.
     pub(super) fn count_other(&mut self, file: &Path) -> Result<(), Failure> {
         let extension = file.extension().map_or_else(
             || "without extension".to_owned(),
@@ -101,18 +112,25 @@ impl Tally {
         let record = Record {
             name: &file.to_string_lossy(),
             outcome: "skipped",
-            reason: Some("not a Markdown file"),
+            reason: Some("not a Markdown file, image or PDF"),
         };
         self.print(&record, false)
     }
 
-    /// Warns if the front matter of `file` is invalid, which does not prevent its import.
-    pub(super) fn check_front_matter(&self, file: &Path) {
-        self.check_front_matter_of(file, &read_note(file).unwrap_or_default());
+    /// Counts `file` if it is marked as unpublished. Warns if its front matter is invalid, which
+    /// does not prevent its import.
+    pub(super) fn check_front_matter(&mut self, file: &Path) {
+        if documents::is_markdown(file) {
+            self.check_front_matter_of(file, &read_note(file).unwrap_or_default());
+        }
     }
 
     /// Like [`Self::check_front_matter`], for a file that has been read.
-    pub(super) fn check_front_matter_of(&self, file: &Path, body: &[u8]) {
+    pub(super) fn check_front_matter_of(&mut self, file: &Path, body: &[u8]) {
+        if !documents::is_markdown(file) {
+            return;
+        }
+        self.unpublished += usize::from(documents::is_unpublished(body));
         if let Some(error) = documents::describe_invalid_front_matter(body) {
             let text = printable(&format!("{}: {error}", file.display()));
             self.bar
@@ -150,7 +168,14 @@ impl Tally {
             } else {
                 "files that are"
             };
-            skipped.push(format!("{total} {files} not Markdown ({kinds})"));
+            skipped.push(format!(
+                "{total} {files} not Markdown, image or PDF ({kinds})"
+            ));
+        }
+        match self.too_large {
+            0 => {}
+            1 => skipped.push("1 attachment over the size limit".to_owned()),
+            count => skipped.push(format!("{count} attachments over the size limit")),
         }
         match self.hidden {
             0 => {}
@@ -159,6 +184,23 @@ impl Tally {
         }
         if !skipped.is_empty() {
             say!("tidings: skipped {}", skipped.join(" and "));
+        }
+        self.report_unpublished();
+    }
+
+    fn report_unpublished(&self) {
+        let notes = match self.unpublished {
+            0 => return,
+            1 => "1 note".to_owned(),
+            count => format!("{count} notes"),
+        };
+        if self.skips_unpublished {
+            say!("tidings: skipped {notes} marked as unpublished");
+        } else {
+            say!(
+                "warning: included {notes} marked as unpublished, as by `draft: true` or \
+                 `publish: false`; --skip-unpublished skips such notes"
+            );
         }
     }
 

@@ -10,10 +10,11 @@ use client::{BatchError, Client, Entry};
 use tokio::task::JoinSet;
 use wire::DocPath;
 use wire::batch::BATCH_DOCUMENTS_MAX;
+use wire::limits::BODY_LEN_MAX;
 
-use super::place::{Outcome, place, read_note};
+use super::place::{Outcome, UNPUBLISHED, is_unpublished, place, read_note};
 use super::tally::Tally;
-use super::{Item, UNDER_WAY_MAX};
+use super::{ImportArgs, Item, UNDER_WAY_MAX};
 use crate::command::failure::Failure;
 
 /// A batch starts while fewer requests than this are in flight. The server works on each batch
@@ -31,7 +32,7 @@ const BATCHED_BYTES: usize = 8000;
 pub(super) struct Uploader<'a> {
     client: &'a Client,
     tally: &'a mut Tally,
-    update: bool,
+    args: &'a ImportArgs,
     uses_batches: bool,
     unknown_outcomes: usize,
     batch: Vec<PendingFile>,
@@ -56,11 +57,11 @@ enum Finished {
 }
 
 impl<'a> Uploader<'a> {
-    pub(super) fn new(client: &'a Client, tally: &'a mut Tally, update: bool) -> Self {
+    pub(super) fn new(client: &'a Client, tally: &'a mut Tally, args: &'a ImportArgs) -> Self {
         Self {
             client,
             tally,
-            update,
+            args,
             uses_batches: true,
             unknown_outcomes: 0,
             batch: Vec::new(),
@@ -81,6 +82,15 @@ impl<'a> Uploader<'a> {
             Err(outcome) => return self.tally.count(item.path.as_str(), &outcome),
         };
         self.tally.check_front_matter_of(&item.file, &body);
+        if self.args.skip_unpublished && is_unpublished(&item.file, &body) {
+            let mut reason = UNPUBLISHED.to_owned();
+            if known.is_some_and(|entry| !entry.is_archived) {
+                reason += "; it is already on the server, and `tidings archive` removes it";
+            }
+            return self
+                .tally
+                .count(item.path.as_str(), &Outcome::Skipped(reason));
+        }
         let file = PendingFile {
             item,
             body,
@@ -130,8 +140,11 @@ impl<'a> Uploader<'a> {
 
     async fn send_singles(&mut self) -> Result<(), Failure> {
         while let Some(file) = self.singles.pop_front() {
-            self.wait_for_fewer_than(UNDER_WAY_MAX).await?;
-            let (client, update) = (self.client.clone(), self.update);
+            // Large files that shared a slow link would all miss their deadlines.
+            let is_large = file.body.len() > BODY_LEN_MAX;
+            self.wait_for_fewer_than(if is_large { 1 } else { UNDER_WAY_MAX })
+                .await?;
+            let (client, update) = (self.client.clone(), self.args.update);
             self.requests.spawn(async move {
                 let known = file.known.as_ref();
                 let outcome = match place(&client, &file.item, file.body, known, update).await? {

@@ -1,4 +1,4 @@
-//! Finds the Markdown files of a folder and the document path of each.
+//! Finds the notes and attachments of a folder and the document path of each.
 
 use std::fs::{self, DirEntry};
 use std::io;
@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use documents::is_markdown;
 use wire::DocPath;
+use wire::attachment::is_attachment;
 
 use super::Item;
 use super::in_place::OWN_DIR;
@@ -20,7 +21,7 @@ pub(super) struct Found {
     pub(super) items: Vec<Item>,
     /// Files and directories that may hold notes but cannot be published.
     pub(super) refused: Vec<(PathBuf, Rejection)>,
-    /// Files that are not Markdown.
+    /// Files of other types.
     pub(super) others: Vec<PathBuf>,
     /// The number of hidden files, hidden directories and data directories.
     pub(super) hidden: usize,
@@ -71,7 +72,7 @@ impl Found {
             match classify(entry, dir) {
                 Ok(Kind::Directory(path)) => rest.push(Item { path, file }),
                 Ok(Kind::Hidden) => self.hidden += 1,
-                Ok(Kind::Note(path)) => notes.push(Item { path, file }),
+                Ok(Kind::File(path)) => notes.push(Item { path, file }),
                 Ok(Kind::Other) => self.others.push(file),
                 Err(rejection) => self.refused.push((file, rejection)),
             }
@@ -94,8 +95,8 @@ impl Found {
 
 enum Kind {
     Directory(DocPath),
+    File(DocPath),
     Hidden,
-    Note(DocPath),
     Other,
 }
 
@@ -114,10 +115,12 @@ fn classify(entry: &DirEntry, dir: &DocPath) -> Result<Kind, Rejection> {
         let name = name.to_str().ok_or(Rejection::Name)?;
         return Ok(Kind::Directory(dir.child(name)?));
     }
-    if kind.is_symlink() && (is_markdown(&file) || file.is_dir()) {
+    let is_note = is_markdown(&file);
+    let is_known = is_note || is_attachment(&name.to_string_lossy());
+    if kind.is_symlink() && (is_known || file.is_dir()) {
         return Err(Rejection::Link);
     }
-    if !is_markdown(&file) {
+    if !is_known {
         return Ok(Kind::Other);
     }
     if !kind.is_file() {
@@ -126,8 +129,11 @@ fn classify(entry: &DirEntry, dir: &DocPath) -> Result<Kind, Rejection> {
     if dir.segments().any(|segment| segment == VERSIONS_DIR) {
         return Err(Rejection::Reserved);
     }
-    let name = Path::new(&name).with_extension("md");
-    Ok(Kind::Note(
+    let mut name = PathBuf::from(name);
+    if is_note {
+        name.set_extension("md");
+    }
+    Ok(Kind::File(
         dir.child(name.to_str().ok_or(Rejection::Name)?)?,
     ))
 }
@@ -141,7 +147,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         for name in "z.MD a.md a.markdown b/x.1.markdown b/c/y.md .git/h.md p.png b/versions/v.md \
-                     data/.tidings/lock data/d.md"
+                     data/.tidings/lock data/d.md q.mp4"
             .split_whitespace()
         {
             fs::create_dir_all(at(name).parent().unwrap()).unwrap();
@@ -154,6 +160,7 @@ mod tests {
             paths,
             [
                 "/wiki/a.md",
+                "/wiki/p.png",
                 "/wiki/z.md",
                 "/wiki/b/x.1.md",
                 "/wiki/b/c/y.md"
@@ -161,6 +168,6 @@ mod tests {
         );
         let refused: Vec<_> = found.refused.into_iter().map(|(file, _)| file).collect();
         assert_eq!(refused, ["a.markdown", "b/versions/v.md", "out"].map(at));
-        assert_eq!((found.others, found.hidden), (vec![at("p.png")], 2));
+        assert_eq!((found.others, found.hidden), (vec![at("q.mp4")], 2));
     }
 }

@@ -83,6 +83,23 @@ impl Drop for Watcher {
 }
 
 #[test]
+fn a_large_attachment_that_one_node_imports_is_exported_from_another() {
+    let minio = Minio::shared();
+    let cluster = cluster(&minio, "");
+    let (a, b) = (cluster.node("a"), cluster.node("b"));
+    let folder = tempfile::tempdir().unwrap();
+    let body = Vec::from_iter((0..=u8::MAX).cycle().take(4_300_000));
+    std::fs::write(folder.path().join("scan.PDF"), &body).unwrap();
+    for (node, verb, directory) in [(&a, "import", "."), (&b, "export", "out")] {
+        let mut command = Command::new(BINARY);
+        command.args([verb, directory, "/", "--insecure", "--url", &node.url()]);
+        let output = command.current_dir(&folder).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert!(std::fs::read(folder.path().join("out/scan.PDF")).unwrap() == body);
+}
+
+#[test]
 fn nodes_share_documents_keys_and_cursors_with_hints_over_the_bus() {
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");

@@ -8,12 +8,15 @@ use std::fs;
 use std::path::Path;
 
 use client::{Client, Document, Draft, Error, Which};
+use tokio::sync::Mutex;
+use wire::attachment::is_attachment;
+use wire::limits::BODY_LEN_MAX;
 use wire::{ContentHash, DocPath, Metadata, Status};
 
 use super::folder::mount_depth;
 use super::plan::{Job, Remote, Synced};
 use crate::command::import::ImportArgs;
-use crate::command::import::place::{Outcome, check_note, refusal_of};
+use crate::command::import::place::{Outcome, UNPUBLISHED, check_note, is_unpublished, refusal_of};
 use crate::command::source::read_file;
 
 /// The metadata key of the marker, whose value is `MIRROR:CONTENT:MOUNT_DEPTH`.
@@ -27,6 +30,9 @@ pub(super) struct Syncer {
     client: Client,
     id: String,
     update: bool,
+    skips_unpublished: bool,
+    /// Held for a large attachment. Several that shared a slow link would all miss their deadlines.
+    large_transfer: Mutex<()>,
 }
 
 impl Syncer {
@@ -42,24 +48,35 @@ impl Syncer {
             client,
             id: short(ContentHash::of(format!("{source}\n{prefix}").as_bytes())),
             update: args.update,
+            skips_unpublished: args.skip_unpublished,
+            large_transfer: Mutex::new(()),
         }
     }
 
     /// Runs `job`. An error that concerns only this document is an outcome.
     pub(super) async fn sync(&self, job: &Job) -> Result<Synced, Error> {
         let (mut local, mut remote) = (job.local, job.remote);
+        let is_small = |file: fs::Metadata| file.len() <= BODY_LEN_MAX as u64;
+        let _guard = if is_attachment(job.path.name()) && !job.file.metadata().is_ok_and(is_small) {
+            Some(self.large_transfer.lock().await)
+        } else {
+            None
+        };
         let result = if job.is_removal {
             self.remove(job, &mut remote).await
         } else {
             let read = read_file(&job.file);
             local = read.as_deref().ok().map(ContentHash::of);
-            match check_note(read) {
+            match check_note(&job.file, read) {
+                Ok(body) if self.skips_unpublished && is_unpublished(&job.file, &body) => {
+                    Ok(Some(Outcome::Skipped(UNPUBLISHED.to_owned())))
+                }
                 Ok(body) => self.publish(job, body, &mut remote).await.map(Some),
                 Err(outcome) => Ok(Some(outcome)),
             }
         };
         let outcome = match result {
-            Err(error) if is_refusal(&error) => Some(refusal_of(&error)),
+            Err(error) if is_refusal(&error) => Some(refusal_of(&job.path, &error)),
             result => result?,
         };
         Ok(Synced {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use wire::{ContentHash, DocPath};
 
+use crate::command::import::place::is_unpublished;
 use crate::command::import::walk::{Rejection, walk};
 use crate::command::source::read_file;
 
@@ -30,16 +31,18 @@ pub(super) struct Folder {
     pub(super) refused: Vec<(PathBuf, Rejection)>,
     pub(super) others: Vec<PathBuf>,
     pub(super) hidden: usize,
+    skips_unpublished: bool,
     /// Set if a scan has found notes in the directory that is now at `root`.
     populated: Option<DirectoryId>,
 }
 
-/// A Markdown file.
+/// A Markdown file or an attachment.
 #[derive(Clone, Debug)]
 pub(super) struct Note {
     pub(super) file: PathBuf,
     /// `None` if the file cannot be read.
     pub(super) hash: Option<ContentHash>,
+    /// Also true for a note that `--skip-unpublished` skips, so that its document is archived.
     pub(super) is_empty: bool,
     /// `None` if the file must be read again by the next scan.
     stamp: Option<Stamp>,
@@ -47,7 +50,7 @@ pub(super) struct Note {
 
 impl Folder {
     /// A folder that has not been scanned.
-    pub(super) fn new(root: PathBuf, prefix: DocPath) -> Self {
+    pub(super) fn new(root: PathBuf, prefix: DocPath, skips_unpublished: bool) -> Self {
         Self {
             root,
             prefix,
@@ -55,6 +58,7 @@ impl Folder {
             refused: Vec::new(),
             others: Vec::new(),
             hidden: 0,
+            skips_unpublished,
             populated: None,
         }
     }
@@ -67,7 +71,11 @@ impl Folder {
             .items
             .into_iter()
             .map(|item| {
-                let note = Note::read(item.file, self.notes.get(&item.path));
+                let note = Note::read(
+                    item.file,
+                    self.notes.get(&item.path),
+                    self.skips_unpublished,
+                );
                 (item.path, note)
             })
             .collect();
@@ -78,7 +86,11 @@ impl Folder {
             refused: found.refused,
             others: found.others,
             hidden: found.hidden,
-            ..Self::new(self.root.clone(), self.prefix.clone())
+            ..Self::new(
+                self.root.clone(),
+                self.prefix.clone(),
+                self.skips_unpublished,
+            )
         }
     }
 
@@ -109,7 +121,7 @@ impl Folder {
 }
 
 impl Note {
-    fn read(file: PathBuf, previous: Option<&Self>) -> Self {
+    fn read(file: PathBuf, previous: Option<&Self>, skips_unpublished: bool) -> Self {
         let settled = jiff::Timestamp::now().as_second() - TIMESTAMP_STEP_SECONDS;
         let metadata = fs::symlink_metadata(&file).ok();
         let stamp = metadata.filter(|it| it.ctime() < settled).map(|it| {
@@ -121,10 +133,14 @@ impl Note {
             return note.clone();
         }
         let body = read_file(&file).ok();
+        let is_skipped = |body: &[u8]| skips_unpublished && is_unpublished(&file, body);
+        let is_empty = body
+            .as_ref()
+            .is_some_and(|body| body.is_empty() || is_skipped(body));
         Self {
             file,
             hash: body.as_deref().map(ContentHash::of),
-            is_empty: body.as_ref().is_some_and(Vec::is_empty),
+            is_empty,
             stamp: body.and(stamp),
         }
     }

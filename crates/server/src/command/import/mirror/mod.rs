@@ -49,9 +49,9 @@ pub(super) async fn run(args: &ImportArgs, prefix: DocPath) -> Result<(), Failur
     let mut mirror = Mirror {
         client: client.clone(),
         syncer: Arc::new(syncer),
-        folder: Arc::new(Folder::new(root, prefix)),
+        folder: Arc::new(Folder::new(root, prefix, args.skip_unpublished)),
         state: State::default(),
-        tally: Tally::new(args.connection.json, true),
+        tally: Tally::new(args),
         listed_at: None,
         reported: BTreeSet::new(),
         has_counted_others: false,
@@ -72,7 +72,7 @@ struct Mirror {
     listed_at: Option<Instant>,
     /// The problems of the previous scan, which are not reported again.
     reported: BTreeSet<(String, String)>,
-    /// The files that are not Markdown are counted once, even if the first pass is repeated.
+    /// The files of other types are counted once, even if the first pass is repeated.
     has_counted_others: bool,
     /// The warning is printed once, because others may keep writing below the prefix.
     has_reported_orphans: bool,
@@ -175,10 +175,7 @@ impl Mirror {
             if let Some(outcome) = self.state.record(&job, synced?)
                 && (is_first || outcome != Outcome::Unchanged)
             {
-                if matches!(
-                    outcome,
-                    Outcome::Created | Outcome::Unchanged | Outcome::Updated
-                ) {
+                if !matches!(outcome, Outcome::Refused(_)) {
                     self.tally.check_front_matter(&job.file);
                 }
                 self.tally.count(job.path.as_str(), &outcome)?;
@@ -216,7 +213,8 @@ impl Mirror {
             problems.insert((shown(&folder.root), reason.to_owned()));
         }
         for (name, reason) in problems.difference(&self.reported) {
-            self.tally.count(name, &Outcome::Refused(reason.clone()))?;
+            self.tally
+                .count(name, &Outcome::rejected(name, reason.clone()))?;
         }
         self.reported = problems;
         Ok(())

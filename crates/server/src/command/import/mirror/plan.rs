@@ -194,7 +194,7 @@ mod tests {
             .join(" ")
         };
 
-        let missing = Folder::new(root.clone(), DocPath::parse("/n").unwrap()).rescan();
+        let missing = Folder::new(root.clone(), DocPath::parse("/n").unwrap(), false).rescan();
         fs::create_dir(&root).unwrap();
         let mount_point = missing.rescan();
         fs::write(root.join("a.md"), "x").unwrap();
