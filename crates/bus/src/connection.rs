@@ -23,6 +23,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::error::Error;
 use crate::full::{Refusals, follow_stalls};
+use crate::headroom::Growth;
 use crate::quota::Quota;
 use crate::{credentials, lease, lock, log, random_id};
 
@@ -155,6 +156,7 @@ pub(crate) struct Shared {
     pub(crate) losses: AtomicU64,
     pub(crate) refusals: Refusals,
     pub(crate) quotas: Mutex<Vec<Quota>>,
+    pub(crate) growth: Growth,
     pub(crate) closing: CancellationToken,
     /// Each lease holds a read guard until it is released.
     pub(crate) leases: Arc<RwLock<()>>,
@@ -193,6 +195,7 @@ impl Bus {
             losses: AtomicU64::new(0),
             refusals: Refusals::default(),
             quotas: Mutex::default(),
+            growth: Growth::default(),
             closing: CancellationToken::new(),
             leases: Arc::default(),
             _tasks: dropped.clone().drop_guard(),

@@ -31,6 +31,9 @@ const LOG_QUIET_TIME: Duration = Duration::from_secs(60);
 /// How long after a refusal [`Bus::is_full`] is true. Sources retry their own writes more often.
 const FULL_TIME: Duration = Duration::from_secs(2);
 
+/// How long after a refusal readiness reports it. Longer than the interval of a scraper.
+const REPORT_TIME: Duration = Duration::from_secs(30);
+
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const SERVER_FULL: &str =
@@ -40,14 +43,20 @@ const SERVER_FULL: &str =
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     count: AtomicU64,
-    last: Mutex<Option<Instant>>,
+    last: Mutex<Option<(Instant, Error)>>,
     is_stalled: watch::Sender<bool>,
 }
 
 impl Refusals {
+    /// Counts and reports a write that has failed with `error`.
+    pub(crate) fn record(&self, stream: &str, error: &Error) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.report(stream, error);
+    }
+
     fn report(&self, stream: &str, error: &Error) {
-        let previous = lock(&self.last).replace(Instant::now());
-        if previous.is_none_or(|time| time.elapsed() >= LOG_QUIET_TIME) {
+        let previous = lock(&self.last).replace((Instant::now(), error.clone()));
+        if previous.is_none_or(|(time, _)| time.elapsed() >= LOG_QUIET_TIME) {
             tracing::error!(stream, "{error}. Writes resume when there is room");
         }
     }
@@ -61,8 +70,14 @@ impl Bus {
 
     /// True if NATS has just refused a write for lack of room, or cannot elect leaders without it.
     pub fn is_full(&self) -> bool {
-        let last = *lock(&self.0.refusals.last);
+        let last = lock(&self.0.refusals.last).as_ref().map(|(time, _)| *time);
         last.is_some_and(|time| time.elapsed() < FULL_TIME) || self.stall().is_some()
+    }
+
+    /// The error of the last write that was refused for lack of room, if that was recent.
+    pub(crate) fn last_refusal(&self) -> Option<Error> {
+        let (time, error) = lock(&self.0.refusals.last).clone()?;
+        (time.elapsed() < REPORT_TIME).then_some(error)
     }
 
     /// [`Error::Full`], while the streams have no leaders because the servers are full.
@@ -99,8 +114,7 @@ impl Bus {
             return response.into();
         };
         let error = Error::Full(cause.into());
-        self.0.refusals.count.fetch_add(1, Ordering::Relaxed);
-        self.0.refusals.report(stream, &error);
+        self.0.refusals.record(stream, &error);
         if cause == SERVER_FULL && self.replicas() > 1 {
             let name = stream.to_owned().into();
             // This fails only when the client has shut down.

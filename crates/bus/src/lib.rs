@@ -10,6 +10,7 @@ mod credentials;
 mod error;
 mod follower;
 mod full;
+mod headroom;
 mod lease;
 mod log;
 mod purge;

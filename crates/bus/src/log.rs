@@ -78,6 +78,8 @@ pub struct Head {
     pub floor: Seq,
     /// The size of the stored messages.
     pub bytes: u64,
+    /// True if any message has been dropped, purged or deleted.
+    pub has_holes: bool,
     /// True if [`Bus::start_epochs`] started the epoch.
     pub is_accepted: bool,
     /// Messages up to this sequence number were stored before the epoch began.
@@ -125,6 +127,8 @@ impl Bus {
         }));
         patiently(|| log.open()).await?;
         lock(&self.0.logs).push(Arc::downgrade(&log.0));
+        // The stream may be new, and have a limit of its own.
+        self.0.growth.request_measurement();
         Ok(log)
     }
 
@@ -341,6 +345,7 @@ impl Log {
             cursor: Cursor::new(epoch, Seq::new(state.last_sequence)),
             floor: Seq::new(state.first_sequence.saturating_sub(1)),
             bytes: state.bytes,
+            has_holes: state.messages < state.last_sequence,
             subject: subject.clone(),
         })
     }
@@ -356,8 +361,8 @@ pub(crate) fn check_leader(info: &Info) -> Result<(), Error> {
     if cluster.leader.is_none() {
         // A node that was not running when NATS became full cannot tell the two causes apart.
         return Err(Error::unavailable(
-            "the stream has no leader; most NATS servers must be running and below \
-             `max_file_store`",
+            "the stream has no leader; start a majority of the NATS servers (2 of 3), and check \
+             that they are below `max_file_store`",
         ));
     }
     // `active` is zero for a replica that has never responded.

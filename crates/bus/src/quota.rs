@@ -1,23 +1,25 @@
 //! Measures the cluster's file storage against each limit that can refuse a write.
 
 use std::fmt;
-use std::time::Duration;
 
 use async_nats::jetstream::stream::{DiscardPolicy, Info, StorageType};
 use async_nats::{HeaderMap, Request, header};
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
-use tokio::time::sleep;
 
 use crate::connection::{Bus, call, stream_info};
 use crate::error::Error;
 use crate::log::{IMPOSSIBLE_SEQUENCE, check_leader, is_conflict, publish};
 use crate::{lock, random_id};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(15);
+pub(crate) const SERVER: &str = "server";
+pub(crate) const ACCOUNT: &str = "account";
 
 /// The share of a limit from which it is reported. The alert rule has the same.
 const WARNING_PERCENT: u128 = 80;
+
+/// The share of a limit from which only the [headroom](crate::headroom) is left.
+const FULL_PERCENT: u128 = 90;
 
 /// The use of one limit on file storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,13 +30,29 @@ pub struct Quota {
     pub used: u64,
     /// Absent if [`Config::storage_bytes`](crate::Config::storage_bytes) does not give a server's.
     pub limit: Option<u64>,
+    /// How many times each stored byte counts.
+    pub(crate) copies: u64,
 }
 
 impl Quota {
     /// True from 80 % of the limit.
     pub fn is_nearly_full(&self) -> bool {
-        let is_near = |limit| u128::from(self.used) * 100 >= u128::from(limit) * WARNING_PERCENT;
-        self.limit.is_some_and(is_near)
+        self.has_reached(WARNING_PERCENT)
+    }
+
+    /// True from 90 % of the limit, where the event log refuses appends.
+    pub fn is_full(&self) -> bool {
+        self.has_reached(FULL_PERCENT)
+    }
+
+    /// True if it limits the writes to `stream`.
+    pub(crate) fn covers(&self, stream: &str) -> bool {
+        [SERVER, ACCOUNT, stream].contains(&&*self.scope)
+    }
+
+    fn has_reached(&self, percent: u128) -> bool {
+        let is_reached = |limit| u128::from(self.used) * 100 >= u128::from(limit) * percent;
+        self.limit.is_some_and(is_reached)
     }
 }
 
@@ -55,9 +73,10 @@ impl Bus {
         let account: Value = call(self.jetstream(), "INFO".into(), &json!({})).await??;
         let replicas = self.replicas() as u64;
         let mut quotas = vec![Quota {
-            scope: "server".into(),
+            scope: SERVER.into(),
             used: account["storage"].as_u64().unwrap_or_default() / replicas,
             limit: self.0.storage_bytes,
+            copies: 1,
         }];
         quotas.extend(account_quota(&account, replicas));
         for Info { config, state, .. } in self.file_logs().await? {
@@ -66,6 +85,7 @@ impl Bus {
                     scope: config.name,
                     used: state.bytes,
                     limit: Some(config.max_bytes.cast_unsigned()),
+                    copies: 1,
                 });
             }
         }
@@ -82,20 +102,31 @@ impl Bus {
         let monitor = async {
             loop {
                 // The followers report outages.
-                if let Ok(quotas) = self.measure_quotas().await {
-                    let previous = std::mem::replace(&mut *lock(&self.0.quotas), quotas.clone());
-                    for quota in quotas.iter().filter(|quota| quota.is_nearly_full()) {
-                        let is_known =
-                            |old: &Quota| old.scope == quota.scope && old.is_nearly_full();
-                        if !previous.iter().any(is_known) {
-                            tracing::warn!("NATS storage is nearly full: {quota}; raise the limit");
-                        }
-                    }
-                }
-                sleep(POLL_INTERVAL).await;
+                let _ = self.update_quotas().await;
+                self.measurement_due().await;
             }
         };
         self.0.closing.run_until_cancelled(monitor).await;
+    }
+
+    pub(crate) async fn update_quotas(&self) -> Result<Vec<Quota>, Error> {
+        let quotas = self.measure_quotas().await?;
+        let previous = std::mem::replace(&mut *lock(&self.0.quotas), quotas.clone());
+        for quota in quotas.iter().filter(|quota| quota.is_nearly_full()) {
+            let is_known = |old: &Quota| old.scope == quota.scope && old.is_nearly_full();
+            if !previous.iter().any(is_known) {
+                let state = if quota.is_full() {
+                    "full"
+                } else {
+                    "nearly full"
+                };
+                tracing::warn!(
+                    "NATS storage is {state}: {quota}; trim and compact the event log, or raise \
+                     the limit"
+                );
+            }
+        }
+        Ok(quotas)
     }
 
     /// Fails unless every log on disk has a leader that accepts writes. Stores nothing: NATS checks
@@ -149,8 +180,9 @@ fn account_quota(account: &Value, replicas: u64) -> Option<Quota> {
     };
     let limit = usage["limits"]["max_storage"].as_u64();
     Some(Quota {
-        scope: "account".into(),
+        scope: ACCOUNT.into(),
         used: usage["storage"].as_u64()? / copies,
         limit: Some(limit.filter(|bytes| *bytes > 0)?),
+        copies: replicas / copies,
     })
 }

@@ -186,6 +186,7 @@ pub(super) async fn follow(replica: &Replica, cache: Arc<Cache>) -> String {
             }
             next = (bytes < APPLY_BYTES).then(|| follower.try_next()).flatten();
         }
+        replica.log.count_growth(bytes as u64);
         let (target, position) = (cache.clone(), replica.applied());
         let records: Arc<[Record]> = records.into();
         let job = move |writer: &mut Writer| target.apply(writer, position, &records);

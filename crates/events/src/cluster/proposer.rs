@@ -131,6 +131,8 @@ impl<'a> Proposer<'a> {
         if self.is_in_doubt || replica.applied().claim.is_none() && !batch.is_empty() {
             return self.claim().await;
         }
+        let admitted = self.keep_headroom(batch).await?;
+        let batch = admitted.as_ref().unwrap_or(batch);
         // A sender can be ahead of this node.
         let term = forwarded.values().map(|it| it.term).max();
         replica.wait_for_offset(term.unwrap_or(0)).await;
@@ -149,6 +151,33 @@ impl<'a> Proposer<'a> {
             self.settle(batch).await?;
         }
         Ok(())
+    }
+
+    /// While NATS has room only for trims, deletes and snapshots, refuses the appends of `batch`
+    /// and returns the rest. The retry of a stored append still gets its result.
+    async fn keep_headroom(&self, batch: &Batch) -> Result<Option<Batch>, AppendError> {
+        let replica = self.replica;
+        let Some(error) = replica.log.headroom_error() else {
+            return Ok(None);
+        };
+        replica.catch_up().await.map_err(retryable)?;
+        self.settle(batch).await?;
+        let (appends, rest): (Batch, Batch) = (self.still_pending(batch).into_iter())
+            .partition(|(_, command)| matches!(**command, Command::Append { .. }));
+        let refusals = appends.iter().map(|(number, _)| {
+            replica.log.report_refusal(&error);
+            let fault = Fault::detailed(Code::StorageFull, error.to_string());
+            (*number, Err(fault))
+        });
+        replica.resolve(refusals.collect());
+        Ok(Some(rest))
+    }
+
+    fn still_pending(&self, batch: &Batch) -> Batch {
+        let (mut pending, _) = self.replica.batch();
+        let last = batch.last().map_or(0, |(number, _)| *number);
+        pending.retain(|(number, _)| *number <= last);
+        pending
     }
 
     /// Becomes the writer, which ends every earlier attempt of any node.
@@ -227,9 +256,7 @@ impl<'a> Proposer<'a> {
 
     /// Replies to the commands of `batch` that were not stored and that would not be now.
     async fn settle(&self, batch: &Batch) -> Result<(), AppendError> {
-        let (mut left, _) = self.replica.batch();
-        let last = batch.last().map_or(0, |(number, _)| *number);
-        left.retain(|(number, _)| *number <= last);
+        let left = self.still_pending(batch);
         if left.is_empty() {
             return Ok(());
         }

@@ -52,7 +52,12 @@ pub(super) async fn restore(replica: &Replica, mut hole: Cursor) -> Result<(), S
             return Ok(());
         }
     }
-    Err(loss(&hole, Reset::Hole))
+    Err(format!(
+        "messages up to {} are missing, and no snapshot replaces them; run `tidings events \
+         compact` on a node that still serves the event log, and restart this one. If there is \
+         none, see docs/operations/cluster.md#the-event-log",
+        hole.seq
+    ))
 }
 
 /// Adds the changes of `part` that continue the cache. Returns its base if the cache has that.

@@ -76,7 +76,8 @@ pub(super) async fn run(replica: &Replica, mut requests: Receiver<Request>) {
 
 async fn on_request(replica: &Replica, unfinished: &mut Option<Snapshot>) -> Result<u64, Fault> {
     replica.catch_up().await?;
-    if !replica.shard.has_removals() {
+    // A snapshot also replaces messages that NATS has lost.
+    if !replica.shard.has_removals() && !replica.log.head().await.map_err(bus_fault)?.has_holes {
         return Ok(0);
     }
     // An earlier snapshot may have events that were trimmed since.
@@ -113,6 +114,11 @@ async fn finish(
     let Some(snapshot) = unfinished else {
         return Ok(0);
     };
+    if let Err(fault) = snapshot.check_room(replica).await {
+        // The next one may be smaller.
+        *unfinished = None;
+        return Err(fault);
+    }
     let before = replica.log.head().await.map_err(bus_fault)?;
     while snapshot.stored.seq < snapshot.base.tail.seq {
         snapshot.store_part(replica).await?;
@@ -121,6 +127,8 @@ async fn finish(
     let base = replica.cursor(snapshot.base.offset);
     replica.log.purge(&base).await.map_err(bus_fault)?;
     *unfinished = None;
+    // This node then accepts appends at once.
+    replica.log.measure_room().await;
     let after = replica.log.head().await.map_err(bus_fault)?;
     let freed_bytes = before.bytes.saturating_sub(after.bytes);
     let stream = replica.log.stream();
@@ -136,14 +144,43 @@ impl Snapshot {
         }
     }
 
-    async fn store_part(&mut self, replica: &Replica) -> Result<(), Fault> {
+    /// Fails unless the remaining parts fit. Some of them would leave no room for another trim.
+    async fn check_room(&self, replica: &Replica) -> Result<(), Fault> {
+        let room = replica.log.measure_room().await;
+        // A snapshot is smaller than the journal.
+        let Some(room) = room.filter(|room| *room < replica.shard.journal.bytes()) else {
+            return Ok(());
+        };
+        let mut bytes = 0;
+        let mut after = self.stored;
+        while after.seq < self.base.tail.seq {
+            let (part, tail) = self.part_after(replica, after).await?;
+            bytes += part.len() as u64;
+            if bytes > room {
+                return Err(bus_fault(Error::Full(format!(
+                    "the events that remain in {} do not fit in the {} KiB that are left for \
+                     their snapshot; trim or delete more, or raise the limit",
+                    replica.log.stream(),
+                    room >> 10
+                ))));
+            }
+            after = tail;
+        }
+        Ok(())
+    }
+
+    async fn part_after(&self, replica: &Replica, after: Tail) -> Result<(Vec<u8>, Tail), Fault> {
         let shard = replica.shard.clone();
-        let Self { base, stored } = *self;
-        let encoded = unblock(move || Ok(encode_part(&shard, base, stored))).await;
-        let (part, tail) = encoded.map_err(|error| unavailable(&error.to_string()))??;
+        let base = self.base;
+        let encoded = unblock(move || Ok(encode_part(&shard, base, after))).await;
+        encoded.map_err(|error| unavailable(&error.to_string()))?
+    }
+
+    async fn store_part(&mut self, replica: &Replica) -> Result<(), Fault> {
+        let (part, tail) = self.part_after(replica, self.stored).await?;
         let appending = async {
             append(replica, &part).await?;
-            if tail == base.tail {
+            if tail == self.base.tail {
                 // Idle followers fetch the stream's last message each second, so it must be small.
                 append(replica, &[]).await?;
             }

@@ -365,6 +365,13 @@ fn a_hole_stops_the_shard() {
     assert_eq!(append(&late, "a/b/c", "4").unwrap_err().code, Code::Unready);
     assert_eq!(subscribe(&late, "*").unwrap_err().code, Code::Unready);
     assert_eq!(payloads(&log, "a/b/c"), ["1", "2", "3"]);
+
+    assert!(problem(&late).contains("run `tidings events compact`"));
+    drop(late);
+    log.compact().unwrap();
+    let restarted = cluster.node("b");
+    append(&restarted, "a/b/c", "4").unwrap();
+    assert_eq!(payloads(&restarted, "a/b/c"), ["1", "2", "3", "4"]);
 }
 
 #[test]

@@ -8,6 +8,8 @@ use crate::engine;
 
 const RETRY: &str = "tidings doctor   # after correcting this";
 const RAISE_LIMIT: &str = "raise the limit in NATS; see docs/operations/cluster.md#storage";
+const MAKE_ROOM: &str = "tidings events compact   # after a trim or delete; or raise the limit in \
+                         NATS, see docs/operations/cluster.md#when-nats-is-full";
 const STORAGE: &str = "bus-storage";
 
 pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
@@ -43,18 +45,17 @@ async fn bus(settings: &Settings) -> anyhow::Result<Vec<Finding>> {
         Err(error) => Finding::bad(
             "bus",
             format!("JetStream accepts no writes: {error}"),
-            "check that most NATS servers are running, and have not reached `max_file_store`",
+            "start a majority of the NATS servers, and check that they are below `max_file_store`",
         ),
     }];
     match bus.measure_quotas().await {
-        Ok(quotas) => found.extend(storage(&quotas, bus.client().max_payload() as u64)),
+        Ok(quotas) => found.extend(storage(&quotas)),
         Err(error) => found.push(Finding::warn(STORAGE, error.to_string(), RETRY)),
     }
     Ok(found)
 }
 
-/// A quota is full if a message of `max_payload` bytes no longer fits.
-fn storage(quotas: &[Quota], max_payload: u64) -> impl Iterator<Item = Finding> {
+fn storage(quotas: &[Quota]) -> impl Iterator<Item = Finding> {
     let has_limit = quotas.iter().any(|quota| quota.limit.is_some());
     quotas.iter().map(move |quota| match quota.limit {
         None if !has_limit => Finding::warn(
@@ -62,11 +63,9 @@ fn storage(quotas: &[Quota], max_payload: u64) -> impl Iterator<Item = Finding> 
             format!("{quota}; its limit is unknown, so nothing warns before it is full"),
             "give the NATS account a limit, or set `bus.storage_bytes` to `max_file_store`",
         ),
-        Some(limit) if quota.is_nearly_full() && quota.used + max_payload > limit => {
-            Finding::bad(STORAGE, format!("{quota}, and is full"), RAISE_LIMIT)
-        }
+        _ if quota.is_full() => Finding::bad(STORAGE, format!("{quota}, and is full"), MAKE_ROOM),
         _ if quota.is_nearly_full() => {
-            Finding::warn(STORAGE, format!("{quota}, and is nearly full"), RAISE_LIMIT)
+            Finding::warn(STORAGE, format!("{quota}, and is nearly full"), MAKE_ROOM)
         }
         _ => Finding::ok(STORAGE, quota.to_string()),
     })

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bus::{Bus, LogConfig};
 use testkit::nats::Nats;
-use testkit::process::{ServerProcess, wait_for};
+use testkit::process::{ServerProcess, ask, wait_for};
+use wire::ContentHash;
 
 use super::{BINARY, Cluster};
 use crate::channel_history::CHANNELS;
@@ -124,4 +125,47 @@ async fn one_full_server_is_reported_by_every_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_full_servers_are_reported_by_every_source() {
     every_source_reports_a_full_storage_and_recovers(3).await;
+}
+
+/// Appends 8 KiB that cannot be compressed, under the idempotency key `number`.
+fn append(node: &ServerProcess, number: usize) -> (u16, String) {
+    let hashes = (0..128).map(|at| ContentHash::of(format!("{number} {at}").as_bytes()).hex());
+    let body = format!(r#"[{{"type":"t","data":"{}"}}]"#, String::from_iter(hashes));
+    let key = format!("Idempotency-Key: key{number}\r\n");
+    ask(node.http(), "POST", "/v1/events/o/t/1", &key, &body).unwrap()
+}
+
+#[test]
+fn a_trim_and_a_compaction_free_a_full_stream() {
+    let mut cluster = Cluster::new(SETTINGS);
+    cluster.environment = vec![("TIDINGS_BUS_SHARD_BYTES".into(), "2097152".into())];
+    let nodes = [cluster.node("a"), cluster.node("b")];
+    let post = |path: &str| nodes[1].web("POST", path, "", "").unwrap();
+    let storage = |node: &ServerProcess| node.admin_get("/readyz/storage").unwrap();
+    let stored = (0..).find(|number| append(&nodes[0], *number).0 >= 300);
+    let stored = stored.unwrap();
+    wait_for("both nodes", || storage(&nodes[1]).0 == 503);
+    for node in &nodes {
+        let (status, body) = append(node, stored);
+        assert!(status == 507 && body.contains("events compact"), "{body}");
+        assert!(append(node, stored - 1).0 < 300, "a retry gets its result");
+    }
+
+    assert_eq!(post("/v1/events/o/t/1?trim=2").0, 200);
+    let (status, body) = post("/v1/event-log/compact");
+    assert!(
+        status == 507 && body.contains("trim or delete more"),
+        "{body}"
+    );
+
+    assert_eq!(post(&format!("/v1/events/o/t/1?trim={stored}")).0, 200);
+    let (status, body) = post("/v1/event-log/compact");
+    assert_eq!(status, 200, "{body}");
+    assert!(append(&nodes[1], stored).0 < 300);
+    wait_for("the other node", || append(&nodes[0], stored + 1).0 < 300);
+    let (_, events) = cluster
+        .node("c")
+        .web("GET", "/v1/events/o/t/1", "", "")
+        .unwrap();
+    assert_eq!(events.matches(r#""data""#).count(), 3, "{events:.200}");
 }
