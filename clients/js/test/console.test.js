@@ -21,6 +21,8 @@ insert into tasks values (1, 1, 'ann', '<i>Tea</i>'), (2, 1, 'bob', 'Milk')`;
 const CONFIG = `
 [database]
 url = "sqlite:app.db"
+[auth]
+jwt_secret = "a secret of at least thirty-two bytes"
 [limits.web]
 rate_per_second = 0
 [queries.board]
@@ -104,6 +106,11 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
 
   await follow("Overview");
   await shown("#cards", "Live queries");
+  await shown(".notice", "flagged: Reads all results");
+  await shown(".title", "Needs attention");
+  const forged = { headers: { authorization: "Bearer not.a.jwt" } };
+  await Promise.all(Array.from({ length: 5 }, () => fetch(`${server.url}/v1/whoami`, forged)));
+  await shown(".notice", "Fix: check the tokens that your application issues");
   await follow("board");
   await shown(".plan .scan", "SCAN n");
   await server.sql(await page.locator(".notice pre").innerText());

@@ -11,6 +11,7 @@
 
 mod fetches;
 mod keys;
+mod rejections;
 mod signer;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -27,6 +28,7 @@ use crate::Claims;
 use fetches::Fetches;
 use keys::Key;
 pub use keys::{KEYS_MAX, KeyError, Keys, SECRET_LEN_MIN};
+use rejections::Rejections;
 pub use signer::Signer;
 
 /// Bytes of a token. One that lists 200 groups by UUID has about 11 KiB.
@@ -69,6 +71,7 @@ pub struct Verifier {
     /// The keys of the JWKS document that was fetched last.
     fetched: ArcSwap<Keys>,
     fetches: Mutex<Fetches>,
+    rejections: Rejections,
     expected: Expected,
     splits_only_scopes: bool,
 }
@@ -81,6 +84,7 @@ impl Verifier {
             own,
             fetched: ArcSwap::default(),
             fetches: Mutex::default(),
+            rejections: Rejections::default(),
             expected,
             splits_only_scopes: false,
         }
@@ -125,13 +129,33 @@ impl Verifier {
 
     /// The claims of `token`, if it is good at `now`.
     pub fn verify(&self, token: &str, now: Timestamp) -> Result<Claims, TokenError> {
+        let reject = |error: &TokenError, signed: &Map<String, Value>| {
+            let cause = rejections::cause(*error, signed, &self.expected);
+            self.rejections.reject(cause, now);
+        };
+        let members = self
+            .signed_claims(token)
+            .inspect_err(|error| reject(error, &Map::new()))?;
+        let expires = self
+            .check_claims(&members, now)
+            .inspect_err(|error| reject(error, &members))?;
+        self.rejections.accept();
+        Ok(Claims::new(members, Some(expires)).splitting_only_scopes(self.splits_only_scopes))
+    }
+
+    /// For the operator: the cause and the fix, if all recent tokens were rejected.
+    pub fn warning(&self, now: Timestamp) -> Option<String> {
+        self.rejections.warning(now)
+    }
+
+    fn signed_claims(&self, token: &str) -> Result<Map<String, Value>, TokenError> {
         if token.len() > TOKEN_LEN_MAX {
             return Err(TokenError::TooLong);
         }
         let header = jsonwebtoken::decode_header(token).map_err(|error| refusal(error.kind()))?;
         let fetched = self.fetched.load();
         let keys = self.own.iter().chain(fetched.iter());
-        let members = check_signature(token, &header, keys).map_err(|error| {
+        check_signature(token, &header, keys).map_err(|error| {
             // Configured keys have no id, so failing against them says nothing about this key.
             let is_unknown = keys::is_supported(header.alg)
                 && !fetched.has(header.kid.as_deref())
@@ -141,21 +165,21 @@ impl Verifier {
             } else {
                 error
             }
-        })?;
-        self.check_claims(members, now)
+        })
     }
 
+    /// Returns when the token expires.
     fn check_claims(
         &self,
-        members: Map<String, Value>,
+        members: &Map<String, Value>,
         now: Timestamp,
-    ) -> Result<Claims, TokenError> {
-        let expires = date(&members, "exp")?.ok_or(TokenError::NoExpiry)?;
+    ) -> Result<Timestamp, TokenError> {
+        let expires = date(members, "exp")?.ok_or(TokenError::NoExpiry)?;
         let expires = later(expires);
         if now >= expires {
             return Err(TokenError::Expired);
         }
-        if date(&members, "nbf")?.is_some_and(|begins| later(now) < begins) {
+        if date(members, "nbf")?.is_some_and(|begins| later(now) < begins) {
             return Err(TokenError::NotYetValid);
         }
         let Expected { audience, issuer } = &self.expected;
@@ -172,7 +196,7 @@ impl Verifier {
         {
             return Err(TokenError::Issuer);
         }
-        Ok(Claims::new(members, Some(expires)).splitting_only_scopes(self.splits_only_scopes))
+        Ok(expires)
     }
 }
 

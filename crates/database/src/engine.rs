@@ -67,6 +67,11 @@ pub trait Database: Debug + Send + Sync {
         Ok(Vec::new())
     }
 
+    /// Describes a lock that keeps reads from a table: the table, the holder and the fix.
+    async fn lock_holder(&self) -> Result<Option<String>, Error> {
+        Ok(None)
+    }
+
     /// Installs what `capture` needs and streams changes until an error occurs. It never
     /// reconnects or skips a change: the caller starts a new stream and reads its results again.
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error;

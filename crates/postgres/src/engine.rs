@@ -381,6 +381,10 @@ impl Database for Postgres {
         extend::extend(&self.control, &self.views, &*self.progress()?, capture).await
     }
 
+    async fn lock_holder(&self) -> Result<Option<String>, Error> {
+        crate::locks::holder(&self.control).await
+    }
+
     fn replan(&self) {
         self.is_outdated.store(true, Ordering::Relaxed);
     }

@@ -47,12 +47,29 @@ pub(crate) async fn connect(
             Err(mut failure) => {
                 if let Error::Unavailable(message) | Error::Setup(message) = &mut failure.error {
                     *message += &format!(" (host {:?}, port {})", host.name, host.port);
+                    message.extend(fix_for(&failure.code).map(|fix| format!("; {fix}")));
                 }
                 result = result.or(Err(failure));
             }
         }
     }
     result
+}
+
+/// What to do about a connection that Postgres has refused with this SQLSTATE.
+fn fix_for(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "28P01" => {
+            "put the role's current password in the URL or in PGPASSWORD, and restart Tidings"
+        }
+        "28000" => "check that the role exists and can log in, and that pg_hba.conf admits it",
+        "3D000" => "correct the database's name in the URL",
+        "53300" => {
+            "close the idle sessions in pg_stat_activity, or raise `max_connections`, \
+             `max_wal_senders` or the role's limit"
+        }
+        _ => return None,
+    })
 }
 
 struct Handshake<'a> {

@@ -16,6 +16,7 @@ mod failure;
 mod flush;
 mod handshake;
 mod impersonate;
+mod locks;
 mod monitor;
 pub mod notify;
 pub mod pgoutput;

@@ -54,12 +54,24 @@ pub(crate) async fn server_problems(
     let row = row.concat();
     let found = PROBLEMS.iter().enumerate().filter(|it| row.flag(it.0));
     let mut problems = Vec::from_iter(found.map(|it| (*it.1).to_owned()));
-    for (index, setting) in [(4, "max_replication_slots"), (6, "max_wal_senders")] {
+    let limits = [
+        (
+            4,
+            "max_replication_slots",
+            "drop a slot that `select slot_name from pg_replication_slots where not active` lists",
+        ),
+        (
+            6,
+            "max_wal_senders",
+            "end a session that `pg_stat_replication` lists",
+        ),
+    ];
+    for (index, setting, free_one) in limits {
         let (limit, used) = (row.int(index), row.int(index + 1));
         if used >= limit {
             problems.push(format!(
-                "`{setting}` ({limit}) is exhausted; restart Postgres after: \
-                 ALTER SYSTEM SET {setting} = {};",
+                "`{setting}` ({limit}) is exhausted; {free_one} if nothing needs it, or run \
+                 `ALTER SYSTEM SET {setting} = {};` and restart Postgres",
                 limit + 4
             ));
         }

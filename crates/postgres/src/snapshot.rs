@@ -136,8 +136,9 @@ impl Progress {
 
     fn sample(&self, rows: &[Row]) -> Result<Sample, Error> {
         let Some(row) = rows.first() else {
-            let message = "the replication slot is gone, or `database.url` and \
-                `database.replication_url` lead to different databases";
+            let message = "the replication slot is gone; Tidings creates another. If this \
+                repeats, `database.url` and `database.replication_url` may lead to different \
+                databases";
             return Err(Error::Unavailable(message.into()));
         };
         let snapshot = XidSnapshot::parse(row.text(0)).ok_or(Malformed)?;

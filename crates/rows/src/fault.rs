@@ -30,11 +30,12 @@ pub(crate) fn unavailable() -> Fault {
     Fault::new(Code::DatabaseUnavailable).retry_after(RETRY_SOON)
 }
 
-/// The fault for an error of the query or mutation `name`, which ran `templates`.
+/// The fault for an error of a query or mutation, which ran `templates`. An error that clients
+/// are not shown is logged, if there is a name to log it under.
 pub(crate) fn failed(
     error: &Error,
     code: Code,
-    name: &str,
+    logged_as: Option<&str>,
     inputs: &Inputs,
     templates: &[&Template],
 ) -> Fault {
@@ -62,8 +63,10 @@ pub(crate) fn failed(
             named.map_or_else(|| Fault::detailed(Code::BadParameter, message), unbound)
         }
         _ => {
-            let sql = Vec::from_iter(templates.iter().map(|template| &*template.sql));
-            warn!(name, error = redact(error, &sql), "{}", code.message());
+            if let Some(name) = logged_as {
+                let sql = Vec::from_iter(templates.iter().map(|template| &*template.sql));
+                warn!(name, error = redact(error, &sql), "{}", code.message());
+            }
             match error {
                 Error::Timeout => Fault::detailed(code, error.to_string()),
                 _ => code.into(),

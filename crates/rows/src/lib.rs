@@ -24,6 +24,7 @@ mod fault;
 mod full;
 mod inspect;
 mod live;
+mod locks;
 mod manifest;
 mod matcher;
 mod metrics;

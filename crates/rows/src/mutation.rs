@@ -330,6 +330,7 @@ impl Call<'_> {
     }
 
     fn failed(&self, error: &Error) -> Fault {
+        self.shared.locks.suspect(error);
         if let Error::StorageFull(message) = error {
             self.shared.full.record(message);
         }
@@ -342,7 +343,7 @@ impl Call<'_> {
         fault::failed(
             error,
             Code::MutationFailed,
-            self.name,
+            Some(self.name),
             &plan.inputs,
             &templates,
         )

@@ -108,6 +108,9 @@ async fn run(slot: Slot, work: Work) {
         Work::Round(mut round) => {
             round.restored = restore(shared, &round.to_restore).await;
             let outcome = read(shared, &mut round).await;
+            if let Err(error) = &outcome {
+                shared.locks.suspect(error);
+            }
             shared.matcher(|matcher| matcher.finish_round(round, &outcome, Instant::now()));
         }
     }

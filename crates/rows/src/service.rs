@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::config::{Config, Limits, MemoryBudget};
 use crate::live::handle::HandleKey;
@@ -84,6 +84,7 @@ impl Rows {
     pub async fn run(&self) {
         tokio::join!(
             self.follow(),
+            self.watch_locks(),
             refresh::run_work(&self.0),
             refresh::run_checks(&self.0),
             resume::run_saves(&self.0)
@@ -285,6 +286,7 @@ impl Rows {
                 match &error {
                     _ if status.stream.is_none() || status.error.as_ref() == Some(&error) => {}
                     Error::SchemaChanged => info!("the schema changed; planning queries again"),
+                    Error::Setup(_) => error!(%error, "the database change stream stopped"),
                     _ => warn!(%error, "the database change stream stopped; reconnecting"),
                 }
                 status.error = Some(error);
@@ -351,6 +353,7 @@ impl Rows {
     /// Ends the stream when fewer than `count` declarations use a locked table.
     async fn replan_once_unlocked(&self, config: &Config, count: usize) -> Infallible {
         loop {
+            self.0.locks.suspect(&Error::Locked);
             sleep(RECONNECT_MAX / 2).await;
             let schema = Box::pin(Schema::load_unlocked(
                 &*self.0.database,
@@ -411,7 +414,7 @@ impl Sink for StreamSink {
         let Ok(previous) = previous else { return };
         for problem in &self.schema.problems {
             if !previous.schema.problems.contains(problem) {
-                warn!("disabled until the database is corrected: {problem}");
+                warn!("disabled until it fits the database again: {problem}");
             }
         }
     }

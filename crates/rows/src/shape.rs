@@ -319,7 +319,7 @@ impl Rows {
             explain(fault::failed(
                 &error,
                 Code::QueryFailed,
-                name,
+                Some(name),
                 inputs,
                 &[&plan.select],
             ))

@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use crate::config::{Config, Limits};
 use crate::full::FullDatabase;
 use crate::live::handle::HandleKey;
+use crate::locks::Locks;
 use crate::matcher::{Grant, Matcher, RESTART_WAIT, Stream, resume_id};
 use crate::metrics::Metrics;
 use crate::outbox::Outbox;
@@ -51,6 +52,7 @@ pub(crate) struct Shared {
     pub(crate) quota: Quota,
     pub(crate) outbox: Outbox,
     pub(crate) full: FullDatabase,
+    pub(crate) locks: Locks,
     pub(crate) sleep: Sleep,
     pub(crate) has_work: Notify,
     pub(crate) has_unsaved: Notify,
@@ -85,6 +87,7 @@ impl Shared {
             quota: Quota::default(),
             outbox: Outbox::default(),
             full: FullDatabase::default(),
+            locks: Locks::default(),
             has_work: Notify::new(),
             has_unsaved: Notify::new(),
             saved: Mutex::default(),

@@ -89,7 +89,7 @@ impl Disks {
             let Sample { space, level } = *disk.sample();
             let space = space.filter(|_| level == Level::Full)?;
             Some(format!(
-                "the disk of {} is full: {space}",
+                "the disk of {} is full: {space}; free some space, and writes resume by themselves",
                 disk.path.display()
             ))
         })
@@ -201,8 +201,8 @@ impl fmt::Display for Space {
             ByteSize(self.free_bytes),
             ByteSize(self.bytes)
         )?;
-        if self.inodes > 0 {
-            write!(f, ", and {} inodes", self.free_inodes)?;
+        if self.inodes > 0 && self.free_inodes < 2 * LOW_INODES {
+            write!(f, ", and room for {} more files", self.free_inodes)?;
         }
         Ok(())
     }

@@ -86,7 +86,7 @@ fn examine(args: &DoctorArgs) -> anyhow::Result<bool> {
     let findings = findings(&settings);
     let text = match args.json {
         true => printable_json(&finding::as_json(&findings)),
-        false => printable_lines(&finding::as_lines(&findings)),
+        false => printable_lines(&finding::as_lines(&finding::arrange(&findings))),
     };
     io::stdout().write_all(text.as_bytes())?;
     Ok(findings.iter().all(|finding| finding.level != Level::Bad))

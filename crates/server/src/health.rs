@@ -18,8 +18,8 @@ use crate::engine;
 /// The admin listener has its own thread, so it responds quickly even under load.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A readiness report has a few hundred bytes.
-const REPORT_LEN_MAX: usize = 64 << 10;
+/// The statistics of the queries include their SQL.
+const REPORT_LEN_MAX: usize = 16 << 20;
 
 /// Arguments of `tidings health`.
 #[derive(Args, Debug)]
@@ -36,8 +36,8 @@ pub(crate) fn run(args: &HealthArgs) -> anyhow::Result<()> {
     let flags = [Flag::new("--admin", "serve.admin", args.admin.as_deref())];
     let settings = Settings::load(&args.files, &flags, std::env::vars_os())?;
     let admin = settings.admin;
-    let (status, report) =
-        fetch(admin).context("cannot reach the admin listener (`serve.admin` or --admin)")?;
+    let (status, report) = fetch(admin, "readyz")
+        .context("cannot reach the admin listener (`serve.admin` or --admin)")?;
     // The exit code is the result, even if nobody reads the report.
     let _ = io::stdout().write_all(&report);
     anyhow::ensure!(
@@ -47,9 +47,9 @@ pub(crate) fn run(args: &HealthArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gets the readiness report from the admin listener.
-pub(crate) fn fetch(admin: SocketAddr) -> anyhow::Result<(StatusCode, Bytes)> {
-    let url: HttpUrl = format!("http://{admin}/readyz").parse()?;
+/// Gets a report from the admin listener.
+pub(crate) fn fetch(admin: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, Bytes)> {
+    let url: HttpUrl = format!("http://{admin}/{path}").parse()?;
     let request = async {
         let response = url
             .send(Request::default(), Trust::Anyone, |_, _| {})

@@ -382,6 +382,7 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
     }
     if let Some(issuer) = issuer {
         status.issuer(issuer.initial_problem());
+        status.watch_jwts(issuer.tokens.verifier.clone());
         beside.spawn(issuer.follow(status.clone()));
     }
     let reloader = Box::pin(Reloader::new(launch.load, settings, &sources, &status)).await?;

@@ -104,10 +104,11 @@ impl Matcher {
             if now - *self.failing.entry(id).or_insert(now) >= grace {
                 self.metrics.failures.inc();
                 instance.output.stats.record_failure(error);
+                let should_log = instance.output.stats.should_log(error, now);
                 let mut fault = fault::failed(
                     error,
                     Code::QueryFailed,
-                    &query.name,
+                    should_log.then_some(query.name.as_str()),
                     &query.plan.inputs,
                     template.as_slice(),
                 );

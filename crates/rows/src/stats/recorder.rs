@@ -46,6 +46,8 @@ pub struct QueryStats {
     pub(super) tables: BTreeMap<String, TableStats>,
     pub(super) failures: u64,
     last_error: Option<LastError>,
+    /// The last five minutes. Only a snapshot has it.
+    recent: Interval,
     /// The statement of the slowest read, since several can share a name.
     sql: Arc<str>,
 }
@@ -134,6 +136,8 @@ struct State {
     shared_results: usize,
     idle_since: Option<Instant>,
     slow_warning_at: Option<Instant>,
+    /// The last error that was logged, and when.
+    logged_error: Option<(Error, Instant)>,
 }
 
 impl Recorder {
@@ -272,6 +276,15 @@ impl Recorder {
         });
     }
 
+    /// True unless `error` was logged within the last minute. It can end thousands of results.
+    pub(crate) fn should_log(&self, error: &Error, now: Instant) -> bool {
+        let logged = &mut lock(&self.state).logged_error;
+        logged.take_if(|(known, time)| known != error || now - *time >= WARNING_INTERVAL);
+        let is_new = logged.is_none();
+        logged.get_or_insert_with(|| (error.clone(), now));
+        is_new
+    }
+
     /// How long it has had no result, counted from the first call that found none.
     pub(super) fn idle_time(&self, now: Instant) -> Duration {
         let mut state = lock(&self.state);
@@ -321,7 +334,11 @@ impl Recorder {
     }
 
     pub(super) fn snapshot(&self) -> QueryStats {
-        lock(&self.state).stats.clone()
+        let state = lock(&self.state);
+        QueryStats {
+            recent: state.history.recent_total(),
+            ..state.stats.clone()
+        }
     }
 
     /// `tidings query explain` knows only the names under `[queries]`, which have no punctuation.

@@ -9,7 +9,7 @@ use prometheus_client::metrics::MetricType;
 
 use super::Status;
 
-/// Collects `tidings_ready`.
+/// Collects `tidings_ready` and `tidings_warning`.
 #[derive(Debug)]
 pub(crate) struct ReadyMetric(pub(crate) Arc<Status>);
 
@@ -23,6 +23,14 @@ impl Collector for ReadyMetric {
             let labels = [("component", name.as_str())];
             let is_ready = i64::from(state["ready"] == true);
             family.encode_family(&labels)?.encode_gauge(&is_ready)?;
+        }
+        let help = "1 while /readyz reports a warning of this subject.";
+        let mut family =
+            encoder.encode_descriptor("tidings_warning", help, None, MetricType::Gauge)?;
+        for (name, text) in report.details["warnings"].as_object().into_iter().flatten() {
+            let labels = [("subject", name.as_str())];
+            let is_active = i64::from(text.is_string());
+            family.encode_family(&labels)?.encode_gauge(&is_active)?;
         }
         Ok(())
     }

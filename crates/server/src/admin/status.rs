@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use auth::Authority;
+use auth::jwt::Verifier;
 use documents::{Progress, Store};
 use gate::Memory;
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ struct State {
     certificate: Option<String>,
     /// Why the keys of the issuer in force aren't those that it publishes.
     issuer: Option<String>,
+    verifier: Option<Arc<Verifier>>,
     /// Why Postgres notifications are not being received.
     notify: Option<String>,
     /// Why the last reload of the configuration failed.
@@ -146,6 +148,11 @@ impl Status {
         self.state().issuer = problem;
     }
 
+    /// Reports the warning of `verifier` from now on.
+    pub(crate) fn watch_jwts(&self, verifier: Arc<Verifier>) {
+        self.state().verifier = Some(verifier);
+    }
+
     /// Records why Postgres notifications are not being received, or that they are.
     pub(crate) fn notify(&self, problem: Option<String>) {
         self.state().notify = problem;
@@ -219,6 +226,7 @@ impl Status {
                     "issuer": state.problem(state.issuer.as_deref()).details,
                     "notify": state.problem(state.notify.as_deref()).details,
                 },
+                "warnings": state.warnings(),
                 "http": state.http(),
             }),
         }
@@ -281,6 +289,16 @@ impl State {
         }
     }
 
+    /// Faults that users notice although every component works. Each is `CAUSE; FIX`, or null.
+    fn warnings(&self) -> Value {
+        let verifier = self.verifier.as_ref();
+        let rows = self.parts.as_ref().and_then(|parts| parts.rows.as_ref());
+        json!({
+            "jwt": verifier.and_then(|verifier| verifier.warning(jiff::Timestamp::now())),
+            "lock": rows.and_then(rows::Rows::lock_warning),
+        })
+    }
+
     /// Where HTTP is served.
     fn http(&self) -> Value {
         let web = self.parts.as_ref().and_then(|parts| parts.web.as_ref());
@@ -329,7 +347,8 @@ impl State {
     fn storage_problem(&self) -> Option<String> {
         let parts = self.parts.as_ref()?;
         let in_database = || parts.rows.as_ref()?.storage_problem();
-        parts.disks.problem().or_else(in_database)
+        let in_bus = || parts.bus.as_ref()?.storage_problem();
+        parts.disks.problem().or_else(in_database).or_else(in_bus)
     }
 
     /// The report of a source that writes to a disk. It stays ready for reads while that is full.

@@ -16,9 +16,9 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
             let text = format!("{} is ready for live queries", settings.database()?);
             found.push(Finding::ok(SUBJECT, text));
             for warning in checked.warnings().await? {
-                let (text, fix) = warning.split_once("; ").unwrap_or((&warning, ""));
-                found.push(Finding::warn(SUBJECT, text, fix));
+                found.push(Finding::advice(SUBJECT, &warning));
             }
+            found.extend(missing_indexes(&checked).await?);
             let unused = checked
                 .database
                 .unused_tables(&checked.schema.possible_capture())
@@ -39,10 +39,27 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
         Ok(())
     });
     if let Err(error) = outcome {
-        let problems = engine::problems(&error);
-        let fix = "tidings check   # after correcting this";
-        found.extend(problems.iter().map(|text| Finding::bad(SUBJECT, text, fix)));
+        let fix = "correct that, and confirm with `tidings check`";
+        for mut problem in engine::problems(&error) {
+            if problem == database::Error::Locked.to_string() {
+                let holder = async { Ok(engine::open(settings)?.lock_holder().await?) };
+                problem = engine::block_on(holder).ok().flatten().unwrap_or(problem);
+            }
+            found.push(Finding::failure(SUBJECT, &problem, fix));
+        }
     }
+}
+
+async fn missing_indexes(checked: &Checked) -> anyhow::Result<Vec<Finding>> {
+    let mut found = Vec::new();
+    for query in checked.schema.manifest().queries {
+        let name = &query.name;
+        let missing = checked.schema.missing_indexes(name, &*checked.database);
+        for warning in missing.await? {
+            found.push(Finding::advice("queries", &format!("{name}: {warning}")));
+        }
+    }
+    Ok(found)
 }
 
 fn describe_slot(slot: &Slot) -> Finding {
@@ -54,7 +71,9 @@ fn describe_slot(slot: &Slot) -> Finding {
     let text = format!(
         "no node reads the cluster's slot {name}, so Postgres retains its WAL: {retained} so far"
     );
-    let fix =
-        format!("tidings sql \"select pg_drop_replication_slot('{name}')\"   # or start a node");
+    let fix = format!(
+        "start a node, or repair what stops the running ones. Only if the cluster is gone for \
+         good: tidings sql \"select pg_drop_replication_slot('{name}')\""
+    );
     Finding::warn(SUBJECT, text, fix)
 }

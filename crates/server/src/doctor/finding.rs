@@ -5,14 +5,14 @@ use std::fmt::Write;
 use serde_json::json;
 
 /// How a thing is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Level {
-    /// A server can't start, can't be reached or loses something.
-    Bad,
     /// As it should be.
     Ok,
     /// It works, and somebody should know.
     Warn,
+    /// A server can't start, can't be reached or loses something.
+    Bad,
 }
 
 /// One thing that was looked at.
@@ -47,6 +47,18 @@ impl Finding {
         }
     }
 
+    /// A warning from a message of the form `CAUSE; FIX`.
+    pub(super) fn advice(subject: &'static str, message: &str) -> Self {
+        let (text, fix) = message.split_once("; ").unwrap_or((message, ""));
+        Self::warn(subject, text, fix)
+    }
+
+    /// A failure from a message of the form `CAUSE; FIX`, or `CAUSE` alone.
+    pub(super) fn failure(subject: &'static str, message: &str, default_fix: &str) -> Self {
+        let (text, fix) = message.split_once("; ").unwrap_or((message, default_fix));
+        Self::bad(subject, text, fix)
+    }
+
     pub(super) fn bad(
         subject: &'static str,
         text: impl Into<String>,
@@ -67,6 +79,21 @@ impl Level {
             Self::Warn => "WARN",
         }
     }
+}
+
+/// Puts the worst findings last, where a terminal shows them, and reports each cause once: the
+/// running server's failure is dropped if a later check has found the same.
+pub(super) fn arrange(findings: &[Finding]) -> Vec<Finding> {
+    let is_repeated = |index: usize, finding: &Finding| {
+        let mut later = findings[index + 1..].iter();
+        finding.subject == super::server::SUBJECT
+            && later.any(|other| other.level >= Level::Warn && finding.text.ends_with(&other.text))
+    };
+    let numbered = findings.iter().enumerate();
+    let unique = numbered.filter(|(index, finding)| !is_repeated(*index, finding));
+    let mut arranged = Vec::from_iter(unique.map(|(_, finding)| finding.clone()));
+    arranged.sort_by_key(|finding| finding.level);
+    arranged
 }
 
 /// A line for each finding, and one below it for what mends it.
@@ -101,6 +128,21 @@ pub(super) fn as_json(findings: &[Finding]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_cause_is_reported_once_and_the_worst_last() {
+        let refused = Finding::failure("database", "refused; correct it", "retry");
+        let full = Finding::failure("server", "storage is not ready: full", "retry");
+        let clock = Finding::ok("clock", "full");
+        let findings = [
+            Finding::failure("server", "database is not ready: refused; correct it", ""),
+            full.clone(),
+            refused.clone(),
+            clock.clone(),
+        ];
+        assert_eq!(refused, Finding::bad("database", "refused", "correct it"));
+        assert_eq!(arrange(&findings), [clock, full, refused]);
+    }
 
     #[test]
     fn a_line_says_how_it_is_and_the_next_one_what_mends_it() {

@@ -36,7 +36,12 @@ fn judge(inspection: &Inspection, around: &Surroundings<'_>, found: &mut Vec<Fin
     let restart = &format!("{serve}   # starts a new epoch; watchers must resynchronise");
     match &inspection.journal {
         JournalState::Absent if inspection.checkpoint == CheckpointState::Absent => {
-            found.push(Finding::ok(SUBJECT, "none yet; created at the first start"));
+            let text = if around.settings.is_clustered() {
+                "none, because a cluster keeps documents in its bucket"
+            } else {
+                "none yet; created at the first start"
+            };
+            found.push(Finding::ok(SUBJECT, text));
         }
         JournalState::Absent => {
             found.push(Finding::bad(

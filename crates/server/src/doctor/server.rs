@@ -1,4 +1,4 @@
-//! Asks the server that has the data directory which of its components have failed.
+//! Asks the server that has the data directory what has failed, and what is slow.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use super::finding::Finding;
 use super::socket_table::{Transport, owner};
 use crate::health;
 
-const SUBJECT: &str = "server";
+pub(super) const SUBJECT: &str = "server";
 
 pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
     let Some(pid) = around.holder else {
@@ -20,9 +20,17 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
         let fix = "tidings doctor --admin ADDR   # the address in its banner";
         return found.push(Finding::warn(SUBJECT, text, fix));
     }
-    let report = health::fetch(admin).and_then(|(_, body)| Ok(serde_json::from_slice(&body)?));
-    match report {
-        Ok(report) => found.extend(judge(&report)),
+    let fetch = |path| -> anyhow::Result<Value> {
+        Ok(serde_json::from_slice(&health::fetch(admin, path)?.1)?)
+    };
+    match fetch("readyz") {
+        Ok(report) => {
+            found.extend(judge(&report));
+            // An earlier release has no such report.
+            let stats = fetch("queries").unwrap_or_default();
+            let queries = stats["queries"].as_array().into_iter().flatten();
+            found.extend(queries.filter_map(judge_query));
+        }
         Err(error) => {
             let text = format!("process {pid} does not report its state: {error:#}");
             let fix = format!("ps -o stat,cmd {pid}   # restart it if it is stuck");
@@ -38,18 +46,56 @@ fn judge(report: &Value) -> Vec<Finding> {
     }
     let components = report["sources"].as_object().into_iter().flatten();
     let failed = components.filter(|(_, state)| state["ready"] == false);
-    let mut findings = Vec::from_iter(failed.map(|(name, state)| {
+    // An outage of NATS fails several components, each on a stream of its own.
+    let mut by_cause: Vec<(&str, Vec<&str>, &str)> = Vec::new();
+    for (name, state) in failed {
         let problem = state["problem"].as_str().unwrap_or("no reason is given");
-        let fix = "tidings health   # after correcting this; the server's log has more";
-        Finding::bad(SUBJECT, format!("{name} is not ready: {problem}"), fix)
+        let cause = problem
+            .find("NATS is unavailable")
+            .map_or(problem, |at| &problem[at..]);
+        match by_cause.iter_mut().find(|(known, ..)| *known == cause) {
+            Some((_, names, _)) => names.push(name),
+            None => by_cause.push((cause, vec![name.as_str()], problem)),
+        }
+    }
+    let mut findings = Vec::from_iter(by_cause.iter().map(|(_, names, problem)| {
+        let verb = if names.len() == 1 { "is" } else { "are" };
+        let message = format!("{} {verb} not ready: {problem}", names.join(", "));
+        let fix = "correct that, and the server recovers by itself unless its log says otherwise";
+        Finding::failure(SUBJECT, &message, fix)
     }));
     if report["memory"]["over"] == true {
         let text = "it is over its memory budget, and refuses new connections";
         let fix = "raise `limits.memory_bytes`, or add nodes";
         findings.push(Finding::bad(SUBJECT, text, fix));
     }
+    for (_, warning) in report["warnings"].as_object().into_iter().flatten() {
+        findings.extend(warning.as_str().map(|text| Finding::advice(SUBJECT, text)));
+    }
     if findings.is_empty() {
         findings.push(Finding::ok(SUBJECT, "every component is ready"));
     }
     findings
+}
+
+/// The worst that has happened to a query in the last five minutes.
+fn judge_query(stats: &Value) -> Option<Finding> {
+    let name = stats["name"].as_str()?;
+    let recent = |key: &str| stats["recent"][key].as_u64().filter(|count| *count > 0);
+    let text = if let Some(count) = recent("failures") {
+        let cause = stats["last_error"]["message"].as_str()?;
+        format!("{name} is failing: {count} results ended in five minutes, the last with: {cause}")
+    } else if let Some(count) = recent("wide_commits") {
+        let tables = stats["tables"].as_object()?.iter();
+        let (table, _) = tables.max_by_key(|(_, table)| table["wide_commits"].as_u64())?;
+        format!(
+            "{name} is costly: {count} commits in five minutes each caused a read of nearly all \
+             its results, because `{table}` is not narrowed"
+        )
+    } else {
+        let count = recent("slow_reads")?;
+        format!("{name} is slow: {count} reads in five minutes exceeded `database.slow_read_ms`")
+    };
+    let fix = format!("open {name} in the console, at /console/queries");
+    Some(Finding::warn("queries", text, fix))
 }

@@ -31,6 +31,7 @@
  * @property {string} phase
  * @property {{ over: boolean, resident_bytes: number, budget_bytes: number } | null} memory
  * @property {Record<string, { problem?: string | null, asleep?: boolean }>} sources
+ * @property {Record<string, string | null>} warnings
  */
 
 /**

@@ -34,7 +34,7 @@ export function findingsOf(recent, missingIndexes = []) {
       kind: "failing",
       tone: "bad",
       title: "Failing",
-      evidence: `An error ended ${plural(recent.failures, "result")}.`,
+      evidence: `An error ended the subscriptions to ${plural(recent.failures, "result")}.`,
     },
     tables.size > 0 && {
       kind: "index",

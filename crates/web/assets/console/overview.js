@@ -9,7 +9,7 @@ import { BASE, isDenied, ownToken, readEvents, report, request, urlOf } from "./
 import { Chart } from "./chart.js";
 import { badge, card, element, facts, link, notice, prose, table, update } from "./dom.js";
 import { bytes, clock, count, duration } from "./format.js";
-import { queryTable, refreshIndexes } from "./query-table.js";
+import { queryNotices, queryTable, refreshIndexes } from "./query-table.js";
 import { open, poll, showState, view } from "./shell.js";
 
 /**
@@ -53,18 +53,27 @@ const TRANSPORTS = {
 
 /** @type {Record<string, string>} */
 const FAILURES = {
-  bus: "NATS is unavailable",
+  bus: "NATS is unavailable, so the sources that use it fail",
   certificate: "The certificate cannot be reloaded",
   channels: "Channels have failed",
   configuration: "The configuration cannot be reloaded",
-  database: "The database is not being followed",
+  database: "Live queries have lost the database",
   documents: "The document store has failed",
   events: "The event log has failed",
   issuer: "The signing keys cannot be fetched",
   notify: "Postgres notifications are not arriving",
-  storage: "Storage is short",
+  storage: "Storage is full, so writes fail",
   tokens: "The tokens cannot be reloaded",
 };
+
+/** @type {Record<string, string>} */
+const WARNINGS = { jwt: "Users' tokens are being rejected", lock: "A table is locked" };
+
+const RELOAD = "Correct the database, or correct the configuration and run `tidings reload`.";
+
+const ASLEEP =
+  "The server has closed its database connections (`database.sleep_after_ms`). The next request " +
+  "opens them again.";
 
 const about = element("div", "title");
 const problems = element("div", "stack");
@@ -73,7 +82,7 @@ const cards = element("div", { id: "cards", className: "stack" });
 const changes = element("div");
 const news = Object.assign(card("Document changes", "", changes), { id: "news", hidden: true });
 const traffic = [
-  { title: "Changes", total: totalChanges },
+  { title: "Changes in all sources", total: totalChanges },
   { title: "Deliveries", total: (/** @type {Sample} */ sample) => sample.told },
 ].map(({ title, total }) => ({
   total,
@@ -82,7 +91,6 @@ const traffic = [
 }));
 /** @type {import("./api.js").Health | null} */
 let health = null;
-let isHealthy = true;
 
 /** @param {Sample} sample */
 function totalChanges({ worlds }) {
@@ -113,7 +121,7 @@ function sourceCard(source) {
   ]);
   return card(
     titleOf(source),
-    page && link(urlOf(page), "Open"),
+    page && link(urlOf(page), "View"),
     facts([
       ["Database", asleep === true && badge("plain", "asleep")],
       ["Database", !asleep && connected === false && badge("bad", "disconnected")],
@@ -121,8 +129,9 @@ function sourceCard(source) {
       ...counts,
       ["Gaps reported", source.gaps > 0 && badge("warning", count(source.gaps))],
       ["Retained WAL", Number(wal) > 0 && bytes(Number(wal))],
-      ["Replication slot", leader === true && "read by this node"],
+      ["Reads the WAL", leader === true && "this node"],
     ]),
+    asleep === true && prose(ASLEEP, "soft"),
     broken && element("p", "error", `Disabled: ${broken}`),
   );
 }
@@ -143,7 +152,7 @@ function showSources({ worlds, followers }) {
   update(
     cards,
     element("div", "grid sources", ...used.map(sourceCard), card("Clients", "", subscriptions)),
-    unused.length > 0 && prose(`Not in use: ${unused.join(", ")}.`, "soft"),
+    unused.length > 0 && prose(`Other sources, unused so far: ${unused.join(", ")}.`, "soft"),
   );
   const hasDocuments = used.some(({ name }) => name === "documents");
   if (news.hidden && (hasDocuments || used.length === 0)) followDocuments();
@@ -156,10 +165,31 @@ function showAbout({ version, uptime_s }) {
   if (memory?.budget_bytes) {
     parts.push(`memory ${bytes(memory.resident_bytes)} of ${bytes(memory.budget_bytes)}`);
   }
-  update(
-    about,
-    health && (isHealthy ? badge("good", "Healthy") : badge("bad", "Needs attention")),
-    element("span", "soft", parts.join(" · ")),
+  update(about, health && verdict(), element("span", "soft", parts.join(" · ")));
+}
+
+function verdict() {
+  if (!problems.hasChildNodes()) return badge("good", "Healthy");
+  return badge(problems.querySelector(".bad") ? "bad" : "warning", "Needs attention");
+}
+
+/** @param {string} message Of the form `CAUSE; FIX`, or the cause alone. */
+function causeAndFix(message) {
+  const [cause = "", ...fix] = message.split("; ");
+  return [prose(cause), fix.length > 0 && prose(`Fix: ${fix.join("; ")}`)];
+}
+
+/**
+ * One notice for each cause. An outage of NATS fails several components.
+ * @param {import("./api.js").Health["sources"]} sources
+ */
+function failureNotices(sources) {
+  const isEffect = (/** @type {string} */ name, /** @type {string} */ problem) =>
+    name !== "bus" && sources.bus?.problem && problem.includes("NATS");
+  return Object.entries(sources).flatMap(([name, { problem }]) =>
+    problem && (name === "storage" || !isEffect(name, problem))
+      ? [notice("bad", FAILURES[name] ?? name, ...causeAndFix(problem))]
+      : [],
   );
 }
 
@@ -188,18 +218,23 @@ async function followSamples() {
 function showActivity(activity) {
   ({ health } = activity);
   refreshIndexes(health);
-  const failures = Object.entries(health?.sources ?? {}).map(
-    ([name, { problem }]) => problem && notice("bad", FAILURES[name] ?? name, prose(problem)),
+  const failures = failureNotices(health?.sources ?? {});
+  const warnings = Object.entries(health?.warnings ?? {}).flatMap(([name, text]) =>
+    text ? [notice("bad", WARNINGS[name] ?? name, ...causeAndFix(text))] : [],
   );
-  const disabled = activity.disabled.map((problem) => prose(problem));
+  const disabled = activity.disabled.flatMap(causeAndFix);
+  if (disabled.length > 0) disabled.push(prose(RELOAD, "soft"));
+  // Queries fail and lag as an effect of these.
+  const hasCause = failures.length + warnings.length + disabled.length > 0;
   const memory = "New subscriptions are refused until the server is within its memory budget.";
   update(
     problems,
     ...failures,
-    disabled.length > 0 && notice("bad", "Declarations do not fit the database", ...disabled),
+    ...warnings,
+    disabled.length > 0 && notice("bad", "Disabled until they fit the database", ...disabled),
     health?.memory?.over && notice("bad", "Memory is short", prose(memory)),
+    ...(hasCause ? [] : queryNotices(activity.queries)),
   );
-  isHealthy = !problems.hasChildNodes() && activity.queries.every(({ recent }) => !recent.failures);
   const all = link(urlOf("console/queries"), "All queries");
   update(
     queries,

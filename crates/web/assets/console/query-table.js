@@ -2,12 +2,17 @@
 
 import { report, urlOf } from "./api.js";
 import { plot } from "./chart.js";
-import { badge, element, link, table } from "./dom.js";
+import { badge, element, link, notice, prose, table } from "./dom.js";
 import { findingsOf } from "./findings.js";
 import { count, duration, percent } from "./format.js";
 
 /** Looking for indexes queries the database's catalog, so it is repeated less often. */
 const INDEX_REFRESH_MS = 60_000;
+
+const NOTICES_MAX = 3;
+
+/** A few slow reads can be a busy moment of the machine. */
+const SLOW_READS_MIN = 5;
 
 /** @type {import("./api.js").Reports["indexes"]} */
 let missingIndexes = {};
@@ -31,18 +36,43 @@ export function refreshIndexes(health) {
 }
 
 /**
- * Failing queries come first, then those with the most database time. A query that was read and has
- * a finding is shown even beyond `limit`.
+ * Failing queries come first, then those with the most database time.
  * @param {import("./api.js").QueryActivity[]} queries
  */
-export function queryTable(queries, limit = Infinity) {
-  const ranked = queries.toSorted(
+function ranked(queries) {
+  return queries.toSorted(
     (left, right) =>
       Math.sign(right.recent.failures) - Math.sign(left.recent.failures) ||
       right.recent.database_seconds - left.recent.database_seconds ||
       right.subscribers - left.subscribers,
   );
-  const shown = ranked.filter(
+}
+
+/**
+ * The main finding of the worst queries, if users or the database can notice it.
+ * @param {import("./api.js").QueryActivity[]} queries
+ */
+export function queryNotices(queries) {
+  const notices = ranked(queries).flatMap(({ name, recent }) => {
+    const findings = findingsOf(recent, missingIndexes[name]);
+    const isNoticeable =
+      recent.slow_reads >= SLOW_READS_MIN ||
+      findings.some(({ kind }) => ["failing", "wide", "lag"].includes(kind));
+    const [finding] = findings;
+    if (!finding || !isNoticeable) return [];
+    const page = link(urlOf("console/queries", { name }), "See the cause and the fix");
+    const title = `${name}: ${finding.title}`;
+    return [notice(finding.tone, title, prose(finding.evidence), element("p", "", page))];
+  });
+  return notices.slice(0, NOTICES_MAX);
+}
+
+/**
+ * A query that was read and has a finding is shown even beyond `limit`.
+ * @param {import("./api.js").QueryActivity[]} queries
+ */
+export function queryTable(queries, limit = Infinity) {
+  const shown = ranked(queries).filter(
     ({ name, recent }, rank) =>
       rank < limit || (recent.reads > 0 && findingsOf(recent, missingIndexes[name]).length > 0),
   );
@@ -51,7 +81,7 @@ export function queryTable(queries, limit = Infinity) {
     [
       ["Query"],
       ["Database time", "number"],
-      ["", "trend optional"],
+      ["Trend", "trend optional"],
       ["Per read", "number optional"],
       ["Reads", "number optional"],
       ["Unchanged", "number optional"],

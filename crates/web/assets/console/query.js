@@ -18,8 +18,9 @@ const ASLEEP = "The database is asleep. Run the query to wake it, and then expla
 const ADVICE = {
   index: "Create it. On a busy Postgres table, use `CREATE INDEX CONCURRENTLY`.",
   routing:
-    "Join that table by an equality with a parameter, a claim or a column of a table that has " +
-    "one, or move it to a query of its own.",
+    "Join that table by an equality of plain columns, such as `c.task_id = t.id`, or filter it " +
+    "by a parameter or a claim. A function as in `lower(a.x) = b.x`, a range or `LIKE` does not " +
+    "count: store the computed value in a column. Or move the table to a query of its own.",
   unchanged: "See below which table causes the reads, and select only the columns that you need.",
   slow: "Look for a highlighted step in the database's plan below, or add a `LIMIT`.",
   lag:
@@ -116,8 +117,8 @@ class DatabasePlan {
       this.onChange();
       const lines = await report("plan", { name: this.#name });
       const caption = lines.length
-        ? "From `EXPLAIN`, with the parameters of a recent slow read. Highlighted steps read a " +
-          "whole table."
+        ? "From `EXPLAIN`, with the parameters of a recent slow read. A step that reads a whole " +
+          "table is highlighted."
         : "The plan appears after the query's first read.";
       update(this.#body, lines.length > 0 && planBlock(lines), prose(caption, "soft"));
     } catch (error) {
@@ -150,7 +151,8 @@ function about(name, { declared_sql, description, explanation }) {
 function notices(query, missingIndexes) {
   const { totals, explanation } = query;
   const warnings = (explanation?.warnings ?? []).map((warning) => prose(sentence(warning)));
-  const routing = warnings.length ? [...warnings, prose(ADVICE.routing)] : undefined;
+  const sql = query.declared_sql && sqlBlock(query.declared_sql);
+  const routing = warnings.length ? [...warnings, prose(ADVICE.routing), sql] : undefined;
   const remedies = {
     failing: [lastError(query)],
     index: [
@@ -221,14 +223,19 @@ function causes({ totals, explanation }) {
     "What causes its reads",
     "since the server started",
     table(
-      [["Table"], ["", "optional"], ["Reads", "number"], ["Commits that hit all", "number"]],
+      [
+        ["Table"],
+        ["", "optional"],
+        ["Reads", "number"],
+        ["Commits that re-read all results", "number"],
+      ],
       rows,
     ),
     explanation &&
       facts([
         ["Why it is re-executed", explanation.reason && prose(explanation.reason)],
-        ["Each read covers", explanation.reads],
-        ["A change finds its results", element("code", "", ...routes)],
+        ["A read of one result covers", explanation.reads],
+        ["Results that a change affects", element("code", "", ...routes)],
         ["Key of a row", explanation.key.join(", ")],
       ]),
   );

@@ -31,8 +31,10 @@ export function open(...title) {
 
 /** @param {string} text `live`, or what is wrong. */
 export function showState(text) {
-  update(state, text);
-  state.title = text;
+  // It describes this page's connection, and must not look like the server's health.
+  const label = text === "live" ? "page is live" : text;
+  update(state, label);
+  state.title = label;
   state.classList.toggle("live", text === "live");
   view.classList.toggle("stale", text !== "live");
 }

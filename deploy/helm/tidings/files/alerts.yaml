@@ -34,6 +34,30 @@ groups:
             /readyz/{{ $labels.component }} on its admin listener gives the reason. If it is `tokens`,
             revocations are not being applied.
 
+      - alert: TidingsRejectingAllJwts
+        expr: min by (job) (tidings_warning{job="tidings", subject="jwt"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Every node has rejected all its recent JWTs.
+          description: The console and `tidings doctor` name the claim or key that does not match.
+
+      - alert: TidingsTableLocked
+        expr: max by (job) (tidings_warning{job="tidings", subject="lock"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A Postgres session has locked a table, so its queries wait or fail.
+          description: The console and `tidings doctor` name the table and the process.
+
+      - alert: TidingsDeclarationsDisabled
+        expr: max by (job) (tidings_queries_disabled{job="tidings"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} queries, mutations or entities do not fit the database, and are disabled."
+          description: "`tidings check` names them and the cause."
+
       - alert: TidingsBusLostData
         expr: max by (job) (increase(tidings_bus_losses_total{job="tidings"}[15m])) > 0
         labels: {severity: critical}
@@ -47,7 +71,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "NATS storage ({{ $labels.scope }}) is {{ $value | humanizePercentage }} full."
-          description: Raise the limit in NATS. Writes fail with `storage-full` when it is reached.
+          description: Trim and compact the event log, or raise the limit in NATS. From 90 %, appends fail with `storage-full`.
 
       - alert: TidingsBusFull
         expr: sum by (job) (increase(tidings_bus_storage_refusals_total{job="tidings"}[5m])) > 0
@@ -110,8 +134,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A disk of {{ $labels.instance }} or its database is full, and writes fail with `storage-full`."
-          description: /readyz/storage on its admin listener names the disk. Writes resume once there is space.
+          summary: "A disk of {{ $labels.instance }}, its database or NATS is full, and writes fail with `storage-full`."
+          description: /readyz/storage on its admin listener names it. Writes resume once there is space.
 
       - alert: TidingsReplicationLag
         expr: max by (job) (tidings_database_retained_wal_bytes{job="tidings"}) > 1024 ^ 3

@@ -23,6 +23,24 @@ tests:
         exp_samples:
           - {labels: '{alertname="TidingsDown"}', value: 1}
           - {labels: '{alertname="TidingsNodeDown"}', value: 2}
+  # Only `a` waits for a lock and rejects every JWT. Both have disabled a query.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidings"}', values: 1x25}
+      - {series: 'tidings_warning{job="tidings", instance="a", subject="lock"}', values: 1x11 0x13}
+      - {series: 'tidings_warning{job="tidings", instance="a", subject="jwt"}', values: 1x25}
+      - {series: 'tidings_warning{job="tidings", instance="b", subject="jwt"}', values: 0x11 1x13}
+      - {series: 'tidings_queries_disabled{job="tidings"}', values: 1x11 0x13}
+    promql_expr_test:
+      - eval_time: 11m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidingsTableLocked"}', value: 1}
+          - {labels: '{alertname="TidingsDeclarationsDisabled"}', value: 1}
+      - eval_time: 24m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidingsRejectingAllJwts"}', value: 1}
   # The data disk of `a` fills up. `b` is starting, and its file system does not count inodes.
   - interval: 1m
     input_series:
