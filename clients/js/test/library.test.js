@@ -189,6 +189,40 @@ describe("the library", { skip }, () => {
     await shown(tabs[0], ".tree", "missed");
   });
 
+  test("on a phone, the graph opens on its document and no label is clipped or covered", async (t) => {
+    const stems = ["Wide WWW mmm names of notes", "東京都の長い名前のノート", "Sync settings"];
+    const names = Array.from({ length: 14 }, (_, index) => `${stems[index % 3]} ${index}`);
+    for (const name of names) {
+      await origin.request("PUT", `/graph/${name}.md`, `[[far/${name}]]`);
+      await origin.request("PUT", `/far/${name}.md`, "Far.");
+    }
+    const centre = "/graph/The centre has a long name too.md";
+    await origin.request("PUT", centre, names.map((name) => `[[graph/${name}]]`).join(" "));
+    const context = await browser.newContext({ viewport: { width: 390, height: 844 } });
+    t.after(() => context.close());
+    const faultyLabels = (graph) => {
+      const frame = graph.getBoundingClientRect();
+      const shapes = [...graph.querySelectorAll("text, circle")];
+      const overlap = (a, b) =>
+        a.left < b.right && b.left < a.right && a.top < b.bottom && b.top < a.bottom;
+      const faulty = [...graph.querySelectorAll("text")].filter((label) => {
+        const box = label.getBoundingClientRect();
+        const others = shapes.filter((shape) => shape.parentNode !== label.parentNode);
+        const isCovered = others.some((shape) => overlap(box, shape.getBoundingClientRect()));
+        return isCovered || box.left < frame.left || box.right > frame.right;
+      });
+      return faulty.map((label) => label.textContent);
+    };
+    const page = await open(t, `${origin.url}/library${centre}`, context);
+    await page.locator(".graph .ring-1").nth(13).waitFor();
+    assert.deepEqual(await page.locator(".graph").evaluate(faultyLabels), []);
+    await page.keyboard.press("g");
+    await page.locator(".wide .graph .ring-2").nth(13).waitFor();
+    assert.deepEqual(await page.locator(".graph").evaluate(faultyLabels), []);
+    const { x, width } = await page.locator(".ring-0 circle").boundingBox();
+    assert.ok(Math.abs(x + width / 2 - 390 / 2) < 10, `the centre is at ${x}`);
+  });
+
   test("patching any rendered draft into another gives the same page", async (t) => {
     const page = await open(t, `${origin.url}/library/`);
     const failure = await page.evaluate(async () => {

@@ -157,8 +157,15 @@ function openAncestors() {
   }
 }
 
+/** On a narrow screen the graph scrolls sideways, and its document is in the middle. */
+function centreGraph() {
+  const scroller = ui("main").querySelector(".scroller");
+  if (scroller) scroller.scrollLeft = (scroller.scrollWidth - scroller.clientWidth) / 2;
+}
+
 function restoreScroll() {
   if (!editor) ui("main").focus({ preventScroll: true });
+  centreGraph();
   const target = document.getElementById(decodeURIComponent(location.hash.slice(1)));
   if (target && !history.state) target.scrollIntoView();
   else scrollTo(0, history.state?.scroll ?? 0);
@@ -299,6 +306,7 @@ addEventListener("beforeunload", (event) => {
 resolveLinks(document, page);
 openAncestors();
 mount();
+centreGraph();
 ui("nav").querySelector("[aria-current]")?.scrollIntoView({ block: "nearest" });
 // The browser requested this page without the token.
 if (token() && ui("main").querySelector(".notice")) main.load();

@@ -1,8 +1,8 @@
 //! Draws the neighbourhood of a document as SVG.
 //!
 //! The document is at the centre, with one ellipse for each distance. An ellipse has a node on each
-//! side of every row, so labels never overlap. Unlike a force layout, this needs no iteration, and
-//! one new link moves the other nodes only a little.
+//! side of every row, and a label is cut to the room beside its node. Unlike a force layout, this
+//! needs no iteration, and one new link moves the other nodes only a little.
 
 use std::collections::HashMap;
 
@@ -21,15 +21,16 @@ pub(crate) struct Style {
     row_height: i32,
     /// The horizontal radius of each ellipse.
     radii: [f64; 2],
-    label_chars: usize,
+    /// As in `library.css`.
+    font_size: f64,
 }
 
 /// Beside a document.
 pub(crate) const SMALL: Style = Style {
     width: 272,
     row_height: 28,
-    radii: [42.0, 42.0],
-    label_chars: 14,
+    radii: [30.0, 30.0],
+    font_size: 10.5,
 };
 
 /// On a page of its own.
@@ -37,7 +38,7 @@ pub(crate) const LARGE: Style = Style {
     width: 1080,
     row_height: 42,
     radii: [150.0, 350.0],
-    label_chars: 22,
+    font_size: 13.0,
 };
 
 /// Small graphs are spread over this many rows.
@@ -45,10 +46,14 @@ const ROWS_MIN: usize = 5;
 
 const LABEL_OFFSET: i32 = 10;
 
+/// The greatest width of a label.
+const LABEL_WIDTH_MAX: i32 = 220;
+
 #[derive(Template)]
 #[template(path = "graph.html")]
 struct Drawing<'a> {
     width: i32,
+    top: i32,
     height: i32,
     nodes: Vec<Node<'a>>,
     edges: Vec<Edge>,
@@ -94,6 +99,8 @@ pub(crate) fn draw(visit: &Visit<'_>, graph: &Graph, style: &Style) -> String {
     let mut place = |paths: Vec<_>, radius, rows: usize| {
         let height = f64::from(rows as i32 * style.row_height);
         let ellipse = ellipse(paths.len(), radius, height);
+        // The row below the centre is kept for its label.
+        let ellipse = ellipse.map(|(x, y)| (x, y + i32::from(y > 0) * style.row_height));
         points.extend(paths.into_iter().zip(ellipse));
     };
     let inner_rows = if outer.is_empty() { rows } else { inner_rows };
@@ -117,7 +124,7 @@ pub(crate) fn draw(visit: &Visit<'_>, graph: &Graph, style: &Style) -> String {
             href: visit.href(path.as_str()),
             ring,
             at: (x, y),
-            label: label(path, style.label_chars),
+            label: label(path, label_room((x, y), &points, style)),
             label_at,
             anchor,
         }
@@ -129,7 +136,8 @@ pub(crate) fn draw(visit: &Visit<'_>, graph: &Graph, style: &Style) -> String {
     });
     html(&Drawing {
         width: style.width,
-        height,
+        top: -height / 2,
+        height: height + style.row_height,
         nodes: nodes.collect(),
         edges: edges.collect(),
     })
@@ -148,14 +156,46 @@ fn ellipse(count: usize, radius: f64, height: f64) -> impl Iterator<Item = Point
     side(count.div_ceil(2), 1.0).chain(side(count / 2, -1.0))
 }
 
-/// Returns the file name, or the folder's for a `README.md` or `index.md`.
-fn label(path: &DocPath, chars_max: usize) -> String {
-    let name = match (stem(path.name()), path.segments().rev().nth(1)) {
+/// The ems from a node's label to the edge of the drawing, or to the next node on its line.
+fn label_room((x, y): Point, points: &HashMap<&DocPath, Point>, style: &Style) -> f64 {
+    let is_in_the_way = |other: &&Point| {
+        other.0 * x > x * x && f64::from((other.1 - y).abs()) < 1.5 * style.font_size
+    };
+    let obstacles = points.values().filter(is_in_the_way);
+    let end = obstacles.map(|other| other.0.abs() - LABEL_OFFSET).min();
+    let width = match x {
+        0 => LABEL_WIDTH_MAX,
+        _ => end.unwrap_or(style.width / 2 - 2) - x.abs() - LABEL_OFFSET,
+    };
+    f64::from(width.min(LABEL_WIDTH_MAX)) / style.font_size
+}
+
+/// Returns the file name, or the folder's for a `README.md` or `index.md`, cut to `room` ems.
+fn label(path: &DocPath, room: f64) -> String {
+    let mut name = match (stem(path.name()), path.segments().rev().nth(1)) {
         ("README" | "index", Some(folder)) => format!("{folder}/"),
         (name, _) => name.to_owned(),
     };
-    match name.chars().count() > chars_max {
-        true => name.chars().take(chars_max - 1).chain(['…']).collect(),
-        false => name,
+    let mut width: f64 = name.chars().map(em_width).sum();
+    if width > room {
+        while width + em_width('…') > room
+            && let Some(last) = name.pop()
+        {
+            width -= em_width(last);
+        }
+        name.push('…');
+    }
+    name
+}
+
+/// A character's width in a wide font such as Verdana. The reader's font is unknown.
+fn em_width(character: char) -> f64 {
+    match character {
+        ' ' | '\'' | ',' | '.' | '/' | 'I' | 'f' | 'i' | 'j' | 'l' => 0.33,
+        '(' | ')' | '-' | 'r' | 't' => 0.42,
+        '%' | '@' | 'M' | 'W' | 'm' | 'w' | '…' | '\u{2e80}'..='\u{ffff}' => 1.0,
+        '\u{1100}'.. => 1.3,
+        '0'..='9' | 'a'..='z' => 0.64,
+        _ => 0.78,
     }
 }
