@@ -6,12 +6,15 @@
  * @typedef {{ name: string, unit: string, value: number, floor?: number, aim?: number }} Figure
  */
 
+import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { Agent, request } from "node:http";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 
 import { launch, skip } from "../../clients/js/test/support/browser.js";
 import { LibraryServer } from "../../clients/js/test/support/library.js";
+import { Prose } from "./prose.mjs";
 
 const isQuick = process.argv.includes("--quick");
 const [DOCUMENTS, EDITS, SAMPLES] = isQuick ? [1_000, 10, 30] : [50_000, 200, 500];
@@ -21,6 +24,7 @@ const EDIT_PAUSE_MS = 100;
 const DOCS = fileURLToPath(new URL("../../docs", import.meta.url));
 
 const agent = new Agent({ keepAlive: true });
+const prose = new Prose(1);
 
 /** @param {Figure} figure */
 function report(figure) {
@@ -133,19 +137,91 @@ async function measureViewers(server) {
 /** @param {number} number */
 function note(number) {
   const links = [1, 7, 101].map((step) => `[[note-${(number + step) % DOCUMENTS}]]`);
-  const text = "Some *ordinary* text with `code` in it. ".repeat(12);
-  return `# Note ${number} on topic${number % 500}\n\n${text}\n\n## See\n\n${links} [up](/hub.md)\n`;
+  const title = `Note on topic${number % 500}: ${prose.words(4)}`;
+  return `# ${title}\n\n${prose.sections()}\n\n## See\n\n${links} [up](/hub.md)\n`;
 }
 
 /** @param {LibraryServer} server */
-async function measureLargeTree(server) {
-  const [api, library] = [`${server.url}/v1/documents`, `${server.url}/library`];
+async function writeNotes(server) {
+  const api = `${server.url}/v1/documents`;
   let written = 0;
   const write = async () => {
     while (written < DOCUMENTS) await timed(`${api}/notes/note-${written}.md`, note(written++));
   };
   await Promise.all([timed(`${api}/hub.md`, "# Hub"), ...Array.from({ length: WRITERS }, write)]);
+}
 
+/** @param {LibraryServer} server */
+async function search(server, query) {
+  const response = await fetch(`${server.url}/v1/search?q=${encodeURIComponent(query)}`);
+  if (!response.ok) throw new Error(`${query}: ${await response.text()}`);
+  return response.json();
+}
+
+/** @param {LibraryServer} server */
+async function buildSearchIndex(server) {
+  while ((await search(server, "hub")).indexing) await sleep(500);
+}
+
+/** @param {LibraryServer} server */
+async function measureSearches(server) {
+  const started = performance.now();
+  await buildSearchIndex(server);
+  const seconds = (performance.now() - started) / 1000;
+  report({
+    name: `building the search index of ${DOCUMENTS} documents`,
+    unit: "s",
+    value: seconds,
+  });
+
+  const queries = {
+    "a common word": () => prose.ranked(0, 50),
+    "a rare word": () => prose.ranked(5_000, 50_000),
+    "a prefix": () => `${prose.ranked(1_000, 5_000).slice(0, prose.between(2, 5))}*`,
+    "a phrase": () => `"${prose.words(prose.between(2, 3))}"`,
+    "a question": () => `How do I ${prose.words(prose.between(4, 10))}?`,
+  };
+  const times = Object.fromEntries(Object.keys(queries).map((name) => [name, []]));
+  for (let round = 0; round < SAMPLES; round++) {
+    for (const [name, query] of Object.entries(queries)) {
+      times[name].push(await timed(`${server.url}/v1/search?q=${encodeURIComponent(query())}`));
+    }
+  }
+  const kinds = { ...times, "any kind": Object.values(times).flat() };
+  for (const [kind, samples] of Object.entries(kinds)) {
+    const name = `${DOCUMENTS} documents, search for ${kind}, p99`;
+    report({ name, unit: "ms", value: percentile(samples), aim: 50 });
+  }
+}
+
+/** @param {LibraryServer} server */
+async function measureSearchableEdits(server) {
+  const times = [];
+  for (let round = 0; round < EDITS; round++) {
+    const number = prose.between(0, DOCUMENTS - 1);
+    const path = `/notes/note-${number}.md`;
+    const marker = `edit${round}x`;
+    const body = `${note(number)}\n${marker}\n`;
+    const started = performance.now();
+    await timed(`${server.url}/v1/documents${path}`, body);
+    const { matches } = await search(server, marker);
+    if (matches[0]?.path !== path) throw new Error(`a search missed the edit of ${path}`);
+    times.push(performance.now() - started);
+  }
+  const name = `${DOCUMENTS} documents, edit to search result, p99`;
+  report({ name, unit: "ms", value: percentile(times), aim: 1_000 });
+}
+
+/** @param {LibraryServer} server */
+async function reportMemory(server, indexes) {
+  const status = await readFile(`/proc/${server.pid}/status`, "utf8");
+  const value = Number(status.match(/^VmRSS:\s+(\d+)/m)[1]) / 1024;
+  report({ name: `${DOCUMENTS} documents, memory with ${indexes}`, unit: "MiB", value, aim: 150 });
+}
+
+/** @param {LibraryServer} server */
+async function measurePages(server) {
+  const [api, library] = [`${server.url}/v1/documents`, `${server.url}/library`];
   const started = performance.now();
   report({ name: "first page", unit: "ms", value: await timed(`${library}/hub.md`) });
   while ((await server.metric("indexed")) <= DOCUMENTS || (await server.metric("backlog")) > 0) {
@@ -177,6 +253,24 @@ async function measureLargeTree(server) {
   }
 }
 
+/** Imports the same files before the first search starts the index, and after it. */
+async function measureImport(server) {
+  const count = DOCUMENTS / 10;
+  await mkdir(join(server.folder, "notes"));
+  for (let number = 0; number < count; number++) {
+    await writeFile(join(server.folder, "notes", `note-${number}.md`), note(number));
+  }
+  const seconds = async (folder) => {
+    const started = performance.now();
+    await server.run("import", "notes", folder, "--url", server.url);
+    return (performance.now() - started) / 1000;
+  };
+  const floor = await seconds("/first");
+  await buildSearchIndex(server);
+  const value = await seconds("/second");
+  report({ name: "import with the search index", unit: "s", value, floor, aim: 1.5 * floor });
+}
+
 /** @param {(server: LibraryServer) => Promise<void>} measure */
 async function withServer(measure) {
   const server = await LibraryServer.start(["serve", "--dev"]);
@@ -194,4 +288,12 @@ await withServer(async (server) => {
   await measureEdits(server);
   await measureViewers(server);
 });
-await withServer(measureLargeTree);
+await withServer(measureImport);
+await withServer(async (server) => {
+  await writeNotes(server);
+  await measureSearches(server);
+  await measureSearchableEdits(server);
+  await reportMemory(server, "the search index");
+  await measurePages(server);
+  await reportMemory(server, "the search and link indexes");
+});

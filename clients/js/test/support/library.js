@@ -32,6 +32,10 @@ export class LibraryServer {
     return this.#folder;
   }
 
+  get pid() {
+    return this.#process.pid;
+  }
+
   async #launch(args) {
     const listeners = ["--http", "--mark", "--admin"].flatMap((flag) => [flag, "127.0.0.1:0"]);
     const [program, ...rest] = [...LAUNCHER, binary(), ...args, "--data", "data", ...listeners];
