@@ -5,7 +5,6 @@
 //! another way, so `terms` has one row for each document and frequency. Document 5, with the text
 //! "tea tea pot", has the rows `5 × 8 + 0: pot` and `5 × 8 + 1: tea`.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
@@ -44,7 +43,8 @@ const SCHEMA: &str = "
     create virtual table names using fts5 (
         words, content = '', contentless_delete = 1, tokenize = ascii, detail = none);
     create virtual table terms using fts5 (
-        words, content = '', contentless_delete = 1, tokenize = ascii, detail = none);
+        words, content = '', contentless_delete = 1, tokenize = ascii, detail = none,
+        prefix = '2 3');
     create virtual table phrases using fts5 (
         words, content = '', contentless_delete = 1, tokenize = ascii);";
 
@@ -55,12 +55,13 @@ pub(super) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>
 pub(super) struct Database {
     connection: Connection,
     pub(super) epoch: Epoch,
-    /// What ranking needs of every document, by id.
-    pub(super) documents: BTreeMap<i64, Document>,
+    /// What ranking needs of every document, in ascending order of id.
+    pub(super) documents: Vec<Document>,
 }
 
 #[derive(Debug)]
 pub(super) struct Document {
+    pub(super) id: i64,
     pub(super) path: DocPath,
     pub(super) length: u32,
 }
@@ -157,11 +158,12 @@ impl Database {
                 insert("terms (rowid, words)", rowid, terms)?;
             }
         }
-        let document = Document {
+        // SQLite gives a new row the greatest id.
+        self.documents.push(Document {
+            id,
             path: fetched.path.clone(),
             length: record.length,
-        };
-        self.documents.insert(id, document);
+        });
         Ok(())
     }
 
@@ -181,7 +183,9 @@ impl Database {
             let sql = format!("delete from {table} where rowid = ?");
             self.connection.prepare_cached(&sql)?.execute([rowid])?;
         }
-        self.documents.remove(&id);
+        if let Ok(index) = self.documents.binary_search_by_key(&id, |found| found.id) {
+            self.documents.remove(index);
+        }
         Ok(())
     }
 
@@ -192,12 +196,20 @@ impl Database {
         Ok(())
     }
 
-    /// Returns the rows of an FTS5 table that match `expression`, in ascending order.
-    pub(super) fn matching(&self, table: &str, expression: &str) -> Result<Vec<i64>> {
+    /// Passes the rows of an FTS5 table that match `expression` to `visit`, in ascending order.
+    pub(super) fn for_each_match(
+        &self,
+        table: &str,
+        expression: &str,
+        mut visit: impl FnMut(i64),
+    ) -> Result<()> {
         let sql = format!("select rowid from {table} (?) order by rowid");
         let mut statement = self.connection.prepare_cached(&sql)?;
-        let rows = statement.query_map([expression], |row| row.get(0))?;
-        Ok(rows.collect::<rusqlite::Result<_>>()?)
+        let mut rows = statement.query([expression])?;
+        while let Some(row) = rows.next()? {
+            visit(row.get_ref(0)?.as_i64()?);
+        }
+        Ok(())
     }
 
     /// Describes a document, if it passes the filter of `lookup`.
@@ -221,16 +233,16 @@ impl Database {
     }
 }
 
-fn read_documents(connection: &Connection) -> Result<BTreeMap<i64, Document>> {
-    let mut documents = BTreeMap::new();
-    let mut statement = connection.prepare("select id, path, length from documents")?;
+fn read_documents(connection: &Connection) -> Result<Vec<Document>> {
+    let mut documents = Vec::new();
+    let mut statement = connection.prepare("select id, path, length from documents order by id")?;
     let mut rows = statement.query([])?;
     while let Some(row) = rows.next()? {
-        let document = Document {
+        documents.push(Document {
+            id: row.get(0)?,
             path: DocPath::parse(row.get_ref(1)?.as_str()?)?,
             length: row.get(2)?,
-        };
-        documents.insert(row.get(0)?, document);
+        });
     }
     Ok(documents)
 }

@@ -25,6 +25,7 @@ use views::CanRead;
 use wire::{DocPath, Epoch};
 
 use self::database::Database;
+use self::ranking::Scratch;
 use self::record::Record;
 use crate::comments::without_comments;
 use crate::indexer::{Freshness, Index, Indexer, Listing, Patience};
@@ -62,6 +63,7 @@ impl Search {
         let index = SearchIndex {
             directory,
             database: Mutex::default(),
+            scratch: Mutex::default(),
             updates: Counter::default(),
         };
         let help = "Versions written to the search index";
@@ -133,6 +135,7 @@ struct SearchIndex {
     directory: Option<PathBuf>,
     /// `None` before the first scan, and between an error and the next scan.
     database: Mutex<Option<Database>>,
+    scratch: Mutex<Scratch>,
     updates: Counter,
 }
 
@@ -144,7 +147,8 @@ impl SearchIndex {
         can_read: CanRead<'_>,
     ) -> io::Result<SearchPage> {
         let (ranking, texts) = self.with_database(|database| {
-            let ranking = ranking::rank(database, query, lookup, can_read)?;
+            let scratch = &mut lock(&self.scratch);
+            let ranking = ranking::rank(database, scratch, query, lookup, can_read)?;
             let shown = ranking.matches.iter().take(lookup.limit());
             let bytes_max = EXCERPT_SCAN_BYTES_MAX / shown.len().max(1);
             let texts = shown.map(|(id, _)| database.text(*id, bytes_max));

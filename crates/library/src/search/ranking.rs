@@ -7,9 +7,6 @@
 //! weights are ln(1 + 20.5 / 80.5) = 0.2 and ln(1 + 97.5 / 3.5) = 3.4. A note of average length
 //! scores a term's weight once for one occurrence, and at most three times for many.
 
-use std::cmp::Reverse;
-use std::collections::BinaryHeap;
-
 use documents::{Lookup, Match};
 use views::CanRead;
 use wire::limits::LOOKUP_ROWS_MAX;
@@ -35,117 +32,198 @@ pub(super) struct Ranking {
     pub(super) weights: Vec<f32>,
 }
 
+/// The working memory of a search, which the next one reuses. Otherwise the allocator would keep
+/// megabytes for each thread that has ever searched.
+#[derive(Debug, Default)]
+pub(super) struct Scratch {
+    /// One for each of the database's documents. The other fields have indexes into both.
+    entries: Vec<Entry>,
+    /// The documents that have the current term.
+    found: Vec<usize>,
+    /// The documents that match the query.
+    candidates: Vec<usize>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Entry {
+    is_readable: bool,
+    score: f32,
+    count: Count,
+}
+
+/// How often the current term occurs in one document.
+#[derive(Clone, Copy, Debug, Default)]
+struct Count {
+    is_found: bool,
+    in_text: f32,
+    in_text_as_part: f32,
+    in_names: f32,
+}
+
 pub(super) fn rank(
     database: &Database,
+    scratch: &mut Scratch,
     query: &SearchQuery,
     lookup: &Lookup,
     can_read: CanRead<'_>,
 ) -> Result<Ranking> {
-    let corpus = Corpus::new(database, can_read);
+    let mut ranker = Ranker::new(database, scratch, can_read);
     let is_narrowed = lookup.has_filter() || !query.phrases.is_empty();
-    let mut scores = vec![0.0; corpus.documents.len()];
     let mut weights = Vec::new();
     for term in &query.terms {
-        weights.push(corpus.add_scores(term, is_narrowed, &mut scores)?);
+        ranker.count_term(term, is_narrowed)?;
+        weights.push(ranker.add_scores());
     }
-    let is_match = if query.phrases.is_empty() {
-        scores.clone()
-    } else {
+    if !query.phrases.is_empty() {
         let phrases = query.phrases.iter().map(|phrase| format!("\"{phrase}\""));
-        corpus.frequencies("phrases", &[Vec::from_iter(phrases).join(" AND ")])?
-    };
-    // The bits of floats that are not negative have the order of their values.
-    let candidates = corpus.documents.iter().zip(scores).zip(is_match);
-    let mut candidates: BinaryHeap<_> = candidates
-        .filter(|(_, is_match)| *is_match > 0.0)
-        .map(|(((id, document), score), _)| (score.to_bits(), Reverse(&document.path), *id))
-        .collect();
-    let mut matches = Vec::new();
-    while matches.len() <= lookup.limit()
-        && let Some((_, Reverse(path), id)) = candidates.pop()
-    {
-        matches.extend(database.select(id, path, lookup)?.map(|row| (id, row)));
+        ranker.count("phrases", &Vec::from_iter(phrases).join(" AND "), |_, _| {})?;
+        ranker.scratch.candidates.clear();
+        ranker.scratch.candidates.append(&mut ranker.scratch.found);
     }
+    let matches = ranker.best_matches(lookup)?;
     Ok(Ranking { matches, weights })
 }
 
-/// The readable documents. Lists of numbers have one for each of them.
-struct Corpus<'a> {
+/// One search. After a pass over the permissions, a term costs only as much as its matches.
+struct Ranker<'a> {
     database: &'a Database,
-    /// In ascending order of id.
-    documents: Vec<(i64, &'a Document)>,
+    scratch: &'a mut Scratch,
+    readable_count: usize,
     average_length: f32,
 }
 
-impl<'a> Corpus<'a> {
-    fn new(database: &'a Database, can_read: CanRead<'_>) -> Self {
-        let all = database.documents.iter().map(|(id, found)| (*id, found));
-        let documents = Vec::from_iter(all.filter(|(_, document)| can_read(&document.path)));
-        let lengths = documents.iter().map(|(_, found)| u64::from(found.length));
-        let average_length = lengths.sum::<u64>() as f32 / documents.len().max(1) as f32;
+impl<'a> Ranker<'a> {
+    fn new(database: &'a Database, scratch: &'a mut Scratch, can_read: CanRead<'_>) -> Self {
+        scratch.found.clear();
+        scratch.candidates.clear();
+        scratch.entries.clear();
+        let mut readable_count = 0;
+        let mut length = 0;
+        for document in &database.documents {
+            let is_readable = can_read(&document.path);
+            if is_readable {
+                readable_count += 1;
+                length += u64::from(document.length);
+            }
+            scratch.entries.push(Entry {
+                is_readable,
+                ..Entry::default()
+            });
+        }
         Self {
             database,
-            documents,
-            average_length: average_length.max(1.0),
+            scratch,
+            readable_count,
+            average_length: (length as f32 / readable_count.max(1) as f32).max(1.0),
         }
     }
 
-    /// Adds each document's score for `term`, and returns the term's weight.
-    fn add_scores(&self, term: &Term, is_narrowed: bool, scores: &mut [f32]) -> Result<f32> {
+    fn count_term(&mut self, term: &Term, is_narrowed: bool) -> Result<()> {
         // One query for each form is faster than their disjunction.
         let forms = Vec::from_iter(term.forms.iter().map(|form| format!("\"{form}\"")));
-        let mut in_text = self.frequencies("terms", &forms)?;
-        let mut in_names = self.frequencies("names", &[forms.join(" OR ")])?;
+        for form in &forms {
+            self.count("terms", form, |count, frequency| count.in_text += frequency)?;
+        }
         // Prefixes cost several times as much, and whole words already fill the largest page.
-        let whole_words = in_text.iter().filter(|count| **count > 0.0).count();
-        let is_common = !is_narrowed && whole_words > LOOKUP_ROWS_MAX;
+        let is_common = !is_narrowed && self.scratch.found.len() > LOOKUP_ROWS_MAX;
         let mut parts = format!("\"{}\" *", term.word);
         if term.prefix == Prefix::Anywhere && !is_common {
-            self.add_parts("terms", &parts, &mut in_text)?;
+            self.count("terms", &parts, |count, frequency| {
+                count.in_text_as_part += frequency;
+            })?;
         }
         if term.word.chars().count() >= PREFIX_CHARS_MIN {
             parts += &format!(" OR \"{INFIX}{}\" *", term.word);
         }
         if term.prefix != Prefix::Nowhere {
-            self.add_parts("names", &parts, &mut in_names)?;
+            self.count("names", &parts, |count, _| count.in_names = PREFIX_SHARE)?;
         }
-
-        let both = || in_text.iter().zip(&in_names);
-        let found = both().filter(|(text, name)| **text + **name > 0.0).count() as f32;
-        let weight = ((self.documents.len() as f32 - found + 0.5) / (found + 0.5)).ln_1p();
-        let documents = scores.iter_mut().zip(&self.documents);
-        for ((score, (_, document)), (count, name)) in documents.zip(both()) {
-            let length = 1.0 - B + B * document.length as f32 / self.average_length;
-            *score += weight * (count * (K1 + 1.0) / (count + K1 * length) + NAME_BONUS * name);
-        }
-        Ok(weight)
+        let any_form = forms.join(" OR ");
+        self.count("names", &any_form, |count, _| count.in_names = 1.0)
     }
 
-    fn add_parts(&self, table: &str, expression: &str, counts: &mut [f32]) -> Result<()> {
-        for (count, parts) in counts
-            .iter_mut()
-            .zip(self.frequencies(table, &[expression.to_owned()])?)
-        {
-            *count = count.max(PREFIX_SHARE * parts);
-        }
-        Ok(())
-    }
-
-    /// Returns how often the `expressions` occur in each document. Only `terms` counts repetitions.
-    fn frequencies(&self, table: &str, expressions: &[String]) -> Result<Vec<f32>> {
+    /// Marks each readable match as found, and passes its count and frequency to `update`. Only
+    /// `terms` counts repetitions, and can have several rows for a document.
+    fn count(&mut self, table: &str, expression: &str, update: fn(&mut Count, f32)) -> Result<()> {
         let levels = if table == "terms" { LEVELS } else { 1 };
-        let mut counts = vec![0.0; self.documents.len()];
-        for expression in expressions {
-            let mut index = 0;
-            for rowid in self.database.matching(table, expression)? {
-                let id = rowid / levels;
-                let rest = self.documents[index..].iter();
-                index += rest.take_while(|(other, _)| *other < id).count();
-                if self.documents.get(index).is_some_and(|found| found.0 == id) {
-                    counts[index] += FREQUENCIES[(rowid % levels) as usize] as f32;
+        let documents = self.database.documents.as_slice();
+        let Scratch { entries, found, .. } = &mut *self.scratch;
+        let mut index = 0;
+        self.database.for_each_match(table, expression, |rowid| {
+            let id = rowid / levels;
+            index = seek(documents, index, id);
+            if index < documents.len() && documents[index].id == id && entries[index].is_readable {
+                let count = &mut entries[index].count;
+                if !count.is_found {
+                    count.is_found = true;
+                    found.push(index);
+                }
+                update(count, FREQUENCIES[(rowid % levels) as usize] as f32);
+            }
+        })
+    }
+
+    /// Moves the current term's counts into the scores, and returns its weight.
+    fn add_scores(&mut self) -> f32 {
+        let found = self.scratch.found.len() as f32;
+        let weight = ((self.readable_count as f32 - found + 0.5) / (found + 0.5)).ln_1p();
+        while let Some(index) = self.scratch.found.pop() {
+            let entry = &mut self.scratch.entries[index];
+            if entry.score == 0.0 {
+                self.scratch.candidates.push(index);
+            }
+            let count = std::mem::take(&mut entry.count);
+            let frequency = count.in_text.max(PREFIX_SHARE * count.in_text_as_part);
+            let length = self.database.documents[index].length as f32;
+            let length = 1.0 - B + B * length / self.average_length;
+            let in_text = frequency * (K1 + 1.0) / (frequency + K1 * length);
+            entry.score += weight * (in_text + NAME_BONUS * count.in_names);
+        }
+        weight
+    }
+
+    /// Sorts only as many candidates as the filter of `lookup` needs, in batches of growing size.
+    fn best_matches(&mut self, lookup: &Lookup) -> Result<Vec<(i64, Match)>> {
+        let documents = &self.database.documents;
+        let entries = &self.scratch.entries;
+        let order = |one: &usize, other: &usize| {
+            let by_score = entries[*other].score.total_cmp(&entries[*one].score);
+            by_score.then_with(|| documents[*one].path.cmp(&documents[*other].path))
+        };
+        let mut matches = Vec::new();
+        let mut rest = self.scratch.candidates.as_mut_slice();
+        let mut batch_len = lookup.limit() + 1;
+        while !rest.is_empty() {
+            batch_len = batch_len.min(rest.len());
+            rest.select_nth_unstable_by(batch_len - 1, order);
+            let (batch, later) = rest.split_at_mut(batch_len);
+            batch.sort_unstable_by(order);
+            for index in batch {
+                let Document { id, path, .. } = &documents[*index];
+                let row = self.database.select(*id, path, lookup)?;
+                matches.extend(row.map(|row| (*id, row)));
+                if matches.len() > lookup.limit() {
+                    return Ok(matches);
                 }
             }
+            rest = later;
+            batch_len *= 8;
         }
-        Ok(counts)
+        Ok(matches)
     }
+}
+
+/// Returns the first index from `start` whose id is at least `id`. The step doubles after each
+/// document that is too early, and halves otherwise, so a near one is found in few steps.
+fn seek(documents: &[Document], mut start: usize, id: i64) -> usize {
+    let mut step = 1;
+    while step > 0 {
+        if start + step <= documents.len() && documents[start + step - 1].id < id {
+            start += step;
+            step *= 2;
+        } else {
+            step /= 2;
+        }
+    }
+    start
 }
