@@ -7,8 +7,8 @@ use comrak::nodes::{CalloutFold, NodeCallout, NodeValue};
 use comrak::{Node, node_matches};
 
 /// Formats callouts and their titles, and leaves other nodes to comrak.
-pub(crate) fn format_node(
-    context: &mut Context<()>,
+pub(crate) fn format_node<T>(
+    context: &mut Context<T>,
     node: Node<'_>,
     entering: bool,
 ) -> Result<ChildRendering, fmt::Error> {
@@ -29,7 +29,7 @@ pub(crate) fn format_node(
     Ok(ChildRendering::HTML)
 }
 
-fn open(context: &mut Context<()>, node: Node<'_>, callout: &NodeCallout) -> fmt::Result {
+fn open<T>(context: &mut Context<T>, node: Node<'_>, callout: &NodeCallout) -> fmt::Result {
     let (outer, title) = elements(callout);
     let tone = tone(&callout.callout_type);
     write!(

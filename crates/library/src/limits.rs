@@ -12,6 +12,18 @@ pub const HTML_STEPS_MAX: usize = 50_000_000;
 /// Bytes of HTML, or of link targets, for one document. A larger one is shown as its source.
 pub const HTML_BYTES_MAX: usize = 8 << 20;
 
+/// Bytes of LaTeX in one formula. A longer one is shown as its source.
+pub const FORMULA_BYTES_MAX: usize = 4 << 10;
+
+/// Bytes of MathML for one document. Later formulas are shown as their source.
+pub const MATHML_BYTES_MAX: usize = 2 << 20;
+
+/// Bytes of a code block that is highlighted.
+pub const CODE_BLOCK_BYTES_MAX: usize = 64 << 10;
+
+/// Tokens of code that are highlighted in one document.
+pub const CODE_TOKENS_MAX: usize = 50_000;
+
 /// Levels of embeds within embeds.
 pub const EMBED_DEPTH_MAX: usize = 4;
 

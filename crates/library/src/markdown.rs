@@ -1,16 +1,15 @@
 //! Renders Markdown as HTML that is safe to embed and the same for every reader.
 
-use comrak::html::format_document_with_formatter;
 use comrak::nodes::{NodeLink, NodeValue};
-use comrak::options::Plugins;
 use comrak::{Anchorizer, Arena, Node, Options, node_matches};
 use views::Outline;
 use wire::DocPath;
 
 use crate::attachment::convert_embed;
+use crate::formatter::format;
 use crate::limits::{HTML_BYTES_MAX, NESTING_MAX, OUTLINE_MAX};
 use crate::sanitize::{self, Sanitized};
-use crate::{block_id, callout, html_cost};
+use crate::{block_id, html_cost, math};
 
 /// A rendered text.
 #[derive(Debug)]
@@ -34,8 +33,7 @@ pub(crate) fn render(source: &DocPath, text: &str) -> Markup {
     let mut options = options();
     options.extension.header_id_prefix = Some(String::new());
     let arena = Arena::new();
-    let root = comrak::parse_document(&arena, text, &options);
-    block_id::recognise_lines(&arena, root);
+    let root = parse(&arena, text, &options);
     prepare(&arena, root);
     let Some(html) = sanitized(source, root, options) else {
         return Markup {
@@ -66,8 +64,7 @@ pub(crate) fn render_part(source: &DocPath, text: &str, part: &str) -> Option<Ma
     };
     let options = options();
     let arena = Arena::new();
-    let root = comrak::parse_document(&arena, text, &options);
-    block_id::recognise_lines(&arena, root);
+    let root = parse(&arena, text, &options);
     if let Some(id) = label {
         let block = block_id::find_block(root, id)?;
         while let Some(child) = root.first_child() {
@@ -81,6 +78,17 @@ pub(crate) fn render_part(source: &DocPath, text: &str, part: &str) -> Option<Ma
         outline: Vec::new(),
         has_title: false,
     })
+}
+
+fn parse<'a>(arena: &'a Arena<'a>, text: &str, options: &Options<'_>) -> Node<'a> {
+    let mut with_blocks = options.clone();
+    with_blocks.extension.math_dollars_block = true;
+    let mut root = comrak::parse_document(arena, text, &with_blocks);
+    if root.descendants().any(math::is_runaway_block) {
+        root = comrak::parse_document(arena, text, options);
+    }
+    block_id::recognise_lines(arena, root);
+    root
 }
 
 fn options() -> Options<'static> {
@@ -103,15 +111,6 @@ fn sanitized(source: &DocPath, root: Node<'_>, mut options: Options<'_>) -> Opti
     }
     let html = Some(html).filter(|html| html.len() <= HTML_BYTES_MAX)?;
     sanitize::clean(source, &html)
-}
-
-fn format(root: Node<'_>, options: &Options<'_>) -> String {
-    let mut html = String::new();
-    let plugins = Plugins::default();
-    let formatter = callout::format_node;
-    // Writing to a string cannot fail.
-    let _ = format_document_with_formatter(root, options, &mut html, &plugins, formatter, ());
-    html
 }
 
 /// Turns a wiki link into a link, and an embed into a box with a link.

@@ -15,8 +15,8 @@ use wire::DocPath;
 
 use crate::attachment::Reference;
 use crate::limits::HTML_BYTES_MAX;
-use crate::lock;
 use crate::visit::encode;
+use crate::{highlight, lock, math};
 
 /// Carries the target of a wiki link through the HTML.
 pub(crate) const WIKI_SCHEME: &str = "wiki:";
@@ -266,11 +266,13 @@ fn builder() -> Builder<'static> {
         .add_allowed_classes("li", ["task-list-item"])
         .add_allowed_classes("p", ["markdown-alert-title"])
         .add_allowed_classes("section", ["footnotes"])
+        .add_allowed_classes("span", highlight::CLASSES)
         .add_allowed_classes("summary", ["markdown-alert-title"])
         .add_url_schemes(["data", "wiki"]);
     for element in ["div", "h1", "h2", "h3", "p"] {
         builder.add_tag_attributes(element, ["align"]);
     }
+    math::allow(&mut builder);
     builder
 }
 

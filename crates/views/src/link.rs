@@ -34,6 +34,8 @@ pub fn markdown_options() -> Options<'static> {
     extension.footnotes = true;
     extension.front_matter_delimiter = Some("---".to_owned());
     extension.highlight = true;
+    extension.math_code = true;
+    extension.math_dollars = true;
     extension.ofm_block_ids = true;
     extension.ofm_callouts = true;
     extension.strikethrough = true;

@@ -114,11 +114,20 @@ fn plain_text(markdown: &str) -> (String, String) {
             NodeValue::HtmlBlock(html) => push_without_tags(&html.literal, &mut text),
             NodeValue::HtmlInline(tag) if tag.starts_with("<br") => text.push(' '),
             NodeValue::LineBreak | NodeValue::SoftBreak => text.push(' '),
+            NodeValue::Math(math) => text.push_str(&math.literal),
             NodeValue::Text(literal) => text.push_str(literal),
             _ => {}
         }
     }
-    (text.nfc().collect(), headings.nfc().collect())
+    (normalized(text), normalized(headings))
+}
+
+/// Returns `text` in Unicode form NFC.
+fn normalized(text: String) -> String {
+    if text.is_ascii() {
+        return text;
+    }
+    text.nfc().collect()
 }
 
 /// Also omits HTML comments, scripts and styles.

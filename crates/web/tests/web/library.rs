@@ -116,6 +116,69 @@ async fn callouts_highlights_and_anchors_are_rendered_and_comments_are_not() {
 }
 
 #[tokio::test]
+async fn a_block_id_counts_only_at_the_end_of_its_paragraph() {
+    let world = World::open().await;
+    write(&world, "/a.md", "One ^middle\nTwo ^end\n").await;
+    let html = article(&world, "/a.md").await;
+    assert_contains(&html, &["<p id=\"^end\">One ^middle\nTwo"]);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn code_is_highlighted_and_formulas_become_mathml() {
+    let world = World::open().await;
+    let text = "## Area $r^2$\n\nFor $5 and $6, $\\nonsense<b>$ $\\color{red} a\\ b$\n\n\
+                $$\n\\boxed{a}\n- b \\tag{1}\n$$\n\n```math\n\\sqrt z\n```\n\n\
+                ```rust,ignore\nlet tag = \"<b>\";\n```\n\n```SQL\nSELECT 1 -- it's é\n```\n\n\
+                ```mermaid\ngraph TD\n```\n";
+    write(&world, "/a.md", text).await;
+    let html = article(&world, "/a.md").await;
+    let expected = [
+        "id=\"area-r2\"",
+        "<math display=\"inline\"><msup><mi>r</mi><mn>2</mn></msup></math>",
+        "For $5 and $6, <code class=\"latex\">$\\nonsense&lt;b&gt;$</code>",
+        "<math display=\"block\"><mrow class=\"boxed\">",
+        "<mtext>(1)</mtext>",
+        "<msqrt><mi>z</mi></msqrt>",
+        "<span class=\"hl-keyword\">let</span>",
+        "<span class=\"hl-string\">\"&lt;b&gt;\"</span>",
+        "<span class=\"hl-keyword\">SELECT</span>",
+        "<span class=\"hl-comment\">-- it's é</span>",
+        "<code>graph TD\n</code>",
+    ];
+    assert_contains(&html, &expected);
+    assert!(!html.contains("style=") && !html.contains("nbsp"), "{html}");
+
+    write(&world, "/b.md", "$$\nx $$\n\n## After\n\n$$\ny\n$$\n").await;
+    let html = article(&world, "/b.md").await;
+    assert_contains(&html, &["<mi>x</mi>", "id=\"after\"", "<mi>y</mi>"]);
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn formulas_and_code_beyond_the_limits_are_shown_as_written() {
+    use library::limits::{CODE_BLOCK_BYTES_MAX, FORMULA_BYTES_MAX};
+    let world = World::open().await;
+    let nested = |command: &str| command.repeat(FORMULA_BYTES_MAX / command.len() - 1);
+    let formulas = [
+        format!("{} x", nested(r"\sqrt")),
+        format!("{} x", nested(r"\hat")),
+        format!("{}x{}", "{".repeat(1_000), "}".repeat(1_000)),
+        "x".repeat(FORMULA_BYTES_MAX + 1),
+        r"\def\a#1{\a{#1#1#1#1}}\a x".to_owned(),
+        r"\operatorname{<div>}".to_owned(),
+        r"\begin{array}{|}a\end{array}".to_owned(),
+    ];
+    let text = String::from_iter(formulas.iter().map(|latex| format!("${latex}$\n\n")));
+    let code = "1 ".repeat(CODE_BLOCK_BYTES_MAX);
+    write(&world, "/a.md", &format!("{text}$z$\n```js\n{code}\n```")).await;
+    let html = article(&world, "/a.md").await;
+    assert_eq!(html.matches("class=\"latex\"").count(), formulas.len());
+    assert_contains(&html, &["<mi>z</mi>", &code]);
+    world.stop().await;
+}
+
+#[tokio::test]
 async fn embeds_follow_their_documents_and_the_readers_permissions() {
     let world = protected().await;
     let text = "![[pot#Lid]]\n\n![[pot#^rule]] ![[pot#^quote]]\n\n![[plans]]\n\n![[a]]\n\n\
