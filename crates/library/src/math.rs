@@ -28,11 +28,15 @@ const SOURCE_WEIGHT: usize = 16;
 /// An array repeats its columns in each row, so its MathML can grow quadratically.
 const OUTPUT_BYTES_MAX: usize = 128 << 10;
 
-/// Common commands that the parser lacks.
+/// Common commands that the parser lacks. It substitutes an argument with its braces.
 const PRELUDE: &str = concat!(
-    r"\def\label#1{}\def\mbox#1{\text{#1}}\def\nonumber{}\def\notag{}",
-    r"\def\tag#1{\qquad\text{(#1)}}",
+    r"\def\label#1{}\def\mbox{\text}\def\nonumber{}\def\notag{}",
+    r"\def\tag#1{\qquad(\text#1)}\def\mod{\quad{\bmod}\;}\def\space{\;}",
+    r"\def\boxed#1{{\color{snow}#1}}",
 );
+
+/// The colour by which [`PRELUDE`] marks a box. The sanitiser removes all other colours.
+const BOXED_STYLE: &str = " style=\"color: rgb(255 250 250)\"";
 
 /// The parser allocates a macro's expansion before it checks the size.
 const DEFINITIONS: [&str; 6] = [
@@ -92,8 +96,7 @@ impl Formulas {
             }
             let mathml = String::from_utf8_lossy(&buffer[..len]);
             if matches!(written, Ok(Some(()))) && !html_cost::is_excessive(&mathml) {
-                // The sanitiser removes styles.
-                let mathml = mathml.replace(" style=\"border:", " class=\"boxed\" style=\"");
+                let mathml = mathml.replace(BOXED_STYLE, " class=\"boxed\"");
                 converted.insert(formula.id, mathml);
             }
         }
@@ -123,9 +126,9 @@ impl Formula {
             return context.write_str(mathml);
         }
         let dollars = if self.is_display { "$$" } else { "$" };
-        context.write_str("<code class=\"latex\">")?;
+        context.write_str("<span class=\"latex\"><code>")?;
         context.escape(&format!("{dollars}{}{dollars}", self.latex))?;
-        context.write_str("</code>")
+        context.write_str("</code></span>")
     }
 
     fn is_allowed(&self) -> bool {
@@ -138,7 +141,12 @@ impl Formula {
 
     fn write_mathml(&self, output: &mut Cursor<&mut [u8]>) -> Option<()> {
         let storage = Storage::new();
-        let latex = format!("{PRELUDE}{}", self.latex);
+        let mut latex = self.latex.replace("{eqnarray", "{align");
+        // The parser breaks lines only within an environment.
+        if latex.contains(r"\\") && !latex.contains(r"\begin") {
+            latex = format!("\\begin{{gathered}}{latex}\n\\end{{gathered}}");
+        }
+        latex.insert_str(0, PRELUDE);
         let events = Parser::new(&latex, &storage).map(|event| repaired(event.ok()?));
         let events: Vec<_> = events.collect::<Option<_>>()?;
         let mut config = RenderConfig::default();
@@ -183,7 +191,7 @@ pub(crate) fn is_runaway_block(node: Node<'_>) -> bool {
 
 /// Lets the sanitiser keep the MathML that formulas become.
 pub(crate) fn allow(builder: &mut ammonia::Builder<'static>) {
-    builder.add_allowed_classes("code", ["latex"]);
+    builder.add_allowed_classes("span", ["latex"]);
     for element in ELEMENTS.split(' ') {
         builder
             .add_tags([element])

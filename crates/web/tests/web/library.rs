@@ -118,9 +118,13 @@ async fn callouts_highlights_and_anchors_are_rendered_and_comments_are_not() {
 #[tokio::test]
 async fn a_block_id_counts_only_at_the_end_of_its_paragraph() {
     let world = World::open().await;
-    write(&world, "/a.md", "One ^middle\nTwo ^end\n").await;
+    let text = "One ^middle\nTwo ^end\n\n![[cup.png]]^cup\n";
+    write(&world, "/a.md", text).await;
     let html = article(&world, "/a.md").await;
-    assert_contains(&html, &["<p id=\"^end\">One ^middle\nTwo"]);
+    assert_contains(
+        &html,
+        &["<p id=\"^end\">One ^middle\nTwo", "<p id=\"^cup\">"],
+    );
     world.stop().await;
 }
 
@@ -136,9 +140,9 @@ async fn code_is_highlighted_and_formulas_become_mathml() {
     let expected = [
         "id=\"area-r2\"",
         "<math display=\"inline\"><msup><mi>r</mi><mn>2</mn></msup></math>",
-        "For $5 and $6, <code class=\"latex\">$\\nonsense&lt;b&gt;$</code>",
+        "For $5 and $6, <span class=\"latex\"><code>$\\nonsense&lt;b&gt;$</code>",
         "<math display=\"block\"><mrow class=\"boxed\">",
-        "<mtext>(1)</mtext>",
+        "<mtext>1</mtext>",
         "<msqrt><mi>z</mi></msqrt>",
         "<span class=\"hl-keyword\">let</span>",
         "<span class=\"hl-string\">\"&lt;b&gt;\"</span>",
