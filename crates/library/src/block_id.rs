@@ -14,7 +14,7 @@ pub(crate) fn recognise_lines<'a>(arena: &'a Arena<'a>, root: Node<'a>) {
             .filter_map(|node| Some((node, id_line(node)?)));
         for (node, id) in Vec::from_iter(lines) {
             node.data_mut().value = NodeValue::BlockId(Box::new(NodeBlockId::new(id)));
-            let line_break = node.previous_sibling().filter(|other| is_break(*other));
+            let line_break = node.previous_sibling().filter(|other| is_break(other));
             if line_break.is_some() && node.data().sourcepos.start.column == 1 {
                 let paragraph: Node<'a> = arena.alloc(NodeValue::Paragraph.into());
                 paragraph.append(node);
