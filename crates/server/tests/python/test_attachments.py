@@ -263,6 +263,14 @@ def test_a_browser_shows_images_with_a_token_and_runs_no_script_of_an_svg(guarde
         page.evaluate(f"sessionStorage.token = '{guarded.token}'; location.reload()")
         wait_for(lambda: page.evaluate(widths) == "1,7,7")
 
+        guarded.write("/private/d.pdf", b"%PDF", guarded.token)
+        page.call("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
+        page.call("Page.navigate", url=f"{guarded.url}/library/private/d.pdf")
+        link = "document.querySelector('.notice a[data-attachment]')"
+        wait_for(lambda: page.evaluate(f"{link}?.text"))
+        page.evaluate(f"{link}.click()")
+        wait_for(lambda: [file.read_bytes() for file in tmp_path.glob("*.pdf")] == [b"%PDF"])
+
 
 def test_format_1_is_served_and_a_later_format_is_not(tmp_path):
     versions = tmp_path / "data/versions"
