@@ -104,7 +104,7 @@ fn refusal(quota: &Quota) -> Option<Error> {
         stream => format!("the size with `nats stream edit {stream} --max-bytes BYTES`"),
     };
     Some(Error::Full(format!(
-        "{quota}, so the event log refuses appends and keeps the rest for compaction; trim or \
-         delete events and run `tidings events compact`, or raise {limit}"
+        "{quota}, so the event log refuses appends and keeps the rest for compaction; raise \
+         {limit}, or remove events that you no longer need and run `tidings events compact`"
     )))
 }

@@ -121,8 +121,8 @@ impl Bus {
                     "nearly full"
                 };
                 tracing::warn!(
-                    "NATS storage is {state}: {quota}; trim and compact the event log, or raise \
-                     the limit"
+                    "NATS storage is {state}: {quota}; raise the limit, or remove events that you \
+                     no longer need and compact the event log"
                 );
             }
         }

@@ -36,7 +36,8 @@ pub(crate) async fn holder(pool: &Pool) -> Result<Option<String>, Error> {
             ),
             pid => format!(
                 "the table `{table}` {cause} the Postgres process {pid} (role {:?}, application \
-                 {:?}); end its transaction, or run `select pg_terminate_backend({pid})`",
+                 {:?}); end its transaction, or roll it back with \
+                 `select pg_terminate_backend({pid})`",
                 row.text(2),
                 row.text(3)
             ),

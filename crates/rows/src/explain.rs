@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use database::{Database, Error, Table, quote};
+use database::{Database, Dialect, Error, Table, quote};
 use serde::Serialize;
 use sql::{Path, Predicate, Reach, ReadPlan};
 
@@ -86,7 +86,7 @@ impl<'a> IndexCheck<'a> {
             let names = Vec::from_iter(columns.iter().map(|column| &table.columns[*column].name));
             let leading = self.leading_columns(table).await?;
             if !names.is_empty() && !leading.iter().any(|column| names.contains(&column)) {
-                missing.insert(MissingIndex::new(table, &names));
+                missing.insert(MissingIndex::new(query.catalog.dialect, table, &names));
             }
         }
         Ok(missing)
@@ -104,9 +104,14 @@ impl<'a> IndexCheck<'a> {
 }
 
 impl MissingIndex {
-    fn new(table: &Table, columns: &[&String]) -> Self {
+    fn new(dialect: Dialect, table: &Table, columns: &[&String]) -> Self {
+        let command = match dialect {
+            // Otherwise the application's writes would wait until the index is built.
+            Dialect::Postgres => "CREATE INDEX CONCURRENTLY",
+            Dialect::Sqlite => "CREATE INDEX",
+        };
         let statement = format!(
-            "CREATE INDEX {} ON {} ({});",
+            "{command} {} ON {} ({});",
             quote(&format!("{}_{}_idx", table.name, columns[0])),
             if table.is_visible {
                 quote(&table.name)

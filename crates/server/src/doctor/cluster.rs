@@ -8,8 +8,8 @@ use crate::engine;
 
 const RETRY: &str = "tidings doctor   # after correcting this";
 const RAISE_LIMIT: &str = "raise the limit in NATS; see docs/operations/cluster.md#storage";
-const MAKE_ROOM: &str = "tidings events compact   # after a trim or delete; or raise the limit in \
-                         NATS, see docs/operations/cluster.md#when-nats-is-full";
+const MAKE_ROOM: &str = "raise the limit in NATS, or remove events that you no longer need; see \
+                         docs/operations/cluster.md#when-nats-is-full";
 const STORAGE: &str = "bus-storage";
 
 pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {

@@ -55,8 +55,9 @@ function ranked(queries) {
 export function queryNotices(queries) {
   const notices = ranked(queries).flatMap(({ name, recent }) => {
     const findings = findingsOf(recent, missingIndexes[name]);
+    const hasMissingIndex = findings.some(({ kind }) => kind === "index");
     const isNoticeable =
-      recent.slow_reads >= SLOW_READS_MIN ||
+      recent.slow_reads >= (hasMissingIndex ? 1 : SLOW_READS_MIN) ||
       findings.some(({ kind }) => ["failing", "wide", "lag"].includes(kind));
     const [finding] = findings;
     if (!finding || !isNoticeable) return [];

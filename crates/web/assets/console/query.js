@@ -16,7 +16,7 @@ const STEP_SECONDS = 10;
 const ASLEEP = "The database is asleep. Run the query to wake it, and then explain it again.";
 
 const ADVICE = {
-  index: "Create it. On a busy Postgres table, use `CREATE INDEX CONCURRENTLY`.",
+  index: "Create it, outside a transaction:",
   routing:
     "Join that table by an equality of plain columns, such as `c.task_id = t.id`, or filter it " +
     "by a parameter or a claim. A function as in `lower(a.x) = b.x`, a range or `LIKE` does not " +
@@ -152,7 +152,8 @@ function notices(query, missingIndexes) {
   const { totals, explanation } = query;
   const warnings = (explanation?.warnings ?? []).map((warning) => prose(sentence(warning)));
   const sql = query.declared_sql && sqlBlock(query.declared_sql);
-  const routing = warnings.length ? [...warnings, prose(ADVICE.routing), sql] : undefined;
+  const advice = [prose(ADVICE.routing), sql && prose("The query as it is now:", "soft"), sql];
+  const routing = warnings.length ? [...warnings, ...advice] : undefined;
   const remedies = {
     failing: [lastError(query)],
     index: [

@@ -102,7 +102,8 @@ def test_a_missing_index_shows_in_the_plan_until_it_is_created(app):
     scan = "Seq Scan on notes" if app.is_postgres else "SCAN n"
     assert scan in operator.plan("board")
     [index] = missing["board"]
-    app.sql(index["statement"] + "analyze")
+    app.sql(index["statement"])
+    app.sql("analyze")
     client.settle(is_reconnecting=True)
     assert "notes_task_idx" in operator.plan("board")
     assert operator.report("indexes")["board"] == []
