@@ -113,7 +113,7 @@ describe("a page in Chromium", { skip }, () => {
     await until(async () => (await text("news")).includes("Nothing was written"));
     await browser.server.write("/status/tea.md", "# Tea");
     await until(async () => (await text("news")).includes("/status/tea.md"));
-    assert.equal(await text("state"), "live");
+    assert.equal(await text("state"), "page is live");
     assert.match(await text("cards"), /Documents/);
     await page.close();
   });

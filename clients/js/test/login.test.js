@@ -61,7 +61,8 @@ async function startApplication(t) {
 }
 
 async function startTidings(t, application) {
-  const [, settings] = /```toml\n(.*?)```/s.exec(await readFile(GUIDE, "utf8"));
+  const guide = await readFile(GUIDE, "utf8");
+  const [, settings] = /## Better Auth\n.*?```toml\n(.*?)```/s.exec(guide);
   const server = new Tidings(settings.replace(/http:[^:]+:3000/g, application.url) + CONFIG);
   server.isDev = false;
   t.after(() => server.stop());

@@ -122,7 +122,7 @@ fn the_claims_of_a_web_token_decide() {
         assert_eq!(status, 401, "{body}");
     }
     assert_eq!(server.stop().code(), Some(0));
-    server.assert_quiet(&[]);
+    server.assert_quiet(&["JWTs were all rejected"]);
     assert!(!server.log().contains(SECRET));
 }
 
@@ -254,7 +254,7 @@ fn an_issuer_that_is_away_shows_in_readiness_and_stops_nobody() {
     assert_eq!(server.admin_get("/readyz").unwrap().0, 200);
     let token = web_token(SECRET, &json!({ "rooms": [42], "exp": in_an_hour() }));
     assert_eq!(emit(&server, 42, &token).0, 503);
-    server.assert_quiet(&["JWKS"]);
+    server.assert_quiet(&["JWKS", "JWTs were all rejected"]);
 }
 
 #[test]
