@@ -295,7 +295,7 @@ impl Grants {
     /// True if reading `path` wants a token.
     pub fn is_closed(&self, path: &DocPath) -> bool {
         let matches = |path: &DocPath| self.closed.iter().any(|place| place.matches_either(path));
-        // Whoever protected `/private/*.md` before there were attachments protected everything.
+        // A pattern such as `/private/*.md` also protects the attachments beside those notes.
         let is_closed_as_note =
             || DocPath::parse(&format!("{path}.md")).map_or(true, |note| matches(&note));
         !ALWAYS_READABLE.contains(&path.as_str())
