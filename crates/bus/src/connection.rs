@@ -203,7 +203,6 @@ impl Bus {
         let notices = bus.client().subscribe(bus.stall_subject()).await;
         let stalls = follow_stalls(Arc::downgrade(&bus.0), notices.map_err(Error::unavailable)?);
         tokio::spawn(dropped.run_until_cancelled_owned(stalls));
-        bus.check_leases(&leases).await;
         Ok(bus)
     }
 

@@ -8,14 +8,14 @@
 use std::time::Duration;
 
 use async_nats::header::NATS_EXPECTED_LAST_SUBJECT_SEQUENCE;
-use async_nats::jetstream::Context;
 use async_nats::jetstream::stream::{self, StorageType};
+use async_nats::jetstream::{Context, ErrorCode};
 use async_nats::{HeaderMap, Request};
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::connection::{ApiResult, Bus, call, open_stream, patiently, stream_info};
+use crate::connection::{ApiResult, Bus, call, open_stream, stream_info};
 use crate::error::{Error, is_too_large};
 use crate::full::lack_of_room;
 use crate::log::{Stored, publish};
@@ -28,10 +28,6 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Without a size, a NATS cluster creates a memory stream even on servers that have no memory.
 const STREAM_BYTES: i64 = 1 << 20;
-
-/// How long start-up tests a stream without a size. Each refusal leaves it without a leader until
-/// its message has expired and an election has ended.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The right to do one job for the cluster. Dropping it releases it.
 #[derive(Debug)]
@@ -65,6 +61,40 @@ pub(crate) async fn open(
         opened = open_stream(jetstream, &config).await?;
     }
     let info = opened.map_err(|error| Error::of_stream(&config, error))?;
+    if info.config.max_bytes <= 0 && !reserve_memory(jetstream, info.config.clone()).await {
+        return move_to_disk(jetstream, cluster, info.config.num_replicas).await;
+    }
+    Ok(info.config)
+}
+
+/// Gives a size to the stream of an earlier release. Returns false if NATS has no memory for it.
+///
+/// Trying a write instead would disturb all of JetStream: a server that refuses one gives up its
+/// leadership of the cluster. After any other failure, the first refused write moves the stream.
+async fn reserve_memory(jetstream: &Context, mut config: stream::Config) -> bool {
+    config.max_bytes = STREAM_BYTES;
+    let update = format!("STREAM.UPDATE.{}", config.name);
+    match call::<stream::Info>(jetstream, update, &config).await {
+        Ok(Err(error)) => error.error_code() != ErrorCode::MEMORY_RESOURCES_EXCEEDED,
+        _ => true,
+    }
+}
+
+/// Replaces the lease stream with one on disk. That ends every lease, as a restart of NATS does.
+async fn move_to_disk(
+    jetstream: &Context,
+    cluster: &str,
+    replicas: usize,
+) -> Result<stream::Config, Error> {
+    let config = stream(cluster, replicas, StorageType::File);
+    tracing::warn!(
+        stream = config.name,
+        "NATS has no memory for leases; moving them to disk"
+    );
+    let delete = format!("STREAM.DELETE.{}", config.name);
+    call::<serde_json::Value>(jetstream, delete, &json!({})).await??;
+    let created = open_stream(jetstream, &config).await?;
+    let info = created.map_err(|error| Error::of_stream(&config, error))?;
     Ok(info.config)
 }
 
@@ -123,20 +153,6 @@ impl Bus {
         Ok(())
     }
 
-    /// Earlier releases gave the stream no size, so it may be in memory that NATS does not have.
-    /// It then accepts one message and refuses the second, which moves it to disk.
-    pub(crate) async fn check_leases(&self, stream: &stream::Config) {
-        if stream.max_bytes > 0 {
-            return;
-        }
-        let write_twice = || async {
-            self.probe().await?;
-            self.probe().await
-        };
-        // If this fails, the first refused renewal moves the stream.
-        let _ = timeout(CHECK_TIMEOUT, patiently(write_twice)).await;
-    }
-
     /// Writes this node's id if the lease is at `revision`, or is free and that is 0.
     async fn claim(&self, subject: &str, revision: u64) -> ApiResult<u64> {
         let mut headers = HeaderMap::new();
@@ -146,26 +162,17 @@ impl Bus {
         self.write_lease(subject, request).await
     }
 
-    /// Publishes to the lease stream, and replaces it with one on disk if NATS has no memory left.
-    /// That fails this write and ends every lease, as a restart of NATS does.
+    /// Publishes to the lease stream, or fails and moves it to disk if NATS has no memory left.
     async fn write_lease(&self, subject: &str, request: Request) -> ApiResult<u64> {
         let error = match publish(self, subject, request).await? {
             Err(error) if lack_of_room(&error, StorageType::Memory).is_some() => error,
             response => return Ok(response),
         };
-        let on_disk = stream(self.name(), self.replicas(), StorageType::File);
-        let name = &on_disk.name;
+        let name = &format!("{}_leases", self.name());
         if stream_info(self.jetstream(), name).await??.config.storage == StorageType::File {
             return Err(self.write_error(name, StorageType::File, error).await);
         }
-        tracing::warn!(
-            stream = name,
-            "NATS has no memory for leases; moving them to disk"
-        );
-        let delete = format!("STREAM.DELETE.{name}");
-        call::<serde_json::Value>(self.jetstream(), delete, &json!({})).await??;
-        let created = open_stream(self.jetstream(), &on_disk).await?;
-        created.map_err(|error| Error::of_stream(&on_disk, error))?;
+        move_to_disk(self.jetstream(), self.name(), self.replicas()).await?;
         Err(Error::unavailable("the leases have moved to disk"))
     }
 

@@ -45,18 +45,34 @@ async fn three_servers_without_memory_hold_leases_also_after_an_upgrade() {
     renews_a_lease(&bus).await;
     refuses_a_log_in_memory(&bus).await;
 
-    // Earlier releases created this stream, which refuses its second message.
+    create_released_leases(&bus).await;
+    renews_a_lease(&connect(&nats.url(), "old").await).await;
+}
+
+#[tokio::test]
+async fn an_upgrade_keeps_the_leases_if_nats_has_memory() {
+    let nats = Nats::start_with(1, "");
+    let bus = connect(&nats.url(), "t").await;
+    let before = create_released_leases(&bus).await;
+    connect(&nats.url(), "old").await;
+    let after = before.get_info().await.unwrap();
+    assert_eq!(after.created, before.cached_info().created);
+    assert_eq!(after.config.storage, StorageType::Memory);
+    assert_eq!(after.config.max_bytes, 1 << 20);
+}
+
+/// Creates the stream of earlier releases. Without memory, it refuses its second message.
+async fn create_released_leases(bus: &Bus) -> stream::Stream {
     let released = stream::Config {
         name: "old_leases".into(),
         subjects: vec!["old.lease.*".into()],
         max_age: bus::LEASE_TTL,
         max_messages_per_subject: 1,
-        num_replicas: 3,
+        num_replicas: bus.replicas(),
         storage: StorageType::Memory,
         ..stream::Config::default()
     };
-    bus.jetstream().create_stream(released).await.unwrap();
-    renews_a_lease(&connect(&nats.url(), "old").await).await;
+    bus.jetstream().create_stream(released).await.unwrap()
 }
 
 async fn renews_a_lease(bus: &Bus) {
