@@ -24,6 +24,7 @@ mod graph;
 mod index;
 mod link;
 mod lookup;
+mod mkdocs;
 mod section;
 
 pub use cache::{Cache, CacheKey, Cacheable, Ticket};
@@ -31,4 +32,5 @@ pub use graph::{Edge, Graph, GraphDiff, GraphLimits, LiveGraph};
 pub use index::{CanRead, IndexUpdate, LinkIndex};
 pub use link::{Destination, Link, Links, WikiName, markdown_options};
 pub use lookup::{DEBOUNCE, LiveLookup, Row, RowChange};
+pub use mkdocs::{parse_markdown, translate_mkdocs};
 pub use section::Outline;

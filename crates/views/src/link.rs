@@ -179,7 +179,8 @@ impl Links {
     /// Extracts the links from the Markdown text of the document `source`.
     pub fn parse(source: &DocPath, text: &str) -> Self {
         let arena = Arena::new();
-        let root = comrak::parse_document(&arena, without_front_matter(text), &markdown_options());
+        let text = crate::translate_mkdocs(without_front_matter(text));
+        let root = comrak::parse_document(&arena, &text, &markdown_options());
         Self::from_ast(source, root)
     }
 

@@ -7,6 +7,7 @@ use comrak::nodes::NodeValue;
 use unicode_normalization::UnicodeNormalization;
 
 use crate::link::{markdown_options, without_front_matter};
+use crate::mkdocs::translate_heading;
 
 /// The headings of a text, other than those in code, quotes and lists.
 #[derive(Clone, Debug)]
@@ -35,7 +36,7 @@ impl Outline {
         let mut options = markdown_options();
         options.extension.front_matter_delimiter = None;
         let arena = Arena::new();
-        let blocks = comrak::parse_document(&arena, body, &options).children();
+        let blocks = comrak::parse_document(&arena, &without_attributes(body), &options).children();
         let headings = blocks.filter_map(|node| {
             let data = node.data();
             let NodeValue::Heading(heading) = &data.value else {
@@ -93,6 +94,17 @@ impl Outline {
         let below = self.headings[first + 1..].iter();
         Some(first..first + 1 + below.take_while(|next| next.level > level).count())
     }
+}
+
+/// Removes the attribute lists of headings. Line numbers are preserved.
+fn without_attributes(text: &str) -> String {
+    let mut output = String::with_capacity(text.len());
+    for line in text.split_inclusive(['\n', '\r']) {
+        let (content, ending) = line.split_at(line.trim_end().len());
+        let heading = translate_heading(content);
+        output.extend([heading.as_deref().unwrap_or(content), ending]);
+    }
+    output
 }
 
 fn letters(text: &str) -> String {

@@ -6,6 +6,7 @@ mod cache;
 mod graph;
 mod links;
 mod lookup;
+mod mkdocs;
 
 use proptest::test_runner::{Config, RngSeed};
 use wire::DocPath;
