@@ -10,6 +10,7 @@
 mod attachment;
 mod block_id;
 mod callout;
+mod caption;
 mod catalog;
 mod comments;
 mod diff;

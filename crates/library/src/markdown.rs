@@ -2,14 +2,14 @@
 
 use comrak::nodes::{NodeLink, NodeValue};
 use comrak::{Anchorizer, Arena, Node, Options, node_matches};
-use views::Outline;
+use views::{Outline, translate_mkdocs};
 use wire::DocPath;
 
 use crate::attachment::convert_embed;
 use crate::formatter::format;
 use crate::limits::{HTML_BYTES_MAX, NESTING_MAX, OUTLINE_MAX};
 use crate::sanitize::{self, Sanitized};
-use crate::{block_id, html_cost, math};
+use crate::{block_id, caption, html_cost};
 
 /// A rendered text.
 #[derive(Debug)]
@@ -33,7 +33,8 @@ pub(crate) fn render(source: &DocPath, text: &str) -> Markup {
     let mut options = options();
     options.extension.header_id_prefix = Some(String::new());
     let arena = Arena::new();
-    let root = parse(&arena, text, &options);
+    let root = parse(&arena, &translate_mkdocs(text), &options);
+    caption::recognise_formulas(&arena, root, &options);
     prepare(&arena, root);
     let Some(html) = sanitized(source, root, options) else {
         return Markup {
@@ -56,6 +57,7 @@ pub(crate) fn render(source: &DocPath, text: &str) -> Markup {
 /// Renders a section, a block such as `^id`, or with an empty `part` the whole text. Its headings
 /// have no IDs, which belong to the embedding page. Returns `None` if there is no such part.
 pub(crate) fn render_part(source: &DocPath, text: &str, part: &str) -> Option<Markup> {
+    let text = &*translate_mkdocs(text);
     let label = part.strip_prefix('^');
     let text = if part.is_empty() || label.is_some() {
         text
@@ -72,6 +74,7 @@ pub(crate) fn render_part(source: &DocPath, text: &str, part: &str) -> Option<Ma
         }
         root.append(block);
     }
+    caption::recognise_formulas(&arena, root, &options);
     prepare(&arena, root);
     Some(Markup {
         html: sanitized(source, root, options)?,
@@ -81,12 +84,7 @@ pub(crate) fn render_part(source: &DocPath, text: &str, part: &str) -> Option<Ma
 }
 
 fn parse<'a>(arena: &'a Arena<'a>, text: &str, options: &Options<'_>) -> Node<'a> {
-    let mut with_blocks = options.clone();
-    with_blocks.extension.math_dollars_block = true;
-    let mut root = comrak::parse_document(arena, text, &with_blocks);
-    if root.descendants().any(math::is_runaway_block) {
-        root = comrak::parse_document(arena, text, options);
-    }
+    let root = views::parse_markdown(arena, text, options);
     block_id::recognise_lines(arena, root);
     root
 }

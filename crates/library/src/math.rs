@@ -32,7 +32,7 @@ const OUTPUT_BYTES_MAX: usize = 128 << 10;
 const PRELUDE: &str = concat!(
     r"\def\label#1{}\def\mbox{\text}\def\nonumber{}\def\notag{}",
     r"\def\tag#1{\qquad(\text#1)}\def\mod{\quad{\bmod}\;}\def\space{\;}",
-    r"\def\boxed#1{{\color{snow}#1}}",
+    r"\def\newline{\\}\def\boxed#1{{\color{snow}#1}}",
 );
 
 /// The colour by which [`PRELUDE`] marks a box. The sanitiser removes all other colours.
@@ -141,7 +141,7 @@ impl Formula {
 
     fn write_mathml(&self, output: &mut Cursor<&mut [u8]>) -> Option<()> {
         let storage = Storage::new();
-        let mut latex = self.latex.replace("{eqnarray", "{align");
+        let mut latex = without_infix_commands(&self.latex).replace("{eqnarray", "{align");
         // The parser breaks lines only within an environment.
         if latex.contains(r"\\") && !latex.contains(r"\begin") {
             latex = format!("\\begin{{gathered}}{latex}\n\\end{{gathered}}");
@@ -155,6 +155,50 @@ impl Formula {
         }
         write_mathml(output, events.into_iter().map(Ok::<_, fmt::Error>), config).ok()
     }
+}
+
+/// Rewrites `{a \over b}`, which the parser lacks, as `{\frac{a }{ b}}`. Likewise for `\choose`
+/// and `\atop`. A command outside braces is left as it is.
+fn without_infix_commands(latex: &str) -> String {
+    let mut output = String::new();
+    // For each open group: its offset in `output`, and whether it needs a second closing brace.
+    let mut groups = Vec::new();
+    let mut rest = latex;
+    while !rest.is_empty() {
+        let (token, after) = split_token(rest);
+        rest = after;
+        let prefix = match token {
+            r"\atop" => Some(r"\genfrac{}{}{0pt}{}{"),
+            r"\choose" => Some(r"\binom{"),
+            r"\over" => Some(r"\frac{"),
+            _ => None,
+        };
+        if let Some(prefix) = prefix
+            && let Some((start, is_split @ false)) = groups.last_mut()
+        {
+            output.insert_str(*start, prefix);
+            output.push_str("}{");
+            *is_split = true;
+            continue;
+        }
+        output.push_str(token);
+        if token == "{" {
+            groups.push((output.len(), false));
+        } else if token == "}" && groups.pop().is_some_and(|(_, is_split)| is_split) {
+            output.push('}');
+        }
+    }
+    output
+}
+
+/// Splits off a command such as `\over` or `\{`, or else one character.
+fn split_token(latex: &str) -> (&str, &str) {
+    let name = latex.strip_prefix('\\').unwrap_or(latex);
+    let mut len = name.chars().next().map_or(0, char::len_utf8);
+    if latex.starts_with('\\') {
+        len = 1 + len.max(name.bytes().take_while(u8::is_ascii_alphabetic).count());
+    }
+    latex.split_at(len)
 }
 
 /// Replaces or rejects the events for which the library would write broken markup.
@@ -178,15 +222,6 @@ fn repaired(event: Event<'_>) -> Option<Event<'_>> {
         },
         event => event,
     })
-}
-
-/// True for a `$$` block whose end is missing, or shares a line with the formula. It has swallowed
-/// the text after it.
-pub(crate) fn is_runaway_block(node: Node<'_>) -> bool {
-    match &node.data().value {
-        NodeValue::MathBlock(math) => !math.closed || math.literal.contains("$$"),
-        _ => false,
-    }
 }
 
 /// Lets the sanitiser keep the MathML that formulas become.

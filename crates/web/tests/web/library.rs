@@ -87,6 +87,48 @@ async fn markdown_is_rendered_the_same_with_a_bom_and_crlf() {
 }
 
 #[tokio::test]
+async fn mkdocs_syntax_is_rendered_in_pages_and_embeds() {
+    let world = World::open().await;
+    let text =
+        "## Pot {#lid}\n\n??? tip \"Proof\"\n\n    \\[x^2\\]\n\n    See \\[1\\].%%hidden%%\n";
+    write(&world, "/a.md", text).await;
+    write(&world, "/b.md", "![[a#Pot]]").await;
+    for target in ["/a.md", "/b.md"] {
+        let html = article(&world, target).await;
+        assert_contains(&html, &["<details", "<msup>", "<p>See [1].</p>"]);
+    }
+    assert_contains(
+        &article(&world, "/a.md").await,
+        &["id=\"pot\"", "id=\"lid\""],
+    );
+    world.stop().await;
+}
+
+#[tokio::test]
+async fn formulas_in_captions_and_infix_commands_are_rendered() {
+    let world = World::open().await;
+    let text = "<center>é ${a \\over {n \\choose k}}$ <b>$5 or *$6*</b></center>\n\n<pre>$x$</pre>";
+    write(&world, "/a.md", text).await;
+    let html = article(&world, "/a.md").await;
+    assert_contains(&html, &["é <math", "</math> <b>$5 or *$6*</b>", "<pre>$x$"]);
+    assert_eq!(html.matches("<mfrac").count(), 2);
+
+    // Every sequence of four pieces keeps the text around it.
+    let pieces = ["$", "{", "}", r"\over ", "\\", "é", ">", "<br>"];
+    let blocks = (0..4096).map(|number: usize| {
+        let latex = [0, 3, 6, 9]
+            .map(|shift| pieces[(number >> shift) % 8])
+            .concat();
+        format!("<div>before ${latex}$ after</div>\n\n")
+    });
+    write(&world, "/b.md", &String::from_iter(blocks)).await;
+    let html = article(&world, "/b.md").await;
+    assert_eq!(html.matches("<div>before ").count(), 4096);
+    assert_eq!(html.matches(" after</div>").count(), 4096);
+    world.stop().await;
+}
+
+#[tokio::test]
 async fn callouts_highlights_and_anchors_are_rendered_and_comments_are_not() {
     let world = World::open().await;
     let text = "%%\n# hidden\n\n[[b]]\n%%\n\n> [!faq]- See [[b#Care#Lid]]\n> Folded\n\n\
