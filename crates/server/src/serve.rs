@@ -29,7 +29,7 @@ mod web;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ::documents::OpenError;
 use anyhow::Context;
@@ -279,9 +279,14 @@ struct Launch<'a> {
     watcher: Option<Watcher>,
 }
 
+/// Tokio gives blocking work to its idle threads in turn. With its default of 10 s, a few periodic
+/// tasks keep all the threads of a past burst alive, and the allocator holds a megabyte for each.
+const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
+
 fn start(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyhow::Result<()> {
     log::start(&settings.log, settings.log_format)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
+        .thread_keep_alive(BLOCKING_THREAD_KEEP_ALIVE)
         .enable_all()
         .build()
         .context("start the runtime")?;
