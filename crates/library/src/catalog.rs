@@ -1,5 +1,6 @@
 //! The links and titles of all listed documents, and the names of attachments, in memory.
 
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Bound;
@@ -19,12 +20,22 @@ use crate::indexer::{Index, Listing};
 pub(crate) struct Catalog {
     pub(crate) attachments: Attachments,
     pub(crate) links: LinkIndex,
-    documents: BTreeMap<Box<str>, Entry>,
+    /// Boxed, because the nodes of a map that is filled in order stay half empty.
+    documents: BTreeMap<Key, Box<Entry>>,
+}
+
+/// A path that can be compared with a prefix such as `/notes/`, which is not a path itself.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Key(DocPath);
+
+impl Borrow<str> for Key {
+    fn borrow(&self) -> &str {
+        self.0.as_str()
+    }
 }
 
 #[derive(Debug)]
 struct Entry {
-    path: DocPath,
     title: Box<str>,
     /// `None` until the document has been read.
     version: Option<(u64, ContentHash)>,
@@ -41,13 +52,14 @@ impl Catalog {
         let prefix = path.with_slash();
         let range = (Bound::Included(prefix.as_str()), Bound::Unbounded);
         let below = self.documents.range::<str, _>(range);
-        let mut below = below.take_while(|(name, _)| name.starts_with(&prefix));
-        can_read(path) && below.any(|(_, entry)| can_read(&entry.path))
+        let mut below =
+            below.take_while(|(Key(document), _)| document.as_str().starts_with(&prefix));
+        can_read(path) && below.any(|(Key(document), _)| can_read(document))
     }
 
-    fn insert(&mut self, entry: Entry, links: Links) {
-        self.links.insert(&entry.path, links);
-        self.documents.insert(entry.path.as_str().into(), entry);
+    fn insert(&mut self, path: &DocPath, entry: Entry, links: Links) {
+        self.links.insert(path, links);
+        self.documents.insert(Key(path.clone()), Box::new(entry));
     }
 
     fn remove(&mut self, path: &DocPath) {
@@ -59,7 +71,6 @@ impl Catalog {
 impl Entry {
     fn unread(path: &DocPath) -> Self {
         Self {
-            path: path.clone(),
             title: path.name().into(),
             version: None,
         }
@@ -122,16 +133,16 @@ impl Index for SharedCatalog {
         let summary = visible_summary(fetched);
         let links = Links::parse(&fetched.path, &summary.text);
         let entry = Entry {
-            path: fetched.path.clone(),
             title: summary.title.into(),
             version: Some((fetched.info.version, fetched.info.content_hash)),
         };
-        self.write().insert(entry, links);
+        self.write().insert(&fetched.path, entry, links);
         Ok(())
     }
 
     fn mark_unread(&self, path: &DocPath) -> io::Result<()> {
-        self.write().insert(Entry::unread(path), Links::default());
+        self.write()
+            .insert(path, Entry::unread(path), Links::default());
         Ok(())
     }
 

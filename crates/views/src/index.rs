@@ -5,7 +5,7 @@
 //! gives the result that it would give if the unreadable documents did not exist.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use wire::DocPath;
 
@@ -19,8 +19,9 @@ pub type CanRead<'a> = &'a dyn Fn(&DocPath) -> bool;
 pub struct LinkIndex {
     documents: HashMap<DocPath, Links>,
     names: BTreeSet<(WikiName, DocPath)>,
-    /// The documents that contain each link; never empty. `documents` shares the keys' strings.
-    sources: HashMap<Link, BTreeSet<DocPath>>,
+    /// The documents that contain each link, sorted; never empty. Most lists are short, and a set
+    /// would take three times their memory. `documents` shares the keys' strings.
+    sources: HashMap<Link, VecDeque<DocPath>>,
 }
 
 /// What one call changed in a [`LinkIndex`], for [`LiveGraph`](crate::LiveGraph).
@@ -141,15 +142,18 @@ impl LinkIndex {
         for link in new.iter_mut().flat_map(|links| links.0.iter_mut()) {
             let entry = self.sources.entry(link.clone());
             *link = entry.key().clone();
-            if entry.or_default().insert(path.clone()) {
+            let sources = entry.or_default();
+            if let Err(position) = sources.binary_search(&path) {
+                sources.insert(position, path.clone());
                 edited.insert(link.clone());
             }
         }
         for link in old.iter().flat_map(Links::as_slice) {
             if !new.as_ref().is_some_and(|links| links.contains(link))
                 && let Some(sources) = self.sources.get_mut(link)
+                && let Ok(position) = sources.binary_search(&path)
             {
-                sources.remove(&path);
+                sources.remove(position);
                 if sources.is_empty() {
                     self.sources.remove(link);
                 }
