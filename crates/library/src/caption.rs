@@ -1,5 +1,5 @@
-//! Formulas within HTML blocks, such as `<figcaption>The line $y=x$</figcaption>`, which MathJax
-//! renders and CommonMark leaves as text.
+//! Markdown within HTML blocks, such as `<figcaption>The line $y=x$</figcaption>`, which CommonMark
+//! leaves as text.
 
 use comrak::nodes::NodeValue;
 use comrak::{Arena, Node, Options, node_matches};
@@ -7,11 +7,12 @@ use comrak::{Arena, Node, Options, node_matches};
 /// A block that has one of these is left as it is.
 const VERBATIM_TAGS: &str = "<!-- <code <kbd <pre <samp <script <style <textarea <tt";
 
-/// Parses the text between two tags as Markdown, if it has a formula.
-pub(crate) fn recognise_formulas<'a>(arena: &'a Arena<'a>, root: Node<'a>, options: &Options<'_>) {
+/// Parses the text between two tags as Markdown, if it has a formula or a link, or is all
+/// emphasised.
+pub(crate) fn recognise<'a>(arena: &'a Arena<'a>, root: Node<'a>, options: &Options<'_>) {
     let blocks = root
         .descendants()
-        .filter_map(|node| Some((node, html_with_dollars(node)?)));
+        .filter_map(|node| Some((node, html_with_markup(node)?)));
     for (block, html) in Vec::from_iter(blocks) {
         let insert_html = |html: &str| {
             block.insert_before(arena.alloc(NodeValue::HtmlInline(html.to_owned()).into()));
@@ -22,7 +23,7 @@ pub(crate) fn recognise_formulas<'a>(arena: &'a Arena<'a>, root: Node<'a>, optio
             let (text, after) = rest.split_at(rest.find(['<', '>']).unwrap_or(rest.len()));
             // Text that `>` follows may be within an attribute.
             if !after.starts_with('>')
-                && let Some(paragraph) = paragraph_with_formula(arena, text.trim(), options)
+                && let Some(paragraph) = parse_caption(arena, text.trim(), options)
             {
                 let start = html.len() - rest.trim_start().len();
                 insert_html(&html[copied..start]);
@@ -39,25 +40,22 @@ pub(crate) fn recognise_formulas<'a>(arena: &'a Arena<'a>, root: Node<'a>, optio
     }
 }
 
-fn html_with_dollars(node: Node<'_>) -> Option<String> {
+fn html_with_markup(node: Node<'_>) -> Option<String> {
     let NodeValue::HtmlBlock(html) = &node.data().value else {
         return None;
     };
     let lowercase = html.literal.to_ascii_lowercase();
     let is_verbatim = VERBATIM_TAGS.split(' ').any(|tag| lowercase.contains(tag));
-    (lowercase.contains('$') && !is_verbatim).then(|| html.literal.clone())
+    (lowercase.contains(['$', '*', ']']) && !is_verbatim).then(|| html.literal.clone())
 }
 
-fn paragraph_with_formula<'a>(
-    arena: &'a Arena<'a>,
-    text: &str,
-    options: &Options<'_>,
-) -> Option<Node<'a>> {
-    if !text.contains('$') {
+fn parse_caption<'a>(arena: &'a Arena<'a>, text: &str, options: &Options<'_>) -> Option<Node<'a>> {
+    let has_markup = text.contains("](") || text.starts_with('*') && text.ends_with('*');
+    if !has_markup && !text.contains('$') {
         return None;
     }
     let block = comrak::parse_document(arena, text, options).first_child()?;
     let is_paragraph = node_matches!(block, NodeValue::Paragraph) && block.next_sibling().is_none();
     let is_formula = |node: Node<'_>| node_matches!(node, NodeValue::Math(_));
-    (is_paragraph && block.descendants().any(is_formula)).then_some(block)
+    (is_paragraph && (has_markup || block.descendants().any(is_formula))).then_some(block)
 }

@@ -34,7 +34,7 @@ pub(crate) fn render(source: &DocPath, text: &str) -> Markup {
     options.extension.header_id_prefix = Some(String::new());
     let arena = Arena::new();
     let root = parse(&arena, &translate_mkdocs(text), &options);
-    caption::recognise_formulas(&arena, root, &options);
+    caption::recognise(&arena, root, &options);
     prepare(&arena, root);
     let Some(html) = sanitized(source, root, options) else {
         return Markup {
@@ -74,7 +74,7 @@ pub(crate) fn render_part(source: &DocPath, text: &str, part: &str) -> Option<Ma
         }
         root.append(block);
     }
-    caption::recognise_formulas(&arena, root, &options);
+    caption::recognise(&arena, root, &options);
     prepare(&arena, root);
     Some(Markup {
         html: sanitized(source, root, options)?,
@@ -127,8 +127,23 @@ fn convert_wiki_link<'a>(arena: &'a Arena<'a>, node: Node<'a>) {
         node.insert_before(raw("<div class=\"embed\">".to_owned()));
         node.insert_after(raw(sanitize::embed_element(&link.url) + "</div>"));
     }
+    if let Some(child) = node.first_child()
+        && let NodeValue::Text(label) = &mut child.data_mut().value
+        && *label == link.url
+    {
+        *label = default_label(&link.url).into();
+    }
     let url = sanitize::wiki_url(&link.url);
     ast.value = NodeValue::Link(Box::new(NodeLink::new(url, "")));
+}
+
+/// Returns `Pot › Lid` for the target `Pot#Lid`, and `Lid` for `#Lid`.
+fn default_label(target: &str) -> String {
+    match target.split_once('#') {
+        None | Some((_, "")) => target.to_owned(),
+        Some(("", heading)) => heading.to_owned(),
+        Some((name, heading)) => format!("{name} › {heading}"),
+    }
 }
 
 /// Flattens content that is nested too deeply, and converts wiki links.

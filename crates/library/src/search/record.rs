@@ -43,7 +43,7 @@ pub(super) struct Record {
 impl Record {
     pub(super) fn of(fetched: &Fetched) -> Self {
         let summary = visible_summary(fetched);
-        let (text, headings) = plain_text(&summary.text);
+        let (text, headings) = plain_text(&views::translate_mkdocs(&summary.text));
         let title = without_comments(&summary.title);
         let mut names = vec![stem(&title), stem(fetched.path.name())];
         let infixes = infixes(&String::from_iter(names.join(" ").nfc()));

@@ -105,6 +105,17 @@ async fn mkdocs_syntax_is_rendered_in_pages_and_embeds() {
 }
 
 #[tokio::test]
+async fn captions_and_links_to_headings_show_no_markup() {
+    let world = World::open().await;
+    let text = "[[#Lid]] [[a#Lid]] [[a#Lid|#1]]\n\n<div>*Pot*<br>by [us](a.md)<br>2*3*4</div>";
+    write(&world, "/a.md", text).await;
+    let html = article(&world, "/a.md").await;
+    assert_contains(&html, &[">Lid</a>", ">a › Lid</a>", ">#1</a>"]);
+    assert_contains(&html, &["<em>Pot</em>", ">us</a>", "2*3*4"]);
+    world.stop().await;
+}
+
+#[tokio::test]
 async fn formulas_in_captions_and_infix_commands_are_rendered() {
     let world = World::open().await;
     let text = "<center>é ${a \\over {n \\choose k}}$ <b>$5 or *$6*</b></center>\n\n<pre>$x$</pre>";
