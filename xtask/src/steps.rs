@@ -10,7 +10,7 @@ use crate::clients;
 
 /// Builds server and harness for speed and runs the harness.
 pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
-    let needs_browser = |it: &String| matches!(it.as_str(), "all" | "library" | "restore");
+    let needs_browser = |part: &String| matches!(&**part, "all" | "client" | "library" | "restore");
     if rest.iter().any(needs_browser) {
         clients::install_chromium()?;
         if clients::install_js()? {
