@@ -48,12 +48,23 @@ const SCHEMA: &str = "
     create virtual table phrases using fts5 (
         words, content = '', contentless_delete = 1, tokenize = ascii);";
 
+const FTS_TABLES: [&str; 3] = ["names", "terms", "phrases"];
+
+/// Each commit adds a segment to the FTS5 tables. Left alone, FTS5 merges hundreds of pages at
+/// once, while searches wait. Instead, every commit merges up to this many of each table, and one
+/// more for each [`TEXT_BYTES_PER_MERGED_PAGE`] that it adds.
+const MERGED_PAGES_MIN: usize = 4;
+
+/// A page has 4 KiB, and is merged up to eight times on its way into the largest segment.
+const TEXT_BYTES_PER_MERGED_PAGE: usize = 512;
+
 /// After any error, the caller must discard the database.
 pub(super) type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Debug)]
 pub(super) struct Database {
     connection: Connection,
+    uncommitted_bytes: usize,
     pub(super) epoch: Epoch,
     /// What ranking needs of every document, in ascending order of id.
     pub(super) documents: Vec<Document>,
@@ -85,6 +96,7 @@ impl Database {
             let create = format!("begin; {SCHEMA} pragma user_version = {FORMAT_VERSION};");
             connection.execute_batch(&create)?;
             connection.execute("insert into origin values (?)", [epoch.as_str()])?;
+            fts_command(&connection, "automerge", 0)?;
             connection.execute_batch("commit")?;
         } else if version != FORMAT_VERSION {
             return Err(format!("it has format version {version}").into());
@@ -98,6 +110,7 @@ impl Database {
             documents: read_documents(&connection)?,
             epoch: epoch.clone(),
             connection,
+            uncommitted_bytes: 0,
         })
     }
 
@@ -158,6 +171,7 @@ impl Database {
                 insert("terms (rowid, words)", rowid, terms)?;
             }
         }
+        self.uncommitted_bytes += record.sequence.len();
         // SQLite gives a new row the greatest id.
         self.documents.push(Document {
             id,
@@ -189,8 +203,11 @@ impl Database {
         Ok(())
     }
 
-    pub(super) fn commit(&self) -> Result<()> {
+    pub(super) fn commit(&mut self) -> Result<()> {
         if !self.connection.is_autocommit() {
+            let added_bytes = std::mem::take(&mut self.uncommitted_bytes);
+            let pages = MERGED_PAGES_MIN + added_bytes / TEXT_BYTES_PER_MERGED_PAGE;
+            fts_command(&self.connection, "merge", pages as i64)?;
             self.connection.execute_batch("commit")?;
         }
         Ok(())
@@ -231,6 +248,15 @@ impl Database {
         let text: String = statement.query_row([id], |row| row.get(0))?;
         Ok(text[..text.floor_char_boundary(bytes_max)].to_owned())
     }
+}
+
+/// Runs one of FTS5's special commands on each of its tables.
+fn fts_command(connection: &Connection, command: &str, argument: i64) -> Result<()> {
+    for table in FTS_TABLES {
+        let sql = format!("insert into {table} ({table}, rank) values (?, ?)");
+        connection.execute(&sql, (command, argument))?;
+    }
+    Ok(())
 }
 
 fn read_documents(connection: &Connection) -> Result<Vec<Document>> {

@@ -125,9 +125,9 @@ impl<'a> Ranker<'a> {
             self.count("terms", form, |count, frequency| count.in_text += frequency)?;
         }
         // Prefixes cost several times as much, and whole words already fill the largest page.
-        let is_common = !is_narrowed && self.scratch.found.len() > LOOKUP_ROWS_MAX;
+        let is_common = |matches: usize| !is_narrowed && matches > LOOKUP_ROWS_MAX;
         let mut parts = format!("\"{}\" *", term.word);
-        if term.prefix == Prefix::Anywhere && !is_common {
+        if term.prefix == Prefix::Anywhere && !is_common(self.scratch.found.len()) {
             self.count("terms", &parts, |count, frequency| {
                 count.in_text_as_part += frequency;
             })?;
@@ -135,20 +135,31 @@ impl<'a> Ranker<'a> {
         if term.word.chars().count() >= PREFIX_CHARS_MIN {
             parts += &format!(" OR \"{INFIX}{}\" *", term.word);
         }
-        if term.prefix != Prefix::Nowhere {
-            self.count("names", &parts, |count, _| count.in_names = PREFIX_SHARE)?;
+        let named = self.count("names", &forms.join(" OR "), |count, _| {
+            count.in_names = 1.0
+        })?;
+        if term.prefix != Prefix::Nowhere && !is_common(named) {
+            self.count("names", &parts, |count, _| {
+                count.in_names = count.in_names.max(PREFIX_SHARE);
+            })?;
         }
-        let any_form = forms.join(" OR ");
-        self.count("names", &any_form, |count, _| count.in_names = 1.0)
+        Ok(())
     }
 
     /// Marks each readable match as found, and passes its count and frequency to `update`. Only
-    /// `terms` counts repetitions, and can have several rows for a document.
-    fn count(&mut self, table: &str, expression: &str, update: fn(&mut Count, f32)) -> Result<()> {
+    /// `terms` counts repetitions, and can have several rows for a document. Returns the number of
+    /// readable rows.
+    fn count(
+        &mut self,
+        table: &str,
+        expression: &str,
+        update: fn(&mut Count, f32),
+    ) -> Result<usize> {
         let levels = if table == "terms" { LEVELS } else { 1 };
         let documents = self.database.documents.as_slice();
         let Scratch { entries, found, .. } = &mut *self.scratch;
         let mut index = 0;
+        let mut rows = 0;
         self.database.for_each_match(table, expression, |rowid| {
             let id = rowid / levels;
             index = seek(documents, index, id);
@@ -159,8 +170,10 @@ impl<'a> Ranker<'a> {
                     found.push(index);
                 }
                 update(count, FREQUENCIES[(rowid % levels) as usize] as f32);
+                rows += 1;
             }
-        })
+        })?;
+        Ok(rows)
     }
 
     /// Moves the current term's counts into the scores, and returns its weight.
@@ -213,17 +226,14 @@ impl<'a> Ranker<'a> {
     }
 }
 
-/// Returns the first index from `start` whose id is at least `id`. The step doubles after each
-/// document that is too early, and halves otherwise, so a near one is found in few steps.
-fn seek(documents: &[Document], mut start: usize, id: i64) -> usize {
-    let mut step = 1;
-    while step > 0 {
-        if start + step <= documents.len() && documents[start + step - 1].id < id {
-            start += step;
-            step *= 2;
-        } else {
-            step /= 2;
-        }
+/// Returns the first index from `start` whose id is at least `id`.
+///
+/// If id 10 is at `start`, id 13 is three places further, or nearer if 11 or 12 was removed.
+fn seek(documents: &[Document], start: usize, id: i64) -> usize {
+    let distance = documents.get(start).map_or(0, |first| id - first.id);
+    let end = documents.len().min(start + distance.max(0) as usize);
+    if end < documents.len() && documents[end].id == id {
+        return end;
     }
-    start
+    start + documents[start..end].partition_point(|document| document.id < id)
 }
