@@ -205,7 +205,7 @@ pub(crate) fn interval<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Dura
     match String::deserialize(from).ok().and_then(parse) {
         Some(interval) if interval >= Duration::from_secs(1) => Ok(Some(interval)),
         _ => Err(Error::custom(
-            "expected an interval of at least a second, such as \"30s\" or \"1m\"",
+            "expected a `refresh` interval of at least a second, such as \"30s\" or \"1m\"",
         )),
     }
 }

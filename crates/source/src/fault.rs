@@ -357,12 +357,13 @@ impl Fault {
         }
     }
 
-    /// What to do about it. It is more specific if the detail names a setting.
+    /// What to do about it. It is more specific if the detail names a setting or the SQL.
     pub fn fix(&self) -> Cow<'static, str> {
         let mut quoted = self.detail.iter().flat_map(|detail| detail.split('`'));
         let is_setting = |text: &&str| {
             text.starts_with("limits.") || ["auth.session", "live.tables"].contains(text)
         };
+        let is_about_sql = self.detail.iter().any(|detail| detail.starts_with("sql: "));
         match (self.code, quoted.find(is_setting)) {
             (Code::SubscriptionLimit, Some(setting)) => {
                 format!("unsubscribe from unused scopes, or raise `{setting}`").into()
@@ -373,6 +374,9 @@ impl Fault {
                     .into()
             }
             (_, Some("live.tables")) => "edit `live.tables`, and run `tidings reload`".into(),
+            (Code::BadBody, _) if is_about_sql => {
+                "change the statement, its options or the database, as the detail describes".into()
+            }
             _ => self.code.fix().into(),
         }
     }

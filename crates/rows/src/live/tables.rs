@@ -13,8 +13,17 @@ pub(crate) fn allowed(patterns: &[String], catalog: &Catalog) -> BTreeSet<TableI
         .collect()
 }
 
+/// Why the table that `pattern` names cannot be read. A wildcard may cover such tables.
+pub(crate) fn problem(pattern: &str, catalog: &Catalog) -> Option<String> {
+    match find(pattern, catalog).as_deref() {
+        Err(unknown) => Some(unknown.clone()),
+        Ok([id]) if !pattern.contains('*') => catalog.tables[*id].problem.clone(),
+        Ok(_) => None,
+    }
+}
+
 /// Resolves `TABLE`, `SCHEMA.TABLE`, `SCHEMA.*`, `*.TABLE` or `*`.
-pub(crate) fn find(pattern: &str, catalog: &Catalog) -> Result<Vec<TableId>, String> {
+fn find(pattern: &str, catalog: &Catalog) -> Result<Vec<TableId>, String> {
     let pattern = pattern.trim();
     let (schema, name) = pattern.split_once('.').unwrap_or((pattern, pattern));
     if schema != "*" && name != "*" {

@@ -56,11 +56,11 @@ impl Schema {
         config: &Config,
         limits: &Limits,
     ) -> Result<Self, Error> {
-        let unknown = config
+        let unusable = config
             .live_tables
             .iter()
-            .filter_map(|pattern| tables::find(pattern, &catalog).err());
-        let warnings = unknown
+            .filter_map(|pattern| tables::problem(pattern, &catalog));
+        let warnings = unusable
             .map(|error| format!("live.tables: {error}"))
             .collect();
         let capture = Capture {

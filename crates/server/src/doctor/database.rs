@@ -19,10 +19,14 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
                 found.push(Finding::advice(SUBJECT, &warning));
             }
             found.extend(missing_indexes(&checked).await?);
-            let unused = checked
-                .database
-                .unused_tables(&checked.schema.possible_capture())
-                .await?;
+            // The server starts without these tables, and captures each on its first use.
+            let possible = checked.schema.possible_capture();
+            if possible.tables != checked.schema.capture.tables {
+                for problem in checked.database.diagnose(&possible).await? {
+                    found.push(Finding::advice(SUBJECT, &format!("live.tables: {problem}")));
+                }
+            }
+            let unused = checked.database.unused_tables(&possible).await?;
             if !unused.is_empty() {
                 let text = format!(
                     "no query reads these captured tables: {}",

@@ -206,6 +206,7 @@ def test_a_refusal_names_its_reason(app, backend):
     for sql, reason in cases.items():
         response = backend.post(sql)
         assert response.is_client_error and reason in response.text, (sql, response.text)
+    assert "change the statement" in backend.post("select random()").json()["error"]["fix"]
     for options, reason in [
         ({"user": None}, "either `user`"),
         ({"public": True}, "either `user`"),

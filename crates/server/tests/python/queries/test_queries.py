@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 
 import pytest
@@ -288,6 +289,23 @@ def test_a_table_that_cannot_be_published_stops_only_its_queries(app):
     assert client.next("patch")["drop"] == [["1"]]
     app.sql("alter publication tidings add table notes")
     wait_for(lambda: app.get("notes").is_success)
+
+
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_doctor_prints_what_a_role_lacks_for_posted_sql(app):
+    app.sql("""create table notes (id int primary key); create table tags (id int primary key);
+        create role poster login replication; grant select on notes to poster""")
+    config = '[live]\ntables = ["notes", "tags"]'
+    app.start(config)
+    app.stop()
+    app.sql("grant usage on schema _tidings to poster; grant all on _tidings.receipts_v1 to poster")
+    app.database = app.database.replace("app@", "poster@")
+    app.configure(config)
+    for missing in [["GRANT SELECT ON.*tags", "ADD TABLE.*notes"], ["ADD TABLE.*tags"]]:
+        _, report = app.doctor()
+        assert all(re.search(pattern, report) for pattern in missing), report
+        app.sql("".join(re.findall(r"(?:GRANT|ALTER PUBLICATION) [^;]+;", report)))
+    assert "live.tables" not in app.doctor()[1]
 
 
 def test_sql_that_cannot_be_kept_live_stops_start_up(app):
