@@ -407,7 +407,8 @@ impl Hub {
         &self.shared.counters
     }
 
-    pub(crate) fn limits(&self) -> &Limits {
+    /// The configured limits.
+    pub fn limits(&self) -> &Limits {
         &self.shared.limits
     }
 

@@ -25,6 +25,7 @@ use wire::limits::SYNC_FRAME_LEN_MAX;
 use wire::websocket::Decoder;
 
 use crate::arrival::{Arrival, Permits, Protocol, Stream, WebSocket};
+use crate::backpressure::Backpressure;
 use crate::body::BodyPipe;
 use crate::io::Io;
 use crate::metrics::StreamMetrics;
@@ -46,6 +47,7 @@ pub struct Fanout {
     sessions: Arc<sync::Config>,
     workers: Vec<mpsc::Sender<Arrival>>,
     next_worker: AtomicUsize,
+    backpressure: Backpressure,
 }
 
 impl Fanout {
@@ -69,10 +71,11 @@ impl Fanout {
             metrics: StreamMetrics::register(registry),
             build: watch::Sender::new(None),
         });
+        let mut backpressure = Backpressure::default();
         let spawn = |_| {
             let (sender, arrivals) = mpsc::channel(ARRIVALS_MAX);
             // The worker yields by itself. A poll budget would make it visit sockets twice.
-            let run = Worker::new(shared.clone()).run(arrivals);
+            let run = Worker::new(shared.clone()).run(arrivals, backpressure.add_worker());
             tokio::spawn(tokio::task::unconstrained(run));
             sender
         };
@@ -82,7 +85,14 @@ impl Fanout {
             shared,
             sessions,
             next_worker: AtomicUsize::new(0),
+            backpressure,
         })
+    }
+
+    /// Waits until `events` more fit into a ring without overwriting any that a worker has yet to
+    /// read. Other callers wait until the returned guard is dropped. Cancel-safe.
+    pub async fn reserve(&self, events: usize, ring_len: usize) -> impl Send {
+        self.backpressure.reserve(events, ring_len).await
     }
 
     /// Responds with `response` and continues its body with `stream`. The subscription is open

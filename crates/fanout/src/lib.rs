@@ -15,6 +15,7 @@
 //! A task per socket was rejected: it measured 20% more CPU per copy and six times the memory.
 
 mod arrival;
+mod backpressure;
 mod body;
 mod broadcast;
 mod client;

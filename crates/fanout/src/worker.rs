@@ -7,6 +7,7 @@
 use std::hint::black_box;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
 use feed::Token;
@@ -17,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::sleep_until;
 
 use crate::arrival::{Arrival, Protocol};
+use crate::backpressure::Barrier;
 use crate::broadcast::Broadcaster;
 use crate::client::{Client, Scratch};
 use crate::connection::Connection;
@@ -61,7 +63,11 @@ impl Worker {
     }
 
     /// Serves until the listener stops. Dropping the future drops its connections.
-    pub(crate) async fn run(mut self, mut arrivals: mpsc::Receiver<Arrival>) {
+    pub(crate) async fn run(
+        mut self,
+        mut arrivals: mpsc::Receiver<Arrival>,
+        mut barriers: mpsc::Receiver<Barrier>,
+    ) {
         let shared = self.tables.shared.clone();
         let (wakes, outlet) = (
             self.tables.connections.wakes.clone(),
@@ -83,6 +89,7 @@ impl Worker {
             if let Some(deadline) = deadline.filter(|at| *at != timer.deadline()) {
                 timer.as_mut().reset(deadline);
             }
+            let mut barrier = None;
             tokio::select! {
                 biased;
                 () = &mut stopping => return,
@@ -92,6 +99,10 @@ impl Worker {
                 }
                 _ = build.changed() => self.drive_all(|client| client.announce_build()),
                 () = &mut timer, if deadline.is_some() => self.handle_timers().await,
+                Some(received) = barriers.recv() => {
+                    barrier = Some(received);
+                    self.take_all_ready(&mut tokens);
+                }
                 () = wakes.named(&outlet, &mut tokens, &mut woken) => {}
                 arrival = arrivals.recv() => match arrival {
                     Some(arrival) => self.accept(arrival),
@@ -102,20 +113,34 @@ impl Worker {
             self.run_deferred().await;
             self.deliver(&tokens, &mut woken).await;
             tokens.clear();
-            self.broadcaster
-                .send_postponed(&mut self.tables.connections.slab);
-            while let Some(key) = self.broadcaster.broken.pop() {
-                self.remove(key, End::Left);
-            }
-            while let Some(key) = self.broadcaster.grouped.pop_first() {
-                self.drive(key, |client| client.send_positions());
-            }
+            self.finish_broadcasts();
             woken.append(&mut self.broadcaster.unsettled);
             woken.drain(..).for_each(|key| self.drive(key, |_| {}));
+            drop(barrier);
             let arrived = std::iter::from_fn(|| arrivals.try_recv().ok());
             arrived
                 .take(ARRIVALS_PER_TURN)
                 .for_each(|it| self.accept(it));
+        }
+    }
+
+    /// Unlike an ordinary turn, takes every subscription that has something to read.
+    fn take_all_ready(&self, tokens: &mut Vec<Token>) {
+        // The loop registers its own waker again before it waits.
+        let mut cx = Context::from_waker(Waker::noop());
+        while let Poll::Ready(token) = self.tables.watches.outlet.poll_ready(&mut cx) {
+            tokens.push(token);
+        }
+    }
+
+    fn finish_broadcasts(&mut self) {
+        self.broadcaster
+            .send_postponed(&mut self.tables.connections.slab);
+        while let Some(key) = self.broadcaster.broken.pop() {
+            self.remove(key, End::Left);
+        }
+        while let Some(key) = self.broadcaster.grouped.pop_first() {
+            self.drive(key, |client| client.send_positions());
         }
     }
 

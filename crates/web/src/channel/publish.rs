@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use channels::limits::{BATCH_EVENTS_MAX, PAYLOAD_LEN_MAX};
-use channels::{ChannelSource, Grant, NewEvent, PUBLISH_DENIED, Payload, PayloadError, Receipt};
+use channels::{
+    ChannelSource, Grant, Hub, NewEvent, PUBLISH_DENIED, Payload, PayloadError, Receipt,
+};
+use fanout::Fanout;
 use hyper::header::HeaderValue;
 use hyper::{Method, StatusCode};
 use schemars::JsonSchema;
@@ -178,7 +181,7 @@ async fn publish(mut call: Call) -> Result<Answer, Fault> {
     if request.client.is_none() {
         channels.hub.sync_policies(&events).await;
     }
-    let receipt = channels.hub.publish_all(events, key.as_deref()).await?;
+    let receipt = publish_paced(&call.app.fanout, &channels.hub, events, key).await?;
     Ok(respond(&receipt, &results(&receipt).next()))
 }
 
@@ -207,9 +210,22 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
     }
     let key = idempotency_key::digest(&call)?.map(|it| it.to_string());
     channels.hub.sync_policies(&checked).await;
-    let receipt = channels.hub.publish_all(checked, key.as_deref()).await?;
+    let receipt = publish_paced(&call.app.fanout, &channels.hub, checked, key).await?;
     let results = results(&receipt).collect();
     Ok(respond(&receipt, &PublishedBatch { results }))
+}
+
+/// Publishes no faster than this node delivers.
+async fn publish_paced(
+    fanout: &Fanout,
+    hub: &Hub,
+    events: Vec<NewEvent>,
+    key: Option<String>,
+) -> Result<Receipt, Fault> {
+    let reservation = fanout.reserve(events.len(), hub.limits().ring_len).await;
+    let stored = hub.publish_all(events, key.as_deref());
+    drop(reservation);
+    stored.await
 }
 
 /// Authorises and validates `event` for each of its topics. `authorized` is the last channel whose

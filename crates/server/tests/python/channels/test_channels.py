@@ -357,6 +357,24 @@ def test_a_batch_is_published_in_order_or_not_at_all(server, join):
     assert two.next("event")["cursor"] == results[1]["cursor"]
 
 
+def test_concurrent_batches_do_not_overtake_delivery(server):
+    subscriber = Socket(server, "ticker")
+    # Each batch fills half the ring, and all together fit the subscriber's socket buffer.
+    body = json.dumps({"events": [{"channel": ["ticker"] * 32, "event": "message"}]}).encode()
+    publishers = [HTTPConnection(server.url.removeprefix("http://")) for _ in range(24)]
+    headers = server.backend | {"Content-Length": len(body)}
+    for publisher in publishers:
+        publisher.request("POST", "/v1/channels", body[:-1], headers)
+    for publisher in publishers:
+        publisher.send(body[-1:])
+    for publisher in publishers:
+        assert publisher.getresponse().status == 200
+        publisher.close()
+    server.publish("ticker", "end")
+    assert len(subscriber.until("end")) == 24 * 32
+    subscriber.close()
+
+
 def test_a_body_is_read_as_people_save_it(server):
     def post(text):
         return server.http.post("/v1/channels/room?id=1", content=text, headers=server.backend)
