@@ -33,6 +33,7 @@ pub struct Audit {
 impl Planner<'_> {
     pub(crate) async fn audit(&mut self, prepared: &Prepared) -> Result<Audit, PlanError> {
         let tree = &prepared.tree;
+        self.check_allowed(tree)?;
         let (reads, policies) = self.ask_database(prepared).await?;
         let mut audit = Audit {
             fallback: tree
@@ -75,9 +76,8 @@ impl Planner<'_> {
                 .fallback
                 .get_or_insert_with(|| "it declares `reads`".to_owned());
         }
-        for id in audit.tables.union(&audit.policy_tables) {
-            audit.names.insert(self.capturable_name(*id)?);
-        }
+        let captured = audit.tables.union(&audit.policy_tables);
+        audit.names.extend(self.capturable_names(captured)?);
         self.check_texts(prepared, &audit.tables).await?;
         audit.names.extend(reads.definitions);
         let is_table = |id: &TableId| self.catalog.tables[*id].view.is_none();
@@ -85,6 +85,20 @@ impl Planner<'_> {
         audit.tables.retain(is_table);
         audit.tables.extend(&audit.policy_tables);
         Ok(audit)
+    }
+
+    /// Runs before the other checks, so that none advises granting access to a forbidden table.
+    fn check_allowed(&self, tree: &Tree) -> Result<(), PlanError> {
+        let Some(posted) = self.options.posted else {
+            return Ok(());
+        };
+        let forbidden = tree
+            .occurrences
+            .iter()
+            .filter_map(|occurrence| occurrence.table)
+            .filter(|id| self.catalog.tables[*id].view.is_none())
+            .find(|id| !posted.allowed_tables.contains(id));
+        forbidden.map_or(Ok(()), |id| Err(PlanError::NotAllowed(id)))
     }
 
     /// What the statement reads, if the database can say, and what its row policies read.
@@ -152,17 +166,29 @@ impl Planner<'_> {
         })
     }
 
-    /// The lower-case name of a table or view, if the change stream can cover it.
-    fn capturable_name(&self, id: TableId) -> Result<String, PlanError> {
-        let table = &self.catalog.tables[id];
-        // The catalog was read while this view was locked.
-        if table.view.as_deref() == Some("") {
-            return Err(PlanError::Database(database::Error::Locked));
+    /// The lower-case names of tables or views. The error has a line for each one that the change
+    /// stream cannot cover.
+    fn capturable_names<'a>(
+        &self,
+        ids: impl Iterator<Item = &'a TableId>,
+    ) -> Result<Vec<String>, PlanError> {
+        let mut names = Vec::new();
+        let mut problems = Vec::new();
+        for table in ids.map(|id| &self.catalog.tables[*id]) {
+            // The catalog was read while this view was locked.
+            if table.view.as_deref() == Some("") {
+                return Err(PlanError::Database(database::Error::Locked));
+            }
+            if let Some(problem) = &table.problem {
+                problems.push(format!("`{}` cannot be kept live: {problem}", table.name));
+            }
+            names.push(table.name.to_ascii_lowercase());
         }
-        if let Some(problem) = &table.problem {
-            return Err(format!("`{}` cannot be kept live: {problem}", table.name).into());
+        if problems.is_empty() {
+            Ok(names)
+        } else {
+            Err(problems.join("\n").into())
         }
-        Ok(table.name.to_ascii_lowercase())
     }
 
     /// Adds the database's tables, and falls back if the binder has missed anything.

@@ -10,6 +10,9 @@ pub enum PlanError {
     /// The value of this configuration key is wrong whatever the schema.
     #[error("{1}")]
     Malformed(&'static str, String),
+    /// A posted statement reads this table, which is not among those that it may read.
+    #[error("the statement reads a table that is not allowed")]
+    NotAllowed(database::TableId),
     /// The database did not respond.
     #[error(transparent)]
     Database(database::Error),

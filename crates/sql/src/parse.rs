@@ -63,14 +63,20 @@ pub fn statement_line(script: &str, index: usize) -> Option<usize> {
 
 /// Finds a table by its exact name, or by its name in SQL.
 pub fn find_table(catalog: &Catalog, name: &str) -> Result<TableId, String> {
-    let exact = catalog
-        .tables
-        .iter()
-        .position(|it| it.is_visible && it.name == name);
-    exact.map(Ok).unwrap_or_else(|| {
-        let text = Text::new(name, catalog.dialect)?;
-        let name = parse(&text, |parser| parser.parse_object_name(false));
-        bind::find_table(catalog, &name.map_err(|error| error.to_string())?)
+    let tables = catalog.tables.iter().enumerate();
+    let mut visible = tables.filter(|(_, table)| table.is_visible);
+    if let Some((id, _)) = visible.clone().find(|(_, table)| table.name == name) {
+        return Ok(id);
+    }
+    let text = Text::new(name, catalog.dialect)?;
+    let sql_name = parse(&text, |parser| parser.parse_object_name(false));
+    let sql_name = sql_name.map_err(|error| error.to_string())?;
+    bind::find_table(catalog, &sql_name).map_err(|error| {
+        // In SQL the fix would be quotes, but here the exact name is enough.
+        match visible.find(|(_, table)| table.name.eq_ignore_ascii_case(name)) {
+            Some((_, table)) => format!("unknown table `{name}`; did you mean `{}`?", table.name),
+            None => error,
+        }
     })
 }
 

@@ -4,9 +4,11 @@
 //! are therefore positional, and reach the database as a driver would send them. It is not trusted
 //! like a declared query: everything that it reads must be known.
 
+use std::collections::BTreeSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use database::{Catalog, Dialect, Type, Value, quote};
+use database::{Catalog, Dialect, TableId, Type, Value, quote};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sqlparser::tokenizer::Token;
@@ -23,6 +25,8 @@ pub struct Posted<'a> {
     pub params: &'a [ParamClass],
     /// The schemas in which the application finds its tables. If empty, they are ours.
     pub search_path: &'a [String],
+    /// The tables that the statement may read.
+    pub allowed_tables: &'a BTreeSet<TableId>,
 }
 
 /// As much of a parameter's value as a plan can depend on.

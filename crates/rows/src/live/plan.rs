@@ -29,9 +29,10 @@ enum Failure {
     Database(Error),
 }
 
-impl From<PlanError> for Failure {
-    fn from(error: PlanError) -> Self {
+impl Failure {
+    fn new(error: PlanError, catalog: &Catalog) -> Self {
         match error {
+            PlanError::NotAllowed(id) => Self::Invalid(tables::not_allowed(id, catalog)),
             PlanError::Database(error) => Self::Database(error),
             PlanError::Invalid(key, message) | PlanError::Malformed(key, message) => {
                 Self::Invalid(Fault::detailed(Code::BadBody, format!("{key}: {message}")))
@@ -182,6 +183,7 @@ async fn plan(
     statement: &Statement,
     catalog: Arc<Catalog>,
 ) -> Result<Query, Failure> {
+    let allowed_tables = tables::allowed(&shared.config.borrow().live_tables, &catalog);
     let options = Options {
         values: Values::Json,
         follows_clock: statement.refresh_ms.is_some(),
@@ -189,6 +191,7 @@ async fn plan(
         posted: Some(Posted {
             params: &statement.params,
             search_path: &statement.search_path,
+            allowed_tables: &allowed_tables,
         }),
         ..Options::default()
     };
@@ -196,7 +199,8 @@ async fn plan(
     let mut plan = planner
         .with(options)
         .query(&statement.sql, "true", statement.key.as_deref())
-        .await?;
+        .await
+        .map_err(|error| Failure::new(error, &catalog))?;
     plan.record_table = None;
     let secret = shared
         .handle_keys()

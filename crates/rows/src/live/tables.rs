@@ -43,15 +43,18 @@ pub(crate) fn check(
     catalog: &Catalog,
 ) -> Result<(), Fault> {
     let allowed = allowed(patterns, catalog);
-    let Some(id) = tables.iter().find(|id| !allowed.contains(id)) else {
-        return Ok(());
-    };
-    let table = &catalog.tables[*id];
+    let forbidden = tables.iter().find(|id| !allowed.contains(id));
+    forbidden.map_or(Ok(()), |id| Err(not_allowed(*id, catalog)))
+}
+
+/// The error for a statement that reads this table.
+pub(crate) fn not_allowed(id: TableId, catalog: &Catalog) -> Fault {
+    let table = &catalog.tables[id];
     let name = if table.is_visible {
         table.name.clone()
     } else {
         format!("{}.{}", table.schema, table.name)
     };
     let detail = format!("the statement reads `{name}`, which is not in `live.tables`");
-    Err(Fault::detailed(Code::NotPermitted, detail))
+    Fault::detailed(Code::NotPermitted, detail)
 }

@@ -137,6 +137,7 @@ impl Loader<'_> {
             Ok(()) => {}
             Err(PlanError::Database(Error::Locked)) => self.schema.locked += 1,
             Err(PlanError::Database(error)) => return Err(error),
+            Err(PlanError::NotAllowed(_)) => unreachable!("a declared query may read any table"),
             Err(PlanError::Invalid(key, message) | PlanError::Malformed(key, message)) => {
                 self.schema.problems.push(Problem {
                     section,

@@ -104,7 +104,8 @@ pub(super) fn as_lines(findings: &[Finding]) -> String {
         // Writing to a string can't fail.
         let _ = writeln!(text, "{level:<4}  {subject:<11}  {}", finding.text);
         if let Some(mend) = &finding.mend {
-            let _ = writeln!(text, "{:19}fix: {mend}", "");
+            let indented = mend.replace('\n', &format!("\n{:24}", ""));
+            let _ = writeln!(text, "{:19}fix: {indented}", "");
         }
     }
     text

@@ -137,6 +137,12 @@ def test_a_default_that_changes_by_itself_does_not_affect_a_read(app, backend):
         assert "without a write" in refusal.text, refusal.text
 
 
+@only("postgres")
+def test_a_table_in_the_wrong_case_is_named_in_the_right_one(app, backend):
+    app.sql('create table "Note" (id integer primary key)')
+    assert "did you mean `Note`?" in backend.reload('[live]\ntables = ["note"]\n')
+
+
 def test_parameters_mean_what_they_mean_to_a_driver(app, backend):
     cases = [
         ("team = $1", [("1", "'1'"), (None, "null"), ({"$int": "2"}, "2")]),
@@ -188,8 +194,10 @@ def test_a_refusal_names_its_reason(app, backend):
             create function opaque() returns text stable language sql as 'select body from secrets';
             create function liar() returns text immutable language sql
                 as 'select body from (select) nothing, secrets';
+            create unlogged table drafts (id integer primary key);
             alter table members enable row level security""")
         cases |= {
+            "select * from drafts": "reads `drafts`",
             "select atomic()": "reads `secrets`",
             "select opaque()": "cannot see",
             "select liar()": "IMMUTABLE",

@@ -308,6 +308,19 @@ def test_doctor_prints_what_a_role_lacks_for_posted_sql(app):
     assert "live.tables" not in app.doctor()[1]
 
 
+@pytest.mark.parametrize("app", ["postgres"], indirect=True)
+def test_doctor_prints_every_grant_that_a_query_lacks(app):
+    app.sql("""create table notes (id int primary key); create table tags (id int primary key);
+        create role joiner login replication""")
+    config = '[queries.both]\nsql = "select id from notes join tags using (id)"\npolicy = "true"'
+    app.start(config)
+    app.stop()
+    app.database = app.database.replace("app@", "joiner@")
+    app.configure(config)
+    _, report = app.doctor()
+    assert re.findall(r'GRANT SELECT ON \S*"(\w+)" TO', report) == ["notes", "tags"], report
+
+
 def test_sql_that_cannot_be_kept_live_stops_start_up(app):
     app.sql(SCHEMA + "create view shuffled as select id from tasks order by random()")
     cases = [
