@@ -34,6 +34,6 @@ pub(super) const KEYS: &[Key] = &[
         "auth.session",
         "ttl",
         Kind::Text(|settings| &mut settings.session.ttl),
-        "How long a response is valid, from `100ms` to `24h`. A sign-out applies within this time.",
+        "How long a response is valid, from `100ms` to `24h`. An ended session can last this long.",
     ),
 ];
