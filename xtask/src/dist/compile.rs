@@ -15,15 +15,18 @@ const GLIBC_MIN: &str = "2.17";
 /// The PyPI packages of the Linux toolchain. aws-lc-rs tests its C code with this version of Zig.
 const ZIG_PACKAGES: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.15.2"];
 
-/// Builds the server in release mode, and returns the path of the binary.
+/// The Cargo profile, and so the name of its directory in `target`.
+const PROFILE: &str = "release-lto";
+
+/// Builds the optimised server, and returns the path of the binary.
 pub(super) fn server() -> anyhow::Result<PathBuf> {
     if OS == "linux" {
         return server_with_zig();
     }
-    let mut build = cargo_command(&["build", "--release", "--locked"]);
+    let mut build = cargo_command(&["build", "--profile", PROFILE, "--locked"]);
     build.env("MACOSX_DEPLOYMENT_TARGET", format!("{MACOS_MAJOR_MIN}.0"));
     run(build)?;
-    Ok(target().join("release/tidings"))
+    Ok(target().join(PROFILE).join("tidings"))
 }
 
 /// Zig, as the C compiler and linker, provides the headers and symbols of any glibc version.
@@ -32,13 +35,13 @@ fn server_with_zig() -> anyhow::Result<PathBuf> {
     let triple = format!("{ARCH}-unknown-linux-gnu");
     let mut build = Command::new(bin.join("cargo-zigbuild"));
     build
-        .args(["zigbuild", "--release", "--locked"])
+        .args(["zigbuild", "--profile", PROFILE, "--locked"])
         .arg(format!("--target={triple}.{GLIBC_MIN}"))
         .env("CARGO_TARGET_DIR", target())
         .env("CARGO_ZIGBUILD_PYTHON_PATH", bin.join("python"))
         .current_dir(root());
     run(build)?;
-    Ok(target().join(triple).join("release/tidings"))
+    Ok(target().join(triple).join(PROFILE).join("tidings"))
 }
 
 /// Returns the `bin` directory of a virtual environment with [`ZIG_PACKAGES`].
