@@ -129,21 +129,31 @@ export class Tidings {
   }
 }
 
+/** Below the ephemeral range, and between the ports of the Rust tests and of the manual. */
+const FIRST_PORT = 20_000;
+const PORT_COUNT = 4_000;
+
 /**
- * A port that nobody has. It lies below those that the system gives out by itself, so that it isn't
- * given to another test before a server listens on it.
+ * A free port that no other test is given. It stays unbound while its server starts or restarts, so
+ * this process reserves it by listening on the port that is `PORT_COUNT` higher.
  */
 export async function freePort() {
   for (;;) {
-    const port = randomInt(20_000, 32_768);
-    const server = createServer().listen(port, "127.0.0.1");
-    const isFree = await once(server, "listening").then(
-      () => true,
-      () => false,
-    );
-    if (!isFree) continue;
-    server.close();
-    await once(server, "close");
+    const port = FIRST_PORT + randomInt(PORT_COUNT);
+    const reservation = await tryListen(port + PORT_COUNT);
+    reservation?.unref();
+    const probe = reservation && (await tryListen(port));
+    if (!probe) continue;
+    probe.close();
+    await once(probe, "close");
     return port;
   }
+}
+
+async function tryListen(port) {
+  const server = createServer().listen(port, "127.0.0.1");
+  return once(server, "listening").then(
+    () => server,
+    () => undefined,
+  );
 }

@@ -111,6 +111,17 @@ fn a_certificate_that_has_ended_is_served_and_told() {
 // P11, P12
 #[tokio::test]
 async fn above_the_memory_budget_newcomers_are_refused_and_those_who_are_here_are_served() {
+    for _ in 0..3 {
+        if check_service_above_the_memory_budget().await {
+            return;
+        }
+    }
+    panic!("the server's memory never stayed above its budget");
+}
+
+/// Returns false, having checked nothing, if memory fell below the budget meanwhile. Most of a
+/// debug build's resident memory is its code, which the kernel may evict at any time.
+async fn check_service_above_the_memory_budget() -> bool {
     /// What a hundred idle connections and the difference between two starts take.
     const ROOM_BYTES: u64 = 8 << 20;
     const DIALS_MAX: usize = 2_000;
@@ -140,14 +151,22 @@ async fn above_the_memory_budget_newcomers_are_refused_and_those_who_are_here_ar
         }
     }
     wait_for("the budget to be passed", over);
-    assert!(client_of(&server).watch(&everything(), None).await.is_err());
-    let refused = client.watch(&everything(), None).await.unwrap_err();
-    assert!(format!("{refused:?}").contains("memory"), "{refused:?}");
+    let newcomer = client_of(&server).watch(&everything(), None).await;
+    let second_watch = client.watch(&everything(), None).await;
     let large = "x".repeat(256 << 10);
     let path = DocPath::parse("/large.md").unwrap();
-    assert!(client.publish(&path, &draft(&large)).await.is_err());
+    let large_upload = client.publish(&path, &draft(&large)).await;
     let path = DocPath::parse("/small.md").unwrap();
     client.publish(&path, &draft("small")).await.unwrap();
+    let (status, body) = server.admin_get("/readyz").unwrap();
+    if server.log().contains("memory use is back under the limit") {
+        return false;
+    }
+
+    assert!(newcomer.is_err());
+    let refused = second_watch.unwrap_err();
+    assert!(format!("{refused:?}").contains("memory"), "{refused:?}");
+    assert!(large_upload.is_err());
     loop {
         let next = tokio::time::timeout(Duration::from_secs(60), watch.next());
         if let Notice::Change(change) = next.await.unwrap().unwrap() {
@@ -155,11 +174,11 @@ async fn above_the_memory_budget_newcomers_are_refused_and_those_who_are_here_ar
             break;
         }
     }
-    let (status, body) = server.admin_get("/readyz").unwrap();
     assert_eq!(status, 200, "{body}");
     assert!(body.contains("\"over\":true"), "{body}");
     assert!(!metrics(&server).contains("tidings_mark_refusals_total{limit=\"memory\"} 0\n"));
     server.assert_quiet(&["limits.memory_bytes exceeded"]);
+    true
 }
 
 #[tokio::test]

@@ -238,7 +238,7 @@ def wait_for_output(source, pattern):
 
 def free_ports():
     """Yields ports below the ephemeral range, which no client socket can take during a restart."""
-    for port in random.sample(range(20000, 32000), 1000):
+    for port in random.sample(range(28000, 32768), 1000):
         try:
             for kind in [socket.SOCK_STREAM, socket.SOCK_DGRAM]:
                 with socket.socket(type=kind) as probe:
