@@ -453,6 +453,23 @@ describe("in Chromium", { skip }, () => {
     assert.deepEqual(await tab.evaluate(() => [...new Set(senders)]), [`session=${ada.token}`]);
   });
 
+  test("a write is not sent if the cookie changes while its user is checked", async (t) => {
+    const { ada, bob, tab } = await setUpCookie(t);
+    await mutate(tab, ["append", { tag: "x" }]);
+    await expect(tab, () => [senders.length > 1, view()], [true, "ready a0"]);
+    await tab.evaluate((token) => {
+      const digest = crypto.subtle.digest.bind(crypto.subtle);
+      crypto.subtle.digest = (...args) => {
+        // biome-ignore lint/suspicious/noDocumentCookie: the change must be synchronous
+        document.cookie = `session=${token}; path=/`;
+        return digest(...args);
+      };
+      store.queue().get().retry();
+    }, bob.token);
+    await expect(tab, () => view(), "ready z0");
+    assert.deepEqual(await tab.evaluate(() => [...new Set(senders)]), [`session=${ada.token}`]);
+  });
+
   test("a connection with another user's cookie stores rows under that user", async (t) => {
     const { bob, tab, signIn } = await setUpCookie(t);
     await expect(tab, () => storedRows(), ["a"]);

@@ -87,7 +87,8 @@ export class Identity {
     if (name === this.#name) {
       const user = await digest(name);
       this.#user ??= user;
-      if (user === this.#user) return;
+      // A cookie can change during the digest too.
+      if (user === this.#user && this.#userOf(token) === name) return;
     }
     this.#onChange(this);
     throw userChanged();

@@ -72,6 +72,8 @@ export class OfflineLink extends Link {
       ...options,
       fetch: async (input, init) => {
         await this.identity.verify();
+        // If the user has changed already, that has verified the new one.
+        if (init?.signal?.aborted) throw init.signal.reason;
         return (options.fetch ?? fetch)(input, init);
       },
     };
