@@ -46,10 +46,10 @@ pub(crate) fn concurrency() -> usize {
     thread::available_parallelism().map_or(2, NonZero::get) + 1
 }
 
-/// Starts the jobs in order, and runs all of them even if some fail.
+/// Starts the jobs in order, `workers` at a time, and runs all of them even if some fail.
 ///
 /// Beside them, the `background` jobs run one by one on idle cores.
-pub(crate) fn run(jobs: Vec<Job>, background: Vec<Job>) -> anyhow::Result<()> {
+pub(crate) fn run(jobs: Vec<Job>, background: Vec<Job>, workers: usize) -> anyhow::Result<()> {
     let queue = Mutex::new(jobs.into_iter());
     let next = || queue.lock().expect("no worker panics").next();
     let failed = Mutex::new(Vec::new());
@@ -59,7 +59,7 @@ pub(crate) fn run(jobs: Vec<Job>, background: Vec<Job>) -> anyhow::Result<()> {
         }
     };
     thread::scope(|scope| {
-        for _ in 0..concurrency().min(JOBS_MAX) {
+        for _ in 0..workers.min(JOBS_MAX) {
             scope.spawn(|| {
                 while let Some(job) = next() {
                     attempt(job, deadline::SILENCE_MAX);
@@ -117,7 +117,7 @@ mod tests {
         let job = |name, program| Job::new(name, Command::new(program));
         let jobs = vec![job("b", "true"), job("c", "/missing")];
         let background = vec![job("a", "false"), job("d", "true")];
-        let error = run(jobs, background).unwrap_err().to_string();
+        let error = run(jobs, background, 2).unwrap_err().to_string();
         assert!(
             matches!(error.lines().next(), Some("failed: a, c" | "failed: c, a")),
             "{error}"

@@ -43,67 +43,104 @@ const CLUSTER_TESTS: [(&str, &str); 4] = [
     ("server", "cluster::"),
 ];
 
-/// Parts of the names of exhaustive crash tests and of load tests.
-const LONG_RUST_TESTS: [&str; 9] = [
+/// Parts of the names of exhaustive crash tests, load tests and long randomised tests.
+const LONG_RUST_TESTS: [&str; 17] = [
     "a_gigabyte_passes",
     "agents::swarm::",
     "contract::a_drain",
+    "contract::a_reader_that_has_stopped",
     "contract::a_slow_reader",
     "crash::",
+    "faults::",
     "held_memory::",
     "herd::",
     "histories::",
+    "index::merged_tables",
+    "index::tests::model::",
+    "interleavings::",
+    "scale::",
     "silence::",
+    "socket_is_full",
+    "socket_stays_full",
 ];
 
-/// The Python suites: a name, pytest's arguments, and whether `--quick` runs it.
-const PYTHON_SUITES: [(&str, &str, bool); 7] = [
-    (
+/// The Python tests that one pytest process runs.
+struct PythonSuite {
+    name: &'static str,
+    arguments: &'static str,
+    /// An expression for pytest's `-k`.
+    filter: Option<&'static str>,
+    is_in_quick: bool,
+}
+
+impl PythonSuite {
+    const fn new(name: &'static str, arguments: &'static str) -> Self {
+        Self {
+            name,
+            arguments,
+            filter: None,
+            is_in_quick: true,
+        }
+    }
+
+    const fn matching(mut self, filter: &'static str) -> Self {
+        self.filter = Some(filter);
+        self
+    }
+
+    const fn not_in_quick(mut self) -> Self {
+        self.is_in_quick = false;
+        self
+    }
+
+    fn job(&self, is_quick: bool) -> Job {
+        let mut job = pytest_job(self.name, PYTHON_DIR, self.arguments);
+        let filters = [self.filter, is_quick.then_some(QUICK_PYTHON_FILTER)];
+        let filters: Vec<_> = filters.into_iter().flatten().collect();
+        job.command.args(["-k", &filters.join(" and ")]);
+        job
+    }
+}
+
+const QUERY_TESTS: &str = "queries --ignore-glob=*/test_oracle*.py --ignore-glob=*_adapter.py";
+
+const PYTHON_SUITES: [PythonSuite; 8] = [
+    PythonSuite::new(
         "API",
         "--ignore=deploy --ignore=holds --ignore=manual --ignore=queries",
-        true,
     ),
-    ("holds", "holds", true),
-    (
-        "queries",
-        "queries --ignore-glob=*/test_oracle*.py --ignore-glob=*_adapter.py",
-        true,
-    ),
-    (
-        "query oracles",
-        "queries -o python_files=test_oracle*.py",
-        false,
-    ),
-    (
-        "ORM adapters",
-        "queries -o python_files=test_*_adapter.py",
-        false,
-    ),
-    ("packaging", "manual/test_installing.py deploy", false),
-    ("manual", "manual --ignore=manual/test_installing.py", false),
+    PythonSuite::new("holds", "holds"),
+    // As one process, the query tests would outlast all the others together.
+    PythonSuite::new("queries, Postgres", QUERY_TESTS).matching("postgres"),
+    PythonSuite::new("queries, SQLite", QUERY_TESTS).matching("not postgres"),
+    PythonSuite::new("query oracles", "queries -o python_files=test_oracle*.py").not_in_quick(),
+    PythonSuite::new("ORM adapters", "queries -o python_files=test_*_adapter.py").not_in_quick(),
+    PythonSuite::new("packaging", "manual/test_installing.py deploy").not_in_quick(),
+    PythonSuite::new("manual", "manual --ignore=manual/test_installing.py").not_in_quick(),
 ];
 
 /// Leaves out the reference servers, whole Django sites, and the longest tests.
 const QUICK_PYTHON_FILTER: &str = "not (pushpin or nginx or test_django or test_login \
-    or made_up_requests or test_each_rule or test_memory)";
+    or made_up_requests or test_each_rule or test_every_user_has or test_memory)";
 
 /// JavaScript tests that `--quick` leaves out, although they start no browser.
 const LONG_JS_FILES: [&str; 3] = ["orm.test.js", "package.test.js", "store-model.test.js"];
 
 /// The longest jobs start first, in this order, so that the short ones fill the cores at the end.
-const LONG_JOBS: [&str; 14] = [
-    "Python queries",
+const LONG_JOBS: [&str; 15] = [
+    "Python queries, Postgres",
     "JavaScript browsers and long tests",
     "Rust server",
     "Rust server, cluster",
     "JavaScript client",
+    "Python queries, SQLite",
     "Python query oracles",
     "Python API",
+    "Rust web",
     "Python holds",
     "Python packaging",
     "Python client",
     "Rust documents",
-    "Rust web",
     "Python ORM adapters",
     "Rust documents, unit",
 ];
@@ -134,7 +171,9 @@ pub(crate) fn test(selection: Selection) -> anyhow::Result<()> {
         let rank = LONG_JOBS.iter().position(|name| *name == job.name);
         rank.unwrap_or(LONG_JOBS.len())
     });
-    jobs::run(jobs, background)
+    // Without the cluster's leases, a busier machine is safe, and overlaps more of the waiting.
+    let extra_workers = if selection == Selection::Quick { 2 } else { 0 };
+    jobs::run(jobs, background, jobs::concurrency() + extra_workers)
 }
 
 /// Runs `cargo test` on `packages`, or on all of them, with further `arguments`.
@@ -260,12 +299,10 @@ fn client_jobs(selection: Selection) -> anyhow::Result<Vec<Job>> {
     }
     if clients::install_python()? {
         clients::install_postgres()?;
-        for (name, arguments, is_in_quick) in PYTHON_SUITES {
-            let mut job = pytest_job(name, PYTHON_DIR, arguments);
-            if is_quick {
-                job.command.args(["-k", QUICK_PYTHON_FILTER]);
+        for suite in PYTHON_SUITES {
+            if suite.is_in_quick || !is_quick {
+                jobs.push(suite.job(is_quick));
             }
-            jobs.extend((is_in_quick || !is_quick).then_some(job));
         }
         jobs.push(pytest_job("client", PYTHON_CLIENT_DIR, "tests"));
     }
