@@ -35,12 +35,15 @@ impl Selection {
     }
 }
 
-/// The tests that need NATS or MinIO: their executable, and a part of their names.
-const CLUSTER_TESTS: [(&str, &str); 4] = [
-    ("bucket", "minio"),
-    ("bus", "::"),
-    ("events", "cluster::"),
-    ("server", "cluster::"),
+/// The tests that need NATS or MinIO: their executable, and parts of their names.
+const CLUSTER_TESTS: [(&str, &[&str]); 4] = [
+    ("bucket", &["minio", "under_an_exact_limit"]),
+    ("bus", &["::"]),
+    (
+        "events",
+        &["cluster::", "migration::", "snapshots::", "a_time_range"],
+    ),
+    ("server", &["cluster::"]),
 ];
 
 /// Parts of the names of exhaustive crash tests, load tests and long randomised tests.
@@ -253,17 +256,21 @@ impl Executable {
     /// One job for the tests that need a cluster, if they can run, and one for the others.
     fn jobs(&self, selection: Selection, has_cluster: bool) -> Vec<Job> {
         let mut others = self.job(if self.is_integration { "" } else { ", unit" });
+        // A test that is missing from `CLUSTER_TESTS` then fails even where the servers exist.
+        others.command.env("TIDINGS_TEST_NO_CLUSTER", "1");
         if selection == Selection::Quick {
             let skips = LONG_RUST_TESTS.map(|name| format!("--skip={name}"));
             others.command.args(skips);
         }
-        let is_own = |(name, _): &&(&str, &str)| self.is_integration && *name == self.name;
-        let Some((_, filter)) = CLUSTER_TESTS.iter().find(is_own) else {
+        let is_own = |(name, _): &(&str, _)| self.is_integration && *name == self.name;
+        let Some((_, filters)) = CLUSTER_TESTS.into_iter().find(is_own) else {
             return vec![others];
         };
-        others.command.args(["--skip", filter]);
+        for filter in filters {
+            others.command.args(["--skip", filter]);
+        }
         let mut cluster = self.job(", cluster");
-        cluster.command.arg(filter);
+        cluster.command.args(filters);
         [others]
             .into_iter()
             .chain(has_cluster.then_some(cluster))

@@ -12,6 +12,7 @@ const NATS_VERSION: &str = "2.15.3";
 /// `nats-server`: the file that `TIDINGS_TEST_NATS` names, or else a build from its source.
 /// Debian's version has no atomic batches.
 pub fn nats_server() -> io::Result<PathBuf> {
+    check_cluster_is_allowed()?;
     let install = |directory: &Path| {
         let module = format!("github.com/nats-io/nats-server/v2@v{NATS_VERSION}");
         let mut go = Command::new(on_path("go").map_or_else(|| conda("go-nocgo", "go"), Ok)?);
@@ -26,8 +27,18 @@ pub fn nats_server() -> io::Result<PathBuf> {
 
 /// `minio`: the one on the path, or else conda-forge's.
 pub fn minio() -> io::Result<PathBuf> {
+    check_cluster_is_allowed()?;
     let found = on_path("minio").map_or_else(|| conda("minio-server", "minio"), Ok);
     found.map_err(with_advice("put `minio` or `micromamba` on PATH"))
+}
+
+/// `cargo xtask test` sets the variable for the tests that it runs without NATS and MinIO.
+fn check_cluster_is_allowed() -> io::Result<()> {
+    if std::env::var_os("TIDINGS_TEST_NO_CLUSTER").is_some() {
+        let advice = "this test needs a cluster: add it to CLUSTER_TESTS in xtask/src/suites.rs";
+        return Err(io::Error::other(advice));
+    }
+    Ok(())
 }
 
 fn with_advice(advice: &'static str) -> impl FnOnce(io::Error) -> io::Error {
