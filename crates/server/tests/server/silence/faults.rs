@@ -28,7 +28,8 @@ async fn kills_under_load_lose_nothing_untold() {
         world.server.kill();
         world.server.restart();
     }
-    world.writes(10).await;
+    // That makes 110 writes. Two followers are owed each of them, whichever writers made them.
+    world.writes(30).await;
     stop(writers).await;
     world
         .settle(&followers.iter().collect::<Vec<_>>(), "/a/0.md")
@@ -210,6 +211,9 @@ async fn rights_are_kept_while_tokens_come_and_go() {
     assert!(matches!(error, WatchError::Refused(_)), "{error}");
     world.writes(40).await;
     stop(writers).await;
+    world
+        .settle_with(&client, &[&editor_follower], "/a/1.md")
+        .await;
     loop {
         match wide.next().await {
             Ok(Notice::Change(change)) => {
