@@ -8,9 +8,9 @@
 //! for each request, so that a `tidings token` command has taken effect when it returns.
 //!
 //! A state is taken whole or not at all: a file that is gone, empty, unreadable or faulty keeps
-//! the grants that were in force, and [`Authority::problem`] says so until it is mended (D75). At
+//! the grants that were in force, and [`Authority::problem`] says so until it is mended. At
 //! the start there is nothing to keep, so the same faults refuse the start; only a default tokens
-//! file may be missing then, which leaves reading of public places and nothing else (D77).
+//! file may be missing then, which leaves reading of public places and nothing else.
 //!
 //! A watch of the directory was rejected: it sees neither a swap further up a chain of links nor
 //! anything on a network file system, and two seconds are soon enough.
@@ -358,7 +358,7 @@ fn load(files: &Files, taken: &mut Taken, now: &Grants) -> Result<Option<Grants>
     Ok(Some(Grants::new(access, places)))
 }
 
-/// A token refused for age stays refused unless its expiry was moved (D79).
+/// A token refused for age stays refused unless its expiry was moved.
 fn keep_refusals(new: &mut HashMap<TokenDigest, Token>, old: &HashMap<TokenDigest, Token>) {
     for (digest, token) in new {
         let known = old.get(digest).filter(|old| old.expires == token.expires);

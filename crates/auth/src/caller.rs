@@ -130,7 +130,6 @@ impl fmt::Debug for TokenDigest {
 mod tests {
     use super::*;
 
-    // D78
     #[test]
     fn debug_output_tells_nothing_of_the_token() {
         let caller = Caller::with_token("secret");

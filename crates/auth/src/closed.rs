@@ -1,7 +1,7 @@
 //! The file of places that are closed for reading.
 //!
-//! A pattern comes in with the first token that may read there and leaves by a command alone
-//! (D74), so the loss of a token, or of the whole tokens file, opens nothing.
+//! A pattern comes in with the first token that may read there and leaves by a command alone,
+//! so the loss of a token, or of the whole tokens file, opens nothing.
 //!
 //! ```toml
 //! closed = ["/private/**"]

@@ -1,7 +1,7 @@
 //! One state of the tokens and the closed places, and the decisions it gives.
 //!
 //! Reading is public until a place is closed; a place is closed by the first token with `read` on
-//! it and stays so when that token goes (D74). Publishing always wants a token. `publish` doesn't
+//! it and stays so when that token goes. Publishing always wants a token. `publish` doesn't
 //! imply `read`. Callers ask the current grants for every decision (P10) and hold none back.
 //!
 //! Paths are those of documents: a face takes `/notes/tea.md/v3` apart before it asks, and looks
@@ -69,7 +69,7 @@ pub(crate) struct Token {
     /// True if it can use the console.
     pub(crate) console: bool,
     pub(crate) expires: Option<Timestamp>,
-    /// Set by the first refusal for age, so that a clock set back revives nothing (D79).
+    /// Set by the first refusal for age, so that a clock set back revives nothing.
     pub(crate) refused: AtomicBool,
 }
 

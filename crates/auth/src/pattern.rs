@@ -330,7 +330,6 @@ mod tests {
         pattern(glob).matches_names(path(text).segments(), text.ends_with('/'))
     }
 
-    // D76
     #[test]
     fn globs_match_as_the_table_says() {
         let paths = ["/notes", "/notes/", "/notes/tea.md", "/notes/a/x.md"];
@@ -351,7 +350,6 @@ mod tests {
         }
     }
 
-    // D76
     #[test]
     fn stars_take_whole_segments() {
         let glob = pattern("/a/**/b.md");
@@ -362,7 +360,6 @@ mod tests {
         assert!(!glob.matches_document(&path("/b.md")));
     }
 
-    // D76
     #[test]
     fn a_bare_directory_is_what_its_trailing_slash_is() {
         for glob in ["/notes/", "/notes/*", "/notes/**"] {
@@ -386,7 +383,6 @@ mod tests {
         assert!(!pattern("/").matches_either(&path("/a")));
     }
 
-    // D76
     #[test]
     fn patterns_that_never_match_are_refused_with_the_fix() {
         for (text, fix) in [

@@ -316,7 +316,6 @@ mod tests {
         assert_eq!(expires.to_string(), "2026-12-31T23:00:00Z");
     }
 
-    // D75
     #[test]
     fn an_empty_file_is_a_fault_and_an_empty_table_is_not() {
         assert_eq!(fault_of("").fault, Fault::NoTable);
@@ -324,7 +323,6 @@ mod tests {
         assert!(parse("[tokens]\n").unwrap().is_empty());
     }
 
-    // D75, D78
     #[test]
     fn faults_name_their_line_and_never_what_stands_there() {
         let token = |fields: &str| {
@@ -378,7 +376,6 @@ mod tests {
         }
     }
 
-    // D78
     #[test]
     fn a_syntax_fault_does_not_quote_the_line() {
         for text in [
@@ -394,7 +391,6 @@ mod tests {
         }
     }
 
-    // D75
     #[test]
     fn a_hash_under_two_labels_is_a_fault() {
         let token =
@@ -404,7 +400,6 @@ mod tests {
         assert_eq!(found.fault, Fault::DuplicateHash("a".into()));
     }
 
-    // D75, D76
     #[test]
     fn a_pattern_that_never_matches_is_a_fault_with_the_fix() {
         let text = format!(

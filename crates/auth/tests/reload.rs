@@ -115,7 +115,6 @@ fn watch(authority: &Authority, caller: &Caller, at_scope: &str) -> Result<(), D
 
 const ANYONE: Caller = Caller::anonymous();
 
-// D77
 #[test]
 fn without_a_tokens_file_public_places_are_readable_and_nothing_is_writable() {
     let authority = Desk::new().open();
@@ -127,7 +126,6 @@ fn without_a_tokens_file_public_places_are_readable_and_nothing_is_writable() {
     assert!(!authority.current().is_dev());
 }
 
-// D77
 #[test]
 fn a_named_file_that_is_missing_and_an_empty_one_refuse_the_start() {
     let desk = Desk::new();
@@ -199,7 +197,7 @@ fn rights_are_per_operation_and_per_place() {
     assert_eq!(read(&authority, &stranger, "/notes/a.md"), Ok(()));
 }
 
-// D76: a closed directory is closed in both its spellings.
+// A closed directory is closed in both its spellings.
 #[test]
 fn closing_below_a_directory_closes_its_own_listing() {
     let desk = Desk::new();
@@ -231,7 +229,6 @@ fn the_manifest_and_health_are_readable_whatever_is_closed() {
     );
 }
 
-// D74
 #[test]
 fn a_place_stays_closed_when_its_last_token_is_revoked_or_its_file_is_lost() {
     let desk = Desk::new();
@@ -260,7 +257,6 @@ fn a_place_stays_closed_when_its_last_token_is_revoked_or_its_file_is_lost() {
     assert_eq!(read(&again, &ANYONE, "/notes/a.md"), Ok(()));
 }
 
-// D74
 #[test]
 fn a_place_stays_closed_when_its_last_token_expires() {
     let desk = Desk::new();
@@ -280,7 +276,7 @@ fn a_place_stays_closed_when_its_last_token_expires() {
     assert_eq!(listing.places[0].readers, ["reader"]);
 }
 
-// D74: also when a person edits the file by hand.
+// Also when a person edits the file by hand.
 #[test]
 fn a_place_stays_closed_when_its_token_is_cut_from_the_file() {
     let desk = Desk::new();
@@ -299,7 +295,6 @@ fn a_place_stays_closed_when_its_token_is_cut_from_the_file() {
     );
 }
 
-// D74
 #[test]
 fn only_a_command_opens_a_place_and_only_without_readers() {
     let desk = Desk::new();
@@ -322,7 +317,6 @@ fn only_a_command_opens_a_place_and_only_without_readers() {
     assert!(keyring.list().unwrap().places.is_empty());
 }
 
-// D74
 #[test]
 fn the_first_reader_of_a_public_place_is_told_that_it_closes() {
     let desk = Desk::new();
@@ -344,7 +338,6 @@ fn the_first_reader_of_a_public_place_is_told_that_it_closes() {
     );
 }
 
-// D75
 #[test]
 fn whatever_is_wrong_with_the_file_keeps_the_grants_in_force() {
     let desk = Desk::new();
@@ -396,7 +389,7 @@ fn whatever_is_wrong_with_the_file_keeps_the_grants_in_force() {
     assert_eq!(authority.revision(), revision, "and nothing changed");
 }
 
-// D75: a mounted secret is a link to a link to a directory that is swapped.
+// A mounted secret is a link to a link to a directory that is swapped.
 #[test]
 fn a_file_behind_a_double_link_is_taken_when_the_inner_link_is_swapped() {
     let desk = Desk::new();
@@ -442,7 +435,6 @@ fn a_change_moves_the_revision_and_is_told_after_it_is_in_force() {
     assert_eq!(seen.load(Ordering::Relaxed), before + 1);
 }
 
-// D78
 #[test]
 fn the_files_are_made_for_their_owner_alone_and_a_wider_mode_is_warned_of() {
     let desk = Desk::new();
@@ -466,7 +458,6 @@ fn the_files_are_made_for_their_owner_alone_and_a_wider_mode_is_warned_of() {
     );
 }
 
-// D78
 #[test]
 fn a_raw_token_is_in_no_file_and_no_debug_output() {
     let desk = Desk::new();
@@ -486,7 +477,6 @@ fn a_raw_token_is_in_no_file_and_no_debug_output() {
     }
 }
 
-// D79
 #[test]
 fn an_expiry_is_an_instant_and_a_clock_set_back_revives_nothing() {
     let desk = Desk::new();
@@ -553,7 +543,7 @@ fn a_watch_is_admitted_where_anything_could_be_read() {
     assert_eq!(watch(&authority, &all, "/b/"), Ok(()));
 }
 
-// P10, D79
+// P10
 #[test]
 fn a_watch_does_not_outlive_its_token_even_where_the_public_may_watch() {
     let desk = Desk::new();

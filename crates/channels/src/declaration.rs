@@ -2,7 +2,7 @@
 //!
 //! A declaration that exists is sound: its names are legal, its policies parse and read only params
 //! that it has. What is wrong is told with the channel and the fault when the server starts, never
-//! to a caller (C17).
+//! to a caller.
 
 mod build;
 mod spec;

@@ -10,7 +10,7 @@ use crate::payload::Payload;
 
 /// A socket that follows a topic with presence.
 ///
-/// One person with two sockets is two members; `actor` says that they are one (C51).
+/// One person with two sockets is two members; `actor` says that they are one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     /// The session of its socket.
@@ -22,7 +22,7 @@ pub struct Member {
     /// When it joined or last changed, in milliseconds since 1970; each change is later than the
     /// one before, whatever the clock does.
     pub at_ms: u64,
-    /// The time or count of `meta` by the member's own reckoning; the last writer wins (C45).
+    /// The time or count of `meta` by the member's own reckoning; the last writer wins.
     pub(crate) stamp: u64,
     /// In a cluster, identifies the client across its connections.
     pub(crate) client: Option<Arc<str>>,

@@ -228,7 +228,6 @@ mod tests {
         Payload::parse(text.as_bytes())
     }
 
-    // C35
     #[test]
     fn data_is_passed_on_as_it_came_but_for_the_space() {
         for (text, kept) in [
@@ -252,7 +251,6 @@ mod tests {
         }
     }
 
-    // C35
     #[test]
     fn hostile_data_is_refused_by_name() {
         for text in [

@@ -4,7 +4,7 @@
 //! steps. A step compares the two for the members that were touched, so that a member who dropped
 //! and came back between two steps is no news, and a storm is a few deltas. Newcomers are given
 //! the announced roster: with the deltas after it they arrive at the same members and the same
-//! total as everybody else (C42, C47, C49).
+//! total as everybody else.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl Presence {
         for id in std::mem::take(&mut self.touched) {
             if let Some((movement, member)) = self.settle(&id) {
                 // Those who come are told of first, so that whoever changed sockets never seems
-                // to be away (C46).
+                // to be away.
                 let order = match movement {
                     Movement::Join => 0,
                     Movement::Update => 1,

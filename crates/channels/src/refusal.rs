@@ -15,7 +15,7 @@ pub enum Refusal {
     #[error("server topic limit reached")]
     NodeTopics,
     /// The channel is not declared, its params are wrong, or the policy said no. It is one
-    /// refusal, so that nobody learns from it what is declared (C18, C19).
+    /// refusal, so that nobody learns from it what is declared.
     #[error("the channel is unknown, its params are invalid, or its policy denies access")]
     NotPermitted,
     /// This socket follows, awaits or was denied as many topics as it may.

@@ -1,7 +1,7 @@
 //! The topics that are followed on this node: how many seats each has, and who is present.
 //!
 //! A topic is here from the first reservation to the last seat. Reservations count like seats, so
-//! that no speed of a policy lets more topics in than there is room for (C25). Members are present
+//! that no speed of a policy lets more topics in than there is room for. Members are present
 //! by a lease of their socket, one for all its topics: a beat costs one renewal, and the sweep
 //! touches only what has run out or has news.
 //!

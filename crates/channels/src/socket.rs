@@ -1,13 +1,13 @@
 //! One connection: its caller, and its seats.
 //!
 //! A seat is taken in three steps. [`Socket::reserve`] answers at once and counts the seat against
-//! every cap before anything is awaited (C25). [`Reservation::decide`] runs the policy, or says
+//! every cap before anything is awaited. [`Reservation::decide`] runs the policy, or says
 //! whom to ask. [`Reservation::join`] takes the verdict and begins the watch. A reservation that is
-//! dropped, or whose subscriber left meanwhile, gives everything back (C27).
+//! dropped, or whose subscriber left meanwhile, gives everything back.
 //!
 //! A denial is remembered for as long as the caller stays the same, so that asking again costs a
-//! look (C23). When the caller changes, every seat is decided anew: a denied one ends, one that
-//! can't be decided is suspended until it can (C21, C22).
+//! look. When the caller changes, every seat is decided anew: a denied one ends, one that
+//! can't be decided is suspended until it can.
 //!
 //! The socket and its seats end when it is dropped. What others see of that is announced by the
 //! next sweep.
@@ -185,7 +185,7 @@ impl Socket {
     }
 
     /// The socket says `meta` about itself in a topic where it is present. `stamp` is the time or
-    /// count of its own reckoning: what is older than the last, or as old, is dropped (C45).
+    /// count of its own reckoning: what is older than the last, or as old, is dropped.
     /// False if it was dropped, is too long, or the socket is not present there.
     pub fn describe(&self, topic: &Topic, meta: Payload, stamp: u64, now: Now) -> bool {
         let hub = &self.shared.hub;

@@ -2,7 +2,7 @@
 //!
 //! One lock covers publishing and joining. Within it a join sees the history exactly up to the
 //! position at which its subscription begins, so that what is replayed lies strictly before what
-//! comes live, and nothing lies between (C9). The feed's own ring is for those who are a moment
+//! comes live, and nothing lies between. The feed's own ring is for those who are a moment
 //! behind; whoever is further behind is recovered from the history of its topic.
 //!
 //! With a broker, each log entry begins a *block* of sequence numbers. The entry's events take the

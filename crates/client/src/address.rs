@@ -182,7 +182,6 @@ mod tests {
         assert_eq!(url("mark://[::1]:9/"), is("[::1]:9", "/"));
     }
 
-    // D32
     #[test]
     fn a_path_is_percent_decoded_exactly_once() {
         assert_eq!(

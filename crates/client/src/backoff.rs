@@ -73,7 +73,6 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    // L68
     #[test]
     fn pauses_grow_to_the_cap_with_jitter_and_begin_again_after_success() {
         let (first, max) = (Duration::from_millis(100), Duration::from_secs(5));

@@ -1,4 +1,4 @@
-//! Answers kept on disk, so that reading again moves what changed alone (D85).
+//! Answers kept on disk, so that reading again moves what changed alone.
 //!
 //! Every read still asks the server: a kept answer only spares its body the way. So nothing out of
 //! date is ever served, whatever happens to the files, and a resync needs no clearing. Entries

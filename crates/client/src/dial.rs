@@ -208,7 +208,7 @@ impl Dialer {
         Ok(endpoint)
     }
 
-    /// Moves every connection to new sockets, as after a change of network (T49).
+    /// Moves every connection to new sockets, as after a change of network.
     pub(crate) fn rebind(&self) -> io::Result<()> {
         for (is_v4, endpoint) in self.open_endpoints() {
             endpoint.rebind(socket(is_v4)?)?;

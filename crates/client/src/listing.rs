@@ -347,7 +347,6 @@ mod tests {
         }
     }
 
-    // D25
     #[test]
     fn entries_with_every_odd_character_come_back_as_their_names() {
         let line = r"- [a\]\[b\) \`\\.md](a%5D%5Bb%29%20%60%5C.md)";

@@ -4,7 +4,7 @@
 //! of a laptop doesn't wait for that. So a task looks every two seconds, as long as there is a
 //! watch: if the wall clock ran ahead of the monotonic one the machine slept, and if the way to a
 //! server starts at another address it moved. After either the pool takes new sockets, and after a
-//! sleep it asks each kept connection for a sign of life (T49, L66).
+//! sleep it asks each kept connection for a sign of life.
 //!
 //! A wall clock that is set forward looks like a sleep; then connections prove alive and go on.
 

@@ -1,4 +1,4 @@
-//! Writing documents, and finding out what became of a write whose answer was lost (D2).
+//! Writing documents, and finding out what became of a write whose answer was lost.
 //!
 //! A write is sent again only when that can't write twice. Where the server can't have begun it is
 //! sent again at once. Where it may have arrived the client looks first: a write that expected

@@ -2,7 +2,7 @@
 //!
 //! A directory found on disk may owe its existence to a write that was killed before it synced, so
 //! only what this process has synced counts as durable. The price is one sync a level and directory
-//! in the life of a process (D49).
+//! in the life of a process.
 
 use std::collections::HashSet;
 use std::io;
@@ -47,7 +47,7 @@ impl Dirs {
     ///
     /// `is_known` tells of directories whose exact name was seen on disk. Where one exists that
     /// isn't known, its name is looked up in its parent: a file system that ignores case would
-    /// otherwise lend us another directory (D38).
+    /// otherwise lend us another directory.
     pub(crate) fn ensure(
         &self,
         dir: &Path,

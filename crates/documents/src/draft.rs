@@ -103,7 +103,7 @@ impl Draft {
         }
     }
 
-    /// True if `metadata` says what this draft says, however its tags are spaced (D5).
+    /// True if `metadata` says what this draft says, however its tags are spaced.
     pub(crate) fn says_the_same_as(&self, metadata: &PublisherMetadata) -> bool {
         self.metadata.len() == metadata.len()
             && self.metadata.iter().zip(metadata).all(|(ours, theirs)| {

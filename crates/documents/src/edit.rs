@@ -3,7 +3,7 @@
 //! The disk is the truth, so the edit is taken over: the current version's is committed and told
 //! as a change with the same number and the hash of the bytes that are there; an older version's
 //! only corrects the index, since no change names it. A file that was merely touched changes
-//! nothing but the time that is shown (D13, D67, D68).
+//! nothing but the time that is shown.
 
 use std::io;
 use std::sync::atomic::Ordering;

@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_example_of_the_specification_is_written_byte_for_byte() {
-        // D90: header order and sorting.
+        // Header order and sorting.
         let hash = ContentHash::of(b"the file of version 1");
         let header = Header {
             version: Some(2),
@@ -187,7 +187,7 @@ mod tests {
 
     #[test]
     fn the_older_way_of_writing_is_read() {
-        // D88: `meta.` before every key.
+        // `meta.` before every key.
         let file = b"---\nversion: 1\narchived: true\nmeta.a1:  lead\nmeta.a2: a: b\n\
                      meta.tags: hot, drinks\nmeta.title: Tea\n---\n# Tea";
         let (header, body) = Header::decode(file).expect("a header");
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_body_that_looks_like_a_header_stays_a_body() {
-        // D41: front matter in a body is the body's.
+        // Front matter in a body is the body's.
         let file = b"---\nversion: 1\narchived: false\n---\n---\ntitle: mine\n---\n";
         let (header, body) = Header::decode(file).expect("a header");
         assert_eq!(header.metadata, PublisherMetadata::new());
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn a_file_without_both_fences_is_refused() {
-        // D53: empty, cut in its header, or full of NUL.
+        // Empty, cut in its header, or full of NUL.
         for file in [&b""[..], b"---\nversion: 1\n", b"# Tea\n", &[0; 512]] {
             assert_eq!(Header::decode(file), Err(HeaderError));
         }

@@ -2,13 +2,13 @@
 //!
 //! Each file is judged by itself; one that is refused is named with its reason and the others go
 //! on. A file whose text is the document's already makes no version, so a second run changes
-//! nothing and a run that was cut goes on where it was (D92). A document with other content is
+//! nothing and a run that was cut goes on where it was. A document with other content is
 //! refused unless overwriting was asked for.
 //!
 //! In place, a flat file in the tree becomes version 1 of the document that its name promises. Its
 //! bytes are on disk at every moment: the version is durable before the file is moved to a hidden
 //! name beside it, only then does the link take its name, and the moved file goes only once it was
-//! seen to hold what the version holds (D87). If somebody went on writing to it, it stays.
+//! seen to hold what the version holds. If somebody went on writing to it, it stays.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -11,7 +11,7 @@ pub(crate) struct Importance(f64);
 
 impl Importance {
     /// What a document has whose publisher said nothing, or nothing that is a number from 0
-    /// to 1 (D28).
+    /// to 1.
     const UNSAID: Self = Self(0.5);
 
     /// Reads the key `importance`.
@@ -62,7 +62,6 @@ mod tests {
         )]))
     }
 
-    // D28
     #[test]
     fn numbers_from_0_to_1_count_and_all_else_is_a_half() {
         for (text, shown) in [

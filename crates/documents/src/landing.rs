@@ -358,7 +358,7 @@ impl Parts {
     }
 
     /// Removes the versions below `kept_from`, oldest first. One that can't be removed stays, and
-    /// so do those after it: what is left is always an unbroken tail (D11).
+    /// so do those after it: what is left is always an unbroken tail.
     fn retain(&self, path: &DocPath, place: &Place, kept_from: u64) {
         let old: Vec<u64> = {
             let index = self.index();
@@ -409,7 +409,7 @@ fn holds(storage: &dyn Storage, file: &Path, bytes: &[u8]) -> bool {
     read.is_ok_and(|read| read == bytes)
 }
 
-/// Gives what lies at a version's name a hidden one beside it, which it tells (D53).
+/// Gives what lies at a version's name a hidden one beside it, which it tells.
 pub(crate) fn set_aside(storage: &dyn Storage, place: &Place, number: u64) -> io::Result<PathBuf> {
     let to = quarantine(storage, place, number)?;
     let from = place.version(number);

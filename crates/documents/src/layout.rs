@@ -13,7 +13,7 @@
 //!
 //! Temporary files lie in `.tidings/tmp/` and not beside what they become, so that everything in
 //! there is ours and can be removed at the next start, and a person's file can't bear the name of
-//! one (D56). They are moved to their place by a rename within the file system.
+//! one. They are moved to their place by a rename within the file system.
 
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
 //! The text of a directory's page, for LIST and for FETCH of a directory.
 //!
-//! A client gets the names back from it exactly, whatever characters they have (D25). The text is
+//! A client gets the names back from it exactly, whatever characters they have. The text is
 //! at most [`PAGE_LEN_MAX`] long: entries that don't fit are left to the next page, and every page
 //! has at least one entry if there is one.
 
@@ -211,7 +211,6 @@ mod tests {
         );
     }
 
-    // D25
     #[test]
     fn odd_names_parse_back_to_themselves() {
         let odd = [
@@ -234,7 +233,6 @@ mod tests {
         assert_eq!(names(&listing.text), odd);
     }
 
-    // D25
     #[test]
     fn a_page_of_the_longest_names_stays_below_its_limit_and_goes_forward() {
         let long: Vec<_> = (0..1000)

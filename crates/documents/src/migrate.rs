@@ -3,7 +3,7 @@
 //! For each document all `versions/NAME.vN` are moved to `versions/NAME/vN`, the oldest first, and
 //! only then is the link moved. No byte of a version changes, so hashes, etags, chain and archived
 //! flag stay what they were. A kill leaves some files moved and the link on its old text; the next
-//! opening sees that and goes on (D88).
+//! opening sees that and goes on.
 //!
 //! A file is moved by a rename, which file systems that are fit for this do in one step. Copying
 //! was rejected: it would give every version another time of modification, which readers are shown.

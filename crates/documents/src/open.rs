@@ -9,10 +9,10 @@
 //! - A version that nothing proves is set aside under a hidden name.
 //! - Any other difference was made by hand or by another program. No change can tell it, so a new
 //!   epoch begins and every watcher resyncs (P3). So it does when the journal is missing, damaged
-//!   or a copy, or when there is no checkpoint to compare with (D61, D62, D63, D65).
+//!   or a copy, or when there is no checkpoint to compare with.
 //!
 //! Nothing on disk is changed before everything was read, so a directory that can't be read refuses
-//! the start and nothing is lost (D54); the exceptions are [`redo`], which comes first, and the
+//! the start and nothing is lost; the exceptions are [`redo`], which comes first, and the
 //! conversion of the older layout. Every step can be killed: the next opening finds the same
 //! differences again.
 

@@ -1,9 +1,9 @@
 //! Reading: what lies at a path, in a directory, behind a hash, in a history.
 //!
 //! The index is the truth. A read looks its version up there, opens that version's file and gives
-//! body, hashes, number and metadata of this one version, whatever writers do meanwhile (D6). If
+//! body, hashes, number and metadata of this one version, whatever writers do meanwhile. If
 //! the file isn't the one that the index knows, somebody edited it by hand, and the read tells it
-//! before it answers (D67).
+//! before it answers.
 
 use std::io;
 use std::sync::atomic::Ordering;

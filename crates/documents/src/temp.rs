@@ -1,7 +1,7 @@
 //! Files on their way to their place: written under a name nobody else uses, then moved.
 //!
 //! The names are random per process and counted within it, so two writers never share one, and a
-//! leftover of a kill never blocks the next (D56). A file that is not moved away is removed when
+//! leftover of a kill never blocks the next. A file that is not moved away is removed when
 //! its [`Temp`] is dropped; what a kill leaves behind is removed at the next opening.
 
 use std::io;

@@ -201,7 +201,6 @@ mod tests {
         }
     }
 
-    // D41
     #[test]
     fn code_fences_hide_headings() {
         for body in [

@@ -1,4 +1,4 @@
-//! What a write did to the tree, so that a write that fails leaves no trace (D7, D51).
+//! What a write did to the tree, so that a write that fails leaves no trace.
 //!
 //! Steps are noted as they are done and put back in the reverse order on drop, unless the write
 //! was kept. Putting back is the best that can be tried on a disk that may have just failed; what

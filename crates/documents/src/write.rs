@@ -1,7 +1,7 @@
 //! Writing: applies the [rules](crate::rules) to the files.
 //!
 //! Each holds its path's lock from the first look to the answer, so the check and the write are one
-//! step (D1).
+//! step.
 
 use std::io;
 use std::path::PathBuf;

@@ -247,7 +247,6 @@ mod tests {
         assert_eq!(admission.counts().networks.len(), 1);
     }
 
-    // T47
     #[test]
     fn under_pressure_a_stranger_proves_its_address_and_above_the_bound_is_refused() {
         let admission = Admission::new(bounds(), Instant::now());
@@ -262,7 +261,6 @@ mod tests {
         seat(&admission, 3);
     }
 
-    // T47
     #[test]
     fn a_network_that_finishes_no_handshake_leaves_half_of_them_to_others() {
         let wide = Bounds {

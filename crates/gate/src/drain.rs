@@ -102,7 +102,6 @@ mod tests {
         assert_eq!(length(100_000), Duration::from_secs(10));
     }
 
-    // T19
     #[test]
     fn any_run_of_tickets_is_spread_over_the_whole_window() {
         let window = window(1_000);
@@ -119,7 +118,6 @@ mod tests {
         }
     }
 
-    // T19
     #[test]
     fn returns_are_spread_beyond_the_window_of_leaving() {
         let window = window(30_000);

@@ -4,7 +4,7 @@
 //! instructs is taken out of it whatever becomes of it, and so are such fields in early hints and
 //! trailers, where they instruct nothing. An answer that can't be had is a refusal
 //! like those of the API, as a stream that ends and asks to come back where a stream was wanted:
-//! an EventSource would give up for ever on a 502 (T10).
+//! an EventSource would give up for ever on a 502.
 
 use std::sync::Arc;
 

@@ -309,7 +309,6 @@ fn without_dots(path: &str) -> String {
 mod tests {
     use super::*;
 
-    // H54
     #[test]
     fn links_are_relative_to_the_url_that_the_client_asked_for() {
         let base: Uri = "/app/events/?channel=a".parse().unwrap();

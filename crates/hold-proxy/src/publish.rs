@@ -1,7 +1,7 @@
 //! The door by which GRIP's libraries publish: `POST /publish/` on a loopback listener.
 //!
 //! There is no token: whoever reaches the listener may publish. So it is on loopback unless
-//! somebody moves it, and a page that a browser shows is refused wherever that is (T17).
+//! somebody moves it, and a page that a browser shows is refused wherever that is.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -224,7 +224,6 @@ fn unpublished(error: &PublishError) -> Fault {
 mod tests {
     use super::*;
 
-    // T17
     #[test]
     fn a_back_end_elsewhere_may_know_the_door_by_any_name_and_a_page_by_none() {
         let asks = |peer: [u8; 4], host: &str, origin: Option<&str>| {

@@ -2,7 +2,7 @@
 //!
 //! The back end's words come first, as they are, then whatever is published. They are read to
 //! their end before, within a bound, so that the back end is free; the stream follows its channels
-//! before the client sees the head (H18).
+//! before the client sees the head.
 
 use std::sync::Arc;
 

@@ -80,7 +80,6 @@ pub(super) fn is_internal(path: &str) -> bool {
 mod tests {
     use super::*;
 
-    // H66
     #[test]
     fn the_internal_path_is_known_in_every_spelling() {
         for path in [

@@ -69,7 +69,6 @@ pub enum ChannelError {
 mod tests {
     use super::*;
 
-    // H62
     #[test]
     fn a_name_is_any_text_without_control_characters() {
         for name in ["a", "prices.*", "Räume/42 >", "__proto__"] {

@@ -135,7 +135,6 @@ mod tests {
             .collect()
     }
 
-    // H63
     #[test]
     fn an_item_is_kept_from_its_sender_from_those_named_and_from_those_not_subscribed() {
         let session = meta(&[("user", "42")]);
@@ -154,7 +153,6 @@ mod tests {
         assert!(lets_pass(&["skip-self".into()], &sent, &nobody, &Ids));
     }
 
-    // H45, H49
     #[test]
     fn an_id_is_built_from_the_last_ids_in_the_words_of_the_session() {
         let session = meta(&[

@@ -191,7 +191,6 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    // H79
     #[test]
     fn a_grant_is_written_byte_for_byte_as_others_write_it() {
         let keys = GrantKeys::new(KEY, None);
@@ -206,7 +205,6 @@ mod tests {
     const OPEN: &str =
         "v1.45805c24.1800000000.room:7.-.VACaI_hpUbtc2G5_itnfo6wicNkTZ3SmMnB7OHsf4Fw";
 
-    // H79
     #[test]
     fn the_signature_goes_before_the_time_and_the_time_before_the_session() {
         let keys = GrantKeys::new(KEY, None);
@@ -232,7 +230,6 @@ mod tests {
         }
     }
 
-    // H79
     #[test]
     fn the_previous_key_is_good_and_no_other() {
         let channel = Channel::new("news.sports").unwrap();

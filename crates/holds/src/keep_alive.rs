@@ -62,7 +62,6 @@ fn hex(digit: u8) -> Option<u8> {
 mod tests {
     use super::*;
 
-    // H60
     #[test]
     fn escapes_are_read_and_others_refused() {
         let read = |text: &str| unescape(text.as_bytes());

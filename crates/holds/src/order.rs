@@ -179,7 +179,6 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    // H50
     #[test]
     fn who_waited_longest_goes_first_on_whatever_channel() {
         let mut order = Order::default();

@@ -248,7 +248,6 @@ mod tests {
         }
     }
 
-    // H12, H49
     #[test]
     fn published_bytes_stay_as_they_are_on_a_grip_hold_and_carry_one_id_on_an_m0_hold() {
         let raw = r#""http-stream":{"content":"id: 1\r\ndata: x\r\n\r\nid: 2\ndata: y\n\n"}"#;
@@ -261,7 +260,6 @@ mod tests {
         assert_eq!(m0, "id: e-7\ndata: x\n\n");
     }
 
-    // H61
     #[test]
     fn a_stream_that_is_no_event_stream_has_the_data_alone_and_ends_where_something_is_missing() {
         let plain = terms(Dialect::Grip, false);
@@ -274,7 +272,6 @@ mod tests {
         assert_eq!(sse, "event: tick\nid: e-7\ndata: 42\n\n");
     }
 
-    // H42
     #[test]
     fn an_end_for_a_session_ends_no_other() {
         let m0 = terms(Dialect::M0, true);
@@ -285,7 +282,6 @@ mod tests {
         assert_eq!(told(&m0, r#""ws-message":{"content":"x"}"#).unwrap(), "");
     }
 
-    // H8
     #[test]
     fn a_gap_says_what_was_presented_why_it_is_void_and_where_to_go_on() {
         let position = "e:12".parse().unwrap();

@@ -267,7 +267,6 @@ mod tests {
         Hub::new(wire::Epoch::from_random([1; 6]), Limits::default())
     }
 
-    // H56
     #[test]
     fn a_request_waits_for_an_answer_and_no_other_item_is_one() {
         let hub = hub();

@@ -1,7 +1,7 @@
 //! Who may begin a stream: a budget per second, and places.
 //!
 //! Both are taken before it is looked at who asks, so that a flood of strangers is cheap, and both
-//! are given back by whatever ends without a stream (T26).
+//! are given back by whatever ends without a stream.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
@@ -79,7 +79,6 @@ impl Drop for Admitted {
 mod tests {
     use super::*;
 
-    // T26
     #[test]
     fn what_ends_without_a_stream_gives_its_budget_back() {
         let now = Instant::now();

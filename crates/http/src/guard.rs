@@ -1,7 +1,7 @@
 //! Finds requests that two servers could read in two ways, and has them refused.
 //!
 //! Of a length beside `Transfer-Encoding` the library keeps the latter and answers. Whoever stands
-//! before us may have gone by the length, and take the end of one request for the next (H31). So
+//! before us may have gone by the length, and take the end of one request for the next. So
 //! the bytes of a connection are followed from head to head, and the end of such a head is spoilt:
 //! the library then refuses it like every other that it can't read. Two differing lengths and every
 //! other fault of framing it refuses itself.
@@ -183,7 +183,6 @@ mod tests {
     const AMBIGUOUS: &str =
         "POST / HTTP/1.1\r\nContent-Length: 3\r\nTRANSFER-encoding:chunked\r\n\r\n";
 
-    // H31
     #[test]
     fn an_ambiguous_head_is_spoilt_wherever_it_stands_and_nothing_else_is() {
         let in_chunks = format!(

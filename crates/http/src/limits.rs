@@ -284,7 +284,6 @@ mod tests {
         }
     }
 
-    // T56
     #[test]
     fn limits_that_can_not_work_are_refused_by_name() {
         let zero = Limits {

@@ -1,7 +1,7 @@
 //! Which pages may use the server: CORS, and the wall around a development server.
 //!
 //! A listed origin is echoed exactly, with credentials; any other gets no CORS fields, so that its
-//! page learns nothing (T13). A development server gives every right to whoever reaches it, and a
+//! page learns nothing. A development server gives every right to whoever reaches it, and a
 //! page in a browser on this machine does reach it, so there a request from a page of another
 //! origin, or under a name that is not this machine's (a rebound one), is refused before anything
 //! else is looked at.
@@ -263,7 +263,7 @@ pub fn guard_dev(
 
 /// True if a page sent the request whose origin is neither listed nor the host it was sent to.
 ///
-/// The scheme is not compared: a proxy in front may have taken TLS away (T16).
+/// The scheme is not compared: a proxy in front may have taken TLS away.
 pub fn is_foreign(host: Option<&Authority>, headers: &HeaderMap, origins: &Origins) -> bool {
     let mut fields = headers.get_all(ORIGIN).iter();
     let Some(field) = fields.next() else {
@@ -345,7 +345,6 @@ mod tests {
         );
     }
 
-    // T13
     #[test]
     fn a_listed_origin_is_echoed_with_credentials_and_no_other() {
         let fields = origins().fields(&headers("https://app.example"));
@@ -363,7 +362,6 @@ mod tests {
         }
     }
 
-    // T13
     #[test]
     fn any_origin_never_goes_with_credentials() {
         let any = Origins::parse(["*"]).unwrap();
@@ -372,7 +370,6 @@ mod tests {
         assert!(!fields.contains_key(ACCESS_CONTROL_ALLOW_CREDENTIALS));
     }
 
-    // T14
     #[test]
     fn a_preflight_allows_what_a_listed_origin_asks_for() {
         let mut request = headers("https://app.example");
@@ -430,7 +427,6 @@ mod tests {
         assert!(guard_dev(Some(&here), &headers("https://app.example"), &origins()).is_ok());
     }
 
-    // T16
     #[test]
     fn a_page_behind_a_tls_proxy_is_of_the_host_it_was_reached_by() {
         let host: Authority = "app.example".parse().unwrap();

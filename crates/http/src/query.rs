@@ -1,7 +1,7 @@
 //! The text of a request's target: its path and its query, percent-decoded once.
 //!
 //! Routing, rights and the store see the same decoded text, so no spelling reads more than
-//! another and `%2F` is a slash to all of them (T65).
+//! another and `%2F` is a slash to all of them.
 
 use percent_encoding::percent_decode_str;
 use source::{Code, Fault};
@@ -175,7 +175,6 @@ mod tests {
         assert!(query.one("scope").is_err());
     }
 
-    // T56
     #[test]
     fn numbers_are_digits_within_their_range() {
         for text in [

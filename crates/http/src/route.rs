@@ -283,7 +283,6 @@ mod tests {
         Some(params.into_iter().map(|(_, value)| value).collect())
     }
 
-    // T65
     #[test]
     fn slashes_that_say_nothing_change_no_route() {
         for path in ["/v1/watch", "/v1/watch/", "//v1//watch"] {

@@ -175,7 +175,7 @@ async fn answer<S: Routed>(
         context.metrics.refused(Limit::Rate);
         return Err(Fault::new(Code::RateLimited).retry_after(RETRY_SOON));
     }
-    // Before it is looked at who asks, so that a flood of strangers is cheap (T26).
+    // Before it is looked at who asks, so that a flood of strangers is cheap.
     let admitted = match route.admit {
         Some(admit) => admit(&context, &head)?,
         None => None,

@@ -317,7 +317,6 @@ mod tests {
         assert_eq!(Limits::default().watches_per_connection(), 100);
     }
 
-    // T56
     #[test]
     fn a_heartbeat_above_the_idle_timeout_is_refused() {
         let limits = Limits {
@@ -327,7 +326,6 @@ mod tests {
         assert_eq!(limits.check(), Err(LimitsError::Heartbeat));
     }
 
-    // T56
     #[test]
     fn a_limit_of_zero_is_refused_by_name() {
         let limits = Limits {

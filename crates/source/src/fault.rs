@@ -494,7 +494,6 @@ mod tests {
         }
     }
 
-    // T67
     #[test]
     fn a_detail_is_cut_where_a_character_begins() {
         let fault = Fault::detailed(Code::NotFound, "é".repeat(DETAIL_LEN_MAX));

@@ -7,7 +7,7 @@
 //! 1. every acknowledged write in scope that began after the watch was acknowledged was delivered,
 //!    or lies behind a gap that the watcher was told;
 //! 2. positions never go back within an epoch except where the watcher reconnected;
-//! 3. one position means one change, whoever was told of it (F14);
+//! 3. one position means one change, whoever was told of it;
 //! 4. nothing was delivered that nobody wrote, that is out of scope, or that is out of grants;
 //! 5. another epoch never begins without a gap.
 //!

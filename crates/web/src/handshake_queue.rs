@@ -131,7 +131,6 @@ fn poll_now<F: Future>(future: Pin<&mut F>) -> Option<F::Output> {
 mod tests {
     use super::*;
 
-    // T47
     #[test]
     fn a_stalled_network_leaves_half_of_the_handshakes_to_others() {
         let queue = HandshakeQueue::new(4);

@@ -275,7 +275,6 @@ impl fmt::Display for GapReason {
 mod tests {
     use super::*;
 
-    // T33
     #[test]
     fn only_the_canonical_spelling_is_a_cursor() {
         let cases = [
@@ -300,7 +299,6 @@ mod tests {
         assert_eq!(long.parse::<Cursor>(), Err(CursorError::Epoch));
     }
 
-    // T33
     #[test]
     fn the_edges_are_cursors() {
         let longest = format!("{}:{}", "Z".repeat(Epoch::LEN_MAX), u64::MAX);

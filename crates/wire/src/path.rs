@@ -10,7 +10,7 @@ use crate::hash::ContentHash;
 /// A canonical absolute path: one leading slash, no empty, `.` or `..` segment, no trailing slash.
 ///
 /// The root is `/`. A path that exists is a legal one, so rights, globs, the journal and every
-/// face compare the same bytes (D30). Names are never percent-decoded and never normalised.
+/// face compare the same bytes. Names are never percent-decoded and never normalised.
 /// Cloning shares the text.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct DocPath(Arc<str>);
@@ -225,7 +225,6 @@ mod tests {
         assert!(!slash("/a"));
     }
 
-    // D32
     #[test]
     fn only_two_dots_alone_go_up() {
         for text in ["/..", "/a/..", "/../a", "/a/../b"] {
@@ -236,7 +235,6 @@ mod tests {
         }
     }
 
-    // D32
     #[test]
     fn a_path_is_never_percent_decoded() {
         for text in ["/%2e%2e/x.md", "/a%2Fb.md", "/a%00.md"] {
@@ -263,7 +261,6 @@ mod tests {
         assert!(DocPath::parse("/a\tb").is_ok());
     }
 
-    // D34
     #[test]
     fn a_version_is_a_number_that_fits() {
         let split = |text: &str| path(text).split_version();

@@ -89,14 +89,12 @@ mod tests {
         (!data.is_empty()).then(|| data.join("\n"))
     }
 
-    // T1
     #[test]
     fn an_id_is_the_hyphen_form_of_a_cursor() {
         let stream = written(Some("a-b:7"), "x");
         assert_eq!(stream, "event: publish\nid: a-b-7\ndata: x\n\n");
     }
 
-    // T3
     #[test]
     fn every_text_comes_back_with_its_line_ends_made_one() {
         for text in [
@@ -119,13 +117,11 @@ mod tests {
         assert_eq!(read(&mixed).as_deref(), Some("a\nb\nc\nd\n"));
     }
 
-    // T3
     #[test]
     fn nothing_at_all_is_still_an_event() {
         assert_eq!(written(None, ""), "event: publish\ndata: \n\n");
     }
 
-    // T68
     #[test]
     fn a_retry_is_digits_and_a_line_end() {
         let mut out = Vec::new();

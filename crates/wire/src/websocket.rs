@@ -155,7 +155,6 @@ mod tests {
         assert_eq!(out[..4], [0x88, 124, 0x03, 0xf0]);
     }
 
-    // T54
     #[test]
     fn only_codes_that_may_be_sent_are_codes() {
         for code in [0, 999, 1004, 1005, 1006, 1015, 2999, 5000, u16::MAX] {

@@ -118,7 +118,6 @@ fn a_part_of_a_word_does_not_count() {
     assert!(!allows("claims.sub contains 'a'"));
 }
 
-// C18
 #[test]
 fn names_of_other_languages_objects_are_plain_members() {
     for name in ["__proto__", "constructor", "toString"] {

@@ -23,7 +23,6 @@ fn topic(declaration: &Arc<Declaration>, scope: &str) -> Option<Topic> {
     Topic::of(declaration, &scope.parse().unwrap())
 }
 
-// C17
 #[test]
 fn every_fault_is_told_with_the_channel() {
     let bare = Declaration::named("room");
@@ -92,7 +91,6 @@ fn every_fault_is_told_with_the_channel() {
     }
 }
 
-// C17
 #[test]
 fn two_channels_of_one_name_are_refused() {
     let both = [room().build().unwrap(), room().build().unwrap()];
@@ -100,7 +98,6 @@ fn two_channels_of_one_name_are_refused() {
     assert_eq!(error.to_string(), "channel `room`: declared twice");
 }
 
-// C18, C63
 #[test]
 fn params_name_a_topic_exactly_or_not_at_all() {
     let declaration = room().param("team", "string").build().unwrap().into();
@@ -197,7 +194,6 @@ fn the_configuration_declares_channels() {
     assert!(!desk.has_presence() && !desk.is_open_to_sockets() && desk.history().is_none());
 }
 
-// C17
 #[test]
 fn a_configuration_with_a_fault_is_refused() {
     let room = |line: &str| declared(&format!("[channels.room]\n{line}")).unwrap_err();

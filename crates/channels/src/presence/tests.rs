@@ -35,7 +35,6 @@ fn announced(presence: &mut Presence, at: u64) -> Vec<Delta> {
     deltas
 }
 
-// C42
 #[test]
 fn a_roster_names_the_first_and_counts_all() {
     let mut presence = Presence::default();
@@ -55,7 +54,6 @@ fn a_roster_names_the_first_and_counts_all() {
     assert_eq!((&*after.members[0].id, after.total), ("00001", 4999));
 }
 
-// C45
 #[test]
 fn the_last_writer_wins_and_ties_change_nothing() {
     let mut presence = Presence::default();
@@ -72,7 +70,6 @@ fn the_last_writer_wins_and_ties_change_nothing() {
     assert!(announced(&mut presence, 1).is_empty());
 }
 
-// C47
 #[test]
 fn who_drops_and_returns_between_two_announcements_is_no_news() {
     let mut presence = Presence::default();
@@ -86,7 +83,6 @@ fn who_drops_and_returns_between_two_announcements_is_no_news() {
     assert!(announced(&mut presence, 1).is_empty());
 }
 
-// C46
 #[test]
 fn those_who_come_are_told_before_those_who_go() {
     let mut presence = Presence::default();
@@ -160,7 +156,6 @@ impl Observer {
 }
 
 proptest! {
-    // C42, C45, C47
     #[test]
     fn observers_arrive_at_the_model(steps in prop::collection::vec(step(), 1..80)) {
         let mut presence = Presence::default();

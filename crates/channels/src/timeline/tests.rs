@@ -40,7 +40,6 @@ fn missed(timeline: &Timeline, topic: &Topic, since: u64) -> Result<Vec<u64>, Ga
     followed.missed.map(seqs)
 }
 
-// C2, C3
 #[test]
 fn a_cursor_resumes_whole_or_not_at_all() {
     let (timeline, topic) = (timeline(Limits::default()), topic("room", 256));
@@ -60,7 +59,6 @@ fn a_cursor_resumes_whole_or_not_at_all() {
     assert_eq!(followed.fresh, at(&timeline, 300));
 }
 
-// C5, C6
 #[test]
 fn a_position_outlives_what_was_there() {
     let limits = Limits {
@@ -83,7 +81,6 @@ fn a_position_outlives_what_was_there() {
     assert_eq!(missed(&timeline, &room, 2), Ok(vec![3]));
 }
 
-// H27
 #[test]
 fn a_busy_topic_pushes_out_itself_before_a_quiet_one() {
     let bytes = 64 * 1024;
@@ -124,7 +121,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    // C2, C3, C9: what is replayed and what comes live are together everything after the cursor;
+    // What is replayed and what comes live are together everything after the cursor;
     // a gap is told exactly when more of the topic happened than it keeps.
     #[test]
     fn joins_agree_with_a_model_that_forgets_nothing(

@@ -29,7 +29,6 @@ fn total(joined: &Joined) -> usize {
     joined.roster.as_ref().expect("it has presence").total
 }
 
-// C41
 #[test]
 fn a_join_is_told_once_and_a_beat_is_no_news() {
     let hub = default_hub();
@@ -52,7 +51,6 @@ fn a_join_is_told_once_and_a_beat_is_no_news() {
     assert_eq!(told(&mut watching.watch), ["leave s"]);
 }
 
-// C41, C51
 #[test]
 fn two_tabs_are_two_members_and_one_actor() {
     let hub = default_hub();
@@ -73,7 +71,6 @@ fn two_tabs_are_two_members_and_one_actor() {
     assert_eq!(actors, [Some("ada"); 2]);
 }
 
-// C43, C46
 #[test]
 fn a_member_who_vanishes_leaves_once_when_its_lease_is_over() {
     let hub = default_hub();
@@ -107,7 +104,6 @@ fn a_member_who_vanishes_leaves_once_when_its_lease_is_over() {
     assert_eq!(told(&mut watching.watch), ["7", "join s"]);
 }
 
-// C43
 #[test]
 fn one_lost_beat_is_no_leave() {
     let hub = default_hub();
@@ -124,7 +120,6 @@ fn one_lost_beat_is_no_leave() {
     assert_eq!(told(&mut watching.watch), ["join s"]);
 }
 
-// C42
 #[test]
 fn a_large_room_gives_the_first_members_and_the_true_total() {
     let hub = default_hub();
@@ -159,7 +154,6 @@ fn a_large_room_gives_the_first_members_and_the_true_total() {
     assert_eq!(hub.roster(&last.topic).unwrap().total, 4001);
 }
 
-// C47, C49
 #[test]
 fn a_storm_costs_a_few_changes_and_a_flap_none() {
     let hub = default_hub();
@@ -188,7 +182,6 @@ fn a_storm_costs_a_few_changes_and_a_flap_none() {
     assert!(hub.stats().deltas - before <= 8);
 }
 
-// C45
 #[test]
 fn what_a_member_says_about_itself_is_told_in_order() {
     let hub = default_hub();
@@ -207,7 +200,6 @@ fn what_a_member_says_about_itself_is_told_in_order() {
     assert_eq!(roster.members[1].meta, Some(meta("\"typing\"")));
 }
 
-// C41, C45
 #[test]
 fn who_comes_back_after_a_silence_says_the_same_about_itself() {
     let hub = default_hub();
@@ -226,7 +218,6 @@ fn who_comes_back_after_a_silence_says_the_same_about_itself() {
     assert_eq!(hub.roster(&topic).unwrap().members[0].meta, Some(meta));
 }
 
-// C50
 #[test]
 fn a_channel_without_presence_tells_of_nobody() {
     let hub = default_hub();
@@ -244,7 +235,6 @@ fn a_channel_without_presence_tells_of_nobody() {
     assert_eq!(hub.stats().deltas, 0);
 }
 
-// C53
 #[test]
 fn a_drain_announces_every_leave_in_batches() {
     let hub = default_hub();

@@ -8,7 +8,6 @@ use channels::{Decision, Limits, Refusal, Reserved, Right, Settled, Start, Verdi
 use feed::Outlet;
 use serde_json::json;
 
-// C18, C19
 #[test]
 fn what_is_not_declared_is_refused_like_what_is_denied() {
     let hub = default_hub();
@@ -63,7 +62,6 @@ fn a_back_end_is_asked_with_the_topic_and_its_answer_decides() {
     assert_eq!(denied.unwrap_err(), Refusal::NotPermitted);
 }
 
-// C21
 #[test]
 fn a_policy_that_fails_refuses_a_first_join_and_is_counted_apart() {
     let hub = default_hub();
@@ -79,7 +77,6 @@ fn a_policy_that_fails_refuses_a_first_join_and_is_counted_apart() {
     assert_eq!((stats.undecided, stats.denied, stats.topics), (2, 0, 0));
 }
 
-// C21
 #[test]
 fn a_check_that_fails_suspends_the_seat_until_one_passes_and_then_tells_one_gap() {
     let hub = default_hub();
@@ -108,7 +105,6 @@ fn a_check_that_fails_suspends_the_seat_until_one_passes_and_then_tells_one_gap(
     assert_eq!(hub.stats().topics, 0);
 }
 
-// C21
 #[test]
 fn a_suspension_that_nobody_looked_at_still_leaves_its_gap() {
     let hub = default_hub();
@@ -125,7 +121,6 @@ fn a_suspension_that_nobody_looked_at_still_leaves_its_gap() {
     assert_eq!(told(&mut joined.watch).last().unwrap(), "2");
 }
 
-// C21
 #[test]
 fn what_happened_during_a_suspension_is_told_to_no_watch_of_the_seat() {
     let limits = Limits {
@@ -147,7 +142,6 @@ fn what_happened_during_a_suspension_is_told_to_no_watch_of_the_seat() {
     assert_eq!(behind.position(), hub.head());
 }
 
-// C22
 #[test]
 fn who_signs_out_loses_every_seat_that_needs_somebody_at_once() {
     let hub = default_hub();
@@ -183,7 +177,6 @@ fn who_signs_out_loses_every_seat_that_needs_somebody_at_once() {
     assert_eq!(socket.topics(), 1);
 }
 
-// C22
 #[test]
 fn somebody_else_is_told_nothing_until_the_back_end_knows_them() {
     let hub = default_hub();
@@ -207,7 +200,6 @@ fn somebody_else_is_told_nothing_until_the_back_end_knows_them() {
     assert_eq!(told(&mut joined.watch), ["2"]);
 }
 
-// C22
 #[test]
 fn a_verdict_about_who_the_caller_was_is_none() {
     let hub = default_hub();
@@ -219,7 +211,6 @@ fn a_verdict_about_who_the_caller_was_is_none() {
     assert_eq!(socket.topics(), 0);
 }
 
-// C23
 #[test]
 fn a_denial_is_remembered_until_the_caller_changes() {
     let (hub, calls) = hub(Limits::default());
@@ -234,7 +225,6 @@ fn a_denial_is_remembered_until_the_caller_changes() {
     assert!(join(&socket, "checked?id=1").is_ok());
 }
 
-// C23
 #[test]
 fn the_memory_of_denials_is_bounded() {
     let (hub, calls) = hub(Limits::default());
@@ -251,7 +241,6 @@ fn the_memory_of_denials_is_bounded() {
     assert_eq!(calls.load(Ordering::Relaxed), limit);
 }
 
-// C25
 #[test]
 fn places_are_counted_before_any_policy_answers() {
     let hub = default_hub();
@@ -283,7 +272,6 @@ fn places_are_counted_before_any_policy_answers() {
     assert_eq!(joined.iter().filter(|one| one.is_ok()).count(), 64);
 }
 
-// C25
 #[test]
 fn a_full_node_takes_more_of_the_topics_that_it_has() {
     let limits = Limits {
@@ -303,7 +291,6 @@ fn a_full_node_takes_more_of_the_topics_that_it_has() {
     assert_eq!(hub.stats().refused_node_topics, 1);
 }
 
-// C26
 #[test]
 fn a_second_subscribe_while_the_first_is_decided_is_refused() {
     let hub = default_hub();
@@ -321,7 +308,6 @@ fn a_second_subscribe_while_the_first_is_decided_is_refused() {
     assert_eq!(told(&mut other.watch), ["ended"]);
 }
 
-// C27
 #[test]
 fn the_last_word_of_subscribe_and_unsubscribe_holds() {
     let hub = default_hub();
@@ -337,7 +323,6 @@ fn the_last_word_of_subscribe_and_unsubscribe_holds() {
     assert_eq!((socket.topics(), hub.stats().topics), (1, 1));
 }
 
-// C30
 #[test]
 fn what_races_a_close_or_a_drain_leaves_nothing_behind() {
     let hub = default_hub();
@@ -356,7 +341,6 @@ fn what_races_a_close_or_a_drain_leaves_nothing_behind() {
     assert_eq!(join(&socket, "plain?id=1").unwrap_err(), Refusal::Leaving);
 }
 
-// C31
 #[test]
 fn churn_leaves_nothing_behind() {
     let hub = default_hub();

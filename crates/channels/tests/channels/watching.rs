@@ -15,7 +15,6 @@ fn small_ring() -> Limits {
     }
 }
 
-// C1, C6
 #[test]
 fn a_first_join_begins_at_the_head_and_its_position_resumes() {
     let hub = default_hub();
@@ -35,7 +34,6 @@ fn a_first_join_begins_at_the_head_and_its_position_resumes() {
     assert_eq!(again.watch.position(), hub.head());
 }
 
-// C2, C3, C5
 #[test]
 fn a_cursor_gives_everything_after_it_or_one_reason() {
     let hub = default_hub();
@@ -60,7 +58,6 @@ fn a_cursor_gives_everything_after_it_or_one_reason() {
     }
 }
 
-// C7
 #[test]
 fn what_is_published_right_after_the_join_is_told() {
     let hub = default_hub();
@@ -72,7 +69,6 @@ fn what_is_published_right_after_the_join_is_told() {
     }
 }
 
-// C9
 #[test]
 fn joins_amid_a_storm_lose_nothing_and_repeat_nothing() {
     let hub = default_hub();
@@ -174,7 +170,6 @@ fn the_position_amid_a_recovery_is_that_of_what_was_told() {
     assert!(matches!(joined.watch.next(), Next::Idle));
 }
 
-// C54
 #[test]
 fn without_history_events_are_told_at_most_once_and_never_later() {
     let (hub, _) = hub(small_ring());

@@ -1,4 +1,4 @@
-//! The cache: it saves bodies and never serves what the server didn't confirm (D85).
+//! The cache: it saves bodies and never serves what the server didn't confirm.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -62,7 +62,6 @@ fn conditions(server: &FakeServer) -> Vec<Option<String>> {
         .collect()
 }
 
-// D85
 #[tokio::test]
 async fn a_kept_answer_is_served_only_when_the_server_confirms_it() {
     let current = Arc::new(AtomicU64::new(1));
@@ -78,7 +77,6 @@ async fn a_kept_answer_is_served_only_when_the_server_confirms_it() {
     assert_eq!(conditions(&server), [None, e("e1"), e("e1"), e("e2")]);
 }
 
-// D85
 #[tokio::test]
 async fn another_token_does_not_share_entries() {
     let server = server(&Arc::new(AtomicU64::new(1)));
@@ -89,7 +87,6 @@ async fn another_token_does_not_share_entries() {
     assert_eq!(conditions(&server), [None, None]);
 }
 
-// D85
 #[tokio::test]
 async fn an_own_write_drops_the_entry() {
     let server = server(&Arc::new(AtomicU64::new(1)));
@@ -105,7 +102,6 @@ async fn an_own_write_drops_the_entry() {
     assert_eq!(conditions(&server), [None, None]);
 }
 
-// D85
 #[tokio::test]
 async fn a_slow_answer_does_not_put_an_old_version_back() {
     let current = Arc::new(AtomicU64::new(3));
@@ -140,7 +136,6 @@ async fn a_slow_answer_does_not_put_an_old_version_back() {
     assert_eq!(conditions(&server).last().unwrap().as_deref(), Some("e4"));
 }
 
-// D85
 #[tokio::test]
 async fn a_cache_that_cannot_be_written_costs_speed_alone() {
     let server = server(&Arc::new(AtomicU64::new(1)));
@@ -151,7 +146,6 @@ async fn a_cache_that_cannot_be_written_costs_speed_alone() {
     }
 }
 
-// D85
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_full_disk_is_not_filled_with_halves_of_answers() {
@@ -171,7 +165,6 @@ async fn a_full_disk_is_not_filled_with_halves_of_answers() {
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
-// D85
 #[tokio::test]
 async fn a_damaged_entry_is_read_again() {
     let server = server(&Arc::new(AtomicU64::new(1)));

@@ -35,7 +35,6 @@ async fn next_change(watch: &mut Watch) -> u64 {
     }
 }
 
-// L65, L73
 #[tokio::test]
 async fn a_stream_cut_at_any_byte_of_a_change_goes_on_with_that_change() {
     let whole = event(1000);
@@ -60,7 +59,6 @@ async fn a_stream_cut_at_any_byte_of_a_change_goes_on_with_that_change() {
     assert!(server.requests().len() as u64 >= cuts);
 }
 
-// L64, L76
 #[tokio::test]
 async fn each_watch_is_asked_for_once_again_from_its_own_cursor_and_a_dropped_one_never() {
     let cut = Arc::new(Notify::new());

@@ -306,7 +306,6 @@ async fn a_live_cache_takes_only_newer_inline_bodies_that_match_their_hash() {
     }
 }
 
-// T49
 #[tokio::test]
 async fn a_watch_survives_a_change_of_the_clients_address_on_its_stream() {
     let go_on = Arc::new(Notify::new());
@@ -337,7 +336,6 @@ async fn a_dropped_watch_stops_its_stream() {
     client.close().await;
 }
 
-// L66, T61
 #[tokio::test]
 async fn a_connection_without_a_sign_of_life_is_replaced_at_once() {
     let server = FakeServer::start(|call| {
@@ -356,7 +354,6 @@ async fn a_connection_without_a_sign_of_life_is_replaced_at_once() {
     assert_eq!(server.connections(), 2);
 }
 
-// L66
 #[tokio::test]
 async fn a_connection_that_lives_goes_on_after_a_check() {
     let go_on = Arc::new(Notify::new());

@@ -1,4 +1,4 @@
-//! Writes whose answers are lost: the client finds out what became of them (D2, D14).
+//! Writes whose answers are lost: the client finds out what became of them.
 
 use std::sync::{Arc, Mutex};
 
@@ -144,7 +144,6 @@ const fn created(version: u64) -> Written {
     }
 }
 
-// D2
 #[tokio::test]
 async fn a_publish_that_expected_a_version_is_done_once_however_its_answer_is_lost() {
     for how in LOSSES {
@@ -161,7 +160,6 @@ async fn a_publish_that_expected_a_version_is_done_once_however_its_answer_is_lo
     }
 }
 
-// D2
 #[tokio::test]
 async fn a_publish_that_was_overtaken_is_a_conflict_however_its_answer_is_lost() {
     for how in LOSSES {
@@ -183,7 +181,6 @@ async fn a_publish_that_was_overtaken_is_a_conflict_however_its_answer_is_lost()
     }
 }
 
-// D2
 #[tokio::test]
 async fn a_publish_without_expectation_is_found_by_its_content_or_its_outcome_is_unknown() {
     let cases = [
@@ -206,7 +203,6 @@ async fn a_publish_without_expectation_is_found_by_its_content_or_its_outcome_is
     }
 }
 
-// D2
 #[tokio::test]
 async fn the_same_content_with_other_metadata_is_not_taken_for_ones_own() {
     let store = store(&["two"]);
@@ -217,7 +213,6 @@ async fn the_same_content_with_other_metadata_is_not_taken_for_ones_own() {
     assert!(matches!(written, Err(Error::UnknownOutcome { .. })));
 }
 
-// D2
 #[tokio::test]
 async fn a_write_whose_resend_meets_itself_is_no_conflict() {
     // The first send stays under way while the client looks, and lands before the second.
@@ -245,7 +240,6 @@ async fn a_write_whose_resend_meets_itself_is_no_conflict() {
     assert_eq!(count(&store, "two"), 1);
 }
 
-// D14
 #[tokio::test]
 async fn an_append_is_done_once_however_its_answer_is_lost() {
     for how in LOSSES {
@@ -280,7 +274,6 @@ async fn whoever_may_write_but_not_read_appends_all_the_same() {
     assert_eq!(count(&store, "three\nfour"), 1);
 }
 
-// D14
 #[tokio::test]
 async fn appends_at_once_all_land_once() {
     let store = store(&["start\n"]);
@@ -309,7 +302,6 @@ async fn appends_at_once_all_land_once() {
     assert_eq!(lines.len(), 161);
 }
 
-// D12
 #[tokio::test]
 async fn an_empty_or_too_long_body_is_not_sent() {
     let server = FakeServer::start(|_| vec![]);
@@ -340,7 +332,6 @@ async fn a_write_that_nobody_received_is_unreachable_and_not_unknown() {
     assert!(matches!(written, Err(Error::Unreachable { .. })));
 }
 
-// D41
 #[tokio::test]
 async fn a_body_arrives_byte_for_byte() {
     for body in ["---\n", "---\na: b\n---\n", "\u{feff}x\r\n\r", "\0", "x  "] {

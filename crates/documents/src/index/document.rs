@@ -44,8 +44,7 @@ pub(crate) enum Standing {
     Archived,
     /// Read, listed and found.
     Live,
-    /// Its link was removed by hand: nothing is served at its path, but its numbers stay used
-    /// (D69).
+    /// Its link was removed by hand: nothing is served at its path, but its numbers stay used.
     Unlinked,
 }
 
@@ -244,7 +243,7 @@ impl Document {
     }
 
     /// True if every version follows the one before it: no number is missing in between, and its
-    /// header names the bytes that its predecessor has. The oldest isn't checked (D68).
+    /// header names the bytes that its predecessor has. The oldest isn't checked.
     pub(crate) fn chain_is_valid(&self) -> bool {
         self.versions
             .iter()

@@ -3,13 +3,13 @@
 //! **Promises.** A document has at least one version, and the highest is its current one. A name
 //! is a directory or a document, never both, and no directory but the root is empty: a document
 //! whose files are gone stays as an unlinked one. The hash
-//! index holds exactly the versions of the tree (D27). A listing is in byte order of names and is
+//! index holds exactly the versions of the tree. A listing is in byte order of names and is
 //! continued after a name, so that a name which is there all the time comes exactly once however
-//! the tree changes between two pages (D21).
+//! the tree changes between two pages.
 //!
 //! **Cost.** Finding a document costs its depth and a logarithm of each directory's width; a
 //! version is added at the cost of the last one however many there are; a page costs the names on
-//! it and those passed over because the reader may not see them (D95). Rights are asked by path
+//! it and those passed over because the reader may not see them. Rights are asked by path
 //! and can't be summed up beforehand: a directory with nothing readable in it is walked whole.
 //!
 //! **Leaves to others.** The store reads and writes the disk, decides the order of commits, and
@@ -55,7 +55,7 @@ pub(crate) use self::reservation::{Collision, Reservation};
 pub(crate) use self::term::Term;
 
 /// The directory beside a document's link under which its versions lie. A name that no write may
-/// use (D35) and that no listing shows.
+/// use and that no listing shows.
 pub(crate) const VERSIONS: &str = "versions";
 
 /// The tree of documents, the hash index over all their versions, and the writes in flight.
@@ -77,7 +77,7 @@ impl Index {
         Self::default()
     }
 
-    /// Claims `path` for a write, unless a document or a directory is in the way (D33). Hold the
+    /// Claims `path` for a write, unless a document or a directory is in the way. Hold the
     /// reservation until the new version is in the index, or the write has failed.
     pub(crate) fn reserve(&self, path: &DocPath) -> Result<Reservation, Collision> {
         self.reserved.reserve(&self.root, path)

@@ -1,7 +1,7 @@
 //! Paths that writes in flight are about to make documents of.
 //!
 //! Two writes that would put a document below a document, or over a directory, must not both
-//! pass the check and meet on disk (D33). A write therefore reserves its path before it makes
+//! pass the check and meet on disk. A write therefore reserves its path before it makes
 //! directories; the check counts reservations as if they were documents. A reservation ends
 //! when it is dropped, so no way out of a write can leave one behind.
 
@@ -33,7 +33,7 @@ pub(crate) enum Collision {
     /// The path is the root.
     #[error("path collision: / is a directory")]
     Root,
-    /// A segment has the name under which stored versions lie (D35).
+    /// A segment has the name under which stored versions lie.
     #[error("path collision: {directory}/ holds the versions of documents")]
     Versions {
         /// The path up to that segment.

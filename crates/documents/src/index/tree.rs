@@ -23,7 +23,7 @@ pub(super) enum Node {
     Document(Arc<Document>),
 }
 
-/// True for names that are fetched by those who know them and never listed (D26).
+/// True for names that are fetched by those who know them and never listed.
 pub(super) fn is_hidden(name: &str) -> bool {
     name.starts_with('.') || name == super::VERSIONS
 }

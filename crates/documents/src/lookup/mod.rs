@@ -1,8 +1,8 @@
 //! LOOKUP: which documents have these terms as a tag or in their title.
 //!
 //! Rights come first: what a reader may not read is in no row and no count, and changes no
-//! other row's place (D29). Terms are literal, apart from case, accents and Unicode form. The
-//! order is total, so the same question on the same tree has the same answer (D28): terms matched,
+//! other row's place. Terms are literal, apart from case, accents and Unicode form. The
+//! order is total, so the same question on the same tree has the same answer: terms matched,
 //! importance, modification (newer first), path.
 //!
 //! Every document below the scope is looked at; nothing but tags and titles is searched, so a

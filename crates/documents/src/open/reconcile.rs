@@ -6,10 +6,10 @@
 //!
 //! **What proves a version.** Its file hash is the one that the journal or the checkpoint recorded,
 //! or the version after it repeats that hash in its header. A file beyond the current version that
-//! nothing proves is set aside: the original writes in place, so it may be half a file (D53).
+//! nothing proves is set aside: the original writes in place, so it may be half a file.
 //!
 //! **Which version is current.** The highest that the link leads to, that was committed, or that
-//! follows one of these and is proved (D69). A link that leads elsewhere is mended. A link that is
+//! follows one of these and is proved. A link that leads elsewhere is mended. A link that is
 //! gone although the document was told of hides the document.
 
 use std::collections::BTreeMap;

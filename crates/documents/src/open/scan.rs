@@ -92,7 +92,7 @@ pub(crate) struct Names {
     unspeakable_dirs: Vec<OsString>,
 }
 
-/// Reads a directory; one that can't be read refuses the start (D54).
+/// Reads a directory; one that can't be read refuses the start.
 pub(crate) fn read_names(storage: &dyn Storage, dir: &Path) -> Result<Names, OpenError> {
     let mut names = Names::default();
     let visited = storage.read_dir(

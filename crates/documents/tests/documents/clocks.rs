@@ -11,7 +11,6 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 
 #[test]
 fn a_clock_that_is_set_back_changes_no_order_no_conflict_and_no_resume() {
-    // D13, F33
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, Config::default()).expect("opens");
     let start = head(&store);

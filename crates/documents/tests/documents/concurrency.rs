@@ -16,7 +16,6 @@ const ALL: VersionsRequest = VersionsRequest {
 
 #[test]
 fn of_many_writers_with_one_expected_version_exactly_one_wins() {
-    // D1
     const WRITERS: usize = 64;
     const ROUNDS: u64 = 12;
     let world = World::new();
@@ -67,7 +66,6 @@ fn of_many_writers_with_one_expected_version_exactly_one_wins() {
 
 #[test]
 fn writers_without_an_expected_version_make_numbers_without_a_hole() {
-    // D3
     const WRITERS: u64 = 32;
     let world = World::new();
     let before = head(&world.store);
@@ -103,7 +101,6 @@ fn writers_without_an_expected_version_make_numbers_without_a_hole() {
 
 #[test]
 fn readers_never_see_two_versions_mixed_nor_nothing() {
-    // D6
     const PUBLISHES: usize = 120;
     let world = World::new();
     let text = |number: usize| format!("{number}\n").repeat(20_000);
@@ -158,7 +155,6 @@ fn readers_never_see_two_versions_mixed_nor_nothing() {
 
 #[test]
 fn archiving_against_writing_has_two_outcomes_and_the_last_told_is_true() {
-    // D19
     let world = World::new();
     for round in 0..60 {
         let at = format!("/r{round}.md");
@@ -197,7 +193,6 @@ fn archiving_against_writing_has_two_outcomes_and_the_last_told_is_true() {
 
 #[test]
 fn what_was_told_is_read_at_once_by_path_version_and_hash() {
-    // D9
     let world = World::new();
     let is_over = AtomicBool::new(false);
     let start = head(&world.store);
@@ -274,7 +269,6 @@ fn listed(store: &FileStore) -> View {
 
 #[test]
 fn who_watches_then_lists_then_applies_what_was_told_knows_the_tree() {
-    // D23
     let world = World::new();
     let is_over = AtomicBool::new(false);
     let rebuild = || {

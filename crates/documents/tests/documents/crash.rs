@@ -159,7 +159,6 @@ fn images(disk: &CrashingDisk) -> impl Iterator<Item = (String, CrashingDisk)> {
 
 #[test]
 fn a_crash_at_any_operation_of_a_write_loses_nothing_and_hides_nothing() {
-    // D48, D49, D60, D61
     let script = script();
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config()).expect("opens");
@@ -184,7 +183,7 @@ fn a_crash_at_any_operation_of_a_write_loses_nothing_and_hides_nothing() {
 
 #[test]
 fn a_crash_at_any_operation_of_the_next_opening_changes_nothing_of_that() {
-    // D48, D61: an opening that mends can itself be killed.
+    // An opening that mends can itself be killed.
     let script = script();
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config()).expect("opens");
@@ -219,7 +218,7 @@ fn a_crash_at_any_operation_of_the_next_opening_changes_nothing_of_that() {
 
 #[test]
 fn what_an_opening_found_after_a_kill_survives_a_power_cut_that_follows() {
-    // D48, D49: the killed process still owed syncs, and watchers were told since.
+    // The killed process still owed syncs, and watchers were told since.
     let script = script();
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config()).expect("opens");

@@ -77,7 +77,6 @@ fn fail_everywhere(kind: ErrorKind, check: impl Fn(&Faulty, &Step, &str)) {
 
 #[test]
 fn a_write_that_meets_a_fault_leaves_no_trace_and_the_next_works() {
-    // D7, D50, D51
     fail_everywhere(ErrorKind::StorageFull, |faulty, step, what| {
         let (before, tree) = (view(&faulty.store), names(&faulty.disk));
         let since = head(&faulty.store);
@@ -111,7 +110,7 @@ fn a_write_that_meets_a_fault_leaves_no_trace_and_the_next_works() {
 
 #[test]
 fn a_link_whose_sync_failed_is_put_back_by_its_record_or_the_next_checkpoint() {
-    // D49: the change was told, and others after it.
+    // The change was told, and others after it.
     let step = Step::Publish("/a/tea.md", large(), 0);
     let total = Faulty::new().operations(&step);
     for is_closed in [false, true] {
@@ -133,7 +132,6 @@ fn a_link_whose_sync_failed_is_put_back_by_its_record_or_the_next_checkpoint() {
 
 #[test]
 fn a_full_disk_refuses_writes_and_serves_reads_until_there_is_room() {
-    // D51
     let faulty = Faulty::new();
     let step = Step::Publish("/a/tea.md", "# Tea\n", 0);
     step.run(&faulty.store).expect("works");
@@ -159,7 +157,7 @@ fn a_full_disk_refuses_writes_and_serves_reads_until_there_is_room() {
 
 #[test]
 fn a_version_file_whose_sync_failed_is_written_anew() {
-    // D50: repeating the sync on the same file would prove nothing.
+    // Repeating the sync on the same file would prove nothing.
     let faulty = Faulty::new();
     faulty.disk.fail_call(Call::SyncData, 0, ErrorKind::Other);
     let step = Step::Publish("/tea.md", large(), 0);

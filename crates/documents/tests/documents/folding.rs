@@ -57,7 +57,6 @@ fn assert_first_keeps(fold: fn(&str) -> String, first: &str, others: &[&str]) {
 
 #[test]
 fn where_case_does_not_count_the_first_name_keeps_its_document() {
-    // D38
     let fold = |name: &str| name.to_lowercase();
     assert_first_keeps(fold, "/README.md", &["/readme.md", "/Readme.md"]);
     assert_first_keeps(fold, "/Notes/tea.md", &["/notes/tea.md", "/Notes/TEA.md"]);
@@ -65,7 +64,6 @@ fn where_case_does_not_count_the_first_name_keeps_its_document() {
 
 #[test]
 fn where_two_forms_of_a_letter_are_one_the_first_name_keeps_its_document() {
-    // D37, D38
     let fold = |name: &str| name.replace("e\u{301}", "\u{e9}");
     let (composed, decomposed) = ("/caf\u{e9}/tea.md", "/cafe\u{301}/tea.md");
     assert_first_keeps(fold, composed, &[decomposed]);
@@ -74,7 +72,6 @@ fn where_two_forms_of_a_letter_are_one_the_first_name_keeps_its_document() {
 
 #[test]
 fn a_directory_in_another_spelling_is_named_as_what_is_in_the_way() {
-    // D38
     let disk = FoldingDisk {
         disk: CrashingDisk::new(),
         fold: |name| name.to_lowercase(),

@@ -57,7 +57,6 @@ fn real_wiki() -> tempfile::TempDir {
 
 #[test]
 fn each_file_of_a_folder_lands_or_is_refused_with_its_reason() {
-    // D92, D41, D43
     let world = World::new();
     let folder = real_wiki();
     let results = import(&world.store, folder.path(), Existing::Keep);
@@ -89,7 +88,6 @@ fn each_file_of_a_folder_lands_or_is_refused_with_its_reason() {
 
 #[test]
 fn a_second_import_changes_nothing_and_overwrites_only_when_asked() {
-    // D92
     let world = World::new();
     let folder = real_wiki();
     import(&world.store, folder.path(), Existing::Keep);
@@ -116,7 +114,6 @@ fn a_second_import_changes_nothing_and_overwrites_only_when_asked() {
 
 #[test]
 fn a_flat_file_is_no_document_and_is_never_overwritten() {
-    // D87
     let world = World::with(|root| {
         fs::create_dir(root.join("notes")).expect("makes");
         fs::write(root.join("notes/tea.md"), "by hand").expect("writes");
@@ -160,7 +157,6 @@ fn a_flat_file_is_no_document_and_is_never_overwritten() {
 
 #[test]
 fn an_import_in_place_can_be_killed_anywhere_and_the_bytes_are_there() {
-    // D87, D48
     let plant = || {
         let disk = CrashingDisk::new();
         disk.plant("notes/tea.md", b"by hand");
@@ -213,7 +209,6 @@ fn has_bytes(disk: &CrashingDisk) -> bool {
 
 #[test]
 fn a_document_whose_link_an_editor_replaced_by_a_file_goes_on_by_import() {
-    // D65, D69, D87
     let mut world = World::new();
     publish(&world.store, "/tea.md", "one").expect("publishes");
     world.restart(|root| {
@@ -237,7 +232,6 @@ fn a_document_whose_link_an_editor_replaced_by_a_file_goes_on_by_import() {
 
 #[test]
 fn refusals_of_an_import_in_place_leave_the_file_alone() {
-    // D92
     let world = World::with(|root| {
         fs::write(root.join("latin.md"), b"caf\xE9").expect("writes");
         fs::write(root.join("notes.txt"), "text").expect("writes");

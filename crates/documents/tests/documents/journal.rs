@@ -32,7 +32,6 @@ fn at(store: &documents::FileStore, seq: u64) -> Cursor {
 
 #[test]
 fn a_copy_that_was_put_back_begins_a_new_epoch() {
-    // D62
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(4096)).expect("opens");
     publish_many(&store, 0..80);
@@ -53,7 +52,6 @@ fn a_copy_that_was_put_back_begins_a_new_epoch() {
 
 #[test]
 fn a_cursor_above_the_head_is_told_at_once() {
-    // D64
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(4096)).expect("opens");
     publish_many(&store, 0..3);
@@ -63,7 +61,6 @@ fn a_cursor_above_the_head_is_told_at_once() {
 
 #[test]
 fn damage_inside_the_journal_begins_a_new_epoch_and_a_cut_end_does_not() {
-    // D63
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(4096)).expect("opens");
     publish_many(&store, 0..20);
@@ -103,7 +100,6 @@ fn damage_inside_the_journal_begins_a_new_epoch_and_a_cut_end_does_not() {
 
 #[test]
 fn after_more_changes_than_the_ring_exactly_its_tail_resumes() {
-    // D71
     let disk = CrashingDisk::new();
     let small = Config {
         checkpoint_every: 50,
@@ -131,7 +127,6 @@ fn after_more_changes_than_the_ring_exactly_its_tail_resumes() {
 
 #[test]
 fn a_kill_at_any_point_of_compaction_keeps_the_epoch_and_the_tail() {
-    // D71
     let small = Config {
         checkpoint_every: 8,
         segment_bytes_max: 2048,
@@ -173,7 +168,6 @@ fn a_kill_at_any_point_of_compaction_keeps_the_epoch_and_the_tail() {
 
 #[test]
 fn a_directory_that_cannot_be_read_refuses_the_start_by_name() {
-    // D54
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(64)).expect("opens");
     Step::Publish("/a/b/tea.md", "tea", 0)
@@ -193,7 +187,6 @@ fn a_directory_that_cannot_be_read_refuses_the_start_by_name() {
 
 #[test]
 fn what_did_not_change_since_a_clean_close_is_not_read_again() {
-    // D94
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(64)).expect("opens");
     publish_many(&store, 0..21);
@@ -217,7 +210,6 @@ fn what_did_not_change_since_a_clean_close_is_not_read_again() {
 
 #[test]
 fn an_edit_within_a_tick_of_the_clock_is_noticed_all_the_same() {
-    // D65
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(64)).expect("opens");
     publish(&store, "/tea.md", "tea").expect("publishes");
@@ -235,7 +227,6 @@ fn an_edit_within_a_tick_of_the_clock_is_noticed_all_the_same() {
 
 #[test]
 fn a_file_that_cannot_be_read_is_an_error_for_it_alone() {
-    // D54
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, config(64)).expect("opens");
     publish(&store, "/tea.md", "tea").expect("publishes");
@@ -261,7 +252,6 @@ fn a_file_that_cannot_be_read_is_an_error_for_it_alone() {
 
 #[test]
 fn what_a_kill_leaves_in_our_own_directory_is_removed_and_a_persons_file_is_not() {
-    // D56
     let disk = CrashingDisk::new();
     drop(open_disk(&disk, config(64)).expect("opens"));
     disk.plant(".tidings/tmp/0123456789abcdef-0", b"half");

@@ -84,7 +84,6 @@ fn assert_as_the_older_server_gave(store: &FileStore, documents: &[(&str, Vec<Ve
 
 #[test]
 fn a_tree_of_the_older_layout_opens_with_all_it_had() {
-    // D88, D16, D43
     let disk = CrashingDisk::new();
     let documents = plant_march(&disk);
     let store = open_disk(&disk, Config::default()).expect("opens");
@@ -103,7 +102,6 @@ fn a_tree_of_the_older_layout_opens_with_all_it_had() {
 
 #[test]
 fn a_conversion_can_be_killed_anywhere_and_goes_on() {
-    // D88, D48
     let disk = CrashingDisk::new();
     plant_march(&disk);
     let start = disk.operations();
@@ -126,7 +124,6 @@ fn a_conversion_can_be_killed_anywhere_and_goes_on() {
 
 #[test]
 fn a_document_in_a_directory_named_versions_stays_readable() {
-    // D35
     let disk = CrashingDisk::new();
     let files = march_files(&[b"hidden away"], false);
     disk.plant("notes/versions/versions/odd.md.v1", &files[0]);
@@ -154,7 +151,6 @@ fn a_document_in_a_directory_named_versions_stays_readable() {
 
 #[test]
 fn a_tree_of_the_present_layout_opens_and_its_broken_off_write_is_judged() {
-    // D90, D53, D69
     let world = World::with(|root| {
         let versions = root.join("notes/versions/tea.md");
         fs::create_dir_all(&versions).expect("makes");
@@ -183,7 +179,6 @@ fn a_tree_of_the_present_layout_opens_and_its_broken_off_write_is_judged() {
 
 #[test]
 fn what_is_written_has_the_form_of_the_specification() {
-    // D90
     let world = World::new();
     let pairs = [
         ("tags", "drinks, hot"),
@@ -227,7 +222,6 @@ fn what_is_written_has_the_form_of_the_specification() {
 
 #[test]
 fn a_sidecar_overrides_the_flag_of_the_newest_version() {
-    // D88, D90
     let world = World::with(|root| {
         for (name, sidecar) in [
             ("a.md", Some("false\n")),

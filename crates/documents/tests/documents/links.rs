@@ -24,7 +24,6 @@ fn swap(root: &Path, is_over: &AtomicBool) {
 
 #[test]
 fn a_directory_swapped_for_a_link_under_requests_shows_and_takes_nothing_outside() {
-    // D31
     let outside = tempfile::tempdir().expect("a directory");
     let versions = outside.path().join("versions/tea.md");
     fs::create_dir_all(&versions).expect("makes");

@@ -46,7 +46,6 @@ fn edit(root: &Path, at: &str, from: &str, to: &str) {
 
 #[test]
 fn an_edit_by_hand_while_stopped_begins_a_new_epoch() {
-    // D65
     let world = assert_new_epoch(
         |root| edit(root, "notes/tea.md", "tea 5", "mud 5"),
         "the newest version, through the link",
@@ -56,7 +55,6 @@ fn an_edit_by_hand_while_stopped_begins_a_new_epoch() {
         |root| edit(root, "notes/versions/tea.md/v2", "tea 2", "mud 2"),
         "an older version",
     );
-    // D68
     let page = world
         .store
         .versions(&path("/notes/tea.md"), &ALL)
@@ -91,7 +89,7 @@ fn an_edit_by_hand_while_stopped_begins_a_new_epoch() {
 
 #[test]
 fn a_document_copied_in_by_hand_is_served_in_a_new_epoch() {
-    // D65, D70: also what the original does while it serves the directory.
+    // Also what the original does while it serves the directory.
     let world = assert_new_epoch(
         |root| {
             fs::create_dir(root.join("notes/versions/mate.md")).expect("makes");
@@ -120,7 +118,6 @@ fn a_document_copied_in_by_hand_is_served_in_a_new_epoch() {
 
 #[test]
 fn a_document_renamed_by_hand_is_named_at_both_places() {
-    // D65
     let mut world = furnished();
     let before = head(&world.store);
     world.restart(|root| {
@@ -142,7 +139,6 @@ fn a_document_renamed_by_hand_is_named_at_both_places() {
 
 #[test]
 fn a_link_removed_by_hand_hides_the_document_and_its_numbers_stay_used() {
-    // D69
     let world = assert_new_epoch(
         |root| fs::remove_file(root.join("notes/tea.md")).expect("removes"),
         "the link was removed",
@@ -158,7 +154,7 @@ fn a_link_removed_by_hand_hides_the_document_and_its_numbers_stay_used() {
 
 #[test]
 fn a_link_that_leads_to_an_older_version_or_to_nothing_is_made_anew() {
-    // D69: what is served doesn't change, so the epoch doesn't either.
+    // What is served doesn't change, so the epoch doesn't either.
     for target in ["versions/tea.md/v2", "versions/tea.md/v9"] {
         let mut world = furnished();
         let before = head(&world.store);
@@ -175,7 +171,6 @@ fn a_link_that_leads_to_an_older_version_or_to_nothing_is_made_anew() {
 
 #[test]
 fn a_version_that_nothing_proves_is_set_aside_and_its_number_is_free() {
-    // D53
     let mut world = furnished();
     let before = head(&world.store);
     world.restart(|root| {
@@ -196,7 +191,6 @@ fn a_version_that_nothing_proves_is_set_aside_and_its_number_is_free() {
 
 #[test]
 fn the_newest_version_full_of_nul_gives_way_to_the_one_before() {
-    // D53
     for ruin in ["", "---\nversion: 5\narch", "\0\0\0\0\0\0\0\0"] {
         let world = assert_new_epoch(
             |root| fs::write(root.join("notes/versions/tea.md/v5"), ruin).expect("writes"),
@@ -214,7 +208,6 @@ fn the_newest_version_full_of_nul_gives_way_to_the_one_before() {
 
 #[test]
 fn touched_files_are_no_edit() {
-    // D13
     let mut world = furnished();
     let before = head(&world.store);
     world.restart(|root| {
@@ -230,7 +223,6 @@ fn touched_files_are_no_edit() {
 
 #[test]
 fn an_edit_by_hand_while_running_is_told_by_the_first_read_that_meets_it() {
-    // D67
     let world = furnished();
     let before = head(&world.store);
     edit(
@@ -260,7 +252,7 @@ fn an_edit_by_hand_while_running_is_told_by_the_first_read_that_meets_it() {
 
 #[test]
 fn a_version_removed_by_hand_while_running_is_an_error_for_it_and_breaks_the_chain() {
-    // D54, D68: never "not found" while we still promise it.
+    // Never "not found" while we still promise it.
     let world = furnished();
     fs::remove_file(world.at("notes/versions/tea.md/v3")).expect("removes");
     let third = world.store.fetch(&path("/notes/tea.md"), Which::Version(3));
@@ -275,7 +267,6 @@ fn a_version_removed_by_hand_while_running_is_an_error_for_it_and_breaks_the_cha
 
 #[test]
 fn an_edit_of_an_old_version_while_running_is_met_on_its_own_page_of_the_history() {
-    // D68
     let world = furnished();
     edit(world.root(), "notes/versions/tea.md/v2", "tea 2", "mud 2");
     let is_valid = |before| {
@@ -294,7 +285,6 @@ fn an_edit_of_an_old_version_while_running_is_met_on_its_own_page_of_the_history
 
 #[test]
 fn an_edit_met_while_running_is_still_known_after_a_kill() {
-    // D67
     let world = furnished();
     let before = head(&world.store);
     edit(world.root(), "notes/versions/tea.md/v5", "tea 5", "mud 5");
@@ -308,7 +298,6 @@ fn an_edit_met_while_running_is_still_known_after_a_kill() {
 
 #[test]
 fn a_missing_version_in_the_middle_breaks_the_chain_and_a_missing_beginning_does_not() {
-    // D68
     let mut world = furnished();
     world.restart(|root| {
         fs::remove_file(root.join("notes/versions/tea.md/v1")).expect("removes");
@@ -337,7 +326,6 @@ fn a_missing_version_in_the_middle_breaks_the_chain_and_a_missing_beginning_does
 
 #[test]
 fn a_second_process_is_refused_by_name() {
-    // D57
     let world = World::new();
     let second = FileStore::open(world.root(), Config::default(), &mut |_| {});
     let process = std::process::id().to_string();
@@ -347,7 +335,7 @@ fn a_second_process_is_refused_by_name() {
 
 #[test]
 fn a_new_epoch_can_be_asked_for() {
-    // D62: a snapshot put back below the file system can't be seen.
+    // A snapshot put back below the file system can't be seen.
     let World { dir, store } = furnished();
     let before = head(&store);
     store.close().expect("closes");
@@ -364,7 +352,6 @@ fn a_new_epoch_can_be_asked_for() {
 
 #[test]
 fn things_that_are_not_ours_are_left_alone() {
-    // D26, D31, D91
     let plant = |root: &Path| {
         for dir in [".git/objects", "notes/versions/tea.md", "shelf"] {
             fs::create_dir_all(root.join(dir)).expect("makes");

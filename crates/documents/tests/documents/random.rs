@@ -2,7 +2,7 @@
 //!
 //! The model is a map from paths to lists of versions. After each step the store must show the
 //! same documents, and at the end an opening that knows nothing but the files must show the same
-//! as the store that has been running (D27).
+//! as the store that has been running.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -216,7 +216,7 @@ proptest! {
         }
         assert_sound(&bench.store);
 
-        // D60: a watcher that was away all the time knows the same after catching up.
+        // A watcher that was away all the time knows the same after catching up.
         let mut known = View::new();
         for (_, change) in told(&bench.store, &start).expect("goes on") {
             learn(&mut known, &change);
@@ -224,7 +224,7 @@ proptest! {
         known.retain(|name, _| !name.contains("/."));
         prop_assert_eq!(&known, &view(&bench.store));
 
-        // D27: a scan of the files alone finds the same.
+        // A scan of the files alone finds the same.
         let scanned = bench.disk.kill();
         scanned.remove_file(Path::new(".tidings/index")).expect("removes");
         let fresh = open_disk(&scanned, Config::default()).expect("opens");

@@ -53,7 +53,6 @@ const KINDS: u64 = 20;
 
 #[test]
 fn a_thousand_refusals_leave_no_file_no_number_and_no_change() {
-    // D7
     let disk = CrashingDisk::new();
     disk.plant("flat.md", b"by hand");
     let store = open_disk(&disk, Config::default()).expect("opens");

@@ -82,7 +82,6 @@ fn costs(counting: &CountingDisk, store: &FileStore, at: &str) -> BTreeMap<&'sta
 
 #[test]
 fn a_document_of_many_versions_is_written_as_cheaply_as_one_of_few() {
-    // D95
     let disk = CrashingDisk::new();
     plant(&disk, "few.md", 3);
     plant(&disk, "many.md", VERSIONS);
@@ -103,7 +102,6 @@ fn a_document_of_many_versions_is_written_as_cheaply_as_one_of_few() {
 
 #[test]
 fn a_directory_of_many_documents_is_used_as_cheaply_as_one_of_few() {
-    // D95
     let of = |count: u64| {
         let disk = CrashingDisk::new();
         for number in 0..count {
@@ -118,7 +116,6 @@ fn a_directory_of_many_documents_is_used_as_cheaply_as_one_of_few() {
 
 #[test]
 fn finding_where_to_resume_asks_nothing_of_the_disk() {
-    // T62
     let disk = CrashingDisk::new();
     let (counting, store) = open(&disk);
     for number in 0..500 {

@@ -96,7 +96,7 @@ fn run(checker: &Checker, store: &FileStore, readers: &mut [Reader]) {
 
 #[test]
 fn nobody_misses_a_change_without_being_told_wherever_the_store_is_killed() {
-    // P3, D48, D60, D61
+    // P3
     let disk = CrashingDisk::new();
     let store = open_disk(&disk, Config::default()).expect("opens");
     let start = disk.operations();

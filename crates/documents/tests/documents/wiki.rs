@@ -72,7 +72,6 @@ fn import(store: &FileStore, folder: &Path) -> (usize, usize, usize) {
 
 #[test]
 fn a_large_folder_lands_once_however_often_its_import_is_cut() {
-    // D92
     let folder = tempfile::tempdir().expect("a folder");
     let refused = fill(folder.path());
     // The foreign directory is refused as one.

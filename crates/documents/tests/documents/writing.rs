@@ -11,7 +11,6 @@ use documents::{
 
 #[test]
 fn a_published_document_is_read_listed_and_told() {
-    // D9
     let world = World::new();
     let start = head(&world.store);
     let written = publish(&world.store, "/notes/tea.md", "# Tea\n").expect("publishes");
@@ -32,7 +31,6 @@ fn a_published_document_is_read_listed_and_told() {
 
 #[test]
 fn a_document_survives_a_restart_under_the_same_epoch() {
-    // D60
     let mut world = World::new();
     let start = head(&world.store);
     publish(&world.store, "/notes/tea.md", "one").expect("publishes");
@@ -62,7 +60,6 @@ fn a_document_survives_a_restart_under_the_same_epoch() {
 
 #[test]
 fn the_same_again_is_unchanged_and_the_same_words_with_other_metadata_are_not() {
-    // D5
     let world = World::new();
     let allowed = &|| true;
     let publish = |body, metadata: &[(&str, &str)]| {
@@ -130,7 +127,6 @@ fn an_expected_version_decides_and_refusals_come_in_the_order_of_the_wire() {
 
 #[test]
 fn an_append_joins_with_one_line_feed_and_keeps_every_byte_of_its_base() {
-    // D15
     let world = World::new();
     let bases = [
         ("one", "one\ntwo"),
@@ -156,7 +152,6 @@ fn an_append_joins_with_one_line_feed_and_keeps_every_byte_of_its_base() {
 
 #[test]
 fn an_append_keeps_metadata_under_its_own_and_leaves_retention_behind() {
-    // D16, D11
     let world = World::new();
     let pairs = [("tags", "hot"), ("title", "Tea"), ("retention", "2")];
     world
@@ -194,7 +189,6 @@ fn an_append_keeps_metadata_under_its_own_and_leaves_retention_behind() {
 
 #[test]
 fn a_body_may_be_exactly_as_long_as_the_limit_and_an_append_may_not_pass_it() {
-    // D18, D44
     let world = World::new();
     let limit = "a".repeat(1_048_576);
     publish(&world.store, "/full.md", &limit).expect("exactly at the limit");
@@ -211,7 +205,6 @@ fn a_body_may_be_exactly_as_long_as_the_limit_and_an_append_may_not_pass_it() {
 
 #[test]
 fn archiving_and_unarchiving_tell_what_happened_once() {
-    // D20
     let world = World::new();
     let before = head(&world.store);
     let first = publish(&world.store, "/tea.md", "tea").expect("publishes");
@@ -260,7 +253,6 @@ fn archiving_and_unarchiving_tell_what_happened_once() {
 
 #[test]
 fn retention_removes_the_oldest_and_is_not_inherited() {
-    // D11
     let mut world = World::new();
     let hashes: Vec<_> = (1..=4)
         .map(|n| {
@@ -310,7 +302,6 @@ fn retention_removes_the_oldest_and_is_not_inherited() {
 
 #[test]
 fn a_document_and_a_directory_never_share_a_name() {
-    // D33, D35, D7
     let world = World::new();
     publish(&world.store, "/a.md", "a").expect("publishes");
     publish(&world.store, "/d.md/x.md", "x").expect("publishes");
@@ -336,7 +327,6 @@ fn a_document_and_a_directory_never_share_a_name() {
 
 #[test]
 fn a_path_means_what_lies_there() {
-    // D34
     let world = World::new();
     publish(&world.store, "/doc.md", "one").expect("publishes");
     publish(&world.store, "/api/v2/guide.md", "guide").expect("publishes");
@@ -370,7 +360,6 @@ fn a_path_means_what_lies_there() {
 
 #[test]
 fn a_right_that_goes_away_before_the_commit_refuses_the_write() {
-    // D79, D7
     let world = World::new();
     publish(&world.store, "/tea.md", "tea").expect("publishes");
     let (before, since) = (tree(world.root()), head(&world.store));
@@ -402,7 +391,6 @@ fn a_right_that_goes_away_before_the_commit_refuses_the_write() {
 
 #[test]
 fn faults_of_a_draft_are_named_in_one_order() {
-    // D43, D44, D7
     let fault = |at: &str, body: &'static [u8], pairs: &[(&str, &str)]| {
         let draft = Draft::publish(
             path(at),
@@ -443,7 +431,6 @@ fn faults_of_a_draft_are_named_in_one_order() {
 
 #[test]
 fn bodies_come_back_byte_for_byte() {
-    // D41, D40
     let mut world = World::new();
     let bodies = [
         "\r\n\r",
@@ -496,7 +483,7 @@ fn bodies_come_back_byte_for_byte() {
 
 #[test]
 fn names_that_differ_only_in_their_bytes_are_different_documents() {
-    // D37, D38: on a file system that keeps them apart.
+    // On a file system that keeps them apart.
     let world = World::new();
     let names = [
         "/README.md",

@@ -9,7 +9,7 @@ const RING_LEN: usize = 8;
 
 #[test]
 fn a_slow_reader_is_told_a_gap_while_a_fast_one_gets_everything() {
-    // T6, T7: the publisher runs on the reader's own thread, so it can't have waited for it.
+    // The publisher runs on the reader's own thread, so it can't have waited for it.
     let feed = empty_feed(RING_LEN);
     let outlet = Outlet::new();
     let mut slow = watch(&feed, prefix("/"), &outlet);

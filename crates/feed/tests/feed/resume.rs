@@ -72,7 +72,7 @@ fn a_place_at_or_below_the_head_is_refused() {
 
 #[test]
 fn a_restored_feed_resumes_from_what_was_put_back() {
-    // F15: a durable source gives the head before the oldest change that it kept.
+    // A durable source gives the head before the oldest change that it kept.
     let feed = super::Feed::new(epoch("e1"), Seq::new(100), RING_LEN);
     for seq in 101..=104 {
         feed.publish_at(Seq::new(seq), Note("/a"))
@@ -118,7 +118,7 @@ fn a_backlog_without_a_change_in_scope_advances_to_the_head_without_a_wake() {
 
 #[test]
 fn a_position_is_a_cursor_that_gives_the_rest() {
-    // F19: what a position leaves out is exactly what a resume from it tells.
+    // What a position leaves out is exactly what a resume from it tells.
     let feed = empty_feed(RING_LEN);
     let outlet = Outlet::new();
     let mut subscription = watch(&feed, prefix("/a/"), &outlet);
@@ -137,7 +137,7 @@ fn a_position_is_a_cursor_that_gives_the_rest() {
 
 #[test]
 fn a_change_that_its_face_withholds_moves_the_position_all_the_same() {
-    // T37: the face reads the change, finds that it may not be seen and drops it.
+    // The face reads the change, finds that it may not be seen and drops it.
     let feed = empty_feed(RING_LEN);
     let outlet = Outlet::new();
     let mut subscription = watch(&feed, prefix("/"), &outlet);

@@ -95,7 +95,6 @@ fn find(text: &[u8], separator: u8) -> Option<usize> {
 mod tests {
     use super::*;
 
-    // H58
     #[test]
     fn separators_in_quotes_and_angles_are_text() {
         let read: Vec<_> = list(r#" a; Prev-Id="1,\"2;" ,, </x?a=1,2;3>; rel=next, b"#).collect();

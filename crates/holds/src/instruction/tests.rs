@@ -27,7 +27,6 @@ fn names(hold: &Hold) -> Vec<&str> {
         .collect()
 }
 
-// H1, H15
 #[test]
 fn an_m0_hold_needs_its_mode_its_status_and_a_channel() {
     let m0 = hold(&[
@@ -76,7 +75,6 @@ fn an_m0_hold_needs_its_mode_its_status_and_a_channel() {
     }
 }
 
-// H12, H58
 #[test]
 fn channels_of_grip_add_up_with_their_parameters() {
     let grip = hold(&[
@@ -96,7 +94,6 @@ fn channels_of_grip_add_up_with_their_parameters() {
     assert!(hold(&[("Grip-Hold", "stream"), ("Grip-Channel", "a")]).is_plain());
 }
 
-// H16, H58, H63, H75, H78
 #[test]
 fn a_grip_instruction_that_can_not_be_followed_is_a_fault() {
     let many: Vec<_> = (0..=HOLD_CHANNELS_MAX).map(|n| format!("c{n}")).collect();
@@ -142,7 +139,6 @@ fn a_grip_instruction_that_can_not_be_followed_is_a_fault() {
     }
 }
 
-// H54, H56, H60, H76
 #[test]
 fn the_other_fields_of_grip_are_read() {
     let grip = hold(&[
@@ -183,7 +179,6 @@ fn the_other_fields_of_grip_are_read() {
     }
 }
 
-// H57
 #[test]
 fn an_instruction_in_the_body_is_like_one_in_the_head() {
     let kind = [("Content-Type", "application/grip-instruct; charset=utf-8")];

@@ -512,7 +512,6 @@ mod tests {
         parse_items(json.as_bytes())
     }
 
-    // H20
     #[test]
     fn formats_stand_beside_the_channel_or_below_formats() {
         let inline = r#"{"items":[{"channel":"a","http-stream":{"content":"x\n"},"new":1}]}"#;
@@ -528,7 +527,6 @@ mod tests {
         }
     }
 
-    // H20, H62
     #[test]
     fn what_can_not_be_published_is_refused_whole_with_its_cause() {
         let refused = |json: &str| read(json).unwrap_err().to_string();

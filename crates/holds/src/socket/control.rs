@@ -114,7 +114,6 @@ mod tests {
         serde_json::from_str(json).unwrap()
     }
 
-    // H73
     #[test]
     fn what_libraries_write_is_read() {
         for json in [

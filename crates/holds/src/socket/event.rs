@@ -132,7 +132,6 @@ fn close(content: &Bytes) -> Result<Event, Malformed> {
 mod tests {
     use super::*;
 
-    // H71
     #[test]
     fn events_are_written_and_read_as_libraries_do() {
         let events = [
@@ -157,7 +156,6 @@ mod tests {
         assert_eq!(without, [usual.clone(), usual, Event::Text("".into())]);
     }
 
-    // H74
     #[test]
     fn nonsense_is_refused_whatever_it_claims() {
         for body in [

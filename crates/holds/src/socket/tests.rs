@@ -116,7 +116,6 @@ fn control(json: &str) -> String {
     format!("TEXT {:x}\r\nc:{json}\r\n", json.len() + 2)
 }
 
-// H65, H67
 #[test]
 fn messages_go_one_at_a_time_and_the_client_is_not_read_beyond_its_window() {
     let world = World::new();
@@ -149,7 +148,6 @@ fn messages_go_one_at_a_time_and_the_client_is_not_read_beyond_its_window() {
     assert_eq!(field("content-type"), "application/octet-stream");
 }
 
-// H70
 #[test]
 fn a_position_gives_what_came_after_it_or_a_gap_before_anything_live() {
     let world = World::new();
@@ -168,7 +166,6 @@ fn a_position_gives_what_came_after_it_or_a_gap_before_anything_live() {
     assert!(said.ends_with("\u{1}4"), "{said}");
 }
 
-// H28, H70
 #[test]
 fn a_client_that_wants_positions_has_one_to_come_back_with_however_quiet_its_channel_is() {
     let mut world = World::new();
@@ -185,7 +182,6 @@ fn a_client_that_wants_positions_has_one_to_come_back_with_however_quiet_its_cha
     assert_eq!(told(world.said(&mut socket)), world.hub.head());
 }
 
-// H74
 #[test]
 fn a_message_that_may_have_been_taken_is_not_sent_again() {
     let mut world = World::new();
@@ -200,7 +196,6 @@ fn a_message_that_may_have_been_taken_is_not_sent_again() {
     assert!(matches!(socket.step(world.now), Step::End));
 }
 
-// H71, H73
 #[test]
 fn a_back_end_speaks_through_events_and_about_the_socket_in_control_messages() {
     let world = World::new();
@@ -237,7 +232,6 @@ fn a_back_end_speaks_through_events_and_about_the_socket_in_control_messages() {
     assert!(matches!(socket.step(world.now), Step::End));
 }
 
-// H74
 #[test]
 fn a_back_end_that_fails_is_given_its_events_again_and_in_the_end_the_client_is_told() {
     let mut world = World::new();
@@ -269,7 +263,6 @@ fn a_back_end_that_fails_is_given_its_events_again_and_in_the_end_the_client_is_
     assert!(matches!(socket.step(world.now), Step::End), "given twice");
 }
 
-// H71
 #[test]
 fn a_back_end_hears_how_its_client_left_and_everything_before() {
     let world = World::new();
@@ -289,7 +282,6 @@ fn a_back_end_hears_how_its_client_left_and_everything_before() {
     assert_eq!(world.asked(&mut socket), "DISCONNECT\r\n");
 }
 
-// H71, H74
 #[test]
 fn a_library_that_raises_when_the_client_is_gone_gets_no_message_again() {
     let world = World::new();
@@ -322,7 +314,6 @@ fn a_silent_client_is_asked_whether_it_lives_and_at_last_let_go() {
     assert!(socket.is_over());
 }
 
-// H73
 #[test]
 fn a_back_end_has_words_said_in_a_silence_or_later() {
     let mut world = World::new();

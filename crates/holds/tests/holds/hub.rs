@@ -76,7 +76,6 @@ fn return_to(hub: &Hub, names: &[&str], seq: u64) -> Result<Vec<u64>, GapReason>
     }
 }
 
-// H2, H7, H10, H34
 #[test]
 fn who_comes_back_is_told_all_or_a_gap_and_a_first_visit_the_live_feed_alone() {
     let hub = hub(64);
@@ -95,14 +94,13 @@ fn who_comes_back_is_told_all_or_a_gap_and_a_first_visit_the_live_feed_alone() {
     }
     assert_eq!(read(&mut first.watch).0.len(), 100);
     assert_eq!(return_to(&hub, &["a"], 10), Err(GapReason::TooOld));
-    // H28: the quiet channel has lost nothing.
+    // The quiet channel has lost nothing.
     assert_eq!(return_to(&hub, &["b"], 8), Ok(vec![10]));
     let other = Cursor::new(epoch(2), Seq::new(3));
     let following = hub.follow(&[channel("a")], Since::After(&other), &Outlet::new());
     assert_eq!(following.missed, Some(GapReason::Epoch));
 }
 
-// H29
 #[test]
 fn without_replay_everybody_who_comes_back_is_told_a_gap() {
     let hub = hub(0);
@@ -110,7 +108,6 @@ fn without_replay_everybody_who_comes_back_is_told_a_gap() {
     assert_eq!(return_to(&hub, &["a"], 1), Err(GapReason::TooOld));
 }
 
-// H29
 #[test]
 fn bytes_are_bounded_in_the_ring_too_and_a_slow_reader_is_told() {
     let limits = Limits {
@@ -130,7 +127,6 @@ fn bytes_are_bounded_in_the_ring_too_and_a_slow_reader_is_told() {
     assert_eq!(read(&mut slow.watch), (vec![last], None));
 }
 
-// H29
 #[test]
 fn what_goes_with_a_content_counts_among_the_bytes() {
     let hub = hub(64);
@@ -164,7 +160,6 @@ fn a_slow_reader_of_two_channels_is_told_all_and_named_as_before() {
     assert_eq!(read(&mut held.watch), (vec![21], None));
 }
 
-// H34
 #[test]
 fn what_goes_to_several_channels_comes_once() {
     let hub = hub(64);
@@ -186,7 +181,6 @@ fn named(id: &str, prev: Option<&str>) -> Vec<Item> {
     parse_items(json.as_bytes()).expect("items")
 }
 
-// H48, H50
 #[test]
 fn an_item_waits_for_the_one_before_it_and_then_goes_out_behind_a_gap() {
     let hub = hub(64);
@@ -234,7 +228,6 @@ fn the_stack_does_not_grow_with_the_items_that_waited_in_vain() {
     assert_eq!(stats.expect("no panic").orphaned, 1_000);
 }
 
-// H32
 #[test]
 fn a_loss_of_nobody_knows_what_is_told_to_everybody() {
     let disk = CrashingDisk::new();
@@ -276,7 +269,6 @@ fn a_loss_on_all_channels_keeps_the_unread_events_before_and_after_it() {
     }
 }
 
-// H21
 #[test]
 fn a_publisher_is_told_how_many_are_held() {
     let hub = hub(64);
@@ -309,7 +301,6 @@ fn open_at(disk: &CrashingDisk, new: u8, seconds: i64) -> Option<Hub> {
     Some(Hub::with_store(store, Limits::default(), NOW, time))
 }
 
-// H48
 #[test]
 fn a_publisher_that_asks_again_after_a_crash_is_known_for_a_minute() {
     let disk = CrashingDisk::new();
@@ -328,7 +319,6 @@ fn a_publisher_that_asks_again_after_a_crash_is_known_for_a_minute() {
     assert_ne!(outcomes, [Outcome::Repeated], "for longer than a minute");
 }
 
-// H6
 #[test]
 fn a_crash_at_any_operation_keeps_positions_or_tells_a_gap() {
     let data: Vec<String> = (0..6).map(|n| format!("\"{n}\"\\\n\u{1F375}")).collect();
@@ -371,7 +361,6 @@ fn a_crash_at_any_operation_keeps_positions_or_tells_a_gap() {
     }
 }
 
-// H6
 #[test]
 fn whatever_is_published_can_be_read_by_the_next_start() {
     let disk = CrashingDisk::new();
@@ -423,7 +412,6 @@ fn an_item_that_was_refused_is_published_when_it_comes_again() {
     }
 }
 
-// H50
 #[test]
 fn what_waits_on_all_channels_together_is_bounded() {
     let hub = hub(64);
@@ -495,7 +483,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    // H2, H7, H18, H34: replay and what comes live are together all that was published after the
+    // Replay and what comes live are together all that was published after the
     // position, or there is a gap.
     #[test]
     fn who_comes_back_agrees_with_a_model_that_forgets_nothing(

@@ -72,7 +72,6 @@ fn asks(session: &mut Session, now: Duration) -> Question {
 const STREAM: (&str, &str) = ("Grip-Hold", "stream");
 const NEXT: (&str, &str) = ("Grip-Link", "</next>; rel=next; timeout=60");
 
-// H52
 #[test]
 fn what_came_after_a_known_prev_id_is_told_without_asking() {
     let hub = hub();
@@ -98,7 +97,6 @@ fn what_came_after_a_known_prev_id_is_told_without_asking() {
     assert_eq!(say(&mut session, Duration::ZERO).0, "10 ");
 }
 
-// H53
 #[test]
 fn after_an_unknown_prev_id_the_link_is_asked_once_and_its_instruction_replaces_the_old() {
     let hub = hub();
@@ -134,7 +132,6 @@ fn after_an_unknown_prev_id_the_link_is_asked_once_and_its_instruction_replaces_
     assert_eq!(say(&mut session, 21 * SECOND).0, "beat");
 }
 
-// H53
 #[test]
 fn a_back_end_whose_last_item_is_not_known_here_is_believed_once_it_was_asked() {
     let hub = hub();
@@ -164,7 +161,6 @@ fn a_back_end_whose_last_item_is_not_known_here_is_believed_once_it_was_asked() 
     );
 }
 
-// H53, H61
 #[test]
 fn without_a_link_a_miss_is_a_gap_or_the_end() {
     let hub = hub();
@@ -195,7 +191,6 @@ fn a_prev_id_on_a_channel_without_ids_is_checked_against_the_next_item() {
     }
 }
 
-// H50, H54
 #[test]
 fn an_item_that_follows_another_one_than_the_last_makes_the_link_be_asked() {
     let hub = hub();
@@ -214,7 +209,6 @@ fn an_item_that_follows_another_one_than_the_last_makes_the_link_be_asked() {
     assert_eq!(say(&mut session, 6 * SECOND).0, "7 8 ");
 }
 
-// H54
 #[test]
 fn a_link_without_an_answer_is_asked_five_times_with_growing_pauses() {
     let hub = hub();
@@ -252,7 +246,6 @@ fn a_link_without_an_answer_is_asked_five_times_with_growing_pauses() {
     ));
 }
 
-// H45
 #[test]
 fn without_a_hold_the_link_is_asked_at_once_and_the_last_answer_ends_the_stream() {
     let hub = hub();
@@ -267,7 +260,6 @@ fn without_a_hold_the_link_is_asked_at_once_and_the_last_answer_ends_the_stream(
     assert_eq!(say(&mut session, SECOND), end);
 }
 
-// H63
 #[test]
 fn an_item_that_a_filter_keeps_back_is_still_the_last() {
     let hub = hub();
@@ -283,7 +275,6 @@ fn an_item_that_a_filter_keeps_back_is_still_the_last() {
     assert_eq!(say(&mut session, Duration::ZERO).0, "1 3 ");
 }
 
-// H60
 #[test]
 fn an_interval_keep_alive_comes_whatever_else_does_and_an_idle_one_in_silence() {
     let hub = hub();

@@ -87,7 +87,6 @@ impl StreamLimits {
 mod tests {
     use super::*;
 
-    // T56
     #[test]
     fn a_heartbeat_that_idle_sockets_can_not_answer_in_time_is_refused() {
         assert_eq!(StreamLimits::default().check(), Ok(()));

@@ -85,7 +85,6 @@ fn a_ticket_that_nobody_waits_for_is_written_with_the_next() {
 
 #[test]
 fn a_failed_sync_poisons_for_ever() {
-    // D50
     let disk = CrashingDisk::new();
     let journal = create(&disk);
     commit(&journal, 1).unwrap();
@@ -109,7 +108,7 @@ fn a_failed_sync_poisons_for_ever() {
 
 #[test]
 fn what_is_replayed_after_a_failed_sync_is_made_durable_first() {
-    // D50: the bytes are in memory and marked clean, so a sync alone would bring nothing to disk.
+    // The bytes are in memory and marked clean, so a sync alone would bring nothing to disk.
     let disk = CrashingDisk::new();
     let journal = create(&disk);
     commit(&journal, 1).unwrap();
@@ -123,7 +122,6 @@ fn what_is_replayed_after_a_failed_sync_is_made_durable_first() {
 
 #[test]
 fn those_who_wait_behind_a_failed_sync_are_told() {
-    // D50
     let disk = CrashingDisk::new();
     let journal = create(&disk);
     disk.fail_call(Call::SyncData, 0, ErrorKind::Other);
@@ -144,7 +142,6 @@ fn those_who_wait_behind_a_failed_sync_are_told() {
 
 #[test]
 fn a_full_disk_refuses_and_works_again_when_there_is_room() {
-    // D51
     let disk = CrashingDisk::new();
     let journal = create(&disk);
     commit(&journal, 1).unwrap();
@@ -172,7 +169,6 @@ const LAST: u64 = 20;
 
 #[test]
 fn a_failure_at_any_operation_loses_nothing_that_was_acknowledged() {
-    // D51
     let operations = {
         let disk = CrashingDisk::new();
         let journal = create(&disk);
@@ -227,7 +223,7 @@ fn a_write_that_cannot_be_cut_back_is_cut_back_before_the_next() {
 
 #[test]
 fn a_segment_that_was_given_up_is_not_written_to_again() {
-    // D51: the next segment has its name, so it may turn up after a crash and says what it follows.
+    // The next segment has its name, so it may turn up after a crash and says what it follows.
     for call in [Call::SyncAll, Call::Rename, Call::SyncDir] {
         let disk = CrashingDisk::new();
         let journal = create(&disk);
@@ -276,7 +272,6 @@ fn the_queue_and_the_record_are_bounded() {
 
 #[test]
 fn retention_frees_whole_segments_and_never_the_last() {
-    // D71
     let disk = CrashingDisk::new();
     let journal = create(&disk);
     (1..=LAST).for_each(|seq| commit(&journal, seq).unwrap());
@@ -297,7 +292,6 @@ fn retention_frees_whole_segments_and_never_the_last() {
 
 #[test]
 fn retention_that_fails_goes_on_with_the_next_call() {
-    // D71
     for call in [Call::RemoveFile, Call::SyncDir] {
         let disk = CrashingDisk::new();
         let journal = create(&disk);

@@ -151,7 +151,6 @@ fn crash_everywhere(steps: &[Step], seeds: u64) -> usize {
 
 #[test]
 fn a_crash_at_any_operation_keeps_what_was_acknowledged() {
-    // D48, D49, D60, D63, D71
     let steps = [
         Step::Batch(1),
         Step::Batch(4),
@@ -173,7 +172,7 @@ fn a_crash_at_any_operation_keeps_what_was_acknowledged() {
 
 #[test]
 fn a_batch_torn_in_its_middle_is_no_damage() {
-    // D60, D63: a power cut keeps later blocks of an unsynced batch and loses earlier ones.
+    // A power cut keeps later blocks of an unsynced batch and loses earlier ones.
     let large = |seq: u64| vec![seq as u8; 700];
     let mut holes = 0;
     for survives in Survives::all(200) {
@@ -206,7 +205,7 @@ fn a_batch_torn_in_its_middle_is_no_damage() {
 
 #[test]
 fn a_crash_while_opening_is_like_none() {
-    // D63: the repair itself is cut at each operation.
+    // The repair itself is cut at each operation.
     let disk = CrashingDisk::new();
     let journal = create(&disk);
     (1..=6).for_each(|seq| commit(&journal, seq).unwrap());

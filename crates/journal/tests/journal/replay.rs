@@ -89,7 +89,6 @@ fn no_journal_is_told_apart_from_a_broken_one() {
 
 #[test]
 fn an_end_cut_at_any_byte_keeps_the_whole_records_before_it() {
-    // D63
     let disk = written();
     let (newest, bytes) = segments(&disk).pop().unwrap();
     let header_len = 128;
@@ -125,7 +124,6 @@ fn a_torn_tail_is_told_with_its_place() {
 
 #[test]
 fn a_bit_flipped_before_the_last_record_is_damage() {
-    // D63
     let disk = written();
     let files = segments(&disk);
     let (newest, _) = files.last().unwrap().clone();
@@ -148,7 +146,6 @@ fn a_bit_flipped_before_the_last_record_is_damage() {
 
 #[test]
 fn a_lost_block_inside_is_damage() {
-    // D63
     let disk = written();
     let (path, bytes) = segments(&disk)[1].clone();
     for (from, to) in [(0, 128), (128, 160), (150, bytes.len() - 4)] {
@@ -176,7 +173,6 @@ fn a_segment_missing_in_the_middle_is_noticed() {
 
 #[test]
 fn a_copied_journal_is_not_the_one_that_was_written() {
-    // D62
     let disk = written();
     assert!(matches!(
         open(&disk.copy_tree()).unusable(),
@@ -219,7 +215,6 @@ fn an_unknown_format_is_not_taken_for_damage() {
 
 #[test]
 fn files_that_are_not_ours_are_left_alone() {
-    // D56
     let disk = written();
     let stray = [
         "journal/notes.txt",
@@ -236,7 +231,6 @@ fn files_that_are_not_ours_are_left_alone() {
 
 #[test]
 fn a_journal_that_cannot_be_read_is_an_error_and_not_a_loss() {
-    // D54
     let disk = written();
     let (path, _) = segments(&disk)[1].clone();
     disk.deny(&path);

@@ -36,7 +36,6 @@ async fn drink(stream: &mut TcpStream, sent: &AtomicU64) -> u64 {
     in_flight_max
 }
 
-// H31
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gigabyte_streams_through_in_bounded_memory() {
     let sent = Arc::new(AtomicU64::new(0));
@@ -58,7 +57,6 @@ async fn a_gigabyte_streams_through_in_bounded_memory() {
     assert!(in_flight_max < IN_FLIGHT_MAX, "{in_flight_max}");
 }
 
-// H31
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_gigabyte_is_uploaded_in_bounded_memory() {
     let sent = Arc::new(AtomicU64::new(0));

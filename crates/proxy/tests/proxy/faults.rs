@@ -12,7 +12,6 @@ use crate::stage::{Front, PATIENCE, back_end, mirror, read_head, read_until, res
 
 const REQUEST: &str = "GET /there HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
 
-// H40
 #[tokio::test]
 async fn a_back_end_that_refuses_is_a_502_and_one_that_is_silent_a_504() {
     let front = Front::to("http://127.0.0.1:1".parse().unwrap()).await;
@@ -37,7 +36,6 @@ async fn a_back_end_that_refuses_is_a_502_and_one_that_is_silent_a_504() {
     assert_eq!(front.proxy.stats().silent, 1);
 }
 
-// H40
 #[tokio::test]
 async fn a_back_end_that_dies_before_its_answer_is_a_502() {
     for said in [
@@ -212,7 +210,6 @@ async fn a_body_that_pauses_for_too_long_is_ended_and_its_side_is_named() {
     assert_eq!(front.proxy.stats().uploads_cut, 1);
 }
 
-// T23, T58
 #[tokio::test]
 async fn a_client_that_leaves_frees_its_back_end() {
     for said in ["", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf"] {

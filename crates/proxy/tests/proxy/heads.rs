@@ -5,7 +5,6 @@ use tokio::io::AsyncWriteExt;
 
 use crate::stage::{Front, back_end, mirror, read_head, read_until};
 
-// H31
 #[tokio::test]
 async fn host_and_path_are_kept_byte_for_byte_and_hop_by_hop_headers_are_not() {
     let front = Front::to(mirror().await).await;
@@ -33,7 +32,6 @@ async fn host_and_path_are_kept_byte_for_byte_and_hop_by_hop_headers_are_not() {
     assert_eq!(lines, expected);
 }
 
-// H31
 #[tokio::test]
 async fn what_a_client_claims_about_itself_counts_only_behind_another_proxy() {
     let claims = "GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nX-Forwarded-For: 1.2.3.4\r\n\
@@ -56,7 +54,6 @@ async fn what_a_client_claims_about_itself_counts_only_behind_another_proxy() {
     assert!(seen.contains("x-forwarded-proto: https\r\n"), "{seen}");
 }
 
-// H14, H31
 #[tokio::test]
 async fn no_claim_passes_under_a_name_that_a_back_end_reads_as_ours() {
     for forwarded in [Trust::Replace, Trust::Append] {
@@ -75,7 +72,6 @@ async fn no_claim_passes_under_a_name_that_a_back_end_reads_as_ours() {
     }
 }
 
-// H31
 #[tokio::test]
 async fn an_answer_loses_its_hop_by_hop_headers_and_keeps_the_rest() {
     let back_end = back_end(|_, mut stream| async move {

@@ -239,7 +239,6 @@ async fn a_connection_whose_back_end_says_goodbye_is_replaced_and_loses_nobody()
     assert!(front.proxy.stats().connected > 1);
 }
 
-// H40
 #[tokio::test]
 async fn a_back_end_that_is_silent_away_or_no_http2_is_told_as_such() {
     let silent = http2_back_end(|_, request, respond| async move {

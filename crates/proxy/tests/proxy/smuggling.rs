@@ -10,7 +10,6 @@ use tokio::io::AsyncWriteExt;
 
 use crate::stage::{Front, back_end, mirror, read_head};
 
-// H31
 #[tokio::test]
 async fn a_request_that_is_ambiguous_reaches_no_back_end() {
     let untouched = back_end(|_, _| async { panic!("the back end is asked") });
@@ -35,7 +34,6 @@ async fn a_request_that_is_ambiguous_reaches_no_back_end() {
     assert_eq!(front.proxy.stats().connected, 0);
 }
 
-// H31
 #[tokio::test]
 async fn a_length_beside_chunks_hides_no_second_request() {
     let front = Front::to(mirror().await).await;
@@ -58,7 +56,6 @@ async fn a_length_beside_chunks_hides_no_second_request() {
     }
 }
 
-// H31
 #[tokio::test]
 async fn a_caller_that_lets_both_lengths_through_is_refused() {
     let front = Front::to(mirror().await).await;
@@ -78,7 +75,6 @@ async fn a_caller_that_lets_both_lengths_through_is_refused() {
     }
 }
 
-// H31
 #[tokio::test]
 async fn a_back_end_that_says_two_lengths_is_not_believed() {
     let back_end = back_end(|_, mut stream| async move {

@@ -65,7 +65,6 @@ async fn a_back_end_may_refuse_an_upgrade_and_may_not_force_one() {
     assert!(answer.starts_with("HTTP/1.1 502 "), "{answer}");
 }
 
-// H14
 #[tokio::test]
 async fn no_client_gets_past_the_proxy_by_another_protocol_than_websocket() {
     let front = Front::to(mirror().await).await;

@@ -6,7 +6,7 @@ use wire::Metadata;
 /// True if the copy that the request's conditions describe is current.
 ///
 /// With an etag the date doesn't count: two writes within one second have one date, and a client
-/// that sends both would keep the older copy for ever (D82). `since_min` returns the earliest date,
+/// that sends both would keep the older copy for ever. `since_min` returns the earliest date,
 /// in Unix seconds, that a current copy can have.
 pub(super) fn copy_is_current(
     request: &Metadata,
@@ -22,7 +22,7 @@ pub(super) fn copy_is_current(
     since.is_some_and(|since| since_min().is_some_and(|min| min <= since.as_second()))
 }
 
-/// True if `known` names `etag`: bare, in quotes, weak, in a list, or as `*` (D83).
+/// True if `known` names `etag`: bare, in quotes, weak, in a list, or as `*`.
 fn lists(known: &str, etag: &str) -> bool {
     known.split(',').map(str::trim).any(|one| {
         let one = one.strip_prefix("W/").unwrap_or(one);
@@ -46,7 +46,6 @@ mod tests {
         copy_is_current(&request, "2bd5", || Some(modified.as_second()))
     }
 
-    // D83
     #[test]
     fn an_etag_is_understood_in_every_spelling() {
         for known in [
@@ -64,7 +63,6 @@ mod tests {
         }
     }
 
-    // D82
     #[test]
     fn an_etag_that_differs_beats_a_date() {
         let conditions = [

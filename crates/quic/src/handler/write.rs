@@ -112,7 +112,7 @@ fn write_error(ask: &Ask, action: Action, error: ServiceError) -> Response {
 }
 
 /// The answer to a write that the disk failed: what a writer may do about it, and nothing of how
-/// the disk is made (D50, D51).
+/// the disk is made.
 fn unstored(fault: &WriteError) -> Response {
     let message = match fault {
         WriteError::Poisoned(_) => "writes are refused until a restart",
@@ -172,7 +172,6 @@ mod tests {
         answer.message().expect("an error has a message").to_owned()
     }
 
-    // D50, D51
     #[test]
     fn a_write_that_the_disk_failed_is_told_so() {
         let of_kind = |kind: io::ErrorKind| said(&WriteError::Storage(kind.into()));

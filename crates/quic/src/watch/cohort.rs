@@ -119,7 +119,7 @@ impl Cohort {
 mod tests {
     use super::*;
 
-    // T44: with the boxed wait for the stream's end and the waker, which are about 350 bytes more,
+    // With the boxed wait for the stream's end and the waker, which are about 350 bytes more,
     // a further watch stays below 0.6 KiB.
     #[test]
     fn a_running_watch_takes_little_memory() {

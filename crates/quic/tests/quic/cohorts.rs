@@ -113,7 +113,6 @@ async fn callers_of_one_connection_are_told_by_their_own_rights_and_revoked_alon
     assert_eq!(keeper.event().await.get("path"), Some("/b/2.md"));
 }
 
-// T48
 #[tokio::test]
 async fn a_member_that_leaves_is_missed_by_nobody() {
     let world = World::open(limits()).await;

@@ -24,7 +24,6 @@ async fn follow(mut watch: Watch, writes: usize) -> Watch {
     watch
 }
 
-// T6, T48
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_watch_is_told_of_every_write_once_while_others_come_and_go() {
     let many = Limits {

@@ -1,4 +1,4 @@
-//! Leaving in order (T19, P13).
+//! Leaving in order (P13).
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -96,7 +96,6 @@ async fn a_request_under_way_is_finished_before_the_connection_is_closed() {
     assert_eq!(stored.await.unwrap().unwrap().body, "# Half and whole");
 }
 
-// T72
 #[tokio::test]
 async fn a_client_that_reads_nothing_does_not_hold_a_drain_up_and_its_goodbye_is_counted() {
     let quick = Limits {

@@ -47,7 +47,6 @@ async fn left(world: &World, count: u64) {
     }
 }
 
-// T23, T48
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn places_come_back_however_a_client_leaves_under_load() {
     let world = Arc::new(World::open(limits()).await);
@@ -74,7 +73,6 @@ async fn places_come_back_however_a_client_leaves_under_load() {
     load.stop().await;
 }
 
-// T23
 #[tokio::test]
 async fn a_client_whose_packets_vanish_gives_its_places_back_after_the_idle_timeout() {
     let short = Limits {
@@ -94,7 +92,6 @@ async fn a_client_whose_packets_vanish_gives_its_places_back_after_the_idle_time
     assert_eq!(stays.event().await.get("path"), Some("/a.md"));
 }
 
-// T24
 #[tokio::test]
 async fn the_last_word_comes_right_after_what_was_on_its_way() {
     /// What the stream of an unread watch may hold, and less than an event takes of it.
@@ -125,7 +122,7 @@ async fn the_last_word_comes_right_after_what_was_on_its_way() {
     assert_eq!(unread.next().await, None);
 }
 
-// T32: what can't be told is never cut: the watcher is told that it misses something.
+// What can't be told is never cut: the watcher is told that it misses something.
 #[tokio::test]
 async fn a_change_that_fits_no_block_is_a_resync_and_what_follows_is_told() {
     let world = World::open(limits()).await;

@@ -1,4 +1,4 @@
-//! More dials, handshakes and connections than are wanted (T27, T47).
+//! More dials, handshakes and connections than are wanted.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -67,7 +67,6 @@ async fn dials_over_the_rate_are_refused() {
     assert!(refused >= 4, "{refused} of 8 were refused");
 }
 
-// T47
 #[tokio::test]
 async fn under_pressure_a_client_proves_its_address_and_gets_in() {
     let careful = Limits {
@@ -81,7 +80,6 @@ async fn under_pressure_a_client_proves_its_address_and_gets_in() {
     assert_eq!(world.metric("tidings_mark_address_proofs_total"), 1);
 }
 
-// T47
 #[tokio::test]
 async fn under_a_flood_of_half_handshakes_a_watch_goes_on_and_a_real_client_gets_in() {
     let small = Limits {
@@ -130,7 +128,6 @@ fn rand_bytes() -> [u8; 8] {
     RandomState::new().hash_one(0u8).to_ne_bytes()
 }
 
-// T27
 #[tokio::test]
 async fn streams_that_are_opened_and_left_are_closed_at_their_deadline() {
     let hasty = Limits {
@@ -158,7 +155,7 @@ async fn streams_that_are_opened_and_left_are_closed_at_their_deadline() {
     assert_eq!(health.status, Status::Ok);
 }
 
-// T44: whoever may do nothing here stays a beginner.
+// Whoever may do nothing here stays a beginner.
 #[tokio::test]
 async fn a_client_that_is_only_refused_gets_no_more_streams() {
     let world = World::open(limits()).await;

@@ -1,4 +1,4 @@
-//! The longest age of a connection (T53).
+//! The longest age of a connection.
 
 use std::time::Duration;
 
@@ -14,7 +14,6 @@ fn client_of(world: &World) -> Client {
     Client::builder(server).trust(Trust::Anyone).build()
 }
 
-// T53
 #[tokio::test]
 async fn nothing_is_lost_or_told_twice_over_ends_of_lifetime() {
     let short = Limits {
@@ -48,7 +47,6 @@ async fn nothing_is_lost_or_told_twice_over_ends_of_lifetime() {
     assert_eq!(told, (1..=written as u64).collect::<Vec<_>>());
 }
 
-// T53
 #[tokio::test]
 async fn a_watch_is_told_when_to_come_back_and_what_is_under_way_is_finished() {
     let lifetime = Duration::from_millis(500);

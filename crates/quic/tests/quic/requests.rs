@@ -103,7 +103,6 @@ async fn an_empty_request_and_an_unknown_verb_have_their_answers() {
     }
 }
 
-// D44
 #[tokio::test]
 async fn sizes_at_their_limit_pass_and_one_more_is_refused() {
     let world = World::open(limits()).await;
@@ -146,7 +145,6 @@ async fn assert_unreadable(client: &Client, request: &[u8]) {
 /// Several times the streams that the connection may have open at once.
 const ENDLESS: u64 = 48;
 
-// D44
 #[tokio::test]
 async fn endless_bodies_are_refused_while_a_neighbour_is_served() {
     let world = World::open(limits()).await;
@@ -300,7 +298,6 @@ async fn many_requests_at_once_on_one_connection_are_all_answered() {
     }
 }
 
-// T23, T58
 #[tokio::test]
 async fn a_client_that_stops_its_answer_costs_nothing() {
     let world = World::open(limits()).await;
@@ -315,7 +312,7 @@ async fn a_client_that_stops_its_answer_costs_nothing() {
     works(&client).await;
 }
 
-// D79, P10
+// P10
 #[tokio::test]
 async fn a_token_revoked_while_the_body_arrives_stores_nothing() {
     let tokens = include_str!("../../testdata/vectors-tokens.toml");
@@ -337,7 +334,6 @@ async fn a_token_revoked_while_the_body_arrives_stores_nothing() {
     );
 }
 
-// D80
 #[tokio::test]
 async fn a_closed_content_is_answered_like_one_that_nobody_has() {
     let tokens = include_str!("../../testdata/vectors-tokens.toml");

@@ -1,4 +1,4 @@
-//! No spelling of a path reads, lists, watches or writes more than another (D30, D32, T46).
+//! No spelling of a path reads, lists, watches or writes more than another.
 
 use crate::world::{Client, World, limits, within};
 use wire::{Request, Response, Status, Verb};
@@ -54,7 +54,7 @@ async fn ask(client: &Client, verb: Verb, path: &str, token: Option<&str>) -> St
     client.ask(request).await.status
 }
 
-// D30: every verb, every spelling, no token and the wrong one.
+// Every verb, every spelling, no token and the wrong one.
 #[tokio::test]
 async fn no_spelling_of_a_closed_place_is_open() {
     let world = World::with_tokens(TOKENS, limits()).await;
@@ -75,7 +75,7 @@ async fn no_spelling_of_a_closed_place_is_open() {
     }
 }
 
-// D30: the right token gets the same from every spelling.
+// The right token gets the same from every spelling.
 #[tokio::test]
 async fn the_right_token_reads_the_same_by_every_spelling() {
     let world = World::with_tokens(TOKENS, limits()).await;
@@ -119,7 +119,6 @@ async fn the_right_token_reads_the_same_by_every_spelling() {
     assert_eq!(world.store.health().documents, 1);
 }
 
-// D32
 #[tokio::test]
 async fn a_parent_segment_is_not_found_on_every_verb_and_percent_is_a_character() {
     let world = World::with_tokens(TOKENS, limits()).await;
@@ -152,7 +151,6 @@ async fn a_parent_segment_is_not_found_on_every_verb_and_percent_is_a_character(
     );
 }
 
-// D34
 #[tokio::test]
 async fn versions_are_versions_and_directories_named_like_one_are_directories() {
     let world = World::open(limits()).await;
@@ -184,7 +182,6 @@ async fn versions_are_versions_and_directories_named_like_one_are_directories() 
     );
 }
 
-// D26
 #[tokio::test]
 async fn the_servers_own_files_are_out_of_reach_of_every_verb() {
     let world = World::with_tokens(TOKENS, limits()).await;

@@ -63,7 +63,7 @@ fn difference(vector: &str) -> Option<Difference> {
             Refuses(BadRequest, "publish path must end in .md"),
         "088-publish-invalid-utf8" =>
             Refuses(BadRequest, "document body must be valid UTF-8 text"),
-        // The place of versions is not for documents (D35), nor is the place below one (D33).
+        // The place of versions is not for documents, nor is the place below one.
         "083-publish-under-versions" => Refuses(
             BadRequest, "the path is reserved: a segment named `versions` holds versions",
         ),
@@ -305,7 +305,6 @@ async fn a_history_is_read_by_pages_to_its_end() {
     );
 }
 
-// D82
 #[tokio::test]
 async fn a_second_write_within_one_second_is_not_hidden_by_the_first_ones_date() {
     let world = World::open(limits()).await;

@@ -11,7 +11,7 @@ fn watch_since(path: &str, since: &str) -> Request {
     Request::new(Verb::Watch, path.to_owned()).with("since", since)
 }
 
-// T31, D-P7
+// P7
 #[tokio::test]
 async fn a_change_after_the_acknowledgement_is_told_even_where_nothing_is_yet() {
     let world = World::open(limits()).await;
@@ -25,13 +25,12 @@ async fn a_change_after_the_acknowledgement_is_told_even_where_nothing_is_yet() 
     assert_eq!(event.get("version"), Some("1"));
     assert_eq!(event.get("op"), Some("publish"));
     assert_eq!(event.get("agent"), Some("tea-bot"));
-    // F22: what was told can be read.
+    // What was told can be read.
     let hash = event.get("hash").unwrap();
     let content = client.get(Verb::Fetch, &format!("/{hash}")).await;
     assert_eq!(content.body, "# Hello");
 }
 
-// T33
 #[tokio::test]
 async fn a_cursor_that_is_none_is_refused_and_one_of_elsewhere_gets_a_resync() {
     let world = World::open(limits()).await;
@@ -58,7 +57,6 @@ async fn a_cursor_that_is_none_is_refused_and_one_of_elsewhere_gets_a_resync() {
     assert_eq!(watch.last().await.get("reason"), Some("epoch"));
 }
 
-// T35
 #[tokio::test]
 async fn a_position_that_cannot_be_resumed_gets_one_resync_that_can() {
     let world = World::with_ring(limits(), 4).await;
@@ -123,7 +121,6 @@ async fn a_watch_resumes_after_its_cursor() {
     }
 }
 
-// T46
 #[tokio::test]
 async fn a_prefix_ends_at_a_slash_and_a_document_is_only_itself() {
     let world = World::open(limits()).await;
@@ -159,7 +156,6 @@ fn heartbeat_of(millis: u64) -> Limits {
     }
 }
 
-// T36
 #[tokio::test]
 async fn a_heartbeat_carries_the_position_and_is_due_after_the_last_block() {
     let world = World::open(heartbeat_of(200)).await;
@@ -180,7 +176,6 @@ async fn a_heartbeat_carries_the_position_and_is_due_after_the_last_block() {
     );
 }
 
-// T36
 #[tokio::test]
 async fn under_constant_delivery_there_are_no_heartbeats() {
     let world = World::open(heartbeat_of(300)).await;
@@ -203,7 +198,6 @@ fn watch_as(path: &str, token: &str) -> Request {
     Request::new(Verb::Watch, path.to_owned()).with("auth", token)
 }
 
-// T37
 #[tokio::test]
 async fn what_may_not_be_seen_leaves_no_trace_and_the_position_moves_past_it() {
     let world = World::with_tokens(TOKENS, heartbeat_of(200)).await;
@@ -253,7 +247,6 @@ async fn a_token_that_is_revoked_ends_its_watch_at_the_reload() {
     other.event().await;
 }
 
-// T36
 #[tokio::test]
 async fn a_right_that_runs_out_ends_the_watch_within_a_heartbeat_under_a_flood() {
     let expires = jiff::Timestamp::now() + jiff::SignedDuration::from_millis(400);
@@ -279,7 +272,6 @@ async fn a_right_that_runs_out_ends_the_watch_within_a_heartbeat_under_a_flood()
     assert!(jiff::Timestamp::now().duration_since(expires) < jiff::SignedDuration::from_secs(2));
 }
 
-// T43
 #[tokio::test]
 async fn over_the_limit_a_watch_is_refused_by_name_and_requests_go_on() {
     let few = Limits {
@@ -325,7 +317,6 @@ async fn over_the_limit_a_watch_is_refused_by_name_and_requests_go_on() {
     neighbour.watch("/").await;
 }
 
-// T48
 #[tokio::test]
 async fn a_cancelled_watch_and_a_closed_connection_free_their_places_at_once() {
     let world = World::open(limits()).await;
@@ -342,7 +333,7 @@ async fn a_cancelled_watch_and_a_closed_connection_free_their_places_at_once() {
     assert_eq!(world.store.feed().stats().subscriptions, 0);
 }
 
-// T43, T44: the number of streams grows while they are used.
+// The number of streams grows while they are used.
 #[tokio::test]
 async fn a_hundred_watches_fit_on_a_connection_that_began_with_sixteen_streams() {
     let world = World::open(limits()).await;
@@ -366,7 +357,7 @@ async fn dial_narrow(world: &World) -> crate::world::Client {
     world.dial_with(transport).await
 }
 
-// T6, P12
+// P12
 #[tokio::test]
 async fn a_watch_that_is_not_read_delays_no_neighbour_on_its_connection() {
     let world = World::open(limits()).await;
@@ -381,7 +372,6 @@ async fn a_watch_that_is_not_read_delays_no_neighbour_on_its_connection() {
     assert_eq!(client.get(Verb::Fetch, "/a.md").await.body, "199");
 }
 
-// T7, T35
 #[tokio::test]
 async fn a_reader_that_was_overtaken_is_told_and_its_stream_ends() {
     let world = World::with_ring(limits(), 8).await;
@@ -400,7 +390,6 @@ async fn a_reader_that_was_overtaken_is_told_and_its_stream_ends() {
     );
 }
 
-// T22
 #[tokio::test]
 async fn a_client_that_takes_nothing_loses_its_watch_and_nothing_else() {
     let quick = Limits {
@@ -432,7 +421,6 @@ async fn a_client_that_takes_nothing_loses_its_watch_and_nothing_else() {
     read.event().await;
 }
 
-// T49
 #[tokio::test]
 async fn a_client_that_changes_its_address_keeps_its_watch() {
     let world = World::open(limits()).await;

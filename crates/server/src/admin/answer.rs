@@ -203,7 +203,6 @@ mod tests {
         (status, format!("{:?}", answer.into_body()))
     }
 
-    // T57
     #[test]
     fn a_server_that_starts_is_alive_and_not_ready() {
         assert_eq!(ask("/livez", &[]).0, 200);
@@ -214,7 +213,6 @@ mod tests {
         assert_eq!(ask("/readyz/nothing", &[]).0, 404);
     }
 
-    // T57
     #[test]
     fn details_are_not_for_those_behind_a_proxy() {
         for header in FORWARDING {

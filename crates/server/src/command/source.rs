@@ -39,7 +39,7 @@ pub(crate) struct Description {
 }
 
 impl Source {
-    /// Reads the text. An empty one is refused: on the wire it means something else (D12).
+    /// Reads the text. An empty one is refused: on the wire it means something else.
     pub(crate) fn read(&self) -> Result<Vec<u8>, Failure> {
         let body = read_input_within(self.file.as_ref(), body_len_max(self.path.name()))?;
         check(&body, &self.path)?;

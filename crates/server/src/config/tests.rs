@@ -97,7 +97,6 @@ fn an_unknown_variable_of_a_section_is_refused_and_others_are_left_alone() {
     .unwrap();
 }
 
-// T56
 #[test]
 fn a_number_out_of_its_range_is_refused_with_option_and_range() {
     for value in [
@@ -123,7 +122,6 @@ fn a_number_out_of_its_range_is_refused_with_option_and_range() {
     );
 }
 
-// T56
 #[test]
 fn every_number_refuses_what_no_number_can_be() {
     for key in keys::all().filter(|key| key.wanted().contains("integer")) {
@@ -147,7 +145,6 @@ fn every_number_refuses_what_no_number_can_be() {
     }
 }
 
-// T56
 #[test]
 fn combinations_that_cannot_work_are_refused() {
     for (text, expected) in [

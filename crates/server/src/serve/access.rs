@@ -1,6 +1,6 @@
 //! Who may do what at start: by tokens, or everyone in dev mode.
 //!
-//! Dev mode is never an accident (D77): it is the default only where nobody has configured
+//! Dev mode is never an accident: it is the default only where nobody has configured
 //! anything, no tokens file and no closed place was ever made, and no other machine can connect.
 
 use std::net::SocketAddr;
@@ -120,7 +120,6 @@ mod tests {
 
     const ELSEWHERE: ([u8; 4], u16) = ([192, 0, 2, 1], 6309);
 
-    // D77
     #[test]
     fn dev_is_the_default_only_where_nothing_was_configured() {
         let fresh = place();
@@ -152,7 +151,6 @@ mod tests {
         assert!(!is_dev(&exposed));
     }
 
-    // D77
     #[test]
     fn dev_is_refused_where_others_can_connect_or_tokens_are_named() {
         let mut place = place();
@@ -171,7 +169,6 @@ mod tests {
         assert_eq!(refused, AccessError::DevWithTokens(tokens));
     }
 
-    // D77
     #[test]
     fn a_named_tokens_file_that_is_missing_refuses_the_start() {
         let mut place = place();

@@ -2,7 +2,7 @@
 //!
 //! The files of both are checked every [`auth::POLL_INTERVAL`] and on SIGHUP.
 //! Neither touches an open connection, except that the watches whose rights ended do end. What
-//! can't be taken leaves in force what was, is logged once and shows in readiness (D75).
+//! can't be taken leaves in force what was, is logged once and shows in readiness.
 
 use std::sync::Arc;
 

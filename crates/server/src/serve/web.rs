@@ -1,7 +1,7 @@
 //! The web faces within the server: what they draw on, what runs beside them, how they leave.
 //!
 //! The channels live as long as their listener: they are swept while it serves, and while it
-//! drains their members leave in batches, so that whoever is still here hears of each (C53).
+//! drains their members leave in batches, so that whoever is still here hears of each.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -38,7 +38,6 @@ fn versions(data: &Path) -> usize {
         .count()
 }
 
-// D14
 #[test]
 fn a_line_of_a_killed_client_is_there_once_or_not_at_all() {
     let dir = tempfile::tempdir().unwrap();

@@ -194,7 +194,6 @@ fn each_kind_of_no_has_its_exit_code_and_its_fix() {
     assert_eq!(code(&foreign), 2);
 }
 
-// D12
 #[test]
 fn an_empty_text_is_refused_before_it_is_sent_and_archive_is_named() {
     let server = Server::start();
@@ -301,7 +300,6 @@ fn spare_stdout() -> ChildStdout {
     stdout
 }
 
-// D92
 #[test]
 fn an_import_continues_past_a_directory_that_its_token_cannot_read() {
     let dir = tempfile::tempdir().unwrap();
@@ -400,7 +398,6 @@ fn files_that_lie_in_the_tree_by_hand_become_documents_in_place() {
     assert_eq!(stdout(&fetched), "by hand");
 }
 
-// D14
 #[test]
 fn appends_at_once_are_each_there_once() {
     const WRITERS: usize = 16;
@@ -426,7 +423,6 @@ fn appends_at_once_are_each_there_once() {
     assert_eq!((lines.len(), text.lines().count()), (49, 49));
 }
 
-// D41
 #[test]
 fn an_edit_without_a_change_publishes_nothing_and_a_conflict_keeps_the_text() {
     let server = Server::start();

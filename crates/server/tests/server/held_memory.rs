@@ -68,7 +68,6 @@ async fn publish(server: SocketAddr, data: &str) {
     assert!(answer.starts_with("HTTP/1.1 20"), "{answer}");
 }
 
-// H25
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn memory_grows_with_what_is_published_and_not_with_the_holds() {
     let dir = tempfile::tempdir().unwrap();

@@ -63,7 +63,6 @@ async fn all_follow(watches: Vec<Watch>, version: u64) -> Vec<Watch> {
     following.join_all().await
 }
 
-// F27
 #[tokio::test(flavor = "multi_thread")]
 async fn five_thousand_watchers_are_back_after_a_kill_and_miss_nothing() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Publishes whose answers are lost on the way, against a real server (D2).
+//! Publishes whose answers are lost on the way, against a real server.
 //!
 //! 1. The client speaks to the server through a relay that counts packets.
 //! 2. A publish begins; after a given number of packets the network is cut, or the server killed.
@@ -94,7 +94,6 @@ fn path() -> DocPath {
     DocPath::parse("/notes/tea.md").unwrap()
 }
 
-// D2
 #[tokio::test]
 async fn a_network_cut_at_any_packet_of_a_publish_leaves_it_done_once() {
     let mut bench = Bench::new().await;
@@ -131,7 +130,6 @@ async fn a_lost_publish_is_not_confused_with_the_same_text_from_another_writer()
     assert!(matches!(result, Err(Error::Conflict { .. })), "{result:?}");
 }
 
-// D2
 #[tokio::test]
 async fn a_server_killed_at_any_packet_of_a_publish_leaves_it_done_once() {
     // The client's five attempts must outlast a restart on a busy machine.

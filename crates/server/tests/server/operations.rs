@@ -66,7 +66,6 @@ async fn every_metric_of_a_running_server_is_documented() {
     assert!(missing.is_empty(), "not in docs/metrics.md: {missing:?}");
 }
 
-// T58
 #[test]
 fn every_cause_has_its_series_before_it_came_up() {
     let dir = tempfile::tempdir().unwrap();
@@ -208,7 +207,6 @@ async fn in_dev_mode_a_burst_is_not_slowed_unless_somebody_set_a_rate() {
     assert!(!burst(&server).await.contains(free));
 }
 
-// T58
 #[tokio::test]
 async fn the_log_names_connection_request_and_scope_and_no_payload() {
     const BODY: &str = "a-body-that-is-nobodys-business";
@@ -240,7 +238,6 @@ async fn the_log_names_connection_request_and_scope_and_no_payload() {
     assert!(!log.contains(BODY) && !log.contains(AGENT), "{log}");
 }
 
-// T57
 #[tokio::test]
 async fn a_source_that_is_not_required_does_not_decide_on_readiness() {
     let dir = tempfile::tempdir().unwrap();

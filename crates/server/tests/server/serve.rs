@@ -51,7 +51,6 @@ impl Drop for Killed {
     }
 }
 
-// T19, T57
 #[test]
 fn a_server_is_alive_ready_and_counted_and_leaves_with_code_0() {
     let dir = tempfile::tempdir().unwrap();
@@ -84,7 +83,6 @@ fn a_server_is_alive_ready_and_counted_and_leaves_with_code_0() {
     server.assert_quiet(&[]);
 }
 
-// T19
 #[test]
 fn a_draining_server_is_not_ready_and_a_second_signal_ends_it_at_once() {
     let dir = tempfile::tempdir().unwrap();
@@ -113,7 +111,6 @@ fn a_draining_server_is_not_ready_and_a_second_signal_ends_it_at_once() {
     server.assert_quiet(&["exiting immediately"]);
 }
 
-// D57
 #[test]
 fn a_second_server_on_a_directory_is_refused_by_name_and_the_first_notices_nothing() {
     let dir = tempfile::tempdir().unwrap();
@@ -135,7 +132,6 @@ fn a_second_server_on_a_directory_is_refused_by_name_and_the_first_notices_nothi
     server.assert_quiet(&[]);
 }
 
-// D77, T56
 #[test]
 fn what_cannot_be_served_is_refused_before_anything_is_made() {
     let dir = tempfile::tempdir().unwrap();
@@ -220,7 +216,6 @@ fn a_check_reads_what_the_configuration_names() {
     }
 }
 
-// D77
 #[test]
 fn once_a_token_was_made_the_server_is_not_dev_any_more() {
     let dir = tempfile::tempdir().unwrap();
@@ -276,7 +271,6 @@ fn the_effective_configuration_is_printed_as_one_that_can_be_read() {
     assert_eq!(tidings(dir.path(), &flags).stdout, printed.stdout);
 }
 
-// D75
 #[test]
 fn what_cannot_be_reloaded_shows_in_readiness_and_disturbs_nobody() {
     let dir = tempfile::tempdir().unwrap();
@@ -314,7 +308,6 @@ fn what_cannot_be_reloaded_shows_in_readiness_and_disturbs_nobody() {
     server.assert_quiet(&["keeping the previous", "is accessible to other users"]);
 }
 
-// D78
 #[test]
 fn a_raw_token_is_found_nowhere_but_in_the_line_that_made_it() {
     let dir = tempfile::tempdir().unwrap();

@@ -21,7 +21,6 @@ pub(crate) fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-// D74
 #[test]
 fn a_place_is_closed_by_its_first_reader_listed_and_opened_by_a_command() {
     let dir = tempfile::tempdir().unwrap();
@@ -62,7 +61,6 @@ fn a_place_is_closed_by_its_first_reader_listed_and_opened_by_a_command() {
     );
 }
 
-// D76
 #[test]
 fn a_pattern_that_never_matches_is_refused_with_the_fix() {
     let dir = tempfile::tempdir().unwrap();

@@ -208,7 +208,6 @@ fn follow(server: &ServerProcess, token: &str) -> String {
     told
 }
 
-// T18
 #[test]
 fn a_stream_of_a_channel_ends_with_its_token() {
     let dir = tempfile::tempdir().unwrap();

@@ -100,7 +100,7 @@ fn both_faces_serve_one_store_and_are_named_at_the_start() {
     server.assert_quiet(&[]);
 }
 
-// T20, P13
+// P13
 #[test]
 fn a_drain_says_goodbye_to_what_is_held_before_the_process_ends() {
     let dir = tempfile::tempdir().unwrap();
@@ -119,7 +119,6 @@ fn a_drain_says_goodbye_to_what_is_held_before_the_process_ends() {
     server.assert_quiet(&[]);
 }
 
-// H50
 #[test]
 fn what_waits_for_the_item_before_it_is_published_before_the_process_ends() {
     let dir = tempfile::tempdir().unwrap();
@@ -144,7 +143,6 @@ fn what_waits_for_the_item_before_it_is_published_before_the_process_ends() {
     server.assert_quiet(&[]);
 }
 
-// C10
 #[test]
 fn a_history_continues_its_epoch_with_new_numbers() {
     let dir = tempfile::tempdir().unwrap();
@@ -200,7 +198,6 @@ fn http_can_be_turned_off() {
     assert_eq!(server.admin_put("/build/7").unwrap().0, 503);
 }
 
-// C17
 #[test]
 fn a_channel_that_can_not_be_served_ends_the_start_and_is_named() {
     let dir = tempfile::tempdir().unwrap();

@@ -159,7 +159,6 @@ fn a_listing_names_everything_once_with_its_kind() {
 
 #[test]
 fn a_link_is_described_and_never_followed() {
-    // D31
     on_each(|storage| {
         storage.create_dir(Path::new("d")).unwrap();
         put(storage, "d/f", b"in");
@@ -257,7 +256,6 @@ fn private_files_are_their_owners_alone() {
 
 #[test]
 fn a_lock_has_one_holder_who_is_named() {
-    // D57
     on_each(|storage| {
         let path = Path::new("lock");
         let held = storage.lock(path).unwrap();

@@ -38,7 +38,6 @@ fn swap(one: &Path, two: &Path, stop: &AtomicBool) {
 
 #[test]
 fn a_link_swapped_in_under_way_never_leads_outside() {
-    // D31
     let outside = tempfile::tempdir().unwrap();
     fs::write(outside.path().join("f"), "outside").unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -81,7 +80,6 @@ fn a_link_swapped_in_under_way_never_leads_outside() {
 
 #[test]
 fn links_to_files_and_chains_of_links_are_refused() {
-    // D31
     let outside = tempfile::tempdir().unwrap();
     fs::write(outside.path().join("secret"), "outside").unwrap();
     let dir = tempfile::tempdir().unwrap();
@@ -99,7 +97,6 @@ fn links_to_files_and_chains_of_links_are_refused() {
 
 #[test]
 fn nothing_hangs_on_what_is_not_a_file() {
-    // D91
     let dir = tempfile::tempdir().unwrap();
     let fifo = std::process::Command::new("mkfifo")
         .arg(dir.path().join("x.md"))
@@ -135,7 +132,6 @@ fn the_root_stays_the_same_when_its_path_leads_elsewhere() {
 
 #[test]
 fn a_lock_is_kept_from_other_handles_on_the_directory() {
-    // D57
     let dir = tempfile::tempdir().unwrap();
     let (one, two) = (
         Disk::open(dir.path()).unwrap(),
@@ -168,7 +164,6 @@ fn a_lock_file_removed_under_its_holder_does_not_lock_the_next_one_out() {
 
 #[test]
 fn a_copy_of_a_file_has_another_identity() {
-    // D62
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("f"), "same").unwrap();
     fs::copy(dir.path().join("f"), dir.path().join("g")).unwrap();

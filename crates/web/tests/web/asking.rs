@@ -107,7 +107,6 @@ async fn greet(world: &World) -> Socket {
     socket
 }
 
-// C23, C26, C29
 #[tokio::test]
 async fn a_back_end_decides_and_one_that_hangs_delays_nobody() {
     let back_end = BackEnd::start().await;
@@ -150,7 +149,6 @@ async fn a_back_end_decides_and_one_that_hangs_delays_nobody() {
     world.stop().await;
 }
 
-// C27, F28
 #[tokio::test]
 async fn what_is_dropped_while_it_is_decided_leaves_nothing_and_a_herd_asks_once() {
     let back_end = BackEnd::start().await;
@@ -177,7 +175,6 @@ async fn what_is_dropped_while_it_is_decided_leaves_nothing_and_a_herd_asks_once
     world.stop().await;
 }
 
-// C26
 #[tokio::test]
 async fn one_back_end_that_hangs_leaves_turns_to_another() {
     let (hanging, other) = (BackEnd::start().await, BackEnd::start().await);
@@ -205,7 +202,6 @@ async fn one_back_end_that_hangs_leaves_turns_to_another() {
     world.stop().await;
 }
 
-// C21
 #[tokio::test]
 async fn an_answer_does_not_outlive_the_grants_that_it_was_asked_under() {
     let back_end = BackEnd::start().await;

@@ -69,7 +69,6 @@ async fn an_event_has_a_position_where_a_history_is_kept() {
     world.stop().await;
 }
 
-// C19
 #[tokio::test]
 async fn what_is_denied_and_what_is_not_declared_are_one_refusal() {
     let tokens = token("app", "/**", &["publish"]) + &token("editor", "/notes/**", &["publish"]);
@@ -104,7 +103,6 @@ async fn what_is_denied_and_what_is_not_declared_are_one_refusal() {
     world.stop().await;
 }
 
-// C35
 #[tokio::test]
 async fn what_is_no_event_is_refused_by_name() {
     let world = world(None).await;
@@ -144,7 +142,6 @@ async fn a_roster_is_for_those_who_may_follow() {
     world.stop().await;
 }
 
-// C3
 #[tokio::test]
 async fn what_was_missed_of_a_channel_is_told_with_where_to_read_it_on_every_way_in() {
     let world = world(None).await;
@@ -212,7 +209,7 @@ async fn read_until(stream: &mut TcpStream, text: &str) {
     }
 }
 
-// P10, T18
+// P10
 #[tokio::test]
 async fn a_stream_of_a_channel_ends_when_its_token_is_revoked() {
     let world = world(Some(&token("app", "/**", &["read"]))).await;
@@ -240,7 +237,6 @@ async fn a_stream_of_a_channel_ends_when_its_token_is_revoked() {
 /// How far ahead of the clock leases are looked at: only one that is renewed outlives it.
 const AHEAD: Duration = Duration::from_secs(20);
 
-// C41, C43
 #[tokio::test]
 async fn a_stream_is_present_for_as_long_as_it_is_open() {
     let (hub, began) = (hub(), Instant::now());
@@ -271,7 +267,6 @@ async fn a_stream_is_present_for_as_long_as_it_is_open() {
     world.stop().await;
 }
 
-// C25
 #[tokio::test]
 async fn whose_limit_is_reached_is_told() {
     let limits = Limits {

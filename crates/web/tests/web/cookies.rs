@@ -23,7 +23,6 @@ fn cookie(token: &str) -> String {
     format!("theme=dark; {TOKEN_COOKIE}={token}")
 }
 
-// T15
 #[tokio::test]
 async fn a_cookie_reads_and_follows_and_says_what_is_wrong_with_it() {
     let world = world().await;
@@ -66,7 +65,6 @@ async fn a_cookie_reads_and_follows_and_says_what_is_wrong_with_it() {
     world.stop().await;
 }
 
-// T13, T15, T16
 #[tokio::test]
 async fn a_cookie_speaks_for_no_page_that_may_not_use_the_server_and_never_writes() {
     let world = world().await;

@@ -43,7 +43,6 @@ async fn a_published_body_reads_back_as_it_was_stored() {
     world.stop().await;
 }
 
-// D83
 #[tokio::test]
 async fn a_conditional_read_answers_304_for_the_copy_that_is_current() {
     let world = World::open().await;
@@ -71,7 +70,6 @@ async fn a_conditional_read_answers_304_for_the_copy_that_is_current() {
     world.stop().await;
 }
 
-// D83
 #[tokio::test]
 async fn a_write_with_if_match_happens_for_the_exact_tag_alone() {
     let world = World::open().await;
@@ -323,7 +321,6 @@ async fn what_is_no_document_is_refused_with_its_cause() {
     world.stop().await;
 }
 
-// T15, T65
 #[tokio::test]
 async fn rights_hold_for_every_spelling_of_a_path() {
     let tokens = token("reader", "/private/**", &["read"])

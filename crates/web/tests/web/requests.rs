@@ -13,7 +13,6 @@ fn head(fields: &str) -> Vec<u8> {
     format!("GET /v1/whoami HTTP/1.1\r\nHost: localhost\r\n{fields}\r\n").into_bytes()
 }
 
-// T50, T67
 #[tokio::test]
 async fn a_head_over_its_bounds_is_431_with_the_reason() {
     let world = World::open().await;
@@ -33,7 +32,6 @@ async fn a_head_over_its_bounds_is_431_with_the_reason() {
     world.stop().await;
 }
 
-// T67
 #[tokio::test]
 async fn what_is_no_request_is_400_and_ends_the_connection() {
     let world = World::open().await;
@@ -108,7 +106,6 @@ async fn a_request_names_one_host() {
     world.stop().await;
 }
 
-// T50
 #[tokio::test]
 async fn an_unknown_path_is_404_and_a_wrong_method_405_with_those_that_go() {
     let world = World::open().await;
@@ -167,7 +164,6 @@ async fn a_body_over_the_limit_is_413_without_reading_on() {
     world.stop().await;
 }
 
-// T27
 #[tokio::test]
 async fn a_slow_head_and_a_slow_body_end_at_their_deadlines() {
     let short = Limits {
@@ -202,7 +198,6 @@ async fn requests_on_one_connection_are_answered_in_their_order() {
     world.stop().await;
 }
 
-// T27
 #[tokio::test]
 async fn connections_over_the_bound_wait_until_one_ends() {
     let few = Limits {
@@ -246,7 +241,6 @@ async fn an_address_over_its_rate_is_told_when_to_come_back() {
     world.stop().await;
 }
 
-// T13, T14
 #[tokio::test]
 async fn a_listed_origin_is_echoed_and_its_preflight_needs_no_token() {
     let world = World::with_tokens(&token("t", "/**", &["read", "publish"])).await;
@@ -324,7 +318,6 @@ async fn a_dev_server_refuses_foreign_hosts_and_pages() {
     world.stop().await;
 }
 
-// T52
 #[tokio::test]
 async fn http2_by_prior_knowledge_serves_and_is_told_to_go_away() {
     use http_body_util::{BodyExt, Full};
@@ -398,7 +391,6 @@ async fn paused_http2_responses_count_against_answer_bytes_and_yield_to_others()
     assert!(is_whole.contains(&false) && is_whole[4], "{is_whole:?}");
 }
 
-// T19
 #[tokio::test]
 async fn a_drain_ends_idle_connections_and_finishes_what_is_under_way() {
     let world = World::open().await;
@@ -417,7 +409,6 @@ async fn a_drain_ends_idle_connections_and_finishes_what_is_under_way() {
     world.stop().await;
 }
 
-// T22
 #[tokio::test]
 async fn a_reader_that_takes_nothing_loses_its_connection() {
     let short = Limits {

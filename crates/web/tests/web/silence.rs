@@ -239,7 +239,7 @@ async fn follow(
     }
 }
 
-// T6, T7, T20, T73, P3, P6
+// P3, P6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_misses_a_change_without_being_told() {
     let limits = Limits {
@@ -324,7 +324,7 @@ fn room() -> Hub {
     )
 }
 
-// C2, C3, C9, C11, T6, T7, P3
+// P3
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_misses_an_event_of_a_channel_without_being_told() {
     let hub = room();

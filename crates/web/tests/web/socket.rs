@@ -126,7 +126,6 @@ async fn a_socket_says_hello_subscribes_and_is_told_in_batches() {
     world.stop().await;
 }
 
-// C34, C35, C38, C39
 #[tokio::test]
 async fn what_a_client_says_wrongly_is_refused_and_the_socket_stays() {
     let world = World::open().await;
@@ -179,7 +178,6 @@ async fn what_a_client_says_wrongly_is_refused_and_the_socket_stays() {
     world.stop().await;
 }
 
-// T39, T54
 #[tokio::test]
 async fn broken_framing_is_closed_with_its_code_and_a_close_is_echoed() {
     let world = World::open().await;
@@ -211,7 +209,6 @@ async fn broken_framing_is_closed_with_its_code_and_a_close_is_echoed() {
     world.stop().await;
 }
 
-// T16
 #[tokio::test]
 async fn a_page_of_another_origin_gets_no_socket() {
     let world = World::with_tokens(&token("t", "/**", &["read"])).await;
@@ -233,7 +230,6 @@ async fn a_page_of_another_origin_gets_no_socket() {
     world.stop().await;
 }
 
-// T29
 #[tokio::test]
 async fn a_socket_over_the_budget_is_told_when_to_come_back() {
     let streams = StreamLimits {
@@ -276,7 +272,6 @@ async fn a_socket_over_the_budget_is_told_when_to_come_back() {
     world.stop().await;
 }
 
-// C33
 #[tokio::test]
 async fn frames_over_the_budget_are_refused() {
     let world = World::open().await;
@@ -291,7 +286,6 @@ async fn frames_over_the_budget_are_refused() {
     world.stop().await;
 }
 
-// C25
 #[tokio::test]
 async fn a_thousand_subscribes_in_one_write_meet_the_cap_exactly() {
     let streams = StreamLimits {
@@ -355,7 +349,6 @@ async fn the_answers_to_one_write_are_all_told_although_they_are_more_than_may_w
     world.stop().await;
 }
 
-// T40
 #[tokio::test]
 async fn a_silent_socket_is_pinged_and_then_closed() {
     let streams = StreamLimits {
@@ -387,7 +380,7 @@ async fn a_silent_socket_is_pinged_and_then_closed() {
     world.stop().await;
 }
 
-// P4, T9
+// P4
 #[tokio::test]
 async fn beats_carry_the_positions_by_scope() {
     let streams = StreamLimits {
@@ -409,7 +402,6 @@ async fn beats_carry_the_positions_by_scope() {
     world.stop().await;
 }
 
-// T19
 #[tokio::test]
 async fn a_drain_sends_each_socket_away_with_its_positions() {
     let world = World::open().await;
@@ -437,7 +429,6 @@ async fn a_drain_sends_each_socket_away_with_its_positions() {
     world.stop().await;
 }
 
-// T18
 #[tokio::test]
 async fn a_socket_ends_with_its_token_and_a_fresh_one_keeps_it() {
     let tokens = [
@@ -500,7 +491,6 @@ async fn an_application_of_another_build_is_told() {
     world.stop().await;
 }
 
-// C35, C45
 #[tokio::test]
 async fn a_subscribe_says_what_others_are_told_of_the_member() {
     let (world, _) = rooms().await;
@@ -527,7 +517,6 @@ async fn a_subscribe_says_what_others_are_told_of_the_member() {
     world.stop().await;
 }
 
-// C2, C5, C41, C54
 #[tokio::test]
 async fn events_of_a_channel_reach_its_members_and_resume_from_its_history() {
     let (world, hub) = rooms().await;
@@ -574,7 +563,6 @@ async fn events_of_a_channel_reach_its_members_and_resume_from_its_history() {
     world.stop().await;
 }
 
-// C18, C19, C23
 #[tokio::test]
 async fn what_is_not_declared_and_what_is_denied_look_the_same() {
     let (world, _hub) = rooms().await;
@@ -607,7 +595,6 @@ async fn what_is_not_declared_and_what_is_denied_look_the_same() {
     world.stop().await;
 }
 
-// C54
 #[tokio::test]
 async fn a_channel_follows_as_a_stream_too() {
     let (world, hub) = rooms().await;

@@ -21,7 +21,6 @@ fn seq(event: &Event) -> u64 {
     id.rsplit_once('-').unwrap().1.parse().unwrap()
 }
 
-// T1, T2, T3
 #[tokio::test]
 async fn a_stream_begins_with_its_position_and_tells_every_change() {
     let world = World::open().await;
@@ -66,7 +65,6 @@ async fn a_stream_begins_with_its_position_and_tells_every_change() {
     world.stop().await;
 }
 
-// T11, T33
 #[tokio::test]
 async fn a_stream_goes_on_from_a_position_in_any_spelling() {
     let world = World::open().await;
@@ -143,7 +141,6 @@ async fn lines_of_json_say_the_same() {
     world.stop().await;
 }
 
-// T50
 #[tokio::test]
 async fn what_can_not_be_watched_is_refused_with_its_code() {
     let world = World::open().await;
@@ -175,7 +172,6 @@ async fn what_can_not_be_watched_is_refused_with_its_code() {
     world.stop().await;
 }
 
-// T5, T9
 #[tokio::test]
 async fn a_quiet_stream_is_told_its_position() {
     let streams = StreamLimits {
@@ -195,7 +191,6 @@ async fn a_quiet_stream_is_told_its_position() {
     world.stop().await;
 }
 
-// T19, T68
 #[tokio::test]
 async fn a_drain_tells_each_stream_when_to_come_back() {
     let world = World::open().await;
@@ -225,7 +220,6 @@ async fn a_drain_tells_each_stream_when_to_come_back() {
     world.stop().await;
 }
 
-// T53
 #[tokio::test]
 async fn nothing_is_lost_or_told_twice_over_ends_of_lifetime() {
     let streams = StreamLimits {
@@ -275,7 +269,6 @@ async fn nothing_is_lost_or_told_twice_over_ends_of_lifetime() {
     world.stop().await;
 }
 
-// T10
 #[tokio::test]
 async fn a_refusal_that_will_pass_is_told_inside_a_stream() {
     let streams = StreamLimits {
@@ -309,7 +302,7 @@ async fn a_refusal_that_will_pass_is_told_inside_a_stream() {
     world.stop().await;
 }
 
-// T15, T18, T37, P10
+// P10
 #[tokio::test]
 async fn a_watcher_is_told_what_it_may_see_and_ends_with_its_right() {
     let tokens = [
@@ -342,7 +335,6 @@ async fn a_watcher_is_told_what_it_may_see_and_ends_with_its_right() {
     world.stop().await;
 }
 
-// T23
 #[tokio::test]
 async fn a_client_that_leaves_frees_its_watch_at_once() {
     let world = World::open().await;
@@ -359,7 +351,6 @@ async fn a_client_that_leaves_frees_its_watch_at_once() {
     world.stop().await;
 }
 
-// T50
 #[tokio::test]
 async fn bytes_after_a_request_change_nothing_and_too_many_end_it() {
     let world = World::open().await;
@@ -386,7 +377,6 @@ fn narrow(world: &World) -> TcpStream {
     TcpStream::from_std(socket.into()).unwrap()
 }
 
-// T22
 #[tokio::test]
 async fn a_reader_that_takes_nothing_is_closed_after_the_stall_limit() {
     let limits = Limits {
@@ -415,7 +405,6 @@ async fn a_reader_that_takes_nothing_is_closed_after_the_stall_limit() {
     world.stop().await;
 }
 
-// C64
 #[tokio::test]
 async fn a_watch_with_a_least_time_is_told_the_latest_of_each() {
     let world = World::open().await;
@@ -438,7 +427,6 @@ async fn a_watch_with_a_least_time_is_told_the_latest_of_each() {
     world.stop().await;
 }
 
-// F28
 #[tokio::test]
 async fn a_gap_that_many_are_told_sends_them_to_read_at_different_moments() {
     let world = World::open().await;

@@ -93,7 +93,6 @@ async fn http1_over_tls_serves() {
     world.stop().await;
 }
 
-// H31
 #[tokio::test]
 async fn an_ambiguous_request_over_tls_is_refused() {
     let (world, certificate) = open().await;
@@ -125,7 +124,6 @@ async fn http2_over_tls_serves() {
     let _ = within(driving).await.unwrap();
 }
 
-// T47
 #[tokio::test]
 async fn what_is_no_handshake_is_counted_and_closed() {
     let (world, _) = open().await;
@@ -141,7 +139,6 @@ async fn what_is_no_handshake_is_counted_and_closed() {
     world.stop().await;
 }
 
-// T47
 #[tokio::test]
 async fn connections_beyond_the_handshake_limit_wait_unless_their_client_has_left() {
     let dir = tempfile::tempdir().unwrap();
@@ -185,7 +182,6 @@ async fn read_until(stream: &mut (impl AsyncRead + Unpin), said: &mut String, wh
     }
 }
 
-// H65
 #[tokio::test]
 async fn a_socket_is_held_for_a_back_end_over_tls() {
     let back_end = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -246,7 +242,6 @@ async fn a_socket_is_held_for_a_back_end_over_tls() {
     world.stop().await;
 }
 
-// T52
 #[tokio::test]
 async fn many_streams_share_one_http2_connection() {
     let world = World::open().await;

@@ -146,7 +146,6 @@ mod tests {
         text.parse()
     }
 
-    // C63
     #[test]
     fn params_in_another_order_name_the_same_channel() {
         let sorted = scope("room?a=1&b=2").unwrap();
@@ -159,7 +158,6 @@ mod tests {
         assert_eq!(scope("room?").unwrap(), scope("room").unwrap());
     }
 
-    // C63
     #[test]
     fn neighbouring_values_never_run_together() {
         assert_ne!(scope("r?x=a&y=b-c"), scope("r?x=a-b&y=c"));
@@ -179,7 +177,6 @@ mod tests {
         assert_eq!(scope("r?x=%C3%a9").unwrap().param("x"), Some("é"));
     }
 
-    // C18
     #[test]
     fn everything_that_is_no_channel_is_one_and_the_same_error() {
         let many: Vec<String> = (0..=CHANNEL_PARAMS_MAX)

@@ -283,7 +283,6 @@ mod tests {
         ClientFrame::parse(text).unwrap_err().0
     }
 
-    // C34
     #[test]
     fn unknown_members_and_the_order_say_nothing() {
         let text = r#"{"x":{"y":[1]},"scope":"doc:\u002fnotes/","id":"1","t":"subscribe"}"#;
@@ -302,7 +301,6 @@ mod tests {
         assert!(meta.is_none());
     }
 
-    // C34
     #[test]
     fn kinds_of_the_server_are_passed_over_and_unknown_ones_named() {
         let ignored = ClientFrame::parse(r#"{"t":"presence","members":[]}"#);
@@ -311,7 +309,6 @@ mod tests {
         assert_eq!((error, id.as_deref()), (FrameError::UnknownKind, Some("7")));
     }
 
-    // C34, C35
     #[test]
     fn what_is_no_frame_is_refused_by_name() {
         let cases = [
@@ -360,7 +357,6 @@ mod tests {
         assert_eq!(error(&long), FrameError::TooLong("id"));
     }
 
-    // C35
     #[test]
     fn hostile_data_stays_the_text_it_is() {
         let data = r#"{"__proto__":1,"constructor":{"a":1,"a":2},"n":-0,"m":1e400,"s":"\ud800"}"#;

@@ -68,7 +68,6 @@ fn skip_string(bytes: &mut impl Iterator<Item = u8>) {
 mod tests {
     use super::*;
 
-    // C35
     #[test]
     fn depth_and_count_are_bounded_and_texts_do_not_count() {
         let nested = |depth: usize| format!("{}{}", "[".repeat(depth), "]".repeat(depth));

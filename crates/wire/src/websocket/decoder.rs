@@ -377,7 +377,6 @@ mod tests {
         Message::Text(text.to_owned())
     }
 
-    // T39
     #[test]
     fn fragments_join_around_control_frames_whatever_the_pieces() {
         let bytes = [
@@ -402,7 +401,6 @@ mod tests {
         }
     }
 
-    // T39
     #[test]
     fn what_breaks_the_rules_is_closed_with_its_code() {
         let unmasked = vec![FINAL | TEXT, 1, b'x'];
@@ -438,7 +436,6 @@ mod tests {
         }
     }
 
-    // T39, T69
     #[test]
     fn the_limit_passes_and_one_byte_more_is_refused_by_its_head() {
         let longest = "x".repeat(MAX);
@@ -467,7 +464,6 @@ mod tests {
         assert_eq!(all(&endless, 1), Err(Violation::TooBig));
     }
 
-    // H65
     #[test]
     fn bytes_of_any_kind_come_as_a_binary_message_where_they_are_taken() {
         let bytes = [

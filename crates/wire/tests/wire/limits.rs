@@ -19,7 +19,6 @@ fn with_path_len(len: usize) -> Vec<u8> {
     request
 }
 
-// D44
 #[test]
 fn the_longest_path_passes_and_one_byte_more_is_a_bad_request() {
     assert!(decode(&with_path_len(limits::PATH_LEN_MAX)).is_ok());
@@ -29,7 +28,6 @@ fn the_longest_path_passes_and_one_byte_more_is_a_bad_request() {
     assert!(error.to_string().contains("4087"));
 }
 
-// D44
 #[test]
 fn a_line_past_its_limit_is_unreadable_before_its_end() {
     let mut decoder = RequestDecoder::new();
@@ -51,7 +49,6 @@ fn with_metadata_len(len: usize, end: &str) -> Vec<u8> {
     request
 }
 
-// D44
 #[test]
 fn the_longest_metadata_passes_and_one_byte_more_is_unreadable() {
     for end in ["\n---\n", "\n---", "\n---\nbody"] {
@@ -64,7 +61,6 @@ fn the_longest_metadata_passes_and_one_byte_more_is_unreadable() {
     }
 }
 
-// D44
 #[test]
 fn metadata_without_an_end_is_refused_once_it_passes_the_limit() {
     let mut decoder = RequestDecoder::new();
@@ -75,7 +71,6 @@ fn metadata_without_an_end_is_refused_once_it_passes_the_limit() {
     );
 }
 
-// D44
 #[test]
 fn the_longest_body_passes_and_one_byte_more_is_unreadable() {
     let mut request = b"PUBLISH /a.md\n".to_vec();
@@ -89,7 +84,6 @@ fn the_longest_body_passes_and_one_byte_more_is_unreadable() {
     assert!(error.to_string().contains("1048576"));
 }
 
-// D44
 #[test]
 fn a_flood_is_refused_without_being_kept() {
     let mut decoder = RequestDecoder::new();
@@ -102,7 +96,7 @@ fn a_flood_is_refused_without_being_kept() {
     assert!(peak.bytes_max <= 3 * (limits::BODY_LEN_MAX as u64 + 1));
 }
 
-// D44: a size error comes before an error of the metadata.
+// A size error comes before an error of the metadata.
 #[test]
 fn a_body_that_is_too_long_hides_malformed_metadata() {
     let mut request = b"PUBLISH /a.md\n---\n[]\n---\n".to_vec();
@@ -150,7 +144,6 @@ fn event(path: &str, agent: Option<String>) -> Event {
     }
 }
 
-// T32
 #[test]
 fn an_event_that_does_not_fit_loses_its_agent_first() {
     let mut out = BytesMut::from("before");
@@ -162,7 +155,6 @@ fn an_event_that_does_not_fit_loses_its_agent_first() {
     assert_eq!(out, expected);
 }
 
-// T32
 #[test]
 fn an_event_whose_path_does_not_fit_is_an_error_that_leaves_no_bytes() {
     // Every emoji is four bytes of path and ten of block.
@@ -173,14 +165,12 @@ fn an_event_whose_path_does_not_fit_is_an_error_that_leaves_no_bytes() {
     assert!(!Event::fits(&DocPath::parse(&path).unwrap()));
 }
 
-// T32
 #[test]
 fn every_path_of_ordinary_characters_fits() {
     let path = format!("/{}", "é".repeat((limits::PATH_LEN_MAX - 1) / 2));
     assert!(Event::fits(&DocPath::parse(&path).unwrap()));
 }
 
-// T32
 #[test]
 fn a_block_may_have_8192_bytes_and_no_more() {
     let block = |len: usize| {

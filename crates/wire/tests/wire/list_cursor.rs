@@ -25,7 +25,6 @@ fn the_example_of_the_september_rules_reads_and_writes() {
     assert_eq!(cursor.encode(), DERIVED);
 }
 
-// D22
 #[test]
 fn a_cursor_of_another_request_is_refused() {
     let other = DocPath::parse("/other").unwrap();
@@ -35,7 +34,6 @@ fn a_cursor_of_another_request_is_refused() {
     assert!(ListCursor::decode_for(DERIVED, &notes(), false).is_ok());
 }
 
-// D22
 #[test]
 fn a_cursor_that_was_cut_or_altered_is_refused() {
     let texts = [
@@ -58,7 +56,6 @@ fn a_cursor_that_was_cut_or_altered_is_refused() {
     }
 }
 
-// D22
 #[test]
 fn a_cursor_of_another_version_or_past_the_limit_is_refused() {
     let unsupported = encode(b"\x02\x00\x00\x06/notescoffee.md");

@@ -49,7 +49,7 @@ fn malformed_lines_are_bad_requests() {
 fn the_rest_of_the_line_is_the_path() {
     let request = decode(b"FETCH /two words.md  \n").unwrap();
     assert_eq!(request.path, "/two words.md  ");
-    // D32: a `..` segment is no matter of the grammar, and bytes outside UTF-8 pass it.
+    // A `..` segment is no matter of the grammar, and bytes outside UTF-8 pass it.
     assert!(decode(b"FETCH /../a").is_ok());
     assert!(decode(b"FETCH /\xff\xfe").is_ok());
 }

@@ -32,7 +32,6 @@ fn metadata(map: &BTreeMap<String, String>) -> Metadata {
     map.iter().map(|(k, v)| (k.as_str(), v.as_str())).collect()
 }
 
-// D40
 #[test]
 fn every_row_of_the_oracle_is_written_byte_for_byte() {
     for row in rows() {
@@ -47,7 +46,6 @@ fn every_row_of_the_oracle_is_written_byte_for_byte() {
     }
 }
 
-// D40
 #[test]
 fn every_row_of_the_oracle_reads_back() {
     for row in rows() {

@@ -102,7 +102,6 @@ fn a_publish_is_split_into_its_parts() {
     assert!(request.body.starts_with(b"# Tea\n"));
 }
 
-// D40
 #[test]
 fn unquoted_values_arrive_as_their_characters() {
     let request = decode(&vector("024-publish-unquoted-number-and-bool")).unwrap();
@@ -208,7 +207,6 @@ fn events_are_encoded_to_the_expected_bytes() {
     }
 }
 
-// T31, T35
 #[test]
 fn control_blocks_are_encoded_to_the_expected_bytes() {
     let at = |seq: u64| cursor(&format!("7f3a9c21d0be:{seq}"));
@@ -237,7 +235,6 @@ fn control_blocks_are_encoded_to_the_expected_bytes() {
     }
 }
 
-// T32
 #[test]
 fn unknown_keys_are_ignored() {
     let bytes = block("event-with-user");
@@ -249,7 +246,6 @@ fn unknown_keys_are_ignored() {
     assert_eq!(view.version, 4);
 }
 
-// T35
 #[test]
 fn our_own_keys_come_back() {
     let head = cursor("7f3a9c21d0be:5");

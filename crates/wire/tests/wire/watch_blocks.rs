@@ -50,7 +50,6 @@ fn an_event_that_breaks_a_rule_is_an_error() {
     }
 }
 
-// T33
 #[test]
 fn a_cursor_that_is_none_is_an_error_in_every_spelling() {
     let long_epoch = format!("{}:1", "e".repeat(65));
@@ -77,7 +76,6 @@ fn an_event_may_lack_its_hash() {
     assert_eq!(error_of(&event_with("hash", None)), None);
 }
 
-// T32
 #[test]
 fn an_unknown_op_is_surfaced_so_that_it_can_be_skipped() {
     let block = event_with("op", Some("rename"));
@@ -104,7 +102,6 @@ fn unknown_words_in_a_control_block_do_not_hide_its_position() {
     assert_eq!(control.retry_after_ms, None);
 }
 
-// T35
 #[test]
 fn a_resync_tells_reason_and_position() {
     let text = "---\ncursor: e:5\nreason: too-old\nstatus: resync\n---\n";

@@ -58,7 +58,6 @@ fn entries_are_in_byte_order_of_names_with_directories_among_them() {
     assert_eq!(list(&index, "/a"), ["x.md"]);
 }
 
-// D26
 #[test]
 fn what_is_hidden_archived_or_empty_is_not_listed() {
     let mut index = index(&[
@@ -105,7 +104,6 @@ fn a_directory_without_anything_readable_is_as_if_it_were_not_there() {
     assert_eq!((root.entries.len(), root.complete), (0, true));
 }
 
-// D22
 #[test]
 fn a_page_goes_on_after_a_name_that_is_gone_and_past_the_end_is_complete() {
     let index = index(&["/a.md", "/c.md", "/d.md"]);
@@ -119,7 +117,6 @@ fn a_page_goes_on_after_a_name_that_is_gone_and_past_the_end_is_complete() {
     assert_eq!((past.entries.len(), past.complete), (0, true));
 }
 
-// D95
 #[test]
 fn a_page_of_a_wide_directory_looks_at_the_page_alone() {
     let mut index = Index::new();
@@ -153,7 +150,6 @@ fn a_page_of_a_wide_directory_looks_at_the_page_alone() {
     assert_eq!(asked.take(), 1);
 }
 
-// D5, D9
 #[test]
 fn every_version_is_found_by_its_hash() {
     let mut index = Index::new();
@@ -173,7 +169,6 @@ fn every_version_is_found_by_its_hash() {
     );
 }
 
-// D80
 #[test]
 fn of_several_holders_the_current_one_with_the_smallest_readable_path_answers() {
     let mut index = Index::new();
@@ -205,7 +200,6 @@ fn of_several_holders_the_current_one_with_the_smallest_readable_path_answers() 
     assert_eq!(found(&index, "same"), Some(("/c.md".into(), 2)));
 }
 
-// D33
 #[test]
 fn a_write_is_refused_where_a_document_or_a_directory_is_in_the_way() {
     let index = index(&["/a.md", "/d.md/x.md"]);
@@ -227,7 +221,6 @@ fn a_write_is_refused_where_a_document_or_a_directory_is_in_the_way() {
     );
 }
 
-// D33
 #[test]
 fn writes_in_flight_are_in_each_others_way() {
     let index = Index::new();
@@ -245,7 +238,6 @@ fn writes_in_flight_are_in_each_others_way() {
     index.reserve(&path("/n/a.md/b.md")).unwrap();
 }
 
-// D35
 #[test]
 fn no_write_may_lie_where_versions_lie() {
     let index = index(&["/notes/versions/old.md"]);
@@ -261,7 +253,6 @@ fn no_write_may_lie_where_versions_lie() {
     index.reserve(&path("/notes/versions.md")).unwrap();
 }
 
-// D68
 #[test]
 fn a_chain_is_valid_from_the_oldest_version_that_is_there() {
     let chain = |versions: &[u64]| {

@@ -2,8 +2,8 @@
 //!
 //! The model is a map from whole paths to standings and bodies. Every answer it gives is computed
 //! by looking at all of it. After each random operation both must agree on every directory, every
-//! hash and every refusal (D27). A second property pages through a directory while it changes and
-//! asks that what stays comes exactly once (D21).
+//! hash and every refusal. A second property pages through a directory while it changes and
+//! asks that what stays comes exactly once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -290,7 +290,6 @@ fn compare(index: &Index, model: &Model) {
 }
 
 proptest! {
-    // D27
     #[test]
     fn the_index_equals_a_naive_model(
         operations in prop::collection::vec(operation(), 1..60),
@@ -302,7 +301,6 @@ proptest! {
         }
     }
 
-    // D21
     #[test]
     fn a_name_that_is_there_all_the_time_comes_exactly_once(
         page_size in 1..40_usize,

@@ -1,4 +1,4 @@
-//! `tidings import`: publishes the files of a folder as first versions (D92).
+//! `tidings import`: publishes the files of a folder as first versions.
 //!
 //! A folder is read here and published over the wire: see [`upload`]. What the server has already
 //! with the same content is left alone, so a run that was cut goes on where it was and a second run

@@ -6,7 +6,7 @@ use wire::{DocPath, DocumentScope, GapReason};
 
 use super::world::{World, client_of, copy_tree, head, stop, until};
 
-// D48, D60, D61, P5: the ring covers what was missed, so nobody may be told a gap.
+// P5: the ring covers what was missed, so nobody may be told a gap.
 #[tokio::test(flavor = "multi_thread")]
 async fn kills_under_load_lose_nothing_untold() {
     let mut world = World::open_to_all("");
@@ -41,7 +41,7 @@ async fn kills_under_load_lose_nothing_untold() {
     world.server.assert_quiet(&["quarantined"]);
 }
 
-// T19, P13: a drain says goodbye, and a watcher comes back to exactly where it was.
+// P13: a drain says goodbye, and a watcher comes back to exactly where it was.
 #[tokio::test(flavor = "multi_thread")]
 async fn drains_under_load_lose_nothing_untold() {
     let mut world = World::open_to_all("");
@@ -60,7 +60,7 @@ async fn drains_under_load_lose_nothing_untold() {
     world.server.assert_quiet(&[]);
 }
 
-// T19, P13: a second process takes the directory over, and a watcher goes on where it was.
+// P13: a second process takes the directory over, and a watcher goes on where it was.
 #[tokio::test(flavor = "multi_thread")]
 async fn take_overs_under_load_lose_nothing_untold() {
     let mut world = World::open_to_all("");
@@ -79,7 +79,7 @@ async fn take_overs_under_load_lose_nothing_untold() {
     world.server.assert_quiet(&[]);
 }
 
-// T18, D75: new tokens and new certificates are taken beside the work; nobody has to come back.
+// New tokens and new certificates are taken beside the work; nobody has to come back.
 #[tokio::test(flavor = "multi_thread")]
 async fn reloads_under_load_drop_no_watch() {
     const WATCHES: usize = 50;
@@ -124,7 +124,7 @@ async fn reloads_under_load_drop_no_watch() {
     world.server.assert_quiet(&[]);
 }
 
-// T7, P12: a watcher that doesn't read is lapped and told; the others never notice.
+// P12: a watcher that doesn't read is lapped and told; the others never notice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watcher_that_does_not_read_is_told_and_no_neighbour_is() {
     let world = World::open_to_all("[documents]\nring_len = 16");
@@ -156,7 +156,7 @@ async fn a_watcher_that_does_not_read_is_told_and_no_neighbour_is() {
     );
 }
 
-// T20, T49, P6: packets lost and doubled, and a network that is away for a while.
+// P6: packets lost and doubled, and a network that is away for a while.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_network_loses_nothing_untold() {
     let world = World::open_to_all("");
@@ -177,7 +177,7 @@ async fn a_bad_network_loses_nothing_untold() {
     assert!(report.owed > 300 && report.gaps.is_empty(), "{report:?}");
 }
 
-// T18, T37, D74, P10: what a token may not read is not told, and a revoked one ends its watch.
+// P10: what a token may not read is not told, and a revoked one ends its watch.
 #[tokio::test(flavor = "multi_thread")]
 async fn rights_are_kept_while_tokens_come_and_go() {
     let world = World::closed("");
@@ -236,7 +236,7 @@ async fn rights_are_kept_while_tokens_come_and_go() {
     drop(editor_follower);
 }
 
-// D62: an older copy put back is another epoch, however far it gets.
+// An older copy put back is another epoch, however far it gets.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_copy_put_back_is_told_as_another_epoch() {
     let mut world = World::open_to_all("");

@@ -284,7 +284,7 @@ fn everybody(addr: SocketAddr, checker: &Checker, over: &Arc<AtomicBool>) -> Vec
     followers
 }
 
-// T20, T71, C2, C3, C10, P3, P5, P13
+// P3, P5, P13
 #[test]
 fn every_way_in_tells_every_miss_over_kills_drains_and_cuts() {
     let dir = tempfile::tempdir().unwrap();

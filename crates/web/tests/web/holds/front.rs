@@ -99,7 +99,6 @@ async fn instructions_in_early_hints_and_trailers_reach_no_client() {
     assert_eq!((refused.status, refused.field("grip-hold")), (200, None));
 }
 
-// H31
 #[tokio::test]
 async fn a_request_with_a_length_and_chunks_is_refused_at_every_door() {
     let site = Site::open(view).await;

@@ -20,7 +20,6 @@ fn wait(request: &Request) -> String {
     answer("200 OK", &fields, r#"{"n":1}"#)
 }
 
-// H56, H76
 #[tokio::test]
 async fn a_request_waits_for_what_is_published_as_an_answer() {
     let site = Site::open(wait).await;
@@ -57,7 +56,6 @@ async fn a_request_waits_for_what_is_published_as_an_answer() {
     );
 }
 
-// H19, H56
 #[tokio::test]
 async fn who_comes_back_with_a_position_misses_nothing_between_two_requests() {
     let site = Site::open(wait).await;
@@ -140,7 +138,6 @@ fn heads(request: &Request) -> String {
     }
 }
 
-// H16, H57, H76
 #[tokio::test]
 async fn a_back_end_says_what_its_client_sees_of_the_head() {
     let site = Site::open(heads).await;
@@ -165,7 +162,6 @@ async fn a_back_end_says_what_its_client_sees_of_the_head() {
     site.held("a", 0).await;
 }
 
-// H57, H75
 #[tokio::test]
 async fn a_hold_keeps_the_status_that_it_came_with() {
     let site = Site::open(heads).await;
@@ -187,7 +183,6 @@ async fn a_hold_keeps_the_status_that_it_came_with() {
     site.held("b", 1).await;
 }
 
-// H36
 #[tokio::test]
 async fn a_hold_that_answers_a_head_request_holds_nothing_and_keeps_the_connection() {
     let site = Site::open(heads).await;
@@ -210,7 +205,6 @@ async fn a_hold_that_answers_a_head_request_holds_nothing_and_keeps_the_connecti
     }
 }
 
-// H16
 #[tokio::test]
 async fn a_hold_whose_beginning_breaks_off_or_is_too_long_is_none() {
     fn view(request: &Request) -> String {

@@ -47,7 +47,6 @@ fn events(request: &Request) -> String {
     answer("200 OK", &fields, body)
 }
 
-// H12, H37, H45, H46, H53, H54
 #[tokio::test]
 async fn a_stream_goes_on_with_its_link_where_what_it_missed_is_not_known() {
     let site = Site::open(events).await;
@@ -80,7 +79,6 @@ async fn a_stream_goes_on_with_its_link_where_what_it_missed_is_not_known() {
     assert_eq!(site.requests().len(), 2);
 }
 
-// H42, H45, H52, H63
 #[tokio::test]
 async fn what_is_kept_is_replayed_without_asking_and_a_kick_ends_only_who_is_subscribed() {
     let site = Site::open(events).await;
@@ -109,7 +107,6 @@ async fn what_is_kept_is_replayed_without_asking_and_a_kick_ends_only_who_is_sub
     site.held("events-a", 0).await;
 }
 
-// H54
 #[tokio::test]
 async fn the_same_link_of_many_streams_is_asked_once() {
     fn view(request: &Request) -> String {
@@ -157,7 +154,6 @@ async fn a_back_end_is_told_that_a_client_left() {
     site.held("events-a", 0).await;
 }
 
-// H41
 #[tokio::test]
 async fn a_drain_ends_streams_and_requests_that_wait() {
     fn view(request: &Request) -> String {
@@ -180,7 +176,6 @@ async fn a_drain_ends_streams_and_requests_that_wait() {
     site.world.stop().await;
 }
 
-// H61
 #[tokio::test]
 async fn a_stream_of_text_carries_published_bytes_alone_and_ends_where_some_are_missing() {
     fn view(request: &Request) -> String {
@@ -213,7 +208,6 @@ async fn a_stream_of_text_carries_published_bytes_alone_and_ends_where_some_are_
     assert!(lost.ends_with("\r\n\r\nhi\n"), "{lost}");
 }
 
-// H54
 #[tokio::test]
 async fn a_link_that_is_no_uri_puts_no_other_page_into_the_stream() {
     fn view(request: &Request) -> String {
@@ -230,7 +224,6 @@ async fn a_link_that_is_no_uri_puts_no_other_page_into_the_stream() {
     assert_eq!(site.requests().len(), 2);
 }
 
-// H54
 #[tokio::test]
 async fn a_link_that_redirects_or_fails_is_asked_again() {
     use std::sync::atomic::{AtomicUsize, Ordering};

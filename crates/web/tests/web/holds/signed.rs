@@ -23,7 +23,6 @@ async fn open() -> Site {
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
-// H79, H19
 #[tokio::test]
 async fn a_signed_url_opens_a_stream_that_replays_and_the_back_end_is_not_asked() {
     let site = open().await;
@@ -56,7 +55,6 @@ async fn a_signed_url_opens_a_stream_that_replays_and_the_back_end_is_not_asked(
     );
 }
 
-// H79, T15
 #[tokio::test]
 async fn what_is_wrong_with_a_signed_url_is_said_and_the_signature_comes_first() {
     let site = open().await;
@@ -96,7 +94,6 @@ async fn what_is_wrong_with_a_signed_url_is_said_and_the_signature_comes_first()
     stream.until("\r\n\r\n:").await;
 }
 
-// H79, T18
 #[tokio::test]
 async fn a_stream_ends_with_its_grant_and_its_client_is_told_when_to_come_back() {
     let site = open().await;
@@ -116,7 +113,6 @@ async fn a_stream_ends_with_its_grant_and_its_client_is_told_when_to_come_back()
     assert_eq!(told.code(), "grant-expired");
 }
 
-// T13, T14
 #[tokio::test]
 async fn a_page_from_elsewhere_may_use_a_signed_url_if_its_origin_is_listed() {
     let site = open().await;

@@ -130,7 +130,6 @@ fn is_message(request: &Request) -> bool {
     request.line == "POST /ws/message HTTP/1.1"
 }
 
-// H14, H65
 #[tokio::test]
 async fn a_socket_is_held_and_each_message_is_a_request_to_its_back_end() {
     let site = Site::open(chat).await;
@@ -179,7 +178,6 @@ async fn a_socket_is_held_and_each_message_is_a_request_to_its_back_end() {
     site.held("room", 0).await;
 }
 
-// H67
 #[tokio::test]
 async fn more_messages_than_a_window_all_arrive_in_order_though_the_client_left() {
     let site = Site::open(chat).await;
@@ -198,7 +196,6 @@ async fn more_messages_than_a_window_all_arrive_in_order_though_the_client_left(
     assert!(numbers.eq(0..1_000));
 }
 
-// H69
 #[tokio::test]
 async fn an_answer_that_holds_nothing_goes_to_the_client() {
     let site = Site::open(chat).await;
@@ -212,7 +209,6 @@ async fn an_answer_that_holds_nothing_goes_to_the_client() {
     site.held("room", 0).await;
 }
 
-// H70
 #[tokio::test]
 async fn a_socket_that_comes_back_with_a_position_is_told_what_it_missed_or_that_it_did() {
     let site = Site::open(chat).await;
@@ -236,7 +232,6 @@ async fn a_socket_that_comes_back_with_a_position_is_told_what_it_missed_or_that
     assert_eq!(socket.text().await, "4");
 }
 
-// H3
 #[tokio::test]
 async fn a_client_that_reads_late_finds_no_quiet_hole() {
     const LAST: u32 = 1_500;
@@ -268,7 +263,6 @@ async fn a_client_that_reads_late_finds_no_quiet_hole() {
     }
 }
 
-// H71, H73
 #[tokio::test]
 async fn a_back_end_speaks_websocket_over_http_where_it_is_configured() {
     fn view(request: &Request) -> String {
@@ -316,7 +310,6 @@ async fn a_back_end_speaks_websocket_over_http_where_it_is_configured() {
     site.held("room", 0).await;
 }
 
-// H74
 #[tokio::test]
 async fn a_back_end_that_breaks_off_or_talks_nonsense_ends_the_socket() {
     fn view(request: &Request) -> String {
@@ -339,7 +332,6 @@ async fn a_back_end_that_breaks_off_or_talks_nonsense_ends_the_socket() {
     assert_eq!(socket.closed().await, 1011);
 }
 
-// T39, H65
 #[tokio::test]
 async fn what_breaks_the_protocol_is_closed_with_its_code() {
     let site = Site::open(chat).await;
@@ -359,7 +351,6 @@ async fn what_breaks_the_protocol_is_closed_with_its_code() {
     assert!(!site.requests().iter().any(is_message));
 }
 
-// H41
 #[tokio::test]
 async fn sockets_are_told_of_a_drain() {
     let site = Site::open(chat).await;

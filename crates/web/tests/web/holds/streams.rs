@@ -54,7 +54,6 @@ fn data(text: &str) -> Vec<&str> {
         .collect()
 }
 
-// H1, H10, H37
 #[tokio::test]
 async fn a_stream_begins_at_once_with_the_live_feed_alone() {
     let site = Site::open(view).await;
@@ -80,7 +79,6 @@ async fn a_stream_begins_at_once_with_the_live_feed_alone() {
     }
 }
 
-// H2, H7, H8, H19, H34
 #[tokio::test]
 async fn who_comes_back_is_told_all_in_order_or_one_gap() {
     let site = Site::open(view).await;
@@ -126,7 +124,6 @@ async fn who_comes_back_is_told_all_in_order_or_one_gap() {
     assert_eq!(data(said), ["live"]);
 }
 
-// H5, H11
 #[tokio::test]
 async fn an_id_that_is_no_position_here_is_told_with_its_reason() {
     let site = Site::open(view).await;
@@ -154,7 +151,6 @@ async fn an_id_that_is_no_position_here_is_told_with_its_reason() {
     }
 }
 
-// H15, H38, H78
 #[tokio::test]
 async fn what_is_no_hold_is_an_ordinary_answer_without_its_instructions() {
     let site = Site::open(view).await;
@@ -179,7 +175,6 @@ async fn what_is_no_hold_is_an_ordinary_answer_without_its_instructions() {
     site.held("a", 0).await;
 }
 
-// H14, H66
 #[tokio::test]
 async fn a_client_can_not_speak_for_the_proxy() {
     let site = Site::open(view).await;
@@ -226,7 +221,6 @@ async fn a_client_can_not_speak_for_the_proxy() {
     assert_eq!(site.requests().len(), 1);
 }
 
-// H20, H48
 #[tokio::test]
 async fn a_publication_that_could_not_be_kept_is_refused_and_an_empty_id_is_none() {
     let site = Site::open(view).await;
@@ -249,7 +243,6 @@ async fn a_publication_that_could_not_be_kept_is_refused_and_an_empty_id_is_none
     assert_eq!(site.hub.head().seq.get(), 2);
 }
 
-// H18
 #[tokio::test]
 async fn what_is_published_once_the_head_is_there_reaches_the_stream() {
     let site = Site::open(view).await;
@@ -262,7 +255,6 @@ async fn what_is_published_once_the_head_is_there_reaches_the_stream() {
     }
 }
 
-// H3, H33
 #[tokio::test]
 async fn a_client_that_reads_late_has_every_event_or_knows_what_it_missed() {
     let site = Site::open(view).await;
@@ -289,7 +281,6 @@ async fn a_client_that_reads_late_has_every_event_or_knows_what_it_missed() {
     assert_eq!(last, Some(2_001));
 }
 
-// H40
 #[tokio::test]
 async fn an_event_source_survives_a_back_end_that_is_away() {
     let away = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -318,7 +309,6 @@ async fn an_event_source_survives_a_back_end_that_is_away() {
     }
 }
 
-// H20, H21, H48, H62
 #[tokio::test]
 async fn the_door_says_what_became_of_a_publication() {
     let site = Site::open(view).await;
