@@ -7,6 +7,7 @@ use std::process::Command;
 
 /// The crates from the bottom up. A crate may depend on those before it.
 const LAYERS: &[&str] = &[
+    "tidings-mutex",
     "tidings-wire",
     "tidings-feed",
     "tidings-storage",
@@ -49,6 +50,7 @@ const LAYERS: &[&str] = &[
 
 /// Crates of the core, which stay free of runtimes and sockets.
 const PURE: &[&str] = &[
+    "tidings-mutex",
     "tidings-wire",
     "tidings-feed",
     "tidings-storage",

@@ -19,10 +19,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use mutex::lock;
 use thiserror::Error;
 
 use crate::caller::TokenDigest;
@@ -400,9 +401,4 @@ pub(crate) fn located<T>(path: &Path, result: Result<T, FileFault>) -> Result<T,
         path: path.to_owned(),
         fault,
     })
-}
-
-/// Every value behind these locks is whole between any two statements that change it.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

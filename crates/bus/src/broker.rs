@@ -9,6 +9,7 @@ use broker::{
     Broker, BrokerError, Deduplicator, Entry, OUTAGE_GRACE, Outage, Pending, Published, Sink,
 };
 use bytes::Bytes;
+use mutex::lock;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -16,7 +17,6 @@ use wire::{Cursor, Seq};
 
 use crate::connection::RETRY_DELAY;
 use crate::error::{AppendError, Error};
-use crate::lock;
 use crate::log::Log;
 use crate::record::{Event, Record, Reset};
 

@@ -14,6 +14,7 @@ use async_nats::jetstream::stream::Info;
 use async_nats::jetstream::{self, ErrorCode};
 use async_nats::rustls;
 use async_nats::{AuthError, Client, ConnectError, ConnectErrorKind, ConnectOptions, ServerAddr};
+use mutex::lock;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,7 +26,7 @@ use crate::error::Error;
 use crate::full::{Refusals, follow_stalls};
 use crate::headroom::Growth;
 use crate::quota::Quota;
-use crate::{credentials, lease, lock, log, random_id};
+use crate::{credentials, lease, log, random_id};
 
 /// The first release whose atomic batches take message ids.
 const VERSION_MIN: (i64, i64, i64) = (2, 12, 1);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use async_nats::{Message, StatusCode, Subscriber};
 use futures_util::StreamExt;
+use mutex::lock;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -17,7 +18,6 @@ use wire::Cursor;
 
 use crate::connection::{REQUEST_TIMEOUT, RETRY_DELAY};
 use crate::error::Error;
-use crate::lock;
 use crate::log::{Head, Log, Stored};
 use crate::record::{self, Assembler, Event, PART, Part, Reset};
 

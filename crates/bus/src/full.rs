@@ -17,12 +17,12 @@ use async_nats::Subscriber;
 use async_nats::jetstream::stream::StorageType;
 use async_nats::jetstream::{self, ErrorCode};
 use futures_util::{FutureExt, StreamExt};
+use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::connection::{Bus, Shared, stream_info};
 use crate::error::Error;
-use crate::lock;
 use crate::log::check_leader;
 
 /// A refusal is logged unless the previous one is more recent than this.

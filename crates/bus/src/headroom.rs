@@ -11,12 +11,12 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use mutex::lock;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::connection::Bus;
 use crate::error::Error;
-use crate::lock;
 use crate::log::Log;
 use crate::quota::{ACCOUNT, Quota, SERVER};
 

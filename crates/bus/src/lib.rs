@@ -17,8 +17,6 @@ mod purge;
 mod quota;
 mod record;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub use async_nats;
 
 pub use self::broker::JetStreamBroker;
@@ -29,10 +27,6 @@ pub use lease::{LEASE_TTL, Lease};
 pub use log::{Head, Log, LogConfig};
 pub use quota::Quota;
 pub use record::{Event, Record, Reset};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Twelve random hexadecimal digits.
 fn random_id() -> wire::Epoch {

@@ -17,14 +17,15 @@ use broker::{OUTAGE_GRACE, Outage};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use jiff::Timestamp;
+use mutex::lock;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use wire::{Cursor, Epoch, Seq};
 
 use crate::connection::{ApiResult, Bus, RETRY_DELAY, call, open_stream, patiently};
 use crate::error::{AppendError, Error};
+use crate::random_id;
 use crate::record::{self, PART};
-use crate::{lock, random_id};
 
 /// The version of the subjects and headers. The payloads have versions of their own.
 const FORMAT: &str = "1";

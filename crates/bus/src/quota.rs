@@ -5,12 +5,13 @@ use std::fmt;
 use async_nats::jetstream::stream::{DiscardPolicy, Info, StorageType};
 use async_nats::{HeaderMap, Request, header};
 use futures_util::future::try_join_all;
+use mutex::lock;
 use serde_json::{Value, json};
 
 use crate::connection::{Bus, call, stream_info};
 use crate::error::Error;
 use crate::log::{IMPOSSIBLE_SEQUENCE, check_leader, is_conflict, publish};
-use crate::{lock, random_id};
+use crate::random_id;
 
 pub(crate) const SERVER: &str = "server";
 pub(crate) const ACCOUNT: &str = "account";

@@ -15,7 +15,7 @@ mod blocks;
 
 use std::collections::{HashMap, VecDeque};
 use std::slice;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use feed::{Feed, History, Merged, Outlet};
 use wire::{Cursor, Epoch, GapReason, Seq};
@@ -237,7 +237,7 @@ impl Timeline {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         // Nothing of a caller runs under this lock but wakers, after the history was changed.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        mutex::lock(&self.state)
     }
 }
 

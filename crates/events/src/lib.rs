@@ -33,10 +33,3 @@ pub use model::{
 };
 pub use permission::{Action, Policies};
 pub use store::{ListOptions, LogOptions, OpenError, Progress, ReadOptions, Recovery};
-
-/// Locks `mutex`. No critical section here leaves its data invalid if it panics.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-}

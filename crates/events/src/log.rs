@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::{self, JoinHandle};
 
+use mutex::lock;
 use source::{Code, Fault};
 use storage::{Disk, Lock, Storage};
 use tokio::sync::oneshot;
@@ -13,7 +14,6 @@ use wire::Seq;
 use crate::cluster::Replica;
 use crate::config::Config;
 use crate::limits::Limits;
-use crate::lock;
 use crate::model::{Command, Key, Layout, Scope, fault, segment};
 use crate::output::{AggregatePage, Committed, ListPage, LogPage, LogStats};
 use crate::permission::Policies;

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use mutex::lock;
 use storage::Storage;
 use wire::{Epoch, Seq};
 
@@ -363,9 +364,4 @@ impl Drop for Lead<'_> {
         self.journal.fail(&mut queue, self.batch, &error);
         queue.led = false;
     }
-}
-
-/// Locks, and goes on with what a panicking thread left: [`Lead`] has made that safe.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

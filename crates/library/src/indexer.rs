@@ -22,6 +22,7 @@ use documents::{
     Change, Fetched, ListRequest, ReadError, Service, ServiceError, Store, VersionsRequest, Which,
 };
 use feed::{Next, Outlet, Scope, Subscription};
+use mutex::lock;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use thiserror::Error;
@@ -29,8 +30,6 @@ use tracing::{debug, error, warn};
 use wire::attachment::is_attachment;
 use wire::limits::PAGE_ENTRIES_MAX;
 use wire::{ContentHash, Cursor, DocPath, Epoch};
-
-use crate::lock;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 

@@ -34,7 +34,7 @@ mod sidebar;
 mod visit;
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use auth::{Authority, Caller};
 use documents::{ListPage, Lookup, Service, ServiceError, Store, Summary, Which};
@@ -155,10 +155,6 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
         "prose.css" => (CSS, include_str!("../assets/prose.css")),
         _ => return None,
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn html(template: &impl askama::Template) -> String {

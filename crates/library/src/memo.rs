@@ -8,10 +8,10 @@ use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 
 use documents::{Service, ServiceError};
+use mutex::lock;
 use wire::Cursor;
 
 use crate::limits::SHARED_RESULTS_MAX;
-use crate::lock;
 
 /// Its lock is held while the result is computed, so that concurrent requests wait for it.
 type Entry<V> = Arc<Mutex<Option<Arc<V>>>>;

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use documents::Fetched;
+use mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use views::{Cache, Cacheable};
@@ -15,7 +16,6 @@ use wire::{ContentHash, DocPath};
 
 use crate::comments::visible_summary;
 use crate::limits::RENDER_CACHE_BYTES_MAX;
-use crate::lock;
 use crate::markdown::{self, Markup};
 use crate::visit::stem;
 

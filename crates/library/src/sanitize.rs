@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use ammonia::Builder;
 use comrak::Anchorizer;
+use mutex::lock;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use views::{Destination, Link};
 use wire::DocPath;
@@ -16,7 +17,7 @@ use wire::DocPath;
 use crate::attachment::Reference;
 use crate::limits::HTML_BYTES_MAX;
 use crate::visit::encode;
-use crate::{highlight, lock, math};
+use crate::{highlight, math};
 
 /// Carries the target of a wiki link through the HTML.
 pub(crate) const WIKI_SCHEME: &str = "wiki:";

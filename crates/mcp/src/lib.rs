@@ -27,10 +27,3 @@ mod uri;
 mod watch;
 
 pub use endpoint::Endpoint;
-
-/// Locks a mutex, even after a panic elsewhere.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use auth::Caller;
 use bytes::Bytes;
+use mutex::lock;
 use rmcp::model::ServerJsonRpcMessage;
 use serde_json::{Map, Value};
 use source::{Code, Fault, Principal, RETRY_SOON};
@@ -21,8 +22,8 @@ use wire::sse;
 use crate::api::Api;
 use crate::limits::{SESSION_IDLE_MAX, SESSIONS_MAX, SUBSCRIBED_IDLE_MAX};
 use crate::metrics::Counted;
+use crate::stream;
 use crate::subscriptions::Subscriptions;
-use crate::{lock, stream};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 

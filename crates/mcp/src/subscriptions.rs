@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
+use mutex::lock;
 use source::{Code, Fault};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -19,7 +20,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::Api;
 use crate::limits::SUBSCRIPTIONS_MAX;
-use crate::lock;
 use crate::metrics::Counted;
 use crate::uri::Resource;
 use crate::watch::{Event, Subject, Watch};

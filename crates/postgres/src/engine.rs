@@ -12,6 +12,7 @@ use database::{
     Capture, Catalog, Database, Description, Error, Health, Options, ReadTransaction, Reads,
     Receipt, RoleReads, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
 };
+use mutex::lock;
 use tokio::sync::watch;
 
 use crate::address::Address;
@@ -23,7 +24,7 @@ use crate::failure::Failure;
 use crate::flush::{self, flush};
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
-use crate::pool::{Pool, lock};
+use crate::pool::Pool;
 use crate::publication::{self, Coverage};
 use crate::replication::{Replication, Stream, limit_skip};
 use crate::schema::{self, Schema};

@@ -19,11 +19,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database::{Capture, Error, Row, Value};
+use mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use crate::baseline::Baseline;
 use crate::monitor::describe_blocker;
-use crate::pool::{Pool, lock};
+use crate::pool::Pool;
 use crate::publication::{self, Fingerprint};
 use crate::setup;
 use crate::snapshot::{Progress, not_running};

@@ -6,11 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database::{Error, Health, Row, Value};
+use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::baseline::Baseline;
-use crate::pool::{Pool, lock};
+use crate::pool::Pool;
 use crate::snapshot::Progress;
 use crate::text::{self, Fields};
 use crate::{publication, views};

@@ -1,11 +1,12 @@
 //! A bounded pool of SQL connections, and the settings of every transaction.
 
 use std::ops::{Deref, DerefMut};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use database::{Error, Options, Row, Statement, Value};
+use mutex::lock;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
@@ -60,10 +61,6 @@ pub(crate) fn settings(address: &Address, is_local: bool, more: &[(&str, &str)])
 /// Quotes a string, whatever the value of `standard_conforming_strings`.
 pub(crate) fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) struct Pool {

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::BufMut;
 use database::{Commit, Error, Sink, quote};
+use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
@@ -15,7 +16,7 @@ use crate::failure::Failure;
 use crate::handshake::connect;
 use crate::monitor::Monitor;
 use crate::pgoutput::{Decoder, Event};
-use crate::pool::{lock, settings};
+use crate::pool::settings;
 use crate::reader::{Malformed, Reader};
 use crate::snapshot::Progress;
 use crate::text::Fields;

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use database::{Error, Row, Statement, Visibility};
+use mutex::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -17,7 +18,7 @@ use crate::connection::statement;
 use crate::delivered::{Delivered, XidSnapshot};
 use crate::extend::Streamed;
 use crate::flush::flush_up_to;
-use crate::pool::{Lease, Pool, READ, lock};
+use crate::pool::{Lease, Pool, READ};
 use crate::reader::Malformed;
 use crate::text::Fields;
 use crate::transaction::Transaction;

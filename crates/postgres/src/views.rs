@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use database::{Row, Statement, Value};
+use mutex::lock;
 
 use crate::connection::statement;
-use crate::pool::lock;
 use crate::schema::SELECTED;
 use crate::text::Fields;
 

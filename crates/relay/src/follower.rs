@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use client::{Backoff, Notice, Watch};
 use documents::relay::{Availability, INLINE_BODIES_MAX, Permissions, Status, SyncOptions};
 use documents::{Change, Op};
+use mutex::lock;
 use tokio::time::{sleep, timeout};
 use wire::{ContentHash, Cursor, Seq};
 
-use crate::lock;
 use crate::state::State;
 use crate::upstream::{CHAIN_LEN_MAX, Error};
 

@@ -20,7 +20,6 @@ mod state;
 mod store;
 mod upstream;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use client::{ServerAddress, Trust};
@@ -72,8 +71,4 @@ pub struct Stats {
     pub upstream_gaps: u64,
     /// The number of relays from the origin to this one, inclusive.
     pub depth: u64,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,10 +11,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use documents::relay::Missing;
 use documents::{CanRead, Change, Fetched, Resolved, Unavailable};
+use mutex::lock;
 use views::{Cache, CacheKey, Cacheable, Ticket};
 use wire::ContentHash;
-
-use crate::lock;
 
 /// How long an entry is used. This bounds the effect of what the origin does without a change in
 /// its feed, such as deleting old versions just after one.

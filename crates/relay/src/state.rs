@@ -8,15 +8,16 @@ use arc_swap::ArcSwapOption;
 use auth::Authority;
 use documents::{Change, Outage, Unavailable};
 use feed::Feed;
+use mutex::lock;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use wire::{ContentHash, Epoch, Seq};
 
+use crate::Config;
 use crate::reader::Reader;
 use crate::recent::Recent;
 use crate::upstream::{Error, Upstream};
-use crate::{Config, lock};
 
 /// How long a new subscription waits for the relay to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(8);

@@ -11,13 +11,14 @@ use documents::{
     Which, WriteError, WriteOp, Written,
 };
 use feed::Feed;
+use mutex::lock;
 use source::BoxFuture;
 use wire::{ContentHash, DocPath};
 
 use crate::reader::{Target, Value};
 use crate::state::State;
 use crate::upstream::Error;
-use crate::{Config, Stats, lock};
+use crate::{Config, Stats};
 
 /// A read-only copy of another server's documents. Clones share it.
 ///

@@ -25,7 +25,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use hyper::server::conn::http1;
@@ -95,11 +95,6 @@ pub(crate) fn start(
             });
         })?;
     Ok(address)
-}
-
-/// The registry. A panic of somebody who held it leaves whole metrics behind.
-pub(crate) fn lock(registry: &Mutex<Registry>) -> MutexGuard<'_, Registry> {
-    registry.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn accept(listener: TcpListener, answers: Answers) {

@@ -377,7 +377,7 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
         () = signals.leave() => return Ok(()),
     };
     let bus = sources.bus.clone();
-    let (authority_reloads, certificate_reloads) = sources.register(&mut admin::lock(&registry));
+    let (authority_reloads, certificate_reloads) = sources.register(&mut mutex::lock(&registry));
     let web_tokens = issuer.as_ref().map(|issuer| issuer.tokens.clone());
     let faces = Faces::bind(settings, &sources, web_tokens, &status, &registry)?;
     let mut beside = JoinSet::new();
@@ -476,7 +476,7 @@ fn start_admin(
     status: &Arc<Status>,
     registry: &Arc<Mutex<Registry>>,
 ) -> anyhow::Result<SocketAddr> {
-    admin::lock(registry).register_collector(Box::new(admin::ReadyMetric(status.clone())));
+    mutex::lock(registry).register_collector(Box::new(admin::ReadyMetric(status.clone())));
     let start =
         |address, audience| admin::start(address, audience, status.clone(), registry.clone());
     let admin = match start(settings.admin, Audience::Local) {

@@ -36,10 +36,3 @@ use source::{Code, Fault};
 fn invalid(parameter: &str, problem: impl std::fmt::Display) -> Fault {
     Fault::detailed(Code::BadParameter, format!("`{parameter}`: {problem}"))
 }
-
-/// Locks a mutex, even after a panic elsewhere.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex
-        .lock()
-        .unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use database::{Dialect, Row, Visibility};
+use mutex::lock;
 use rows::{ChangeLog, LiveRows, Mark, Transaction};
 use source::Fault;
 
 use crate::horizon::Horizon;
+use crate::invalid;
 use crate::message::{Batch, End};
 use crate::offset::{Offset, Start};
 use crate::request::{Request, Subset};
 use crate::service::{Definition, Shape, Shared, printer};
-use crate::{invalid, lock};
 
 /// A client gets at most one batch without changes in this time.
 const QUIET_INTERVAL: Duration = Duration::from_secs(1);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use auth::Claims;
 use database::identity;
+use mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -22,7 +23,7 @@ use crate::message::Layout;
 use crate::reader::Reader;
 use crate::request::Request;
 use crate::select::Printer;
-use crate::{invalid, lock, value};
+use crate::{invalid, value};
 
 /// How often the database's transactions are sampled while there are readers. TanStack DB waits
 /// 5 s for a transaction.

@@ -2,10 +2,11 @@
 
 use std::fmt::Display;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use database::Error;
+use mutex::lock;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -35,10 +36,6 @@ pub(crate) fn connect(path: &Path, timeout: Duration) -> Result<Connection> {
 
 pub(crate) fn set_busy_timeout(db: &Connection, timeout: Duration) -> Result<()> {
     Ok(db.busy_timeout(timeout.min(Duration::from_hours(24)))?)
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,11 +11,12 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use database::Error;
+use mutex::lock;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
-use crate::connection::{cannot_open, connect, lock};
+use crate::connection::{cannot_open, connect};
 use crate::error::Result;
 
 /// The bytes of the `-shm` file that SQLite locks during reads, writes and checkpoints.

@@ -8,10 +8,10 @@
 use std::sync::{Arc, Mutex};
 
 use database::{Call, Reads, Volatility};
+use mutex::lock;
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 
-use crate::connection::lock;
 use crate::error::Result;
 use crate::statement::{select, with_legacy_quotes};
 

@@ -8,9 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use database::{Error, ResumeId, ResumeStore, Saved};
+use mutex::lock;
 use rusqlite::{Connection, ErrorCode, OptionalExtension};
-
-use crate::connection::lock;
 
 const FORMAT_VERSION: i64 = 1;
 

@@ -6,9 +6,9 @@ use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use database::{Capture, Error, Sink};
+use mutex::lock;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::connection::lock;
 use crate::error::Result;
 use crate::follower::{Extension, Follower};
 use crate::log::Position;

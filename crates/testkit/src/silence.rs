@@ -17,8 +17,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use mutex::lock;
 use wire::{Cursor, GapReason};
 
 /// What a write made, as both its writer and its watchers can name it.
@@ -144,10 +145,6 @@ impl fmt::Display for Broken {
 }
 
 impl std::error::Error for Broken {}
-
-fn lock(log: &Mutex<Log>) -> MutexGuard<'_, Log> {
-    log.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl Checker {
     /// An empty log.

@@ -2,8 +2,10 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
+
+use mutex::lock;
 
 /// Forwards connections to one address until it is dropped.
 #[derive(Debug)]
@@ -104,8 +106,4 @@ fn forward(from: &TcpStream, to: &TcpStream, state: &Arc<Mutex<State>>, drops: f
         }
         let _ = to.shutdown(Shutdown::Both);
     });
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,9 +1,10 @@
 //! Reads from memory, invalidated by a watch.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mutex::lock;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use views::{Cache, Cacheable};
@@ -170,8 +171,4 @@ fn apply(change: Change, body: Option<&str>, cache: &mut Cache<Entry>) {
         };
         cache.insert(key, entry, cache.ticket(), now);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

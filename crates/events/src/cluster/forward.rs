@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bus::async_nats::{Message, Request, Subject, Subscriber};
 use futures_util::StreamExt;
+use mutex::lock;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::format::{Claim, pack, unpack};
 use super::replica::{Batch, Replica, WRITE_TIMEOUT};
-use crate::lock;
 use crate::model::as_bytes;
 
 /// The part of NATS's `max_payload` that is left for the other fields of a [`Part`].

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use bus::async_nats::Subject;
 use bus::{AppendError, Error};
+use mutex::lock;
 use source::{Code, Fault};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::format::{Claim, Commit, Entry, Position, Ticket, pack};
 use super::forward::{self, Forwarded, Inbox};
 use super::replica::{Batch, RETRY_DELAY, Replica, WRITE_TIMEOUT, unavailable};
-use crate::lock;
 use crate::model::Command;
 use crate::store::Writer;
 

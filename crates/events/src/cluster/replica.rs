@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use broker::OUTAGE_GRACE;
 use bus::{AppendError, Bus, Log, Reset};
+use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -20,7 +21,6 @@ use super::format::{Entry, Position, pack};
 use super::manifest::loss;
 use super::snapshot;
 use crate::limits::WRITE_QUEUE_BYTES_MAX;
-use crate::lock;
 use crate::model::{Command, fault};
 use crate::output::Committed;
 use crate::store::{Reply, Shard};

@@ -8,12 +8,12 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 
+use mutex::lock;
 use source::{Code, Fault};
 use tracing::debug;
 use wire::Seq;
 
 use super::shard::{Shard, journal_fault};
-use crate::lock;
 use crate::model::{Change, Lookup, Record};
 
 /// A pass reads the whole shard, so it waits until one part in this many is garbage.

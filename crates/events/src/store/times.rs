@@ -15,11 +15,11 @@
 use std::ops::ControlFlow;
 use std::sync::Mutex;
 
+use mutex::lock;
 use serde::{Deserialize, Serialize};
 use wire::Seq;
 
 use super::shard::Shard;
-use crate::lock;
 use crate::model::{Record, TimeRange};
 
 /// Changes per block. It is part of the index's format.

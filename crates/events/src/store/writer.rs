@@ -12,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use jiff::Timestamp;
 use journal::JournalError;
 use journal::log::Appender;
+use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use tracing::{error, info, warn};
 use wire::Seq;
@@ -19,7 +20,6 @@ use wire::Seq;
 use super::prefetch::Prefetcher;
 use super::shard::Shard;
 use crate::limits::WRITE_QUEUE_BYTES_MAX;
-use crate::lock;
 use crate::model::{Command, Decision, Record, Transaction, Written, decide, fault};
 use crate::output::{AggregateVersion, Committed};
 

@@ -9,11 +9,11 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 
 use feed::Notifier;
+use mutex::lock;
 use source::Code;
 use wire::Seq;
 
 use super::window::Notice;
-use crate::lock;
 use crate::model::{Entry, Op, Record, Scope, segments};
 
 /// What one reader wants.

@@ -7,9 +7,10 @@
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use broker::{Broker, BrokerError, Entry, Pending, Sink};
+use mutex::lock;
 use source::{Code, Fault, RETRY_SOON};
 use wire::{Cursor, Epoch, Seq};
 
@@ -306,8 +307,4 @@ fn to_fault(error: BrokerError) -> Fault {
         BrokerError::Unavailable(reason) => Fault::detailed(Code::BusUnavailable, reason),
     };
     fault.retry_after(RETRY_SOON)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -18,6 +18,7 @@ use std::sync::Mutex;
 
 use auth::Caller;
 use documents::{Fetched, Lookup, Match, ReadError, Service, ServiceError, Store};
+use mutex::lock;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tracing::{info, warn};
@@ -30,7 +31,6 @@ use self::record::Record;
 use crate::comments::without_comments;
 use crate::indexer::{Freshness, Index, Indexer, Listing, Patience};
 use crate::limits::EXCERPT_SCAN_BYTES_MAX;
-use crate::lock;
 
 pub use self::excerpt::Excerpt;
 pub use self::query::{QueryTooLong, SearchQuery};

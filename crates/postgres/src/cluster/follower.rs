@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use broker::OUTAGE_GRACE;
 use bus::{Event, Log};
 use database::{Error, Row, Sink, identity};
+use mutex::lock;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
@@ -18,7 +19,6 @@ use crate::extend::Streamed;
 use crate::flush::flush;
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
-use crate::pool::lock;
 use crate::replication::{Replication, Stream, limit_skip, seconds};
 use crate::snapshot::Progress;
 use crate::{publication, text};

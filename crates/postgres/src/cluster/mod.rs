@@ -23,9 +23,9 @@ use std::time::Duration;
 
 use bus::{Bus, Log, LogConfig};
 use database::Error;
+use mutex::lock;
 
 use crate::engine::Postgres;
-use crate::pool::lock;
 use crate::replication::Replication;
 use follower::Follower;
 pub use record::{Assembler, Record, Transaction};

@@ -127,7 +127,7 @@ impl Answers {
 
     fn metrics(&self) -> Answer {
         let mut text = String::new();
-        match prometheus_client::encoding::text::encode(&mut text, &super::lock(&self.registry)) {
+        match prometheus_client::encoding::text::encode(&mut text, &mutex::lock(&self.registry)) {
             Ok(()) => answer(StatusCode::OK, METRICS, text),
             Err(error) => {
                 tracing::error!("metrics: {error}");

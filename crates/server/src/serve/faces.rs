@@ -12,7 +12,7 @@ use web::{WebServer, WebTokens};
 
 use super::banner::Addresses;
 use super::web::WebFaces;
-use crate::admin::{self, Status};
+use crate::admin::Status;
 use crate::config::Settings;
 use crate::metrics::Sources;
 
@@ -32,7 +32,7 @@ impl Faces {
         status: &Arc<Status>,
         registry: &Mutex<Registry>,
     ) -> anyhow::Result<Self> {
-        let registry = &mut *admin::lock(registry);
+        let registry = &mut *mutex::lock(registry);
         let mark = quic::Config {
             addr: settings.mark,
             certificate: sources.certificate.clone(),

@@ -28,7 +28,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use crate::admin::{self, Status};
+use crate::admin::Status;
 use crate::config::{NotifyRoot, Settings};
 use crate::metrics::Sources;
 
@@ -77,7 +77,7 @@ impl Notices {
             checked.with_context(|| format!("holds.notify_root: {}", path.display()))?;
         }
         let malformed = Counter::default();
-        let mut registry = admin::lock(registry);
+        let mut registry = mutex::lock(registry);
         let holds = registry.sub_registry_with_prefix("tidings_holds");
         let help = "Malformed Postgres notifications";
         holds.register("notices_malformed", help, malformed.clone());

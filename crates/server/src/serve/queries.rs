@@ -14,7 +14,6 @@ use prometheus_client::registry::Registry;
 use rows::{HandleKey, Rows};
 use sqlite::ResumeFile;
 
-use crate::admin;
 use crate::config::{ConfigError, Settings};
 use crate::engine::{self, Checked};
 
@@ -55,7 +54,7 @@ pub(super) async fn start(
             sleep_after: settings.sleep_after(),
             ..settings.query_limits.clone()
         },
-        &mut admin::lock(registry),
+        &mut mutex::lock(registry),
     );
     rows.set_default_key(default_key(&settings.private_dir())?);
     let follower = rows.clone();

@@ -8,12 +8,12 @@ use auth::Claims;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{ACCEPT, COOKIE, HeaderValue};
 use hyper::{Request, Uri};
+use mutex::lock;
 use serde_json::{Map, Value};
 use tidings_http::answer::JSON;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::lock;
 use crate::auth_client::{HttpClient, chain, http_client};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);

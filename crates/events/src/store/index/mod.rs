@@ -26,6 +26,7 @@ use lsm_tree::config::{BlockSizePolicy, PinningPolicy};
 use lsm_tree::{
     AbstractTree, AnyTree, Cache, DescriptorTable, Guard, SeqNo, SequenceNumberCounter,
 };
+use mutex::lock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use source::{Code, Fault};
@@ -40,7 +41,6 @@ use verify::{DAMAGE_MARKER, into_io, invalid, verify_manifest, verify_tables};
 use view::View;
 
 use super::times::Times;
-use crate::lock;
 use crate::model::{Aggregate, Chunk, IdempotencyKey, Lookup, Receipt, Totals, Updates, encode};
 
 /// An index of another version is rebuilt.

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use mutex::lock;
 use testkit::cluster::{Deployment, NODES};
 use testkit::process::{ServerProcess, wait_for};
 use testkit::silence::Checker;
@@ -18,10 +19,6 @@ use crate::cluster::live_query::cursor_of;
 
 /// The pause between two requests of one client, which bounds the load.
 pub(super) const PACE: Duration = Duration::from_millis(250);
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 pub(super) struct Shared {
     number: u64,

@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use mutex::lock;
 use serde_json::Value;
 use testkit::cluster::NODES;
 use testkit::silence::{Fact, Watcher};
@@ -13,7 +14,7 @@ use wire::{Cursor, GapReason};
 
 use super::Random;
 use super::queries::{self, Oracle, State};
-use super::round::{PACE, Shared, lock};
+use super::round::{PACE, Shared};
 use super::source::Source;
 use crate::cluster::live_query::{Ndjson, QueryRows, cursor_of};
 
