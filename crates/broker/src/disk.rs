@@ -18,8 +18,7 @@ use journal::{Journal, JournalError, OpenError, Opened};
 use storage::Storage;
 use wire::{Cursor, Epoch, Seq};
 
-use crate::memory::Applier;
-use crate::{Broker, BrokerError, Entry, Outage, Pending, Published, Sink};
+use crate::{Broker, BrokerError, Deduplicator, Entry, Outage, Pending, Published, Sink};
 
 /// The first byte of a record.
 const FORMAT: u8 = 1;
@@ -319,4 +318,32 @@ impl Stored {
 
 fn stopped() -> BrokerError {
     BrokerError::Unavailable("the journal's writer has stopped".into())
+}
+
+/// Passes entries to a sink, except those that repeat an id.
+struct Applier {
+    sink: Arc<dyn Sink>,
+    ids: Deduplicator,
+}
+
+impl Applier {
+    /// Resets `sink` to `floor`.
+    fn new(sink: Arc<dyn Sink>, floor: &Cursor) -> Self {
+        sink.reset(floor);
+        let ids = Deduplicator::default();
+        Self { sink, ids }
+    }
+
+    fn apply(&mut self, entry: Entry, id: Option<&str>) -> Published {
+        let mut cursor = entry.cursor.clone();
+        let repeated = id.filter(|id| !self.ids.insert(id, cursor.seq, entry.time));
+        match repeated.and_then(|id| self.ids.get(id)) {
+            Some(first) => cursor.seq = first,
+            None => self.sink.apply(entry),
+        }
+        Published {
+            cursor,
+            is_duplicate: repeated.is_some(),
+        }
+    }
 }

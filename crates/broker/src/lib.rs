@@ -1,4 +1,4 @@
-//! Puts published entries in one order, in memory or in a journal.
+//! Puts published entries in one order, and stores them in a journal.
 //!
 //! A source publishes opaque entries to a [`Broker`], and changes its state only when the broker
 //! passes them back to its [`Sink`]. Sources on different nodes that share a broker therefore have
@@ -6,7 +6,6 @@
 
 mod dedup;
 mod disk;
-mod memory;
 
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -19,7 +18,6 @@ use wire::{Cursor, Seq};
 
 pub use dedup::{DEDUP_IDS_MAX, DEDUP_WINDOW, Deduplicator};
 pub use disk::{JournalBroker, JournalConfig};
-pub use memory::MemoryBroker;
 
 /// How long an outage lasts before subscriptions end. A NATS leader election takes up to 9 s.
 pub const OUTAGE_GRACE: Duration = Duration::from_secs(12);

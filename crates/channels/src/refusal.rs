@@ -59,9 +59,4 @@ impl Refusal {
             Self::UndeclaredEvent => "add the event to `events` in the channel's configuration",
         }
     }
-
-    /// True if the same may succeed later without anybody changing anything.
-    pub const fn is_worth_retrying(self) -> bool {
-        matches!(self, Self::Leaving | Self::NodeTopics | Self::Undecided)
-    }
 }

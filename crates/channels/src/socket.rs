@@ -118,13 +118,6 @@ impl Socket {
         self.shared.own().places.len()
     }
 
-    /// True if it is told of to others, which it is for as long as it is heard of.
-    pub fn is_present(&self) -> bool {
-        let own = self.shared.own();
-        own.seats()
-            .any(|(topic, _)| topic.declaration().has_presence())
-    }
-
     /// Reserves a place in the topic that `scope` names. Renews the lease: a repeated subscribe is
     /// a beat.
     pub fn reserve(&self, scope: &ChannelScope, now: Now) -> Result<Reserved, Refusal> {

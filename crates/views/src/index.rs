@@ -39,11 +39,6 @@ impl IndexUpdate {
     pub fn is_empty(&self) -> bool {
         self.edited.is_empty() && self.redirected.is_empty()
     }
-
-    /// Returns true if the document appeared or vanished, so that links may resolve differently.
-    pub const fn affects_resolution(&self) -> bool {
-        !self.redirected.is_empty()
-    }
 }
 
 impl LinkIndex {

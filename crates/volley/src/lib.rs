@@ -46,14 +46,6 @@ impl Volley {
         }
     }
 
-    /// True if many sockets are served by one call.
-    pub fn is_joined(&self) -> bool {
-        #[cfg(target_os = "linux")]
-        return self.ring.is_some();
-        #[cfg(not(target_os = "linux"))]
-        return false;
-    }
-
     /// Hands `frame` to each of `sockets`, and puts into `taken`, in their order, how many bytes
     /// the kernel took of it. A socket that has no room is [`io::ErrorKind::WouldBlock`].
     ///

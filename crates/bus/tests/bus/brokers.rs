@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use broker::{Broker, Entry, JournalBroker, JournalConfig, MemoryBroker, Sink};
+use broker::{Broker, Entry, JournalBroker, JournalConfig, Sink};
 use bus::{JetStreamBroker, LogConfig};
 use bytes::Bytes;
 use testkit::disk::{Call, CrashingDisk, Survives};
@@ -100,11 +100,6 @@ fn journal(disk: &CrashingDisk, epoch: u8, bytes_max: u64) -> Option<JournalBrok
         Epoch::from_random([epoch; 6]),
     )
     .ok()
-}
-
-#[tokio::test]
-async fn the_memory_broker_behaves() {
-    check_behaviour(&MemoryBroker::new(Epoch::from_random([1; 6]), 16)).await;
 }
 
 #[tokio::test]

@@ -25,7 +25,6 @@ fn what_is_not_declared_is_refused_like_what_is_denied() {
     ] {
         let refusal = join(&socket, text).unwrap_err();
         assert_eq!(refusal, Refusal::NotPermitted, "{text}");
-        assert!(!refusal.is_worth_retrying());
     }
     let joined = join(&socket, "rooms?extra=1&id=2").unwrap();
     assert_eq!(joined.topic.as_str(), "channel:rooms?id=2");
@@ -68,7 +67,6 @@ fn a_policy_that_fails_refuses_a_first_join_and_is_counted_apart() {
     let socket = hub.open("s", claims(json!({ "sub": "broken" })));
     let refusal = join(&socket, "checked?id=1").unwrap_err();
     assert_eq!(refusal, Refusal::Undecided);
-    assert!(refusal.is_worth_retrying());
     assert_eq!(
         join(&socket, "checked?id=1").unwrap_err(),
         Refusal::Undecided
@@ -284,7 +282,6 @@ fn a_full_node_takes_more_of_the_topics_that_it_has() {
     let pending = reserve(&one, "asked?id=2").unwrap();
     let refusal = join(&two, "plain?id=3").unwrap_err();
     assert_eq!(refusal, Refusal::NodeTopics);
-    assert!(refusal.is_worth_retrying());
     assert!(join(&two, "plain?id=1").is_ok());
     drop(pending);
     assert!(join(&two, "plain?id=3").is_ok());

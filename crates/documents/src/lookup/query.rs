@@ -38,8 +38,6 @@ pub struct Lookup {
     pub(super) filter: Filter,
     filter_text: String,
     pub(super) limit: usize,
-    /// The request had a `match`.
-    mode_asked: bool,
 }
 
 /// The terms that are looked for.
@@ -66,7 +64,6 @@ impl Lookup {
             filter_text: request.filter.unwrap_or_default().to_owned(),
             limit: request.limit.map_or(Ok(LOOKUP_ROWS_DEFAULT), limit)?,
             query: request.query.to_owned(),
-            mode_asked: request.mode.is_some(),
         })
     }
 
@@ -79,7 +76,6 @@ impl Lookup {
             filter: Filter::default(),
             filter_text: String::new(),
             limit: limit.min(LOOKUP_ROWS_MAX),
-            mode_asked: false,
         }
     }
 
@@ -112,12 +108,6 @@ impl Lookup {
         })?;
         lookup.limit = query.limit.clamp(1, LOOKUP_ROWS_MAX + 1);
         Ok(lookup)
-    }
-
-    /// What the answer says as `match`, if the request had one: bodies aren't searched, so a wish
-    /// for them is answered from the catalog too.
-    pub fn answered_mode(&self) -> Option<&'static str> {
-        self.mode_asked.then_some("catalog")
     }
 }
 
