@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Capture, Error, Row, Statement};
 
-use crate::pool::Pool;
+use crate::client::pool::Pool;
 use crate::publication::{self, Coverage, Fingerprint};
 use crate::revision::Revision;
 use crate::schema::{self, Schema};

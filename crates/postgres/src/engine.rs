@@ -15,16 +15,16 @@ use database::{
 use mutex::lock;
 use tokio::sync::watch;
 
-use crate::address::Address;
 use crate::baseline::Baseline;
+use crate::client::address::Address;
+use crate::client::connection::Connection;
+use crate::client::pool::Pool;
 use crate::cluster::{self, Member};
-use crate::connection::Connection;
 use crate::extend::{self, Streamed};
 use crate::failure::Failure;
 use crate::flush::{self, flush};
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
-use crate::pool::Pool;
 use crate::publication::{self, Coverage};
 use crate::replication::{Replication, Stream, limit_skip};
 use crate::schema::{self, Schema};

@@ -23,8 +23,8 @@ use mutex::lock;
 use tokio::time::{Instant, sleep};
 
 use crate::baseline::Baseline;
+use crate::client::pool::Pool;
 use crate::monitor::describe_blocker;
-use crate::pool::Pool;
 use crate::publication::{self, Fingerprint};
 use crate::setup;
 use crate::snapshot::{Progress, not_running};

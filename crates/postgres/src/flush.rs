@@ -8,9 +8,9 @@ use std::sync::atomic::Ordering;
 
 use database::{Error, Value};
 
-use crate::connection::statement;
+use crate::client::connection::statement;
+use crate::client::pool::{MAINTAIN, Pool};
 use crate::failure::Failure;
-use crate::pool::{MAINTAIN, Pool};
 use crate::text::Fields;
 
 const EMIT: &str = "pg_logical_emit_message(true, 'tidings', '')";

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use database::{Error, Identity, Row, Statement};
 
-use crate::connection::{Connection, statement};
+use crate::client::connection::{Connection, statement};
 use crate::failure::Failure;
 
 /// Older versions of Supabase's `auth` functions read one setting for each claim.

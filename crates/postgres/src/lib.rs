@@ -5,23 +5,19 @@
 //! replication receive values as text with the same settings, so a row from a snapshot equals the
 //! same row from the stream. The servers of a [`cluster`] share one permanent slot.
 
-mod address;
 mod baseline;
+mod client;
 pub mod cluster;
-mod connection;
 mod delivered;
 mod engine;
 mod extend;
 mod failure;
 mod flush;
-mod handshake;
 mod impersonate;
 mod locks;
 mod monitor;
 pub mod notify;
 pub mod pgoutput;
-mod pool;
-mod prepared;
 mod publication;
 mod reader;
 mod reads;
@@ -33,7 +29,6 @@ mod schema;
 mod setup;
 mod snapshot;
 mod text;
-mod tls;
 mod transaction;
 mod views;
 mod write;

@@ -2,7 +2,7 @@
 
 use database::Error;
 
-use crate::pool::Pool;
+use crate::client::pool::Pool;
 use crate::text::Fields;
 
 /// Only an exclusive lock blocks reads, but it does so while it is still waiting too. The culprit

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::baseline::Baseline;
-use crate::pool::Pool;
+use crate::client::pool::Pool;
 use crate::snapshot::Progress;
 use crate::text::{self, Fields};
 use crate::{publication, views};

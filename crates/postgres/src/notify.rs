@@ -13,12 +13,12 @@ use database::Error;
 use postgres_protocol::message::frontend;
 use tokio::time::timeout;
 
-use crate::address::Address;
-use crate::connection::{Connection, Message};
+use crate::client::address::Address;
+use crate::client::connection::{Connection, Message};
+use crate::client::handshake::connect;
+use crate::client::tls::Tls;
 use crate::failure::Failure;
-use crate::handshake::connect;
 use crate::reader::Reader;
-use crate::tls::Tls;
 
 /// Below the idle timeouts of firewalls and poolers.
 const KEEPALIVE_SECONDS: u64 = 15;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Capture, Error, Row, Statement};
 
-use crate::connection::{Connection, statement};
+use crate::client::connection::{Connection, statement};
+use crate::client::pool::Pool;
 use crate::pgoutput::Target;
-use crate::pool::Pool;
 use crate::schema::{HAS_IDENTITY, Schema};
 use crate::text::{self, Fields};
 

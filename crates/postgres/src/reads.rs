@@ -7,9 +7,9 @@
 
 use database::{Call, Description, Error, Reads, Row, Statement, Value, Volatility};
 
-use crate::connection::{Connection, statement};
+use crate::client::connection::{Connection, statement};
+use crate::client::pool::Pool;
 use crate::failure::Failure;
-use crate::pool::Pool;
 use crate::text::Fields;
 
 /// Every object that the function reaches, with the view that uses it. The body of an IMMUTABLE

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use database::{Error, OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Row, Statement, Value};
 
-use crate::connection::{Connection, statement};
+use crate::client::connection::{Connection, statement};
+use crate::client::pool::Pool;
 use crate::failure::Failure;
-use crate::pool::Pool;
 use crate::publication::Step;
 use crate::text::{self, Fields};
 

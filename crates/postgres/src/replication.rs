@@ -9,14 +9,14 @@ use mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
-use crate::address::Address;
 use crate::baseline::Baseline;
-use crate::connection::{Connection, Message};
+use crate::client::address::Address;
+use crate::client::connection::{Connection, Message};
+use crate::client::handshake::connect;
+use crate::client::pool::settings;
 use crate::failure::Failure;
-use crate::handshake::connect;
 use crate::monitor::Monitor;
 use crate::pgoutput::{Decoder, Event};
-use crate::pool::settings;
 use crate::reader::{Malformed, Reader};
 use crate::snapshot::Progress;
 use crate::text::Fields;

@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use database::{Row, Statement};
 use tokio::sync::Mutex;
 
-use crate::connection::statement;
-use crate::pool::literal;
+use crate::client::connection::statement;
+use crate::client::pool::literal;
 use crate::text::Fields;
 
 pub(crate) struct Revision {

@@ -17,9 +17,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Call, Description, Error, Reads, RoleReads, Statement, Value, Volatility, quote};
 
-use crate::connection::{Connection, statement};
+use crate::client::connection::{Connection, statement};
+use crate::client::pool::Pool;
 use crate::failure::Failure;
-use crate::pool::Pool;
 use crate::reads;
 use crate::text::Fields;
 

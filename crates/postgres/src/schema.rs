@@ -9,9 +9,9 @@ use database::{
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use crate::connection::statement;
+use crate::client::connection::statement;
+use crate::client::pool::{Pool, READ};
 use crate::failure::Failure;
-use crate::pool::{Pool, READ};
 use crate::text::{self, Fields};
 use crate::views::{self, Views};
 

@@ -2,8 +2,8 @@
 
 use database::Error;
 
-use crate::connection::{Connection, statement};
-use crate::pool::{Pool, READ};
+use crate::client::connection::{Connection, statement};
+use crate::client::pool::{Pool, READ};
 use crate::publication::{Coverage, Fingerprint, Step};
 use crate::text::Fields;
 use crate::{cluster, receipts};

@@ -14,11 +14,11 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::baseline::Baseline;
-use crate::connection::statement;
+use crate::client::connection::statement;
+use crate::client::pool::{Lease, Pool, READ};
 use crate::delivered::{Delivered, XidSnapshot};
 use crate::extend::Streamed;
 use crate::flush::flush_up_to;
-use crate::pool::{Lease, Pool, READ};
 use crate::reader::Malformed;
 use crate::text::Fields;
 use crate::transaction::Transaction;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use database::{Error, Identity, ReadTransaction, Row, Statement, Visibility};
 
-use crate::connection::statement;
+use crate::client::connection::statement;
+use crate::client::pool::{Lease, Pool};
 use crate::impersonate;
-use crate::pool::{Lease, Pool};
 use crate::snapshot::{Progress, not_running};
 
 pub(crate) struct Transaction<'a> {

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use database::{Row, Statement, Value};
 use mutex::lock;
 
-use crate::connection::statement;
+use crate::client::connection::statement;
 use crate::schema::SELECTED;
 use crate::text::Fields;
 

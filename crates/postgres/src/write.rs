@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use database::{Error, ScriptError, ScriptPlace, Write, Written};
 
-use crate::connection::{Overflow, statement};
+use crate::client::connection::{Overflow, statement};
+use crate::client::pool::{PREAMBLE, Pool, literal};
 use crate::failure::Failure;
-use crate::pool::{PREAMBLE, Pool, literal};
 use crate::text::Fields;
 use crate::{receipts, setup};
 

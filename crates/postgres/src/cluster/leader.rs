@@ -14,7 +14,7 @@ use tracing::{info, warn};
 
 use super::record::Assembler;
 use super::{Member, NAME, origin, slot, unavailable};
-use crate::connection::Connection;
+use crate::client::connection::Connection;
 use crate::engine::Postgres;
 use crate::failure::Failure;
 use crate::replication::{Received, Replication, SILENCE_SECONDS, acknowledge, seconds, silent};

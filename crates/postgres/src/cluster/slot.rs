@@ -3,7 +3,7 @@
 use database::{Error, Value};
 use sha2::{Digest, Sha256};
 
-use crate::pool::Pool;
+use crate::client::pool::Pool;
 use crate::reader::Malformed;
 use crate::text::{self, Fields};
 

@@ -10,10 +10,10 @@ use mutex::lock;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
-use crate::address::Address;
-use crate::connection::{Connection, Stale, statement};
+use super::address::Address;
+use super::connection::{Connection, Stale, statement};
+use super::handshake::connect;
 use crate::failure::Failure;
-use crate::handshake::connect;
 use crate::text::Fields;
 
 pub(crate) const READ: &str = "begin isolation level repeatable read, read only";

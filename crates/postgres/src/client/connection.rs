@@ -15,11 +15,11 @@ use postgres_protocol::message::frontend;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 
+use super::prepared::Prepared;
+use super::tls::Transport;
 use crate::failure::Failure;
-use crate::prepared::Prepared;
 use crate::reader::{Malformed, Reader};
 use crate::text;
-use crate::tls::Transport;
 
 const READ_BYTES: usize = 64 << 10;
 

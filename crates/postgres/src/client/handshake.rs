@@ -13,11 +13,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 
-use crate::address::{Address, Host};
-use crate::connection::Connection;
+use super::address::{Address, Host};
+use super::connection::Connection;
+use super::tls::Tls;
 use crate::failure::Failure;
 use crate::reader::{Malformed, Reader};
-use crate::tls::Tls;
 
 const AUTH_OK: u32 = 0;
 const AUTH_CLEARTEXT: u32 = 3;
