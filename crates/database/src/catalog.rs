@@ -3,19 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::dialect::Dialect;
 use crate::value::Type;
 
 /// The index of a table in [`Catalog::tables`].
 pub type TableId = usize;
-
-/// The SQL dialect of a database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
-    /// Parameters are `?1`, and names ignore ASCII case.
-    Sqlite,
-    /// Parameters are `$1`, and unquoted names are folded to lower case.
-    Postgres,
-}
 
 /// The application's schema, without system tables and those of Tidings.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 //! policies or subscribers.
 
 mod catalog;
+mod dialect;
 mod engine;
 mod error;
 pub mod identity;
@@ -13,7 +14,8 @@ mod resume;
 mod stream;
 mod value;
 
-pub use catalog::{Catalog, Column, Comparison, Dialect, Table, TableId, quote};
+pub use catalog::{Catalog, Column, Comparison, Table, TableId, quote};
+pub use dialect::Dialect;
 pub use engine::{
     Database, Description, Health, Identity, OUTBOX_RETENTION, Options, RECEIPT_RETENTION,
     ReadTransaction, Receipt, Render, Snapshot, Statement, Write, Written,

@@ -88,10 +88,9 @@ impl<'a> Printer<'a> {
     /// The index of an allowed column. A hidden one looks like one that does not exist.
     pub(crate) fn find(&self, name: &Name) -> Printed<usize> {
         let name_of = |index: &usize| &*self.table.columns[*index].name;
-        let is_named = |index: &&usize| match (self.dialect, name.is_quoted) {
-            (Dialect::Sqlite, _) => name_of(index).eq_ignore_ascii_case(&name.text),
-            (Dialect::Postgres, true) => name_of(index) == name.text,
-            (Dialect::Postgres, false) => name_of(index) == name.text.to_ascii_lowercase(),
+        let is_named = |index: &&usize| {
+            self.dialect
+                .refers_to(&name.text, name.is_quoted, name_of(index))
         };
         self.allowed.iter().find(is_named).copied().ok_or_else(|| {
             let names = Vec::from_iter(self.allowed.iter().map(|it| quote(name_of(it))));
@@ -208,7 +207,7 @@ impl<'a> Printer<'a> {
                 format!("({sql} COLLATE \"default\")")
             }
             (Dialect::Postgres, Type::Text, Expr::Value(_)) => format!("CAST({sql} AS text)"),
-            _ => sql,
+            (Dialect::Postgres | Dialect::Sqlite, ..) => sql,
         })
     }
 
@@ -301,8 +300,12 @@ impl<'a> Printer<'a> {
         let text = self.collated(text, TEXT)?;
         Ok(match (self.dialect, ignores_case) {
             (Dialect::Sqlite, _) => format!("({text} GLOB {})", self.bind(glob)),
-            (_, true) => format!("({text} ILIKE {})", self.bind(pattern.to_owned())),
-            (_, false) => format!("({text} LIKE {})", self.bind(pattern.to_owned())),
+            (Dialect::Postgres, true) => {
+                format!("({text} ILIKE {})", self.bind(pattern.to_owned()))
+            }
+            (Dialect::Postgres, false) => {
+                format!("({text} LIKE {})", self.bind(pattern.to_owned()))
+            }
         })
     }
 
@@ -324,7 +327,7 @@ impl<'a> Printer<'a> {
     fn is_compatible(&self, found: Kind<'_>, wanted: Kind<'_>) -> bool {
         match (found.0, wanted.0) {
             // SQLite compares any two values without an error.
-            _ if self.dialect == Dialect::Sqlite => true,
+            _ if self.dialect.converts_operands() => true,
             (Type::Int | Type::Float, Type::Int | Type::Float) | (Type::Text, Type::Text) => true,
             _ => found.0 == wanted.0 && found.1 == wanted.1,
         }

@@ -13,7 +13,7 @@ pub(crate) fn schema(table: &Table, columns: &[usize], dialect: Dialect) -> Stri
         let mut info = json!({"type": type_name(column, dialect)});
         if column.kind == Type::Array {
             info["dims"] = 1.into();
-        } else if !column.is_nullable && (dialect == Dialect::Postgres || !is_bigint(column)) {
+        } else if !column.is_nullable && !(dialect.has_dynamic_types() && is_bigint(column)) {
             // The client would apply it to the elements of an array too.
             info["not_null"] = true.into();
         }
@@ -30,10 +30,16 @@ pub(crate) fn schema(table: &Table, columns: &[usize], dialect: Dialect) -> Stri
     schema.encode_utf16().map(escape).collect()
 }
 
-/// SQLite's INTEGER has 64 bits, but applications expect a number where they did not write BIGINT.
 fn type_name(column: &Column, dialect: Dialect) -> &str {
+    match dialect {
+        Dialect::Postgres => &column.type_name,
+        Dialect::Sqlite => sqlite_type_name(column),
+    }
+}
+
+/// SQLite's INTEGER has 64 bits, but applications expect a number where they did not write BIGINT.
+fn sqlite_type_name(column: &Column) -> &str {
     match (column.kind, &*column.type_name) {
-        (_, name) if dialect == Dialect::Postgres => name,
         (Type::Bool, _) => "bool",
         _ if is_bigint(column) => "int8",
         (Type::Int, _) => "int4",

@@ -58,7 +58,7 @@ pub(crate) fn conversions(tree: &Tree, dialect: Dialect) -> Vec<(String, BTreeSe
             (Op::Call(name) | Op::Cast(name), Dialect::Postgres) if is_time_type(name) => {
                 expr.args.get(..1)
             }
-            _ => continue,
+            (_, Dialect::Postgres | Dialect::Sqlite) => continue,
         };
         let sources = match times {
             Some(times) => times
@@ -108,8 +108,12 @@ pub(crate) async fn parsed_literal(
     inputs: &mut Inputs,
 ) -> Result<Option<String>, Error> {
     const INVALID_DATETIME_FORMAT: &str = "SQLSTATE 22007";
+    match text.dialect {
+        Dialect::Postgres => {}
+        Dialect::Sqlite => return Ok(None),
+    }
     for position in 0..text.len() {
-        if text.dialect != Dialect::Postgres || !is_relative_literal(text, position) {
+        if !is_relative_literal(text, position) {
             continue;
         }
         let mut misspelt = text.clone();

@@ -206,10 +206,11 @@ impl<'a> Compiler<'a> {
     }
 
     fn constant(&mut self, expr: &Expr, subject: Subject<'a>) -> Option<Operand> {
-        if self.catalog.dialect != Dialect::Postgres
-            || subject.kind != subject.column.kind
-            || !self.is_safe_constant(expr, subject.kind)
-        {
+        let is_supported = match self.catalog.dialect {
+            Dialect::Postgres => subject.kind == subject.column.kind,
+            Dialect::Sqlite => false,
+        };
+        if !is_supported || !self.is_safe_constant(expr, subject.kind) {
             return None;
         }
         let sql = self.prepared.standalone(expr)?;

@@ -69,7 +69,7 @@ pub(crate) fn to_value(json: &Json, kind: Type, dialect: Dialect) -> Result<Valu
     match (kind, json) {
         (Type::Bool, _) | (Type::Any, Json::Bool(_)) => boolean().ok_or("true or false"),
         // SQLite schemas often declare booleans as INTEGER.
-        (Type::Int, _) if dialect == Dialect::Sqlite => int().or_else(boolean).ok_or("an integer"),
+        (Type::Int, _) if !dialect.has_booleans() => int().or_else(boolean).ok_or("an integer"),
         (Type::Int, _) => int().ok_or("an integer"),
         (Type::Float, _) => float().ok_or("a number"),
         (Type::Any, Json::Number(_)) => int().or_else(float).ok_or("a number"),
@@ -116,7 +116,7 @@ pub(crate) fn check_spelling(
         .is_ok_and(|int| int.to_string() == *text);
     match kind {
         Type::Time if !is_iso_date => Err("a date or time that starts with YYYY-MM-DD"),
-        Type::Any if dialect == Dialect::Sqlite && is_number && !is_integer => {
+        Type::Any if dialect.converts_operands() && is_number && !is_integer => {
             Err("a number in its shortest form")
         }
         _ => Ok(()),

@@ -16,7 +16,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use database::{Catalog, Column, Dialect, Row, Type};
+use database::{Catalog, Column, Row, Type};
 use sqlparser::tokenizer::Token;
 
 use crate::audit::Audit;
@@ -310,12 +310,10 @@ fn references(policy: &Text, alias: &str, column: &str) -> Vec<usize> {
 }
 
 fn is_name(text: &Text, index: usize, name: &str) -> bool {
-    match (text.token(index), text.dialect) {
-        (Token::Word(word), Dialect::Sqlite) => word.value.eq_ignore_ascii_case(name),
-        (Token::Word(word), _) if word.quote_style.is_none() => {
-            word.value.to_ascii_lowercase() == name
-        }
-        (Token::Word(word), _) => word.value == name,
+    match text.token(index) {
+        Token::Word(word) => text
+            .dialect
+            .refers_to(&word.value, word.quote_style.is_some(), name),
         _ => false,
     }
 }

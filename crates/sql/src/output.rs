@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use database::{Dialect, Type};
+use database::Type;
 use serde_json::{Map, Value as Json, json};
 
 use crate::bind::Field;
@@ -82,7 +82,7 @@ impl Planner<'_> {
     fn output(&self, prepared: &Prepared, index: usize) -> Field {
         let (name, kind) = prepared.description.columns[index].clone();
         let bound = prepared.fields().get(index);
-        if self.catalog.dialect == Dialect::Postgres {
+        if !self.catalog.dialect.has_dynamic_types() {
             let base_type = prepared.description.column_base_types.get(index);
             let ty = ValueType::described(self.catalog, kind, base_type.map_or("", String::as_str));
             let unknown = ValueType::UNKNOWN;
@@ -143,7 +143,7 @@ impl Planner<'_> {
             (Type::Array, Structure::Array(element)) if self.options.values == Values::Json => {
                 json!({"type": "array", "items": self.column_schema(element)})
             }
-            (Type::Any, Structure::Unknown) if self.catalog.dialect == Dialect::Sqlite => {
+            (Type::Any, Structure::Unknown) if self.catalog.dialect.has_dynamic_types() => {
                 json!({"type": ["string", "number"]})
             }
             (Type::Any | Type::Array | Type::Other | Type::Text, _) => json!({"type": "string"}),

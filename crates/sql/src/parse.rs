@@ -141,9 +141,11 @@ pub(crate) fn policy(text: &str, catalog: &Catalog, inputs: &mut Inputs) -> Resu
 /// tightly than comparisons, so one between two of them chains them, which is a syntax error.
 fn has_mistaken_and(tokens: &[Lexeme], dialect: Dialect) -> bool {
     let mut overlaps = (0..tokens.len()).filter(|at| tokens[*at].token == Token::Overlap);
-    overlaps.any(|at| {
-        dialect == Dialect::Sqlite
-            || is_compared(tokens[..at].iter().rev()) && is_compared(tokens[at + 1..].iter())
+    overlaps.any(|at| match dialect {
+        Dialect::Postgres => {
+            is_compared(tokens[..at].iter().rev()) && is_compared(tokens[at + 1..].iter())
+        }
+        Dialect::Sqlite => true,
     })
 }
 
@@ -221,7 +223,10 @@ fn is_ordinary_name(text: &Text, position: usize) -> bool {
     let is_type = || {
         let next = text.token(position + 1);
         let starts_literal = matches!(next, Token::SingleQuotedString(_) | Token::LParen);
-        text.dialect == Dialect::Postgres && (starts_literal || text.follows(position, "::|as"))
+        match text.dialect {
+            Dialect::Postgres => starts_literal || text.follows(position, "::|as"),
+            Dialect::Sqlite => false,
+        }
     };
     text.is(position, FOREIGN_KEYWORDS)
         || text.follows(position, ".")

@@ -61,8 +61,11 @@ pub(crate) fn interpret(
         let with_cast = with_integer_cast(text, start..end);
         if text.follows(start, "=|== any|some") && start < position {
             input.is_list = true;
-            if text.dialect == Dialect::Sqlite {
-                edits.push(text.edit(start - 2..end, &format!("IN (${index})"))?);
+            match text.dialect {
+                Dialect::Postgres => {}
+                Dialect::Sqlite => {
+                    edits.push(text.edit(start - 2..end, &format!("IN (${index})"))?)
+                }
             }
         } else if text.follows(start, "coalesce|ifnull (") && text.is(end, ",") {
             input.is_optional = true;

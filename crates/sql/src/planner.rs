@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Catalog, Database, Description, Dialect, Error, Type, quote};
+use database::{Catalog, Database, Description, Error, Type, quote};
 
 use crate::audit::Audit;
 use crate::bind::{Expr, Field, Select, Tree, bind};
@@ -245,7 +245,7 @@ impl<'a> Planner<'a> {
                 self.inputs.labels.insert(*index, labels);
             }
         }
-        if self.catalog.dialect == Dialect::Sqlite {
+        if self.catalog.dialect.has_dynamic_types() {
             for input in self
                 .inputs
                 .all

@@ -94,9 +94,12 @@ impl Posted<'_> {
         for position in 0..text.len() {
             let name = match text.token(position) {
                 Token::Placeholder(name) => name,
-                Token::Colon | Token::AtSign if dialect == Dialect::Sqlite => {
-                    return Err("parameters are positional; write `?` for each".to_owned());
-                }
+                Token::Colon | Token::AtSign => match dialect {
+                    Dialect::Postgres => continue,
+                    Dialect::Sqlite => {
+                        return Err("parameters are positional; write `?` for each".to_owned());
+                    }
+                },
                 _ => continue,
             };
             let number = if name == "?" {
@@ -137,7 +140,11 @@ impl Posted<'_> {
 
     /// Adds the schema to each table that the application's search path resolves differently.
     pub(crate) fn qualify(&self, text: &mut Text, catalog: &Catalog) -> Result<(), String> {
-        if self.search_path.is_empty() || catalog.dialect == Dialect::Sqlite {
+        let has_search_path = match catalog.dialect {
+            Dialect::Postgres => !self.search_path.is_empty(),
+            Dialect::Sqlite => false,
+        };
+        if !has_search_path {
             return Ok(());
         }
         let mut edits = Vec::new();
@@ -181,18 +188,18 @@ pub(crate) fn to_value(
     input: &Input,
     dialect: Dialect,
 ) -> Result<Value, &'static str> {
-    if let (Dialect::Sqlite, Some(encoded)) = (dialect, tagged(json, "$bytes")) {
-        return Ok(Value::Blob(
-            STANDARD.decode(encoded).map_err(|_| "base64")?.into(),
-        ));
-    }
-    if dialect == Dialect::Sqlite
-        && tagged(json, "$int").is_some_and(|digits| digits.parse::<i64>().is_err())
-    {
-        return Err("an integer of at most 64 bits");
+    match dialect {
+        Dialect::Sqlite if let Some(encoded) = tagged(json, "$bytes") => {
+            let bytes = STANDARD.decode(encoded).map_err(|_| "base64")?;
+            return Ok(Value::Blob(bytes.into()));
+        }
+        Dialect::Sqlite if tagged(json, "$int").is_some_and(|int| int.parse::<i64>().is_err()) => {
+            return Err("an integer of at most 64 bits");
+        }
+        Dialect::Postgres | Dialect::Sqlite => {}
     }
     let json = &untag(json)?;
-    let kind = match (dialect, input.kind, json) {
+    let kind = match (input.kind, json) {
         // Some drivers bind every number as a real.
         _ if input.max.is_some()
             && let Some(count) = json.as_f64() =>
@@ -200,18 +207,18 @@ pub(crate) fn to_value(
             return Ok(Value::Int(count as i64));
         }
         _ if input.max.is_some() => Type::Int,
-        (Dialect::Sqlite, ..) => Type::Any,
-        (_, Type::Bool, Json::String(letter)) if letter == "t" || letter == "f" => {
+        _ if dialect.has_dynamic_types() => Type::Any,
+        (Type::Bool, Json::String(letter)) if letter == "t" || letter == "f" => {
             return Ok(Value::Int((letter == "t").into()));
         }
-        (_, Type::Float, Json::String(text))
+        (Type::Float, Json::String(text))
             if !input.is_list
                 && let Ok(float) = text.parse() =>
         {
             return Ok(Value::Float(float));
         }
-        (_, kind @ (Type::Array | Type::Bool | Type::Float | Type::Int | Type::Uuid), _) => kind,
-        (.., Json::String(_)) => Type::Text,
+        (kind @ (Type::Array | Type::Bool | Type::Float | Type::Int | Type::Uuid), _) => kind,
+        (_, Json::String(_)) => Type::Text,
         // Any other value is printed, and Postgres parses that.
         _ => Type::Json,
     };

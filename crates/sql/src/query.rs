@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use database::{Dialect, TableId};
+use database::TableId;
 
 use crate::audit::Audit;
 use crate::bind::Tree;
@@ -217,7 +217,7 @@ impl Planner<'_> {
     }
 
     async fn accept_text_too(&mut self, mut prepared: Prepared) -> Result<Prepared, PlanError> {
-        if self.catalog.dialect == Dialect::Sqlite && self.options.posted.is_none() {
+        if self.catalog.dialect.has_dynamic_types() && self.options.posted.is_none() {
             let Prepared { tree, text, .. } = &mut prepared;
             let edits = infer::accept_text_too(tree, text, self.catalog, &mut self.inputs)?;
             if !edits.is_empty() {

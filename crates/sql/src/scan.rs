@@ -1,6 +1,6 @@
 //! Recognises a SELECT of plain columns from one table, and builds its incremental plan.
 
-use database::{Catalog, Column, Comparison, Dialect, Table, TableId, Type};
+use database::{Catalog, Column, Comparison, Table, TableId, Type};
 
 use crate::bind::{Occurrence, OccurrenceId, Select};
 use crate::clause;
@@ -222,7 +222,7 @@ impl Planner<'_> {
             return Err("the database sorts by the primary key".to_owned());
         }
         terms.extend(table.key.iter().map(|column| (*column, false, None)));
-        let is_null_greatest = self.catalog.dialect == Dialect::Postgres;
+        let is_null_greatest = self.catalog.dialect.is_null_greatest();
         let keys = terms
             .into_iter()
             .map(|(column, is_descending, nulls_first)| SortKey {

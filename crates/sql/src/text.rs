@@ -52,8 +52,11 @@ impl Text {
                 Token::HexStringLiteral(_) if spelling.starts_with('0') => {
                     Token::Number(spelling.clone(), false)
                 }
-                Token::DoubleEq if dialect == Dialect::Postgres => {
-                    spelling.pop();
+                Token::DoubleEq => {
+                    match dialect {
+                        Dialect::Postgres => spelling.truncate("=".len()),
+                        Dialect::Sqlite => {}
+                    }
                     Token::DoubleEq
                 }
                 token => token,

@@ -77,11 +77,11 @@ impl ValueType {
 
     /// A type as the database describes it. `base_type` is that of an array's elements.
     pub(crate) fn described(catalog: &Catalog, kind: Type, base_type: &str) -> Self {
-        match (catalog.dialect, kind) {
-            (Dialect::Sqlite, _) => Self::of(kind),
+        match kind {
+            _ if catalog.dialect.has_dynamic_types() => Self::of(kind),
             // Its elements contain commas, and semicolons separate them.
-            (_, Type::Array) if base_type == "box" => Self::of(kind),
-            (_, Type::Array) => Self::named(catalog, base_type).into_array(kind),
+            Type::Array if base_type == "box" => Self::of(kind),
+            Type::Array => Self::named(catalog, base_type).into_array(kind),
             _ => Self {
                 kind,
                 ..Self::named(catalog, base_type)
@@ -191,7 +191,7 @@ impl ValueType {
             }
             _ => match other.kind {
                 // In Postgres, only a literal can be text beside another type.
-                Type::Text if dialect == Dialect::Postgres => self.kind != Type::Json,
+                Type::Text if !dialect.has_dynamic_types() => self.kind != Type::Json,
                 Type::Bool | Type::Int => self.is_number(),
                 _ => self.kind == Type::Float && other.is_number(),
             },

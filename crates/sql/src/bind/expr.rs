@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use database::Type;
+use database::{Dialect, Type};
 use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, CaseWhen, DataType, Expr as Ast, InTarget, UnaryOperator,
     Value, ValueWithSpan, Visit, Visitor,
@@ -121,8 +121,10 @@ impl Binder<'_> {
             Value::Number(..) if sql.parse::<i64>().is_ok() => {
                 (Op::Literal, ValueType::of(Type::Int))
             }
-            Value::Number(..) if self.is_sqlite() => (Op::Literal, ValueType::of(Type::Float)),
-            Value::Number(..) => (Op::Literal, ValueType::named(self.catalog, "numeric")),
+            Value::Number(..) => match self.catalog.dialect {
+                Dialect::Postgres => (Op::Literal, ValueType::named(self.catalog, "numeric")),
+                Dialect::Sqlite => (Op::Literal, ValueType::of(Type::Float)),
+            },
             _ => (Op::Other, ValueType::of(Type::Any)),
         };
         self.node(op, Vec::new(), ty, sql)
@@ -311,30 +313,32 @@ impl Binder<'_> {
             }
             Binary::Is | Binary::IsNot => (Op::Is(*op != Binary::Is), ValueType::of(Type::Bool)),
             Binary::Glob => condition(Op::Textual),
-            Binary::StringConcat if self.is_sqlite() || args.iter().all(is_text) => {
+            Binary::StringConcat
+                if self.catalog.dialect.converts_operands() || args.iter().all(is_text) =>
+            {
                 (Op::Textual, strict(Type::Text, args))
             }
             Binary::StringConcat => (Op::Other, strict(Type::Any, args)),
             Binary::Plus | Binary::Minus => (Op::Add, self.arithmetic(args)),
             Binary::Multiply => (Op::Other, self.arithmetic(args)),
-            // In SQLite, a division by zero gives NULL.
             Binary::Divide | Binary::Modulo => {
                 let is_nonzero = args[1].sql.parse().is_ok_and(|divisor: f64| divisor >= 1.0);
-                (
-                    Op::Other,
-                    self.arithmetic(args)
-                        .or_null_if(self.is_sqlite() && !is_nonzero),
-                )
+                let can_be_null = match self.catalog.dialect {
+                    Dialect::Postgres => false,
+                    // A division by zero gives NULL.
+                    Dialect::Sqlite => !is_nonzero,
+                };
+                (Op::Other, self.arithmetic(args).or_null_if(can_be_null))
             }
-            Binary::Arrow if self.is_sqlite() => {
-                (Op::Member, ValueType::UNKNOWN.into_json().or_null_if(true))
-            }
-            Binary::LongArrow if !self.is_sqlite() => {
-                (Op::Member, ValueType::of(Type::Text).or_null_if(true))
-            }
-            Binary::Arrow | Binary::LongArrow | Binary::HashArrow | Binary::HashLongArrow => {
-                (Op::Member, ValueType::UNKNOWN)
-            }
+            Binary::Arrow => match self.catalog.dialect {
+                Dialect::Postgres => (Op::Member, ValueType::UNKNOWN),
+                Dialect::Sqlite => (Op::Member, ValueType::UNKNOWN.into_json().or_null_if(true)),
+            },
+            Binary::LongArrow => match self.catalog.dialect {
+                Dialect::Postgres => (Op::Member, ValueType::of(Type::Text).or_null_if(true)),
+                Dialect::Sqlite => (Op::Member, ValueType::UNKNOWN),
+            },
+            Binary::HashArrow | Binary::HashLongArrow => (Op::Member, ValueType::UNKNOWN),
             _ => (Op::Other, ValueType::UNKNOWN),
         }
     }
@@ -342,7 +346,7 @@ impl Binder<'_> {
     pub(super) fn arithmetic(&self, args: &[Arc<Expr>]) -> ValueType {
         match self.common(args) {
             common if common.is_number() => common,
-            _ if self.is_sqlite() => strict(Type::Float, args),
+            _ if self.catalog.dialect.converts_operands() => strict(Type::Float, args),
             _ => strict(Type::Any, args),
         }
     }
@@ -366,7 +370,7 @@ impl Binder<'_> {
         match element.kind {
             _ if matches!(data_type, DataType::Array(_)) => element.into_array(Type::Array),
             Type::Int | Type::Float | Type::Text => element,
-            _ if self.is_sqlite() => ValueType::of(Type::Any),
+            _ if self.catalog.dialect.has_dynamic_types() => ValueType::of(Type::Any),
             _ => element,
         }
     }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use database::{Catalog, TableId, Type};
+use database::{Catalog, Dialect, TableId, Type};
 use sqlparser::ast::{
     self, FunctionArg, Ident, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias,
     TableFactor, TableWithJoins,
@@ -33,20 +33,19 @@ impl Binder<'_> {
         let mut deferred = Vec::new();
         for item in items {
             // In SQLite, a comma is a join like any other.
-            let left = if self.is_sqlite() {
-                first
-            } else {
-                self.next_side()
+            let left = match self.catalog.dialect {
+                Dialect::Postgres => self.next_side(),
+                Dialect::Sqlite => first,
             };
             self.factor(&item.relation);
             for join in &item.joins {
-                match self.join(left, join) {
-                    // SQLite's ON can name any table of the clause, even a later one.
-                    Some(condition) if self.is_sqlite() => {
-                        deferred.push((self.scope().joins.len() - 1, condition))
-                    }
-                    Some(condition) => self.join_condition(left, condition),
-                    None => {}
+                let Some(condition) = self.join(left, join) else {
+                    continue;
+                };
+                match self.catalog.dialect {
+                    Dialect::Postgres => self.join_condition(left, condition),
+                    // ON can name any table of the clause, even a later one.
+                    Dialect::Sqlite => deferred.push((self.scope().joins.len() - 1, condition)),
                 }
             }
         }
@@ -108,7 +107,7 @@ impl Binder<'_> {
         let fields = table.columns.iter().enumerate().map(|(index, column)| {
             let declared = ValueType::of_column(self.catalog, id, index);
             let ty = match view.map(|view| &view.fields[index].ty) {
-                Some(bound) if self.is_sqlite() => bound.clone(),
+                Some(bound) if self.catalog.dialect.has_dynamic_types() => bound.clone(),
                 Some(bound) => declared.refined(bound),
                 None => declared,
             };
@@ -245,7 +244,10 @@ impl Binder<'_> {
     }
 
     fn function_rows(&mut self, name: String, args: Vec<Arc<Expr>>) -> Query {
-        let is_json = self.is_sqlite() && name.starts_with("json");
+        let is_json = match self.catalog.dialect {
+            Dialect::Postgres => false,
+            Dialect::Sqlite => name.starts_with("json"),
+        };
         let call = self.node(Op::Call(name), args, ValueType::UNKNOWN, String::new());
         let field = |name: &str| Field {
             name: name.to_owned(),
@@ -353,13 +355,18 @@ impl Binder<'_> {
             let pair = [left_columns[in_left][0], right_sources[0]];
             self.scope().merged.push(pair);
             let [first, second] = pair.map(|column| self.column(column, name.clone()));
+            let compares_as_left = match self.catalog.dialect {
+                Dialect::Postgres => self.compare_alike(&first.ty, &second.ty),
+                Dialect::Sqlite => true,
+            };
             // Otherwise the merged column is the left one, with its rules of equality.
-            if keeps_right || !(self.is_sqlite() || self.compare_alike(&first.ty, &second.ty)) {
+            if keeps_right || !compares_as_left {
                 left_columns[in_left].extend(right_sources);
             }
             // Postgres lists merged columns first.
-            if !self.is_sqlite() {
-                self.scope().columns.push(left_columns.remove(in_left));
+            match self.catalog.dialect {
+                Dialect::Postgres => self.scope().columns.push(left_columns.remove(in_left)),
+                Dialect::Sqlite => {}
             }
         }
         self.scope()

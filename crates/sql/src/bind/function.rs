@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use database::Type;
+use database::{Dialect, Type};
 use sqlparser::ast::{
     Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments, ObjectName,
     WindowType,
@@ -122,7 +122,6 @@ impl Binder<'_> {
     fn aggregate(&self, name: &str, args: &[Arc<Expr>], has_rows: bool) -> Option<ValueType> {
         let ty = match (name, args) {
             ("count", _) => return Some(ValueType::of(Type::Int)),
-            ("total", _) if self.is_sqlite() => return Some(ValueType::of(Type::Float)),
             ("json_group_array", [arg]) => return Some(self.member(arg).into_array(Type::Json)),
             ("json_group_object", _) => return Some(ValueType::UNKNOWN.into_json()),
             ("json_agg" | "jsonb_agg", [arg]) => arg.ty.clone().into_array(Type::Json),
@@ -131,13 +130,15 @@ impl Binder<'_> {
             ("min" | "max", [_]) | ("bool_and" | "bool_or" | "every", _) => self.common(args),
             ("sum" | "avg", _) => self.number(args),
             ("string_agg" | "group_concat", [_, ..]) => strict(Type::Text, &args[..1]),
-            ("jsonb_group_array" | "jsonb_group_object" | "median", _)
-            | ("percentile" | "percentile_cont" | "percentile_disc", _)
-                if self.is_sqlite() =>
-            {
-                ValueType::UNKNOWN
-            }
-            _ => return None,
+            _ => match self.catalog.dialect {
+                Dialect::Postgres => return None,
+                Dialect::Sqlite => match name {
+                    "total" => return Some(ValueType::of(Type::Float)),
+                    "jsonb_group_array" | "jsonb_group_object" | "median" => ValueType::UNKNOWN,
+                    "percentile" | "percentile_cont" | "percentile_disc" => ValueType::UNKNOWN,
+                    _ => return None,
+                },
+            },
         };
         Some(ty.or_null_if(!has_rows))
     }
@@ -157,12 +158,22 @@ impl Binder<'_> {
             ("round", _) => self.number(args),
             ("concat", _) => ValueType::of(Type::Text),
             // Postgres also has these for ranges.
-            ("lower" | "upper", _) if has_text || self.is_sqlite() => strict(Type::Text, args),
+            ("lower" | "upper", _) if has_text || self.catalog.dialect.converts_operands() => {
+                strict(Type::Text, args)
+            }
             ("btrim" | "hex" | "initcap" | "left" | "lpad" | "ltrim" | "md5" | "repeat", _)
             | ("concat_ws" | "replace" | "right" | "rpad" | "rtrim" | "split_part", _) => {
                 strict(Type::Text, args)
             }
-            _ if self.is_sqlite() => self.sqlite_scalar(name, args),
+            _ => match self.catalog.dialect {
+                Dialect::Postgres => self.postgres_scalar(name, args),
+                Dialect::Sqlite => self.sqlite_scalar(name, args),
+            },
+        }
+    }
+
+    fn postgres_scalar(&self, name: &str, args: &[Arc<Expr>]) -> ValueType {
+        match (name, args) {
             ("now" | "current_date" | "current_timestamp", _) => ValueType::of(Type::Time),
             ("date" | "date_trunc", [.., time]) if time.ty.kind == Type::Time => {
                 strict(Type::Time, args)
@@ -207,7 +218,7 @@ impl Binder<'_> {
 
     /// A number whose exact type only Postgres knows.
     fn number(&self, args: &[Arc<Expr>]) -> ValueType {
-        if self.is_sqlite() {
+        if self.catalog.dialect.converts_operands() {
             strict(Type::Float, args)
         } else if args.iter().all(|arg| arg.ty.is_number()) {
             strict(Type::Any, args).with(Structure::Number)
@@ -254,9 +265,13 @@ impl Binder<'_> {
     fn member(&self, value: &Expr) -> ValueType {
         let is_direct =
             matches!(&value.op, Op::Call(name) | Op::Aggregate(name) if name.starts_with("json"));
+        let is_nested = match self.catalog.dialect {
+            Dialect::Postgres => true,
+            Dialect::Sqlite => is_direct,
+        };
         match value.ty.kind {
-            Type::Json if self.is_sqlite() && !is_direct => ValueType::UNKNOWN,
-            Type::Bool if self.is_sqlite() => ValueType {
+            Type::Json if !is_nested => ValueType::UNKNOWN,
+            Type::Bool if !self.catalog.dialect.has_booleans() => ValueType {
                 kind: Type::Int,
                 ..value.ty.clone()
             },

@@ -188,7 +188,10 @@ impl Binder<'_> {
         };
         let mut undeclared = Vec::from_iter(with.cte_tables.iter().map(declare)).into_iter();
         // In SQLite, every CTE sees itself and its siblings.
-        let is_recursive = with.recursive || self.is_sqlite();
+        let is_recursive = match self.catalog.dialect {
+            Dialect::Postgres => with.recursive,
+            Dialect::Sqlite => true,
+        };
         if is_recursive {
             self.context.ctes.extend(&mut undeclared);
         }
@@ -299,10 +302,6 @@ impl Binder<'_> {
             is_open: true,
             ..Query::default()
         }
-    }
-
-    fn is_sqlite(&self) -> bool {
-        self.catalog.dialect == Dialect::Sqlite
     }
 }
 

@@ -68,7 +68,11 @@ impl Binder<'_> {
         let qualifier = qualifiers.last();
         let Some((level, found)) = self.look_up(qualifier, name) else {
             // SQLite reads an unknown name in double quotes as a string. We allow that in views.
-            if self.is_sqlite() && self.context.depth > 1 && name.quote_style == Some('"') {
+            let is_string = match self.catalog.dialect {
+                Dialect::Postgres => false,
+                Dialect::Sqlite => self.context.depth > 1 && name.quote_style == Some('"'),
+            };
+            if is_string {
                 return self.string(self.spelling(name), sql);
             }
             self.not_found(name, self.unknown_column(name, &sql));
@@ -183,9 +187,10 @@ impl Binder<'_> {
 
     /// Returns the level of the scope in which the name is found.
     fn look_up(&self, qualifier: Option<&Ident>, name: &Ident) -> Option<(usize, Found)> {
-        let row = self
-            .occurrence(name)
-            .filter(|_| qualifier.is_none() && !self.is_sqlite());
+        let row = match self.catalog.dialect {
+            Dialect::Postgres => self.occurrence(name).filter(|_| qualifier.is_none()),
+            Dialect::Sqlite => None,
+        };
         for (level, scope) in self.context.scopes.iter().enumerate().rev() {
             let candidates = self.candidates(scope, qualifier);
             let is_open = |id: &&OccurrenceId| self.tree.occurrences[**id].is_open && row.is_none();
@@ -198,17 +203,20 @@ impl Binder<'_> {
             let found = match &self.columns_named(scope, qualifier, name)[..] {
                 [sources] => Found::Column(sources.clone()),
                 [_, ..] => return None,
-                [] => match (candidates.iter().find(is_open), &candidates[..], alias) {
-                    (Some(id), ..) => Found::Hidden(*id, self.tree.occurrences[*id].unknown_type()),
-                    (_, [id], _) if rowid && self.is_sqlite() => {
-                        Found::Hidden(*id, ValueType::of(Type::Int))
-                    }
-                    (.., Some(index)) if self.is_sqlite() => {
-                        Found::Alias(scope.outputs[index].ty.clone())
-                    }
+                [] if let Some(id) = candidates.iter().find(is_open) => {
+                    Found::Hidden(*id, self.tree.occurrences[*id].unknown_type())
+                }
+                [] => match self.catalog.dialect {
                     // Only SQLite continues with an outer occurrence of the same alias.
-                    (_, [_, ..], _) if qualifier.is_some() && !self.is_sqlite() => return None,
-                    _ => continue,
+                    Dialect::Postgres if qualifier.is_some() && !candidates.is_empty() => {
+                        return None;
+                    }
+                    Dialect::Postgres => continue,
+                    Dialect::Sqlite => match (&candidates[..], alias) {
+                        ([id], _) if rowid => Found::Hidden(*id, ValueType::of(Type::Int)),
+                        (_, Some(index)) => Found::Alias(scope.outputs[index].ty.clone()),
+                        _ => continue,
+                    },
                 },
             };
             return Some((level, found));
@@ -269,7 +277,10 @@ impl Binder<'_> {
             .filter(|id| self.tree.occurrences[**id].is_open);
         let is_owner_unknown = matches!(found, Found::Hidden(..)) && open.count() > 1;
         // On SQLite, a read under another schema is discarded.
-        let lacks_alias = alias.is_empty() && scope.is_policy && !self.is_sqlite();
+        let lacks_alias = match self.catalog.dialect {
+            Dialect::Postgres => alias.is_empty() && scope.is_policy,
+            Dialect::Sqlite => false,
+        };
         let mut skipped = self.context.scopes[level + 1..].iter();
         if skipped.any(|scope| !self.candidates(scope, qualifier).is_empty()) {
             let fix = match qualifier {
@@ -345,13 +356,13 @@ impl Binder<'_> {
 }
 
 pub(super) fn is_same_name(first: &str, second: &str, dialect: Dialect) -> bool {
-    first == second || dialect == Dialect::Sqlite && first.eq_ignore_ascii_case(second)
+    dialect.refers_to(first, true, second)
 }
 
 /// The name that an identifier stands for.
 pub(super) fn spelling(ident: &Ident, dialect: Dialect) -> String {
     match (ident.quote_style, dialect) {
         (None, Dialect::Postgres) => ident.value.to_ascii_lowercase(),
-        _ => ident.value.replace("\"\"", "\""),
+        (Some(_), Dialect::Postgres) | (_, Dialect::Sqlite) => ident.value.replace("\"\"", "\""),
     }
 }

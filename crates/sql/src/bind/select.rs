@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use database::Dialect;
 use sqlparser::ast::{
     self, Distinct, GroupByExpr, OrderByExpr, OrderBySort, SelectItem,
     SelectItemQualifiedWildcardKind,
@@ -55,7 +56,10 @@ impl Binder<'_> {
         let is_one_group = group_terms.is_empty() && projection.exprs.iter().any(is_aggregate);
         for (field, expr) in projection.fields.iter_mut().zip(&projection.exprs) {
             // SQLite allows plain columns beside aggregates. Without rows, they are NULL.
-            if is_one_group && self.is_sqlite() && has_plain_column(expr) {
+            if is_one_group
+                && self.catalog.dialect.allows_ungrouped_columns()
+                && has_plain_column(expr)
+            {
                 field.ty.widen();
             }
         }
@@ -147,7 +151,7 @@ impl Binder<'_> {
         // Postgres has aggregates that we do not know, but allows no plain column beside them.
         let mut columns = items.iter().filter_map(|item| item.column());
         let mut outputs = items.iter().chain(order.iter().map(|term| &term.expr));
-        let may_aggregate = !self.is_sqlite()
+        let may_aggregate = !self.catalog.dialect.allows_ungrouped_columns()
             && !columns.any(|column| scope.occurrences.contains(&column.occurrence))
             && outputs.any(|expr| expr.has_unknown_call());
         let bound = Arc::new(Select {
@@ -218,7 +222,15 @@ impl Binder<'_> {
             (_, Op::Column(column)) => self.field(*column).name.clone(),
             (ast::Expr::Identifier(name), _) => self.spelling(name),
             (ast::Expr::CompoundIdentifier(parts), _) => self.spelling(&parts[parts.len() - 1]),
-            _ if self.is_sqlite() => expr.to_string(),
+            _ => match self.catalog.dialect {
+                Dialect::Postgres => self.postgres_name(expr, bound),
+                Dialect::Sqlite => expr.to_string(),
+            },
+        }
+    }
+
+    fn postgres_name(&self, expr: &ast::Expr, bound: &Expr) -> String {
+        match (expr, &bound.op) {
             (ast::Expr::Nested(inner), _) => self.default_name(inner, bound),
             (ast::Expr::Cast { expr, .. } | ast::Expr::Collate { expr, .. }, _) => {
                 self.default_name(expr, &bound.args[0])

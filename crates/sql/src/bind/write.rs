@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use database::Dialect;
 use sqlparser::ast::{
     Assignment, AssignmentTarget, FromTable, Ident, Insert, ObjectName, OnConflictAction, OnInsert,
     SelectItem, SetExpr, Statement, TableObject, UpdateTableFromKind,
@@ -135,10 +136,12 @@ impl Binder<'_> {
     ) -> Query {
         // SQLite's RETURNING sees only the changed table.
         let target = self.target();
-        if self.is_sqlite() {
-            self.scope()
+        match self.catalog.dialect {
+            Dialect::Postgres => {}
+            Dialect::Sqlite => self
+                .scope()
                 .columns
-                .retain(|sources| Some(sources[0].occurrence) == target);
+                .retain(|sources| Some(sources[0].occurrence) == target),
         }
         let projection = self.projection(items.unwrap_or_default());
         let has_returning = items.is_some();

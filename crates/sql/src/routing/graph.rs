@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use database::{Catalog, Column, Comparison, Dialect, Table, TableId, Type};
+use database::{Catalog, Column, Comparison, Table, TableId, Type};
 
 use crate::bind::{ColumnRef, Expr, OccurrenceId, Op, Query, Select, Tree};
 use crate::predicate::Node;
@@ -218,7 +218,7 @@ impl<'a> Graph<'a> {
     fn separates_rows(&self, select: &Select, column: ColumnRef) -> bool {
         // Postgres allows only columns that are the same throughout a group.
         let is_grouped = select.groups.is_empty()
-            || self.catalog.dialect == Dialect::Postgres
+            || !self.catalog.dialect.allows_ungrouped_columns()
             || select
                 .groups
                 .iter()

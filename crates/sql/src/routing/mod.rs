@@ -184,13 +184,17 @@ impl Planner<'_> {
         let used = columns::used(&prepared.tree, self.catalog);
         let reaches = forest.iter().map(|member| {
             let occurrence = &prepared.tree.occurrences[member.table.occurrence];
+            let reads_unlisted_columns = match plan.dialect {
+                Dialect::Postgres => false,
+                Dialect::Sqlite => occurrence.is_read_whole,
+            };
             Reach {
                 id: member.table.id,
                 table: member.table.definition.clone(),
                 alias: occurrence.alias.clone(),
                 paths: member.paths.clone(),
                 columns: used[&member.table.id].clone(),
-                uses_unlisted_columns: occurrence.is_read_whole && plan.dialect == Dialect::Sqlite
+                uses_unlisted_columns: reads_unlisted_columns
                     || prepared.tree.has_opaque_names && !audit.is_confirmed
                     || self.options.role.is_some() && member.table.definition.has_row_security,
                 is_traced: member.is_traced,

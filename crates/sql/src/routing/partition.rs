@@ -14,7 +14,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Comparison, Dialect, Row, Type, Value};
+use database::{Comparison, Row, Type, Value};
 
 use super::forest::{Constraints, Member};
 use super::graph::{Graph, RelationId, TableUse, are_comparable};
@@ -352,7 +352,7 @@ fn order(
     whole: &Prepared,
     positions: &[usize],
 ) -> Option<Vec<Term>> {
-    let is_null_greatest = whole.text.dialect == Dialect::Postgres;
+    let is_null_greatest = whole.text.dialect.is_null_greatest();
     let terms = anchor
         .select
         .order
