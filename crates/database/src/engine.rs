@@ -138,24 +138,16 @@ pub trait Database: Debug + Send + Sync {
 
     /// Takes the lock `name` for `owner`, among all servers of a cluster, until it is unlocked or
     /// `duration` has passed. Returns false if it is taken. A single server always gets it.
-    async fn try_lock(&self, _name: &str, _owner: u64, _duration: Duration) -> Result<bool, Error> {
-        Ok(true)
-    }
+    async fn try_lock(&self, name: &str, owner: u64, duration: Duration) -> Result<bool, Error>;
 
     /// Releases a lock, if `owner` still has it.
-    async fn unlock(&self, _name: &str, _owner: u64) -> Result<(), Error> {
-        Ok(())
-    }
+    async fn unlock(&self, name: &str, owner: u64) -> Result<(), Error>;
 
     /// The payloads of some entries of the outbox, oldest first.
-    async fn outbox(&self) -> Result<Vec<String>, Error> {
-        Ok(Vec::new())
-    }
+    async fn outbox(&self) -> Result<Vec<String>, Error>;
 
     /// Removes entries from the outbox.
-    async fn clear_outbox(&self, _ids: Vec<String>) -> Result<(), Error> {
-        Ok(())
-    }
+    async fn clear_outbox(&self, ids: Vec<String>) -> Result<(), Error>;
 
     /// Runs an operator's SQL script, in one transaction unless it has its own, and returns the
     /// number of rows that it changed.
@@ -185,9 +177,7 @@ pub trait Database: Debug + Send + Sync {
 
     /// In a cluster, a value that two servers share only if their streams agree about the rows at
     /// every position. It describes the stream that started last.
-    fn generation(&self) -> Option<String> {
-        None
-    }
+    fn generation(&self) -> Option<String>;
 
     /// Like [`generation`](Self::generation), but only for these of the [`Capture::names`].
     fn generation_of(&self, _names: &BTreeSet<String>) -> Option<String> {

@@ -182,6 +182,15 @@ impl Database for Sqlite {
         self.readers.run(move |db| write::receipt(db, &key)).await
     }
 
+    /// A cluster cannot use SQLite, so no other server competes for the lock.
+    async fn try_lock(&self, _: &str, _: u64, _: Duration) -> Result<bool, Error> {
+        Ok(true)
+    }
+
+    async fn unlock(&self, _: &str, _: u64) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn outbox(&self) -> Result<Vec<String>, Error> {
         self.readers.run(|db| write::outbox(db)).await
     }
@@ -239,6 +248,10 @@ impl Database for Sqlite {
             Ok(false) => tracing::info!("the SQLite database is busy, so its triggers stay"),
             Err(error) => tracing::warn!(%error, "cannot remove the SQLite triggers"),
         }
+    }
+
+    fn generation(&self) -> Option<String> {
+        None
     }
 
     fn health(&self) -> Health {

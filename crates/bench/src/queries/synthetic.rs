@@ -1,6 +1,7 @@
 //! A read-only database that generates `todos`, and exposes the sink of its stream.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use database::{
@@ -101,12 +102,32 @@ impl Database for Synthetic {
         unsupported()
     }
 
+    async fn try_lock(&self, _: &str, _: u64, _: Duration) -> Result<bool, Error> {
+        unsupported()
+    }
+
+    async fn unlock(&self, _: &str, _: u64) -> Result<(), Error> {
+        unsupported()
+    }
+
+    async fn outbox(&self) -> Result<Vec<String>, Error> {
+        Ok(Vec::new())
+    }
+
+    async fn clear_outbox(&self, _: Vec<String>) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn execute(&self, _: &str) -> Result<u64, database::ScriptError> {
         Ok(unsupported()?)
     }
 
     async fn uninstall(&self) -> Result<Vec<String>, Error> {
         unsupported()
+    }
+
+    fn generation(&self) -> Option<String> {
+        None
     }
 
     fn health(&self) -> Health {
