@@ -3,7 +3,7 @@
 use database::{Description, Error, Row, Statement, Type, Value};
 use rusqlite::config::DbConfig;
 use rusqlite::types::{ToSqlOutput, ValueRef};
-use rusqlite::{Connection, Params, params_from_iter};
+use rusqlite::{Connection, Params, Rows, params_from_iter};
 
 use crate::error::{Failure, Result};
 
@@ -28,21 +28,48 @@ pub(crate) fn has_table(db: &Connection, name: &str) -> Result<bool> {
 
 /// Returns the rows of `statement`, unless they exceed `bytes_max`.
 pub(crate) fn run(db: &Connection, statement: &Statement, bytes_max: usize) -> Result<Vec<Row>> {
-    with_legacy_quotes(db, &statement.sql, || {
-        let mut prepared = db.prepare_cached(&statement.sql)?;
-        let mut rows = prepared.query(params_from_iter(statement.params.iter().map(encode)))?;
-        let (mut result, mut bytes) = (Vec::new(), 0);
-        while let Some(row) = rows.next()? {
-            let values = (0..row.as_ref().column_count()).map(|at| row.get_ref(at).map(decode));
-            let row = values.collect::<Result<Row, _>>()?;
-            bytes += Value::bytes(&row);
-            if bytes > bytes_max {
-                return Err(Error::TooLarge.into());
-            }
-            result.push(row);
-        }
+    let result = query(db, statement, |rows| collect(rows, bytes_max))?;
+    Ok(result.ok_or(Error::TooLarge)?)
+}
+
+/// Like [`run`], but completes the statement and returns `None` if its rows exceed `bytes_max`.
+pub(crate) fn run_to_end(
+    db: &Connection,
+    statement: &Statement,
+    bytes_max: usize,
+) -> Result<Option<Vec<Row>>> {
+    query(db, statement, |rows| {
+        let result = collect(rows, bytes_max)?;
+        while rows.next()?.is_some() {}
         Ok(result)
     })
+}
+
+fn query<T>(
+    db: &Connection,
+    statement: &Statement,
+    read: impl Fn(&mut Rows<'_>) -> Result<T>,
+) -> Result<T> {
+    with_legacy_quotes(db, &statement.sql, || {
+        let mut prepared = db.prepare_cached(&statement.sql)?;
+        read(&mut prepared.query(params_from_iter(statement.params.iter().map(encode)))?)
+    })
+}
+
+/// Stops, and returns `None`, once the rows exceed `bytes_max`.
+fn collect(rows: &mut Rows<'_>, bytes_max: usize) -> Result<Option<Vec<Row>>> {
+    let mut result = Vec::new();
+    let mut bytes = 0;
+    while let Some(row) = rows.next()? {
+        let values = (0..row.as_ref().column_count()).map(|at| row.get_ref(at).map(decode));
+        let row = values.collect::<Result<Row, _>>()?;
+        bytes += Value::bytes(&row);
+        if bytes > bytes_max {
+            return Ok(None);
+        }
+        result.push(row);
+    }
+    Ok(Some(result))
 }
 
 pub(crate) fn describe(db: &Connection, sql: &str) -> Result<Description> {

@@ -1,13 +1,11 @@
 //! Write transactions and their receipts.
 
-use database::{
-    OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Row, Statement, Value, Write, Written,
-};
-use rusqlite::{Connection, TransactionBehavior, params_from_iter};
+use database::{OUTBOX_RETENTION, RECEIPT_RETENTION, Receipt, Write, Written};
+use rusqlite::{Connection, TransactionBehavior};
 
 use crate::error::Result;
 use crate::log;
-use crate::statement::{decode, encode, has_table, run, select, with_legacy_quotes};
+use crate::statement::{has_table, run, run_to_end, select};
 
 pub(crate) fn create_receipts(db: &Connection) -> Result<()> {
     if has_table(db, "_tidings_mutations")? {
@@ -68,29 +66,6 @@ pub(crate) fn apply(db: &mut Connection, write: &Write, bytes_max: usize) -> Res
     }
     db.commit()?;
     Ok(Written::Applied(response))
-}
-
-/// Like [`run`], but completes the statement and returns `None` if its rows exceed `bytes_max`.
-fn run_to_end(
-    db: &Connection,
-    statement: &Statement,
-    bytes_max: usize,
-) -> Result<Option<Vec<Row>>> {
-    with_legacy_quotes(db, &statement.sql, || {
-        let mut prepared = db.prepare_cached(&statement.sql)?;
-        let mut rows = prepared.query(params_from_iter(statement.params.iter().map(encode)))?;
-        let mut result = Vec::new();
-        let mut bytes = 0;
-        while let Some(row) = rows.next()? {
-            if bytes <= bytes_max {
-                let values = (0..row.as_ref().column_count()).map(|at| row.get_ref(at).map(decode));
-                let row = values.collect::<Result<Row, _>>()?;
-                bytes += Value::bytes(&row);
-                result.push(row);
-            }
-        }
-        Ok((bytes <= bytes_max).then_some(result))
-    })
 }
 
 pub(crate) fn outbox(db: &Connection) -> Result<Vec<String>> {
