@@ -4,6 +4,7 @@
 
 mod caching;
 mod fake;
+mod released;
 mod reopening;
 mod requests;
 mod scripts;
