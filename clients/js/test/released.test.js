@@ -3,17 +3,24 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-const STORE = "Store createStore";
-const HOOKS = `${STORE} TidingsProvider useChannel useConnection useMutation useMutationQueue
-  useQuery useRecord`;
+const STORE = "Store createStore queryPages";
+const HOOKS = `${STORE} useChannel useConnection useMutation useMutationQueue usePages useQuery
+  useRecord`;
 
 const RELEASED = {
   "@tidings/client": "Channel Client Roster TidingsError Watch connect",
+  "@tidings/client/drizzle": "live",
   "@tidings/client/events": "EventLog EventLogError TidingsError connectEventLog",
-  "@tidings/client/persist": "createOfflineStore",
-  "@tidings/client/react": HOOKS,
-  "@tidings/client/solid": HOOKS,
+  "@tidings/client/kysely": "live",
+  "@tidings/client/live": "rowsOf",
+  "@tidings/client/persist": "createOfflineStore keyValueStorage",
+  "@tidings/client/prisma": "capture live",
+  "@tidings/client/react": `${HOOKS} TidingsProvider useSuspenseQuery`,
+  "@tidings/client/server": "live preload",
+  "@tidings/client/solid": `${HOOKS} TidingsProvider`,
   "@tidings/client/store": STORE,
+  "@tidings/client/svelte": `${HOOKS} setStore`,
+  "@tidings/client/vue": HOOKS,
   "@tidings/client/webtransport": "webTransport",
 };
 

@@ -1,7 +1,8 @@
 """Programs written against a release keep working.
 
 Each line of `released-COMMIT.txt` is a public name, a name with its parameters, or
-`CLASS < BASE`. The files were read from the released package with `inspect`. Do not edit them.
+`CLASS < BASE`. The files were read from the released package with `inspect`, and each has
+what its release adds. Do not edit them.
 """
 
 import inspect
@@ -50,6 +51,11 @@ def test_released_calls_are_accepted(line):
     name, _, parameters = line.removesuffix(")").partition("(")
     released = inspect.signature(eval(f"lambda {parameters}: None"))
     assert_compatible(inspect.signature(resolve_name(name)), released)
+
+
+def test_live_keeps_its_options():
+    released = {"user", "public", "key", "ttl_s", "refresh", "schema", "role", "claims"}
+    assert released <= tidings.LiveOptions.__optional_keys__
 
 
 def test_instances_keep_their_attributes():

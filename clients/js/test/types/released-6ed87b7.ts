@@ -7,12 +7,7 @@ import type * as react from "@tidings/client/react";
 import type * as solid from "@tidings/client/solid";
 import type * as store from "@tidings/client/store";
 import type * as webtransport from "@tidings/client/webtransport";
-
-/** The union of the space-separated words of a string. */
-type Words<Text> = Text extends `${infer First} ${infer Rest}` ? First | Words<Rest> : Text;
-type Includes<Union, Released extends Union> = Released;
-/** A function that accepts `Args` and returns a `Result`. */
-type Call<Fn extends (...args: never) => Result, Args extends Parameters<Fn>, Result> = Args;
+import type { Call, Includes, Words } from "./assertions.js";
 
 type Row = store.Row;
 type Log = events.EventLog;
