@@ -6,11 +6,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
 
-use crate::steps::{cargo_command, run, target};
+use crate::build;
+use crate::steps::{run, target};
 
 /// Becomes the program that runs the cluster, so that Ctrl-C waits for it to clean up.
 pub(crate) fn start() -> anyhow::Result<()> {
-    let mut build = cargo_command(&["build", "--workspace"]);
+    let mut build = build::cargo(&["build", "--profile=test", "--workspace"]);
     build.args(["--bin", "tidings", "--example", "cluster"]);
     run(build)?;
     let programs = target().join("debug");
@@ -21,7 +22,7 @@ pub(crate) fn start() -> anyhow::Result<()> {
 /// Repeats the silence check of CI on one cluster, with other faults in each round.
 pub(crate) fn soak(minutes: u64, seed: Option<u64>) -> anyhow::Result<()> {
     let seed = seed.unwrap_or(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
-    let mut test = cargo_command(&["test", "--workspace", "--test", "server"]);
+    let mut test = build::cargo(&["test", "--workspace", "--test", "server"]);
     test.args(["cluster::silence", "--", "--nocapture"])
         .env("TIDINGS_CLUSTER_MINUTES", minutes.to_string())
         .env("TIDINGS_CLUSTER_SEED", seed.to_string());

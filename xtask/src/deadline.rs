@@ -4,12 +4,12 @@
 //! A run that prints nothing for a whole deadline therefore has only stuck tests left.
 
 use std::io::{self, Read, Write};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 
 /// Several times what the slowest test takes on two busy cores.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(300);
@@ -20,7 +20,7 @@ pub(crate) fn run(
     mut command: Command,
     deadline: Duration,
     sink: &mut impl Write,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<ExitStatus> {
     let (mut pipe, writer) = io::pipe()?;
     command.stdin(Stdio::null());
     let spawned = command.stdout(writer.try_clone()?).stderr(writer).spawn();
@@ -45,9 +45,7 @@ pub(crate) fn run(
             }
         }
     }
-    let status = child.wait()?;
-    ensure!(status.success(), "ended with {status}");
-    Ok(())
+    Ok(child.wait()?)
 }
 
 /// Kills a process and its descendants. A process group would hide the tests from Ctrl-C.

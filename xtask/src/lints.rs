@@ -1,8 +1,8 @@
 //! `cargo xtask lint`: the format, lint and type checks of each language.
 
-use std::path::Path;
 use std::process::Command;
 
+use crate::build;
 use crate::clients::{self, PYTHON_CLIENT_DIR, npm, python};
 use crate::jobs::Job;
 use crate::steps::{self, cargo_command, root, target};
@@ -38,20 +38,9 @@ pub(crate) fn rustfmt() -> Job {
     Job::new("rustfmt", cargo_command(&["fmt", "--all", "--check"]))
 }
 
-/// Makes a `cargo test` command run Clippy and rustdoc's lints on what it compiles.
-///
-/// `cargo clippy` and `cargo doc` cannot use the output of a build, and would check all
-/// dependencies a second time.
-pub(crate) fn run_within(cargo_test: &mut Command) {
-    compile_with_clippy(cargo_test);
-    cargo_test.env("RUSTDOC", root().join("xtask/rustdoc-with-lints"));
-}
-
 /// Sets the variables that `cargo clippy -- --deny=warnings` sets.
 fn compile_with_clippy(cargo: &mut Command) {
-    let sibling = Path::new(cargo.get_program()).with_file_name("clippy-driver");
-    let driver = sibling.exists().then_some(sibling);
-    let driver = driver.unwrap_or_else(|| "clippy-driver".into());
+    let driver = build::clippy_driver().unwrap_or_else(|| "clippy-driver".into());
     cargo.env("RUSTC_WORKSPACE_WRAPPER", driver);
     cargo.env("CLIPPY_ARGS", "--deny=warnings__CLIPPY_HACKERY__");
 }

@@ -1,5 +1,6 @@
 //! Developer commands, run as `cargo xtask NAME`.
 
+mod build;
 mod clients;
 mod cluster;
 mod deadline;
@@ -11,13 +12,12 @@ mod macos;
 mod skipped;
 mod steps;
 mod suites;
+mod workspace;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-
-use crate::suites::Selection;
 
 /// Developer commands of Tidings.
 #[derive(Debug, Parser)]
@@ -64,20 +64,16 @@ enum Command {
         #[arg(long)]
         clients: bool,
     },
-    /// All tests. Installs and starts what they need.
-    Test {
-        /// Leave out the cluster, browsers, reference servers, packaging and the longest tests.
-        #[arg(long, conflicts_with_all = ["package", "rest"])]
-        quick: bool,
-        /// Also run all lints.
-        #[arg(long, conflicts_with_all = ["quick", "package", "rest"])]
-        lint: bool,
-        /// Only the Rust tests of this crate, such as `holds`.
-        #[arg(short, long, value_name = "CRATE")]
-        package: Vec<String>,
-        /// Passed on to `cargo test`, such as a test's name.
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        rest: Vec<String>,
+    /// Run all tests, some suites, or those that a change needs. Installs what they need.
+    Test(suites::Options),
+    /// Run the simulator of the live query core on fresh seeds, or replay one seed.
+    Simulate {
+        /// How long.
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+        minutes: u64,
+        /// Replay the schedule of this seed.
+        #[arg(long, conflicts_with = "minutes")]
+        seed: Option<u64>,
     },
     /// Only the tests that bring clients: the TypeScript one, a browser, and those of others.
     Clients,
@@ -112,13 +108,9 @@ fn main() -> ExitCode {
         Command::Lint { .. } => {
             lints::run(lints::rust()).and_then(|()| lints::clients().and_then(lints::run))
         }
-        Command::Test { lint: true, .. } => suites::test(Selection::AllAndLints),
-        Command::Test { quick: true, .. } => suites::test(Selection::Quick),
-        Command::Test { package, rest, .. } if package.is_empty() && rest.is_empty() => {
-            suites::test(Selection::All)
-        }
-        Command::Test { package, rest, .. } => suites::test_rust(&package, &rest),
-        Command::Clients => suites::test(Selection::Clients),
+        Command::Test(options) => suites::test(&options),
+        Command::Simulate { minutes, seed } => steps::simulate(minutes, seed),
+        Command::Clients => suites::test(&suites::Options::clients()),
         Command::Macos { rustc } => macos::check(rustc.as_deref()),
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),

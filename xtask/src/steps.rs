@@ -4,9 +4,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 
-use crate::clients;
+use crate::build::Build;
+use crate::{clients, workspace};
 
 /// Builds server and harness for speed and runs the harness.
 pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
@@ -39,6 +40,32 @@ pub(crate) fn soak(minutes: u64) -> anyhow::Result<()> {
         .args(["--test", "server", "silence::soak", "--", "--nocapture"])
         .env("TIDINGS_SOAK_MINUTES", minutes.to_string())
         .env("TIDINGS_SOAK_REPORT", report);
+    run(command)
+}
+
+/// Runs the simulator of the live query core on fresh seeds for `minutes`, or replays `seed`.
+pub(crate) fn simulate(minutes: u64, seed: Option<u64>) -> anyhow::Result<()> {
+    const TEST: &str = "simulator::schedules_keep_every_result_equal_to_its_sql";
+    let crates = workspace::crates()?;
+    let matcher = crates.iter().find(|member| member.name() == "matcher");
+    let mut build = Build::new(&crates);
+    build.unit_tests(matcher.as_slice())?;
+    let executable = build.executables.first();
+    let executable = executable.context("the crate `matcher` has no unit tests")?;
+    let names = executable.tests(&[TEST])?;
+    ensure!(
+        !names.is_empty(),
+        "the crate `matcher` has no test `{TEST}`"
+    );
+    let mut command = executable.command();
+    command.args(["--nocapture", TEST]);
+    match seed {
+        Some(seed) => command.env("TIDINGS_SIMULATOR_SEED", seed.to_string()),
+        None => command.env(
+            "TIDINGS_SIMULATOR_SECONDS",
+            minutes.saturating_mul(60).to_string(),
+        ),
+    };
     run(command)
 }
 
@@ -93,6 +120,21 @@ pub(crate) fn run(mut command: Command) -> anyhow::Result<()> {
         bail!("{command:?} ended with {status}");
     }
     Ok(())
+}
+
+/// Runs `command`, expects that it succeeds, and returns its standard output.
+pub(crate) fn output(mut command: Command) -> anyhow::Result<String> {
+    let output = command.output();
+    let output = output.with_context(|| format!("{command:?} could not be started"))?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        bail!(
+            "{command:?} ended with {}: {}",
+            output.status,
+            reason.trim()
+        );
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// True if `program` can be started.

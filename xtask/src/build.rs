@@ -1,0 +1,209 @@
+//! Compiles tests in one configuration, so that no command repeats the work of another.
+//!
+//! Cargo builds a crate again if its compiler wrapper or the features of a dependency differ. So
+//! every build here compiles with Clippy, and resolves the features of the whole workspace.
+//!
+//! `--workspace --lib` would build the unit tests of every library, and `--package=tidings-sql`
+//! alone resolves fewer features. A build therefore also selects the crates that have no library.
+//! Together they enable every feature, and `--lib` builds nothing for them.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+
+use crate::steps::{cargo_command, output, target};
+use crate::workspace::Crate;
+
+/// A compiled set of Rust tests.
+#[derive(Debug)]
+pub(crate) struct Executable {
+    pub(crate) path: PathBuf,
+    /// The name of its Cargo target.
+    pub(crate) name: String,
+    pub(crate) package_dir: PathBuf,
+    pub(crate) is_integration: bool,
+}
+
+impl Executable {
+    /// Reads one of Cargo's JSON messages.
+    fn parse(message: &Value) -> Option<Self> {
+        let path = message["executable"].as_str()?;
+        let manifest = Path::new(message["manifest_path"].as_str()?);
+        (message["profile"]["test"] == true).then_some(Self {
+            path: path.into(),
+            name: message["target"]["name"].as_str()?.to_owned(),
+            package_dir: manifest.parent()?.to_owned(),
+            is_integration: message["target"]["kind"][0] == "test",
+        })
+    }
+
+    /// Starts it as `cargo test` would.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.path);
+        command.env("CARGO_TARGET_DIR", target());
+        command.current_dir(&self.package_dir);
+        command
+    }
+
+    /// The names of its tests that contain one of `filters`, or all of them without filters.
+    pub(crate) fn tests(&self, filters: &[&str]) -> anyhow::Result<Vec<String>> {
+        let mut command = self.command();
+        command.args(["--list", "--"]).args(filters);
+        let list = output(command)?;
+        let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
+        Ok(names.map(str::to_owned).collect())
+    }
+}
+
+/// Runs Cargo, and collects what it reports.
+#[derive(Debug)]
+pub(crate) struct Build<'a> {
+    workspace: &'a [Crate],
+    pub(crate) executables: Vec<Executable>,
+    /// Cargo repeats the warnings of a crate that it does not compile again.
+    pub(crate) diagnostics: BTreeSet<String>,
+}
+
+impl<'a> Build<'a> {
+    pub(crate) fn new(workspace: &'a [Crate]) -> Self {
+        Self {
+            workspace,
+            executables: Vec::new(),
+            diagnostics: BTreeSet::new(),
+        }
+    }
+
+    /// Builds the tests of `crates`, and the server if `with_server` is set.
+    pub(crate) fn tests(&mut self, crates: &[&Crate], with_server: bool) -> anyhow::Result<()> {
+        if crates.len() == self.workspace.len() {
+            // This includes the server and the examples.
+            return self.run(cargo(&["test", "--no-run", "--workspace"]));
+        }
+        self.unit_tests(crates)?;
+        let mut targets = target_flags(crates, "test");
+        let mut packages = crates.to_vec();
+        if with_server {
+            // With an example among the targets, Cargo also resolves the features of the tests.
+            targets.extend(["--bin=tidings".to_owned(), "--example=echo".to_owned()]);
+            packages.extend(self.workspace.iter().find(|member| member.name() == "wire"));
+        }
+        if targets.is_empty() {
+            return Ok(());
+        }
+        let mut command = cargo(&["build", "--profile=test"]);
+        command.args(package_flags(self.workspace, &packages));
+        command.args(targets);
+        self.run(command)
+    }
+
+    pub(crate) fn unit_tests(&mut self, crates: &[&Crate]) -> anyhow::Result<()> {
+        let mut targets = target_flags(crates, "bin");
+        // `--lib` overrides a library's `test = false`.
+        let mut libraries = crates.to_vec();
+        libraries.retain(|member| !member.tested_targets("lib").is_empty());
+        targets.extend(libraries.first().map(|_| "--lib".to_owned()));
+        if targets.is_empty() {
+            return Ok(());
+        }
+        let mut command = cargo(&["test", "--no-run"]);
+        command.args(package_flags(self.workspace, &libraries));
+        command.args(targets);
+        self.run(command)
+    }
+
+    /// Prints the compiler's messages as they arrive, each of them once.
+    fn run(&mut self, mut command: Command) -> anyhow::Result<()> {
+        command.arg("--message-format=json").stdout(Stdio::piped());
+        let mut child = command.spawn().context("start cargo")?;
+        let stdout = child.stdout.take().expect("the output is piped");
+        for line in BufReader::new(stdout).lines() {
+            let message: Value = serde_json::from_str(&line?)?;
+            self.executables.extend(Executable::parse(&message));
+            if let Some(text) = message["message"]["rendered"].as_str()
+                && self.diagnostics.insert(text.to_owned())
+            {
+                eprint!("{text}");
+            }
+        }
+        ensure!(child.wait()?.success(), "the tests do not compile");
+        Ok(())
+    }
+}
+
+/// A Cargo command that compiles with Clippy, if it is installed.
+pub(crate) fn cargo(arguments: &[&str]) -> Command {
+    let mut command = cargo_command(arguments);
+    command.arg("--locked");
+    if let Some(driver) = clippy_driver() {
+        command.env("RUSTC_WORKSPACE_WRAPPER", driver);
+        // A change of this variable would compile every crate of the workspace again.
+        command.env("CLIPPY_ARGS", "");
+    }
+    command
+}
+
+/// Clippy's compiler: the one beside Cargo, or else the one on the path.
+pub(crate) fn clippy_driver() -> Option<PathBuf> {
+    let name = "clippy-driver";
+    let sibling = Path::new(cargo_command(&[]).get_program()).with_file_name(name);
+    if sibling.exists() {
+        return Some(sibling);
+    }
+    // Rustup's proxy is on the path even if the component is not installed.
+    let version = Command::new(name).arg("--version").output().ok()?;
+    version.status.success().then(|| name.into())
+}
+
+/// Selects `crates`, with the features that they have under `--workspace`.
+pub(crate) fn package_flags(workspace: &[Crate], crates: &[&Crate]) -> BTreeSet<String> {
+    let programs = workspace.iter().filter(|member| !member.has_library());
+    let selected = programs.chain(crates.iter().copied());
+    let flags = selected.map(|member| format!("--package={}", member.package));
+    flags.collect()
+}
+
+fn target_flags(crates: &[&Crate], kind: &str) -> Vec<String> {
+    let names = crates.iter().flat_map(|member| member.tested_targets(kind));
+    names.map(|name| format!("--{kind}={name}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workspace;
+
+    /// A line with the enabled features for each package that the tests of `selection` use.
+    fn features(selection: impl IntoIterator<Item = String>) -> BTreeSet<String> {
+        let mut tree = cargo_command(&["tree", "--locked", "--prefix=none", "--format={p} {f}"]);
+        tree.args(selection);
+        let text = output(tree).unwrap().replace(" (*)", "");
+        text.lines().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_build_of_one_crate_resolves_the_features_of_the_workspace() {
+        let crates = workspace::crates().unwrap();
+        let expected = features(["--workspace".to_owned()]);
+        let base = features(package_flags(&crates, &[]));
+        let is_in_base = |name: &String| {
+            base.iter()
+                .any(|line| line.starts_with(&format!("{name} ")))
+        };
+        // Selecting a crate only adds features, so the others need a check only for new packages.
+        let adds_packages = |member: &&Crate| !member.dependencies.iter().all(is_in_base);
+        let mut resolved = base.clone();
+        for member in crates.iter().filter(adds_packages) {
+            resolved.extend(features(package_flags(&crates, &[member])));
+        }
+        let different = Vec::from_iter(resolved.difference(&expected));
+        assert!(
+            different.is_empty(),
+            "these have more features under `--workspace`, so they would be built twice; \
+             enable those features in the root Cargo.toml: {different:#?}"
+        );
+    }
+}

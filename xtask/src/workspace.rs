@@ -1,0 +1,71 @@
+//! The crates of the workspace, as `cargo metadata` describes them.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use anyhow::Context;
+use serde_json::Value;
+
+use crate::steps::{cargo_command, output};
+
+/// A member of the workspace.
+#[derive(Debug)]
+pub(crate) struct Crate {
+    pub(crate) package: String,
+    pub(crate) dir: PathBuf,
+    /// The packages that it or its tests use.
+    pub(crate) dependencies: Vec<String>,
+    targets: Vec<Value>,
+}
+
+impl Crate {
+    fn parse(package: &Value) -> Option<Self> {
+        let manifest = PathBuf::from(package["manifest_path"].as_str()?);
+        let dependencies = package["dependencies"].as_array()?.iter();
+        let names = dependencies.filter_map(|dependency| dependency["name"].as_str());
+        Some(Self {
+            package: package["name"].as_str()?.to_owned(),
+            dir: manifest.parent()?.to_owned(),
+            dependencies: names.map(str::to_owned).collect(),
+            targets: package["targets"].as_array()?.clone(),
+        })
+    }
+
+    /// The name of its directory and of its suite, such as `holds`.
+    pub(crate) fn name(&self) -> &str {
+        self.package.trim_start_matches("tidings-")
+    }
+
+    pub(crate) fn has_library(&self) -> bool {
+        self.targets.iter().any(|target| target["kind"][0] == "lib")
+    }
+
+    /// The names of the targets that have tests. `kind` is `lib`, `bin` or `test`.
+    pub(crate) fn tested_targets(&self, kind: &str) -> Vec<&str> {
+        let is_tested = |target: &&Value| target["kind"][0] == kind && target["test"] == true;
+        let tested = self.targets.iter().filter(is_tested);
+        let names = tested.filter_map(|target| target["name"].as_str());
+        names.collect()
+    }
+}
+
+pub(crate) fn crates() -> anyhow::Result<Vec<Crate>> {
+    let command = cargo_command(&["metadata", "--format-version=1", "--no-deps"]);
+    let metadata: Value = serde_json::from_str(&output(command)?)?;
+    let packages = metadata["packages"].as_array();
+    let crates = packages.and_then(|packages| packages.iter().map(Crate::parse).collect());
+    crates.context("the output of `cargo metadata` has an unknown format")
+}
+
+/// The names of `changed` and of the crates that depend on it, directly or through others.
+pub(crate) fn dependents<'a>(crates: &'a [Crate], changed: &'a Crate) -> BTreeSet<&'a str> {
+    let mut names = BTreeSet::new();
+    let mut pending = vec![changed];
+    while let Some(next) = pending.pop() {
+        if names.insert(next.name()) {
+            let uses_next = |other: &&Crate| other.dependencies.contains(&next.package);
+            pending.extend(crates.iter().filter(uses_next));
+        }
+    }
+    names
+}
