@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use wire::events::APPEND_BYTES_MAX;
+
 /// The configurable limits.
 #[derive(Clone, Debug)]
 pub struct Limits {
@@ -19,9 +21,6 @@ impl Default for Limits {
         }
     }
 }
-
-/// The body of one append request.
-pub const APPEND_BYTES_MAX: usize = 16 << 20;
 
 /// Batches and guards in one atomic append. Its notifications stay below `PENDING_CHANGES_MAX`.
 pub const APPENDS_MAX: usize = 4_096;

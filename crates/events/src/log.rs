@@ -10,12 +10,13 @@ use storage::{Disk, Lock, Storage};
 use tokio::sync::oneshot;
 use tracing::warn;
 use wire::Seq;
+use wire::events::{ListPage, LogPage};
 
 use crate::cluster::Replica;
 use crate::config::Config;
 use crate::limits::Limits;
 use crate::model::{Command, Key, Layout, Scope, fault, segment};
-use crate::output::{AggregatePage, Committed, ListPage, LogPage, LogStats};
+use crate::output::{AggregatePage, Committed, LogStats};
 use crate::permission::Policies;
 use crate::store::{
     Epochs, ListOptions, LogOptions, OpenError, Opener, Progress, ReadOptions, Recovery, Reply,

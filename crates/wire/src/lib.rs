@@ -46,6 +46,7 @@ pub mod attachment;
 pub mod batch;
 pub mod close;
 pub mod deflate;
+pub mod events;
 pub mod limits;
 pub mod sse;
 pub mod sync;

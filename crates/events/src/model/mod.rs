@@ -22,6 +22,7 @@ pub(crate) use key::{segment, segments};
 pub(crate) use layout::Layout;
 pub use layout::Routing;
 pub(crate) use record::{Change, Entry, Record};
-pub use scope::{Op, Scope};
+pub use scope::Scope;
 pub use time_range::TimeRange;
 pub(crate) use transaction::{Lookup, Receipt, Totals, Transaction, Updates, Written};
+pub use wire::events::Op;

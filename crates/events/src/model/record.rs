@@ -6,9 +6,9 @@
 use serde::{Deserialize, Serialize};
 use wire::Seq;
 
+use super::Op;
 use super::command::IdempotencyKey;
 use super::event::{as_bytes, encode};
-use super::scope::Op;
 
 const FORMAT: u8 = 1;
 

@@ -5,43 +5,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use source::{Code, Fault};
+use wire::events::Op;
 
 use super::key::{Key, segment, segments};
 use crate::limits::SCOPE_KEYS_MAX;
-
-/// A kind of change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Op {
-    /// An aggregate was deleted.
-    Delete = 0,
-    /// Batches were appended.
-    Write = 1,
-    /// The floor was raised.
-    Trim = 3,
-    /// An incarnation began. Its first write follows.
-    Create = 5,
-}
-
-impl Op {
-    const ALL: [Self; 4] = [Self::Delete, Self::Write, Self::Trim, Self::Create];
-
-    /// The name in scopes and notifications.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Delete => "delete",
-            Self::Write => "write",
-            Self::Trim => "trim",
-            Self::Create => "create",
-        }
-    }
-
-    fn parse(text: &str) -> Result<Self, String> {
-        let is_it =
-            |op: &Self| text.eq_ignore_ascii_case(op.as_str()) || text.parse() == Ok(*op as u8);
-        let unknown = || format!("unknown op `{text}`; expected write, create, trim or delete");
-        Self::ALL.into_iter().find(is_it).ok_or_else(unknown)
-    }
-}
 
 /// A filter on changes. Every list is sorted, and an empty one does not restrict.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -139,7 +106,7 @@ impl Scope {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
             match name {
                 _ if seen.contains(&name) => return Err(format!("`{name}` is given twice")),
-                "op" => scope.ops = sorted(value, Op::parse)?,
+                "op" => scope.ops = ops(value)?,
                 "latency" => scope.latency = latency(value)?,
                 "part" => scope.part = Some(Part::parse(value)?),
                 "shard" => {
@@ -197,6 +164,21 @@ impl fmt::Display for Scope {
         self.shard
             .map_or(Ok(()), |shard| write!(f, ";shard={shard}"))
     }
+}
+
+/// Parses a list of names or codes, and sorts it by code.
+fn ops(list: &str) -> Result<Vec<Op>, String> {
+    let parse = |text: &str| {
+        let is_named =
+            |op: &Op| text.eq_ignore_ascii_case(op.as_str()) || text.parse() == Ok(op.code());
+        let unknown = || format!("unknown op `{text}`; expected write, create, trim or delete");
+        let all = [Op::Delete, Op::Write, Op::Trim, Op::Create];
+        all.into_iter().find(is_named).ok_or_else(unknown)
+    };
+    let mut ops = list.split(',').map(parse).collect::<Result<Vec<_>, _>>()?;
+    ops.sort_by_key(|op| op.code());
+    ops.dedup();
+    Ok(ops)
 }
 
 fn sorted<T: Ord>(list: &str, parse: fn(&str) -> Result<T, String>) -> Result<Vec<T>, String> {

@@ -1,11 +1,11 @@
 //! Lists orgs, types and aggregates.
 
 use source::Fault;
+use wire::events::{ListPage, Listed};
 use wire::{Cursor, Seq};
 
 use super::shard::Shard;
 use crate::model::{Aggregate, segments};
-use crate::output::{ListPage, Listed};
 
 /// The character after `/`. A name followed by it sorts after everything below that name.
 const AFTER_SLASH: char = '0';
@@ -47,7 +47,7 @@ impl Shard {
                 continue;
             }
             if is_leaf {
-                items.push(Listed::aggregate(key, &aggregate));
+                items.push(listed(key, &aggregate));
             } else {
                 let name = format!("{prefix}{}", segments(&key)[parent.len()]);
                 aggregates = snapshot.aggregates(&following(&name));
@@ -80,14 +80,12 @@ pub(crate) fn merge_pages(pages: Vec<(Vec<Listed>, Cursor)>, limit: usize) -> Li
     }
 }
 
-impl Listed {
-    pub(super) const fn aggregate(name: String, aggregate: &Aggregate) -> Self {
-        Self {
-            name,
-            incarnation: Some(aggregate.incarnation),
-            version: Some(aggregate.version),
-            floor: Some(aggregate.floor),
-            deleted: !aggregate.is_live(),
-        }
+pub(super) const fn listed(name: String, aggregate: &Aggregate) -> Listed {
+    Listed {
+        name,
+        incarnation: Some(aggregate.incarnation),
+        version: Some(aggregate.version),
+        floor: Some(aggregate.floor),
+        deleted: !aggregate.is_live(),
     }
 }

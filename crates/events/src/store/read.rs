@@ -5,11 +5,13 @@ use std::ops::ControlFlow;
 
 use source::Fault;
 use wire::Seq;
+use wire::events::Batch;
 
+use super::list::listed;
 use super::shard::{Shard, journal_fault};
 use crate::limits::{EVENTS_MAX, PAGE_BYTES_MAX, PAGE_ITEMS_MAX};
 use crate::model::{Aggregate, Change, Chunk, Lookup, Record, Scope, fault};
-use crate::output::{AggregatePage, EventBatch, Listed, StoredEvent, rfc3339};
+use crate::output::{AggregatePage, decode_events, rfc3339};
 
 /// For a scope of at most this many aggregates, the index shows whether any of them changed.
 const LOOKUPS_MAX: usize = 64;
@@ -78,12 +80,12 @@ impl Shard {
                         false => self.read(key, options),
                     };
                 }
-                let events = StoredEvent::decode(events, &options.types)
-                    .ok_or_else(|| self.unreadable(seq))?;
+                let events =
+                    decode_events(events, &options.types).ok_or_else(|| self.unreadable(seq))?;
                 count += events.len();
                 if !events.is_empty() {
                     let (cursor, at) = (self.cursor(seq), rfc3339(record.at_ms));
-                    batches.push(EventBatch {
+                    batches.push(Batch {
                         version,
                         cursor,
                         at,
@@ -99,7 +101,7 @@ impl Shard {
         }
         Ok(AggregatePage {
             next: locations.next().transpose()?.map(|(version, _)| version),
-            aggregate: Listed::aggregate(key.to_owned(), &aggregate),
+            aggregate: listed(key.to_owned(), &aggregate),
             cursor: self.cursor(head),
             batches,
         })

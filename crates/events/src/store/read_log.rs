@@ -1,12 +1,13 @@
 //! Reads a page of a shard in commit order, or in its reverse.
 
 use source::{Code, Fault};
+use wire::events::{LogEntry, LogPage};
 use wire::{Cursor, GapReason, Seq};
 
 use super::shard::Shard;
 use crate::limits::{EVENTS_MAX, PAGE_BYTES_MAX};
 use crate::model::{Change, Entry, Lookup, Op, Record, Scope, TimeRange};
-use crate::output::{LogEntry, LogPage, StoredEvent, rfc3339};
+use crate::output::{decode_events, rfc3339};
 
 /// Backwards, each record is looked up on its own, which costs as much as scanning this many bytes.
 const LOOKUP_BYTES: usize = 512;
@@ -104,8 +105,7 @@ impl Shard {
                         .aggregate(entry.key)?
                         .is_readable(entry.incarnation, own);
                 if is_readable {
-                    events =
-                        StoredEvent::decode(encoded, types).ok_or_else(|| self.unreadable(seq))?;
+                    events = decode_events(encoded, types).ok_or_else(|| self.unreadable(seq))?;
                 }
                 if events.is_empty() {
                     return Ok(None);
@@ -116,7 +116,7 @@ impl Shard {
             Change::Create { .. } | Change::Delete { .. } => {}
         }
         Ok(Some(LogEntry {
-            op: entry.change.op().as_str(),
+            op: entry.change.op(),
             name: entry.key.to_owned(),
             incarnation: entry.incarnation,
             version,

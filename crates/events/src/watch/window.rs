@@ -73,7 +73,7 @@ impl Notice {
     }
 
     fn id(&self, op: Op) -> (Arc<str>, u64, u8) {
-        (self.key.clone(), self.incarnation, op as u8)
+        (self.key.clone(), self.incarnation, op.code())
     }
 
     fn to_item(&self, cursor: Cursor, scope: usize, more: bool) -> Item {
@@ -81,7 +81,7 @@ impl Notice {
         let notification = Notification {
             cursor: &cursor,
             op: self.op.as_str(),
-            code: self.op as u8,
+            code: self.op.code(),
             name: &self.key,
             incarnation: self.incarnation,
             from: of(Op::Write, self.from),

@@ -5,11 +5,12 @@ mod write;
 
 use events::input::{AtomicAppend, NewEvent};
 use events::limits::PAGE_ITEMS_MAX;
-use events::output::{AggregatePage, ListPage, LogPage, LogStats};
+use events::output::{AggregatePage, LogStats};
 use events::{EventLog, Key};
 use hyper::Method;
 use source::{Code, Fault};
 use tidings_http::route::{Content, Parameter, Reply, Shape};
+use wire::events::{ListPage, LogPage};
 
 use crate::app::{Call, Route};
 

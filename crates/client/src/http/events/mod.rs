@@ -23,11 +23,9 @@ mod project;
 mod requests;
 mod watch;
 
-pub use messages::{
-    AggregatePage, Append, Appended, AppendedAtomically, Batch, Event, ListPage, Listed, LogEntry,
-    LogPage, Notification, Op,
-};
+pub use messages::{AggregatePage, Append, Appended, AppendedAtomically, Notification};
 pub use position::Position;
 pub use project::{Projection, Step};
 pub use requests::{AppendOptions, EventLog, ListOptions, LogOptions, ReadOptions, Recreate};
 pub use watch::{EventWatch, WatchUpdate};
+pub use wire::events::{Batch, Event, ListPage, Listed, LogEntry, LogPage, Op};

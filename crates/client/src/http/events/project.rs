@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tracing::warn;
+use wire::events::LogEntry;
 
 use super::super::api::ApiError;
-use super::messages::LogEntry;
 use super::position::Position;
 use super::requests::EventLog;
 use super::watch::{EventWatch, WatchUpdate};

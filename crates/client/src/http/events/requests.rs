@@ -9,11 +9,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use wire::Cursor;
+use wire::events::{Event, ListPage, LogPage};
 
 use super::super::api::{ApiError, HttpClient, escaped};
-use super::messages::{
-    AggregatePage, Append, Appended, AppendedAtomically, Event, ListPage, LogPage,
-};
+use super::messages::{AggregatePage, Append, Appended, AppendedAtomically};
 
 /// Several times the largest page.
 const RESPONSE_LEN_MAX: usize = 256 << 20;
