@@ -42,6 +42,7 @@ const LAYERS: &[&str] = &[
     "tidings-web",
     "tidings-client",
     "tidings-relay",
+    "tidings-commands",
     "tidings-server",
     "tidings-testkit",
     "tidings-bench",

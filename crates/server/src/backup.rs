@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use bytesize::ByteSize;
 use clap::Args;
+use commands::stderr::{self, say};
 use documents::{Backup, BackupEntry};
 use events::EventLog;
 use jiff::Timestamp;
 use storage::{Disk, Mode};
 
 use crate::config::{ConfigError, DatabaseUrl, FileFlags, Flag, Settings};
-use crate::stderr::{self, say};
 use archive::Writer;
 pub(crate) use restore::{RestoreArgs, check_no_restore, restore};
 pub(crate) use staging::restart_histories;

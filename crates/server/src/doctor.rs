@@ -26,14 +26,14 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use commands::stderr::say;
+use commands::terminal::{printable_json, printable_lines};
 use jiff::Timestamp;
 use rustix::fs::{Access, access};
 
 use crate::config::{FileFlags, Flag, Settings};
 use crate::holder::Holder;
 use crate::outcome;
-use crate::stderr::say;
-use crate::terminal::{printable_json, printable_lines};
 use finding::{Finding, Level};
 
 /// Arguments of `tidings doctor`.
@@ -197,7 +197,7 @@ fn begin_epoch(settings: &Settings) -> anyhow::Result<()> {
         "data directory {data} does not exist"
     );
     let (documents, head) = crate::rollback::start_epochs(settings)?;
-    crate::owner::warn_if_different(&settings.data);
+    commands::owner::warn_if_different(&settings.data);
     say!("{data} contains {documents} documents; the current cursor is {head}.");
     say!("Started a new epoch: reconnecting watchers will receive a gap.");
     Ok(())

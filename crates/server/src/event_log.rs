@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use anyhow::Context;
+use commands::stderr;
 use events::{Config, EventLog, OpenError, Progress, Recovery};
 
 use crate::config::Settings;
-use crate::stderr;
 
 /// Opens the log off the runtime, unless HTTP is off or the server is a relay. Cancelling it
 /// leaves the opening running.

@@ -3,14 +3,14 @@
 use std::fmt;
 use std::io::{self, IsTerminal};
 
+use commands::stderr::say;
+use commands::terminal::printable;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::{DefaultFields, FmtSpan, FormatFields, Writer};
 
 use crate::config::{ConfigError, LogFormat};
-use crate::stderr::say;
-use crate::terminal::printable;
 
 /// Parses a filter, and accepts the level names of other logging libraries.
 pub(crate) fn filter(text: &str) -> Result<EnvFilter, ConfigError> {

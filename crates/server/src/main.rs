@@ -22,12 +22,9 @@ mod migrate;
 mod new_epoch;
 mod open_files;
 mod outcome;
-mod owner;
 mod reload;
 mod rollback;
 mod serve;
-mod stderr;
-mod terminal;
 mod token;
 mod validity;
 

@@ -13,11 +13,11 @@ use auth::Keyring;
 use bucket::BucketUrl;
 use bus::Bus;
 use clap::Args;
+use commands::stderr::{self, say};
 use documents::{FileStore, OpenError};
 use events::{EventLog, Recovery};
 
 use crate::config::{FileFlags, Settings};
-use crate::stderr::{self, say};
 use crate::{backup, engine, event_log};
 
 /// The variables that start with these apply to the cluster only.
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &MigrateArgs) -> anyhow::Result<()> {
     backup::check_data_exists(&source)?;
     // Its lock keeps servers out until the end.
     let store = open_documents(&source)?;
-    crate::owner::warn_if_different(&source.data);
+    commands::owner::warn_if_different(&source.data);
     let log = open_events(&source, &target)?;
     if url.is_some() {
         check_protected(&source, &target)?;

@@ -2,10 +2,10 @@
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use commands::stderr::say;
 
 use crate::config::{FileFlags, Settings};
 use crate::engine;
-use crate::stderr::say;
 
 /// Arguments of `tidings new-epoch`.
 #[derive(Args, Debug)]

@@ -3,9 +3,10 @@
 use std::io;
 use std::process::ExitCode;
 
+use commands::stderr::say;
+
 use crate::config::ConfigError;
 use crate::serve::AccessError;
-use crate::stderr::say;
 
 /// The command line or the configuration can't be used.
 const BAD_USAGE: u8 = 2;

@@ -8,6 +8,8 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use client::Trust;
 use client::http::HttpUrl;
+use commands::stderr::say;
+use commands::terminal::printable;
 use http_body_util::Full;
 use hyper::Request;
 use serde::{Deserialize, Serialize};
@@ -15,8 +17,6 @@ use tokio::time::timeout;
 
 use crate::config::{ConfigError, FileFlags, Flag, Settings};
 use crate::engine;
-use crate::stderr::say;
-use crate::terminal::printable;
 
 /// Planning and capturing a table can each wait for the database's locks.
 pub(crate) const RELOAD_TIMEOUT: Duration = Duration::from_secs(120);

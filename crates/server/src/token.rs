@@ -10,11 +10,11 @@ use std::path::Path;
 use anyhow::Context;
 use auth::{Keyring, Listing, NewToken, Pattern};
 use clap::{Args, Subcommand};
+use commands::stderr::say;
+use commands::terminal::{printable_json, printable_lines};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::config::{FileFlags, Settings, value};
-use crate::stderr::say;
-use crate::terminal::{printable_json, printable_lines};
 
 /// Arguments of `tidings token`.
 #[derive(Args, Debug)]

@@ -9,14 +9,13 @@ use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
+use commands::stderr;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use storage::Mode;
 use tar::{EntryType, Header};
 use tempfile::NamedTempFile;
-
-use crate::stderr;
 
 /// The directory of the archive that corresponds to the data directory.
 pub(super) const DATA_DIR: &str = "data";

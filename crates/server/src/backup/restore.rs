@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
+use commands::stderr::say;
 use jiff::Timestamp;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
@@ -23,7 +24,6 @@ use super::{
 };
 use crate::config::Settings;
 use crate::holder::Holder;
-use crate::stderr::say;
 
 const LOCK_FILE: &str = ".tidings/lock";
 const STAGING_DIR: &str = ".tidings/restoring";
@@ -79,7 +79,7 @@ pub(crate) fn restore(args: &RestoreArgs) -> anyhow::Result<()> {
     target
         .replace(&disk)
         .context("the restore is incomplete; correct the cause and repeat it with `--force`")?;
-    crate::owner::warn_if_different(&settings.data);
+    commands::owner::warn_if_different(&settings.data);
     say!(
         "Restored the backup of {} to {} ({documents} documents){}.",
         archive.created,

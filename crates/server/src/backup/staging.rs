@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use commands::stderr::{self, say};
 use documents::FileStore;
 use events::{EventLog, Recovery};
 use jiff::Timestamp;
@@ -17,7 +18,6 @@ use wire::Epoch;
 
 use super::{HISTORY_DIRS, HOLDS_DIR};
 use crate::event_log;
-use crate::stderr::{self, say};
 
 /// Prepares the unpacked data directory `root`, and returns its number of documents.
 pub(super) fn start_epochs(root: &Path) -> anyhow::Result<usize> {

@@ -1,43 +1,26 @@
-//! The client commands: what a terminal says to a server.
+//! Lists the client commands, and implements those that read the configuration or open the
+//! database. The [`commands`] crate has the others.
 //!
 //! Data goes to stdout, everything else to stderr. A reader that closes the pipe ends a command
-//! quietly and with success. How a command ends is its exit code: see [`failure::Failure`].
+//! quietly and with success. How a command ends is its exit code: see [`Failure`].
 
-mod append;
-mod archive;
-mod connect;
-mod edit;
-mod emit;
 mod events;
-mod export;
-mod failure;
-mod fetch;
-mod graph;
 mod hold;
-mod import;
 mod init;
 mod interface;
-mod lines;
-mod list;
-mod lookup;
-mod mailbox;
-mod mcp;
-mod mutate;
-mod output;
-mod publish;
 mod query;
-mod search;
-mod source;
 mod sql;
-mod versions;
-mod watch;
-mod web;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use commands::{
+    Failure, Run, append, archive, edit, emit, export, fetch, graph, import, list, lookup, mailbox,
+    mcp, mutate, publish, search, versions, watch,
+};
 
-use failure::Failure;
+use crate::config::ConfigError;
+use crate::outcome::told;
 pub(crate) use interface::typescript;
 
 /// A command that uses a server or the database.
@@ -129,30 +112,43 @@ pub(crate) fn run(command: ClientCommand) -> ExitCode {
 
 async fn dispatch(command: ClientCommand) -> Result<(), Failure> {
     match command {
-        ClientCommand::Append(args) => append::run(&args).await,
-        ClientCommand::Archive(args) => archive::run(&args).await,
-        ClientCommand::Check(args) => interface::check(&args).await,
-        ClientCommand::Edit(args) => edit::run(&args).await,
-        ClientCommand::Emit(args) => emit::run(&args).await,
-        ClientCommand::Events(command) => events::run(command).await,
-        ClientCommand::Export(args) => export::run(&args).await,
-        ClientCommand::Fetch(args) => fetch::run(&args).await,
-        ClientCommand::Graph(args) => graph::run(&args).await,
+        ClientCommand::Append(args) => args.run().await,
+        ClientCommand::Archive(args) => args.run().await,
+        ClientCommand::Check(args) => interface::check(&args).await.map_err(classify),
+        ClientCommand::Edit(args) => args.run().await,
+        ClientCommand::Emit(args) => args.run().await,
+        ClientCommand::Events(command) => events::run(&command).await,
+        ClientCommand::Export(args) => args.run().await,
+        ClientCommand::Fetch(args) => args.run().await,
+        ClientCommand::Graph(args) => args.run().await,
         ClientCommand::Hold(command) => hold::run(&command).await,
-        ClientCommand::Import(args) => import::run(&args).await,
-        ClientCommand::Init(args) => init::run(&args).await,
-        ClientCommand::List(args) => list::run(&args).await,
-        ClientCommand::Lookup(args) => lookup::run(&args).await,
-        ClientCommand::Mailbox(command) => mailbox::run(&command).await,
-        ClientCommand::Mcp(args) => mcp::run(&args).await,
-        ClientCommand::Mutate(args) => mutate::run(&args).await,
-        ClientCommand::Publish(args) => publish::run(&args).await,
+        ClientCommand::Import(args) => args.run().await,
+        ClientCommand::Init(args) => init::run(&args).await.map_err(classify),
+        ClientCommand::List(args) => args.run().await,
+        ClientCommand::Lookup(args) => args.run().await,
+        ClientCommand::Mailbox(command) => command.run().await,
+        ClientCommand::Mcp(args) => args.run().await,
+        ClientCommand::Mutate(args) => args.run().await,
+        ClientCommand::Publish(args) => args.run().await,
         ClientCommand::Query(command) => query::run(&command).await,
-        ClientCommand::Search(args) => search::run(&args).await,
-        ClientCommand::Sql(args) => sql::run(&args).await,
-        ClientCommand::Types(flags) => interface::types(&flags).await,
-        ClientCommand::Uninstall(args) => sql::uninstall(&args).await,
-        ClientCommand::Versions(args) => versions::run(&args).await,
-        ClientCommand::Watch(args) => watch::run(&args).await,
+        ClientCommand::Search(args) => args.run().await,
+        ClientCommand::Sql(args) => sql::run(&args).await.map_err(classify),
+        ClientCommand::Types(flags) => interface::types(&flags).await.map_err(classify),
+        ClientCommand::Uninstall(args) => sql::uninstall(&args).await.map_err(classify),
+        ClientCommand::Versions(args) => args.run().await,
+        ClientCommand::Watch(args) => args.run().await,
     }
+}
+
+/// Chooses the exit code for an error of a command in this crate.
+fn classify(error: anyhow::Error) -> Failure {
+    error
+        .downcast()
+        .unwrap_or_else(|error| match error.downcast_ref() {
+            Some(database::Error::Unavailable(_) | database::Error::Locked) => {
+                Failure::unreachable(told(&error))
+            }
+            _ if error.is::<ConfigError>() => Failure::usage(told(&error)),
+            _ => Failure::no(told(&error)),
+        })
 }

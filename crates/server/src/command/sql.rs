@@ -3,15 +3,15 @@
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 
+use anyhow::bail;
 use clap::Args;
+use commands::stderr::say;
+use commands::{Failure, Output};
 use database::{ScriptError, ScriptPlace};
 use serde_json::json;
 
-use super::failure::Failure;
-use super::output::Output;
 use crate::config::Settings;
 use crate::engine::{self, Checked, DatabaseFlags};
-use crate::stderr::say;
 
 /// Arguments of `tidings sql`.
 #[derive(Args, Debug)]
@@ -45,7 +45,7 @@ pub(crate) struct UninstallArgs {
     json: bool,
 }
 
-pub(super) async fn run(args: &SqlArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &SqlArgs) -> anyhow::Result<()> {
     let source = match (&args.statement, &args.file) {
         (None, Some(path)) => path.display().to_string(),
         (None, None) => "stdin".to_owned(),
@@ -69,7 +69,7 @@ pub(super) async fn run(args: &SqlArgs) -> Result<(), Failure> {
     };
     let script = script.trim_start_matches('\u{feff}');
     let Some(verb) = script.split_whitespace().next() else {
-        return Err(Failure::usage("no SQL to run").fix("pass a statement, or --file FILE"));
+        bail!(Failure::usage("no SQL to run").fix("pass a statement, or --file FILE"));
     };
     let open = if args.create {
         engine::create
@@ -85,7 +85,7 @@ pub(super) async fn run(args: &SqlArgs) -> Result<(), Failure> {
         "{changed} row{} changed",
         if changed == 1 { "" } else { "s" }
     );
-    Output::new(args.json).line(&json!({ "changed": changed }), &[&text])
+    Ok(Output::new(args.json).line(&json!({ "changed": changed }), &[&text])?)
 }
 
 /// Refuses a file of which a database would run only a part.
@@ -107,15 +107,13 @@ fn decode(source: &str, bytes: &[u8]) -> Result<String, Failure> {
 }
 
 /// Adds the line of the statement that failed.
-fn locate(source: &str, script: &str, ScriptError { error, place }: ScriptError) -> Failure {
+fn locate(source: &str, script: &str, ScriptError { error, place }: ScriptError) -> anyhow::Error {
     let line = place.and_then(|place| match place {
         ScriptPlace::Offset(offset) => Some(line_at(script, offset)),
         ScriptPlace::Statement(index) => sql::statement_line(script, index),
     });
     match line {
-        Some(line) => anyhow::Error::new(error)
-            .context(format!("{source}:{line}"))
-            .into(),
+        Some(line) => anyhow::Error::new(error).context(format!("{source}:{line}")),
         None => error.into(),
     }
 }
@@ -124,7 +122,7 @@ fn line_at(script: &str, offset: usize) -> usize {
     script[..offset].matches('\n').count() + 1
 }
 
-async fn uninstall_unused(settings: &Settings) -> Result<Vec<String>, Failure> {
+async fn uninstall_unused(settings: &Settings) -> anyhow::Result<Vec<String>> {
     let database = engine::open(settings)?;
     let checked = Checked::open(settings).await?;
     let capture = checked.map(|checked| checked.schema.possible_capture());
@@ -137,7 +135,7 @@ async fn uninstall_unused(settings: &Settings) -> Result<Vec<String>, Failure> {
     Ok(removed)
 }
 
-pub(super) async fn uninstall(args: &UninstallArgs) -> Result<(), Failure> {
+pub(super) async fn uninstall(args: &UninstallArgs) -> anyhow::Result<()> {
     let settings = args.database.settings()?;
     let removed = if args.unused {
         uninstall_unused(&settings).await?
@@ -150,7 +148,8 @@ pub(super) async fn uninstall(args: &UninstallArgs) -> Result<(), Failure> {
         say!("The database contains nothing that Tidings installed.");
     }
     let mut output = Output::new(args.json);
-    removed
-        .iter()
-        .try_for_each(|it| output.line(&json!({ "removed": it }), &["removed", it]))
+    for name in &removed {
+        output.line(&json!({ "removed": name }), &["removed", name])?;
+    }
+    Ok(())
 }

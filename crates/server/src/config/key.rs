@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use commands::terminal::printable;
 use rows::Values;
 
 use super::error::BACKSLASH_FIX;
 use super::secret::{SECRET_LEN_MIN, Secret};
 use super::{ConfigError, NotifyRoot, Settings, value};
-use crate::terminal::printable;
 
 pub(super) type Field<T> = fn(&mut Settings) -> &mut T;
 

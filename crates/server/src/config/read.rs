@@ -4,6 +4,8 @@ use std::ffi::{OsStr, OsString};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use commands::stderr::say;
+
 use super::key::Key;
 use super::location::Locations;
 use super::queries::{self, QueryTables};
@@ -11,7 +13,6 @@ use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
 use super::{channels, database_url, keys, suggest, value};
-use crate::stderr::say;
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {

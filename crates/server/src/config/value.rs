@@ -2,15 +2,8 @@
 //!
 //! Each conversion returns `None` for a string that it does not recognise.
 
-use std::path::Path;
-
 use bytesize::ByteSize;
-use jiff::{SignedDuration, Span, SpanRelativeTo};
-
-/// Removes the line ending that `echo`, an editor or a CRLF file leaves after a value.
-pub(crate) fn without_line_ending(text: &str) -> &str {
-    text.trim_end_matches(['\r', '\n'])
-}
+pub(crate) use commands::value::{duration, path, without_line_ending};
 
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match &*text.to_ascii_lowercase() {
@@ -26,13 +19,6 @@ pub(super) fn integer(text: &str) -> Option<u64> {
 
 pub(super) fn bytes(text: &str) -> Option<u64> {
     integer(text).or_else(|| Some(text.parse::<ByteSize>().ok()?.as_u64()))
-}
-
-/// A duration with units, such as `20s`, `1h30m` or `7 days`.
-pub(crate) fn duration(text: &str) -> Option<SignedDuration> {
-    let span: Span = text.parse().ok()?;
-    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
-    (!duration.is_negative()).then_some(duration)
 }
 
 pub(super) fn milliseconds(text: &str) -> Option<u64> {
@@ -66,19 +52,4 @@ pub(super) fn address(text: &str) -> Option<String> {
 pub(super) fn list(text: &str) -> Option<String> {
     let items: Vec<String> = text.parse::<toml::Value>().ok()?.try_into().ok()?;
     Some(items.join(","))
-}
-
-/// Expands `~` and removes a line ending, unless a file has exactly the given name: it may hold
-/// the data of an earlier start.
-pub(crate) fn path(typed: &str) -> String {
-    if Path::new(typed).exists() {
-        return typed.to_owned();
-    }
-    let text = without_line_ending(typed);
-    match (text.strip_prefix('~'), std::env::home_dir()) {
-        (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => {
-            format!("{}{rest}", home.display())
-        }
-        _ => text.to_owned(),
-    }
 }

@@ -4,10 +4,10 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 
 use auth::Authority;
+use commands::stderr;
 
 use super::access::Access;
 use crate::config::Settings;
-use crate::stderr;
 
 /// Where the server listens.
 #[derive(Clone, Copy, Debug)]

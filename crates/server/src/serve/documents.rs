@@ -99,7 +99,7 @@ async fn open_file_store(
         ..documents::Config::default()
     };
     let opening = tokio::task::spawn_blocking(move || {
-        let mut report = crate::stderr::reporter("Opening documents");
+        let mut report = commands::stderr::reporter("Opening documents");
         FileStore::open(&root, config, &mut |progress| {
             status.opening(progress);
             report(progress.done as u64, progress.total as u64);

@@ -14,6 +14,7 @@ use anyhow::Context;
 use auth::jwt::{Expected, Keys, Verifier};
 use client::Trust;
 use client::http::HttpUrl;
+use commands::stderr::say;
 use http_body_util::Full;
 use hyper::header::{ACCEPT, LOCATION};
 use hyper::{Request, StatusCode};
@@ -23,7 +24,6 @@ use web::WebTokens;
 
 use crate::admin::Status;
 use crate::config::Jwt;
-use crate::stderr::say;
 
 /// Issuers announce a key some minutes before they sign with it.
 const RENEWAL: Duration = Duration::from_secs(5 * 60);

@@ -1,11 +1,11 @@
 //! Checks the patterns of `tidings token add` against the declared channels.
 
 use auth::{Pattern, PatternError};
+use commands::stderr::say;
+use commands::terminal::printable;
 
 use super::with_contents;
 use crate::config::{ConfigError, Settings};
-use crate::stderr::say;
-use crate::terminal::printable;
 
 const CHANNELS: &str = "/.channels/";
 

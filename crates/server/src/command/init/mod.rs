@@ -6,15 +6,16 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
+use anyhow::bail;
 use clap::Args;
+use commands::stderr::say;
+use commands::terminal::printable;
+use commands::{Failure, Output};
 use rows::Schema;
 use serde_json::json;
 
-use super::failure::Failure;
-use super::output::{Output, printable};
 use crate::config::{DEFAULT_FILE, DatabaseUrl, Flag, Settings};
 use crate::engine::{self, DatabaseFlags};
-use crate::stderr::say;
 use template::Template;
 
 /// Arguments of `tidings init`.
@@ -27,7 +28,7 @@ pub(crate) struct InitArgs {
     json: bool,
 }
 
-pub(super) async fn run(args: &InitArgs) -> Result<(), Failure> {
+pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     let path = args
         .database
         .config
@@ -36,7 +37,7 @@ pub(super) async fn run(args: &InitArgs) -> Result<(), Failure> {
     let file = path.display().to_string();
     if path.exists() {
         let failure = Failure::no(format!("{file} already exists"));
-        return Err(failure.fix("edit it, or write another file with --config FILE"));
+        bail!(failure.fix("edit it, or write another file with --config FILE"));
     }
     let flags = [Flag::database(args.database.database.as_deref())];
     let mut settings = Settings::of_text(&file, "", &flags)?;
@@ -64,7 +65,7 @@ pub(super) async fn run(args: &InitArgs) -> Result<(), Failure> {
     let queries = template.names();
     if args.json {
         let record = json!({ "file": file, "queries": queries, "warnings": warnings });
-        return Output::new(true).line(&record, &[]);
+        return Ok(Output::new(true).line(&record, &[])?);
     }
     say!("Wrote {file} for {url}.");
     for warning in warnings {

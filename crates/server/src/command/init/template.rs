@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use commands::terminal::printable;
 use database::{Catalog, Table, quote};
 use toml::Value;
-
-use super::super::output::printable;
 
 /// Prefixes of the tables that frameworks, job queues and migration tools own.
 const FRAMEWORK_PREFIXES: &str = "_ action_mailbox_ active_storage_ alembic_ ar_internal_ aspnet \

@@ -6,15 +6,16 @@ mod typescript;
 
 use std::path::{Path, PathBuf};
 
+use anyhow::bail;
 use clap::Args;
+use commands::stderr::say;
+use commands::terminal::printable;
+use commands::{Failure, Output};
 use rows::Manifest;
 use serde_json::json;
 
-use super::failure::Failure;
-use super::output::{Output, printable};
 use crate::config::{ConfigError, Settings};
 use crate::engine::{Checked, DatabaseFlags};
-use crate::stderr::say;
 use model::Interface;
 
 /// Arguments of `tidings check`.
@@ -30,7 +31,7 @@ pub(crate) struct CheckArgs {
     json: bool,
 }
 
-pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
+pub(super) async fn check(args: &CheckArgs) -> anyhow::Result<()> {
     let old = args.against.as_deref().map(read).transpose()?;
     let loaded = load(&args.database, true).await;
     let mut output = Output::new(args.json);
@@ -55,7 +56,7 @@ pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
     }
     if let Some(count @ 1..) = breaking.map(|changes| changes.len()) {
         let failure = Failure::no(format!("changes that would break running clients: {count}"));
-        return Err(failure.fix("keep the old declarations until those clients are updated"));
+        bail!(failure.fix("keep the old declarations until those clients are updated"));
     }
     let counts = current
         .sections()
@@ -64,9 +65,9 @@ pub(super) async fn check(args: &CheckArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) async fn types(flags: &DatabaseFlags) -> Result<(), Failure> {
+pub(super) async fn types(flags: &DatabaseFlags) -> anyhow::Result<()> {
     let module = typescript::module(&load(flags, false).await?);
-    Output::new(false).bytes(module.as_bytes())
+    Ok(Output::new(false).bytes(module.as_bytes())?)
 }
 
 /// What `tidings types` prints, given the manifest of a running server.

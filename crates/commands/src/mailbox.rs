@@ -1,0 +1,246 @@
+//! `tidings mailbox`: sends, claims, answers and closes the tasks of agents.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use client::Client;
+use client::mailbox::{Holder, Mailbox, MailboxError, Message, Rejection, unique_worker_name};
+use serde_json::json;
+use wire::DocPath;
+
+use super::connect::Connection;
+use super::failure::Failure;
+use super::output::Output;
+use super::source::{Description, check, parse_path, read_input};
+use crate::stderr::say;
+use crate::value;
+
+const INPUT_HINT: &str = "pass a file, or text on stdin";
+
+/// The subcommands of `tidings mailbox`.
+#[derive(Debug, Subcommand)]
+pub enum MailboxCommand {
+    /// Put a message in an agent's inbox, and print its path.
+    Send(SendArgs),
+    /// Take the lease of a message, and print its path and then its text.
+    ///
+    /// Exits with 1 if there is no message.
+    Claim(ClaimArgs),
+    /// Append a reply to a message, and restart its lease.
+    Reply {
+        /// The message.
+        #[command(flatten)]
+        message: MessageArgs,
+        /// File to read, or - for stdin [default: stdin].
+        file: Option<PathBuf>,
+    },
+    /// Restart the lease of a message.
+    Renew {
+        /// The message.
+        #[command(flatten)]
+        message: MessageArgs,
+        /// New duration of the lease, such as 30s or 2h [default: unchanged].
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        lease: Option<Duration>,
+    },
+    /// Finish a message and archive it.
+    Close(MessageArgs),
+}
+
+/// Arguments of `tidings mailbox send`.
+#[derive(Args, Debug)]
+pub struct SendArgs {
+    /// The agent whose inbox receives the message.
+    #[arg(value_name = "AGENT")]
+    recipient: String,
+    /// File to read, or - for stdin [default: stdin].
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    description: Description,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// Arguments of `tidings mailbox claim`.
+#[derive(Args, Debug)]
+pub struct ClaimArgs {
+    /// The agent whose inbox is read.
+    agent: String,
+    /// How long the message is reserved without a reply or renewal, such as 30s or 2h
+    /// [default: 10m].
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    lease: Option<Duration>,
+    /// Wait until a message arrives or a lease expires.
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this long.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "wait")]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    worker: Worker,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+/// A claimed message.
+#[derive(Args, Debug)]
+pub struct MessageArgs {
+    /// Message path, as printed by `claim`.
+    #[arg(value_name = "PATH", value_parser = parse_path)]
+    path: DocPath,
+    #[command(flatten)]
+    worker: Worker,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+struct Worker {
+    /// Name of this worker, which no other running worker may use. Without it, `claim` makes one
+    /// up, and the other commands fail if the message was claimed more than once.
+    #[arg(long = "as", env = "TIDINGS_WORKER", value_name = "NAME")]
+    name: Option<String>,
+}
+
+pub(super) async fn run(command: &MailboxCommand) -> Result<(), Failure> {
+    let connection = match command {
+        MailboxCommand::Send(args) => &args.connection,
+        MailboxCommand::Claim(args) => &args.connection,
+        MailboxCommand::Reply { message, .. }
+        | MailboxCommand::Renew { message, .. }
+        | MailboxCommand::Close(message) => &message.connection,
+    };
+    let client = connection.client()?;
+    let result = dispatch(command, &client).await;
+    client.close().await;
+    result
+}
+
+async fn dispatch(command: &MailboxCommand, client: &Client) -> Result<(), Failure> {
+    let (args, version) = match command {
+        MailboxCommand::Send(args) => return send(args, client).await,
+        MailboxCommand::Claim(args) => return claim(args, client).await,
+        MailboxCommand::Reply { message, file } => {
+            let text = read_text(file.as_ref())?;
+            (message, message.handle(client).reply(&text).await?)
+        }
+        MailboxCommand::Renew { message, lease } => {
+            (message, message.handle(client).renew(*lease).await?)
+        }
+        MailboxCommand::Close(message) => (message, message.handle(client).close().await?),
+    };
+    let record = json!({ "name": args.path.as_str(), "version": version });
+    Output::new(args.connection.json).line(&record, &[&format!("{}@{version}", args.path)])
+}
+
+async fn send(args: &SendArgs, client: &Client) -> Result<(), Failure> {
+    let mailbox = Mailbox::new(client, &args.recipient)?;
+    let text = read_text(args.file.as_ref())?;
+    let path = mailbox
+        .send(text.into(), args.description.metadata())
+        .await?;
+    let record = json!({ "name": path.as_str(), "version": 1 });
+    Output::new(args.connection.json).line(&record, &[path.as_str()])
+}
+
+async fn claim(args: &ClaimArgs, client: &Client) -> Result<(), Failure> {
+    let mut mailbox = Mailbox::new(client, &args.agent)?;
+    let worker = args
+        .worker
+        .name()
+        .map_or_else(unique_worker_name, str::to_owned);
+    let lease = args.lease.unwrap_or(client::mailbox::DEFAULT_LEASE);
+    let claim = match args.wait {
+        true => mailbox.wait(&worker, lease, args.timeout).await?,
+        false => mailbox.claim(&worker, lease).await?,
+    };
+    let claim = claim.ok_or_else(|| Failure::no(format!("no message for {}", args.agent)))?;
+    let record = json!({
+        "name": claim.path.as_str(),
+        "version": claim.version,
+        "worker": worker,
+        "attempt": claim.attempt,
+        "lease_ms": lease.as_millis(),
+        "body": String::from_utf8_lossy(&claim.body),
+    });
+    let mut output = Output::new(args.connection.json);
+    output.line(&record, &[claim.path.as_str()])?;
+    if output.is_json() {
+        return Ok(());
+    }
+    if claim.attempt > 1 {
+        say!(
+            "tidings: attempt {}, after an expired lease; reply and close with --as {worker}",
+            claim.attempt
+        );
+    }
+    output.document(&claim.body)
+}
+
+impl MessageArgs {
+    fn handle<'a>(&'a self, client: &'a Client) -> Message<'a> {
+        let holder = self
+            .worker
+            .name()
+            .map_or(Holder::Unspecified, Holder::Worker);
+        Message::new(client, &self.path, holder)
+    }
+}
+
+impl Worker {
+    fn name(&self) -> Option<&str> {
+        self.name
+            .as_deref()
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+    }
+}
+
+fn read_text(file: Option<&PathBuf>) -> Result<Vec<u8>, Failure> {
+    let text = read_input(file).map_err(|failure| failure.fix(INPUT_HINT))?;
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text);
+    if text.is_empty() {
+        return Err(Failure::usage("the input is empty").fix(INPUT_HINT));
+    }
+    check(text, &DocPath::root())?;
+    Ok(text.to_vec())
+}
+
+/// Parses a duration with a unit, or a number of seconds.
+fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+    let seconds = text.parse().ok().map(Duration::from_secs);
+    let duration = seconds.or_else(|| value::duration(text)?.try_into().ok());
+    duration.ok_or("expected a duration such as 30s, 10m or 2h")
+}
+
+impl From<MailboxError> for Failure {
+    fn from(error: MailboxError) -> Self {
+        match error {
+            MailboxError::Request(client::Error::Conflict { .. }) => Self::no(error)
+                .fix("try again; if this persists, check for a caching proxy at --url"),
+            MailboxError::Request(error) => error.into(),
+            MailboxError::Watch(error) => error.into(),
+            MailboxError::Rejected { ref rejection, .. } => {
+                let failure = Self::no(&error);
+                failure.fix(match rejection {
+                    Rejection::Ambiguous { .. } => {
+                        "pass --as with the name of your own claim; if that is another name, your \
+                         lease is lost"
+                    }
+                    Rejection::Closed => "send a new message instead",
+                    Rejection::LeaseLost { .. } => {
+                        "stop working on it; for long tasks, use `tidings mailbox renew` or a \
+                         longer --lease"
+                    }
+                    Rejection::NotClaimed => {
+                        "claim it with `tidings mailbox claim`; to cancel it, close it without \
+                         --as and TIDINGS_WORKER"
+                    }
+                    _ => "upgrade tidings, or publish the message again without its mailbox keys",
+                })
+            }
+            error => Self::usage(error),
+        }
+    }
+}
