@@ -43,7 +43,7 @@ pub(crate) use capacity::Capacity;
 pub(crate) use channels::ChannelTables;
 pub(crate) use database_url::DatabaseUrl;
 use deployment::DeploymentSettings;
-pub(crate) use error::ConfigError;
+pub(crate) use error::{AccessError, ConfigError};
 use events::EventSettings;
 pub(crate) use front::{Front, Holds, NotifyRoot};
 pub(crate) use key::LogFormat;

@@ -25,6 +25,7 @@ mod outcome;
 mod reload;
 mod rollback;
 mod serve;
+mod sources;
 mod token;
 mod validity;
 

@@ -13,91 +13,70 @@ mod relay;
 mod sources;
 
 use std::borrow::Cow;
-use std::time::Duration;
 
-use ::channels::Hub;
-use auth::Authority;
-use gate::{Certificate, Memory};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
+use crate::sources::Sources;
 use certificate::CertificateMetrics;
 use channels::ChannelMetrics;
 use holds::HoldMetrics;
 pub(crate) use holds::ProxyMetrics;
 use sources::{AuthMetrics, DocumentsMetrics, FeedMetrics, JournalMetrics, MemoryMetrics};
 
-/// What is asked at each scrape.
-#[derive(Debug)]
-pub(crate) struct Sources {
-    pub(crate) authority: Authority,
-    pub(crate) bus: Option<::bus::Bus>,
-    pub(crate) certificate: Certificate,
-    pub(crate) channels: Hub,
-    pub(crate) disks: crate::disks::Disks,
-    pub(crate) documents: crate::serve::Documents,
-    /// Absent if HTTP is off.
-    pub(crate) events: Option<::events::EventLog>,
-    pub(crate) holds: ::holds::Hub,
-    pub(crate) memory: Memory,
-    /// How long the store took to open.
-    pub(crate) opening: Duration,
-    pub(crate) rows: Option<rows::Rows>,
-}
-
 /// Feed and journal bear the name of what they carry, since each source has its own.
 const OF_DOCUMENTS: (Cow<'static, str>, Cow<'static, str>) =
     (Cow::Borrowed("source"), Cow::Borrowed("documents"));
 
-impl Sources {
-    /// Makes everything known to `registry`; gives the counters of reloads, of the grants and of
-    /// the certificate.
-    pub(crate) fn register(&self, registry: &mut Registry) -> (Reloads, Reloads) {
-        let documents = registry.sub_registry_with_prefix("tidings_documents");
-        documents.register_collector(Box::new(DocumentsMetrics {
-            store: self.documents.store.clone(),
-            files: self.documents.files.clone(),
-            opening: self.opening,
-        }));
-        if let Some(bus) = self.bus.clone() {
-            let registry = registry.sub_registry_with_prefix("tidings_bus");
-            registry.register_collector(Box::new(bus::BusMetrics(bus)));
-        }
-        if let Some(relay) = self.documents.relay.clone() {
-            let registry = registry.sub_registry_with_prefix("tidings_relay");
-            registry.register_collector(Box::new(relay::RelayMetrics(relay)));
-        }
-        let channels = registry.sub_registry_with_prefix("tidings_channels");
-        channels.register_collector(Box::new(ChannelMetrics(self.channels.clone())));
-        if let Some(log) = self.events.clone() {
-            let events = registry.sub_registry_with_prefix("tidings_events");
-            events.register_collector(Box::new(events::EventMetrics(log)));
-        }
-        let holds = registry.sub_registry_with_prefix("tidings_holds");
-        holds.register_collector(Box::new(HoldMetrics(self.holds.clone())));
-        let feed = registry.sub_registry_with_prefix("tidings_feed");
-        feed.sub_registry_with_label(OF_DOCUMENTS)
-            .register_collector(Box::new(FeedMetrics(self.documents.store.feed().clone())));
-        if let Some(files) = self.documents.files.clone() {
-            let journal = registry.sub_registry_with_prefix("tidings_journal");
-            journal
-                .sub_registry_with_label(OF_DOCUMENTS)
-                .register_collector(Box::new(JournalMetrics(files)));
-        }
-        let disks = registry.sub_registry_with_prefix("tidings_disk");
-        disks.register_collector(Box::new(self.disks.clone()));
-        let memory = registry.sub_registry_with_prefix("tidings_memory");
-        memory.register_collector(Box::new(MemoryMetrics(self.memory.clone())));
-        let auth = registry.sub_registry_with_prefix("tidings_auth");
-        auth.register_collector(Box::new(AuthMetrics(self.authority.clone())));
-        let authority_reloads = Reloads::register(auth, "Reloads of tokens and protected paths");
-        let certificate = registry.sub_registry_with_prefix("tidings_certificate");
-        certificate.register_collector(Box::new(CertificateMetrics(self.certificate.clone())));
-        let certificate_reloads = Reloads::register(certificate, "Reloads of the certificate");
-        (authority_reloads, certificate_reloads)
+/// Makes everything known to `registry`; gives the counters of reloads, of the grants and of
+/// the certificate.
+pub(crate) fn register(sources: &Sources, registry: &mut Registry) -> (Reloads, Reloads) {
+    let documents = registry.sub_registry_with_prefix("tidings_documents");
+    documents.register_collector(Box::new(DocumentsMetrics {
+        store: sources.documents.store.clone(),
+        files: sources.documents.files.clone(),
+        opening: sources.opening,
+    }));
+    if let Some(bus) = sources.bus.clone() {
+        let registry = registry.sub_registry_with_prefix("tidings_bus");
+        registry.register_collector(Box::new(bus::BusMetrics(bus)));
     }
+    if let Some(relay) = sources.documents.relay.clone() {
+        let registry = registry.sub_registry_with_prefix("tidings_relay");
+        registry.register_collector(Box::new(relay::RelayMetrics(relay)));
+    }
+    let channels = registry.sub_registry_with_prefix("tidings_channels");
+    channels.register_collector(Box::new(ChannelMetrics(sources.channels.clone())));
+    if let Some(log) = sources.events.clone() {
+        let events = registry.sub_registry_with_prefix("tidings_events");
+        events.register_collector(Box::new(events::EventMetrics(log)));
+    }
+    let holds = registry.sub_registry_with_prefix("tidings_holds");
+    holds.register_collector(Box::new(HoldMetrics(sources.holds.clone())));
+    let feed = registry.sub_registry_with_prefix("tidings_feed");
+    feed.sub_registry_with_label(OF_DOCUMENTS)
+        .register_collector(Box::new(FeedMetrics(
+            sources.documents.store.feed().clone(),
+        )));
+    if let Some(files) = sources.documents.files.clone() {
+        let journal = registry.sub_registry_with_prefix("tidings_journal");
+        journal
+            .sub_registry_with_label(OF_DOCUMENTS)
+            .register_collector(Box::new(JournalMetrics(files)));
+    }
+    let disks = registry.sub_registry_with_prefix("tidings_disk");
+    disks.register_collector(Box::new(sources.disks.clone()));
+    let memory = registry.sub_registry_with_prefix("tidings_memory");
+    memory.register_collector(Box::new(MemoryMetrics(sources.memory.clone())));
+    let auth = registry.sub_registry_with_prefix("tidings_auth");
+    auth.register_collector(Box::new(AuthMetrics(sources.authority.clone())));
+    let authority_reloads = Reloads::register(auth, "Reloads of tokens and protected paths");
+    let certificate = registry.sub_registry_with_prefix("tidings_certificate");
+    certificate.register_collector(Box::new(CertificateMetrics(sources.certificate.clone())));
+    let certificate_reloads = Reloads::register(certificate, "Reloads of the certificate");
+    (authority_reloads, certificate_reloads)
 }
 
 /// What a reload led to.

@@ -5,8 +5,7 @@ use std::process::ExitCode;
 
 use commands::stderr::say;
 
-use crate::config::ConfigError;
-use crate::serve::AccessError;
+use crate::config::{AccessError, ConfigError};
 
 /// The command line or the configuration can't be used.
 const BAD_USAGE: u8 = 2;

@@ -27,7 +27,7 @@ use wire::Cursor;
 use crate::backup::{HISTORY_DIRS, restart_histories};
 use crate::config::Settings;
 use crate::event_log;
-use crate::metrics::Sources;
+use crate::sources::Sources;
 
 const MARKER_FILE: &str = ".tidings/generation";
 const DOCUMENT_JOURNAL_DIR: &str = ".tidings/journal";

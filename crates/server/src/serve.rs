@@ -50,17 +50,16 @@ use crate::disks::Disks;
 use crate::engine::{self, Checked};
 use crate::event_log;
 use crate::log;
-use crate::metrics::Sources;
+use crate::metrics;
 use crate::open_files;
 use crate::rollback;
+use crate::sources::Sources;
 use crate::validity;
 use access::Access;
-pub(crate) use access::AccessError;
 use declarations::{Load, Reloader};
 pub(crate) use demo::DemoArgs;
 use dev::Watcher;
 pub(crate) use dev::{DevArgs, run_dev};
-pub(crate) use documents::Documents;
 use faces::Faces;
 use issuer::Issuer;
 pub(crate) use relay::{RelayArgs, run_relay};
@@ -377,7 +376,8 @@ async fn serve(settings: &Settings, access: &Access, launch: Launch<'_>) -> anyh
         () = signals.leave() => return Ok(()),
     };
     let bus = sources.bus.clone();
-    let (authority_reloads, certificate_reloads) = sources.register(&mut mutex::lock(&registry));
+    let (authority_reloads, certificate_reloads) =
+        metrics::register(&sources, &mut mutex::lock(&registry));
     let web_tokens = issuer.as_ref().map(|issuer| issuer.tokens.clone());
     let faces = Faces::bind(settings, &sources, web_tokens, &status, &registry)?;
     let mut beside = JoinSet::new();

@@ -12,8 +12,8 @@ use web::{Readiness, WebServer};
 
 use crate::config::Settings;
 use crate::disks::Disks;
-use crate::metrics::Sources;
 use crate::reload::ReloadReport;
+use crate::sources::Sources;
 
 /// Asks for a reload, and receives its report.
 pub(crate) type ReloadRequest = oneshot::Sender<ReloadReport>;

@@ -164,6 +164,36 @@ pub(crate) enum ConfigError {
     UnknownVariable { name: String, nearest: String },
 }
 
+/// Why the settings for tokens and dev mode prevent a start.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(crate) enum AccessError {
+    /// Dev mode where others can connect.
+    #[error(
+        "--dev (serve.dev) gives every client full access, so it requires a loopback address, \
+         not {0}"
+    )]
+    DevExposed(SocketAddr),
+    /// Dev mode and a tokens file that somebody named.
+    #[error(
+        "--dev conflicts with the tokens file {}; unset serve.dev or auth.tokens",
+        .0.display()
+    )]
+    DevWithTokens(PathBuf),
+    /// Starting without it could make protected paths public.
+    #[error(
+        "the file {} (auth.protected) is missing; copy .tidings/closed.toml from the data \
+         directory to it or, if no path is protected, write `closed = []` to it",
+        .0.display()
+    )]
+    ProtectedMissing(PathBuf),
+    /// The named tokens file isn't there.
+    #[error(
+        "the tokens file {} is missing; create it with `tidings token add`, or unset auth.tokens",
+        .0.display()
+    )]
+    TokensMissing(PathBuf),
+}
+
 impl ConfigError {
     pub(super) fn syntax(place: &str, text: &str, error: &toml::de::Error) -> Self {
         let at = text.floor_char_boundary(error.span().map_or(0, |span| span.start));

@@ -3,13 +3,9 @@
 //! Dev mode is never an accident: it is the default only where nobody has configured
 //! anything, no tokens file and no closed place was ever made, and no other machine can connect.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-
 use auth::Files;
-use thiserror::Error;
 
-use crate::config::Settings;
+use crate::config::{AccessError, Settings};
 
 /// Where rights come from.
 #[derive(Clone, Debug)]
@@ -20,36 +16,6 @@ pub(super) enum Access {
     Tokens(Files),
     /// Dev mode by default, until the first token is created.
     Unconfigured(Files),
-}
-
-/// Why the start is refused.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum AccessError {
-    /// Dev mode where others can connect.
-    #[error(
-        "--dev (serve.dev) gives every client full access, so it requires a loopback address, \
-         not {0}"
-    )]
-    DevExposed(SocketAddr),
-    /// Dev mode and a tokens file that somebody named.
-    #[error(
-        "--dev conflicts with the tokens file {}; unset serve.dev or auth.tokens",
-        .0.display()
-    )]
-    DevWithTokens(PathBuf),
-    /// Starting without it could make protected paths public.
-    #[error(
-        "the file {} (auth.protected) is missing; copy .tidings/closed.toml from the data \
-         directory to it or, if no path is protected, write `closed = []` to it",
-        .0.display()
-    )]
-    ProtectedMissing(PathBuf),
-    /// The named tokens file isn't there.
-    #[error(
-        "the tokens file {} is missing; create it with `tidings token add`, or unset auth.tokens",
-        .0.display()
-    )]
-    TokensMissing(PathBuf),
 }
 
 impl Access {

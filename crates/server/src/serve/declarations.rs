@@ -19,8 +19,8 @@ use super::dev::Watcher;
 use crate::admin::{ReloadRequest, Status};
 use crate::config::{ConfigError, Settings};
 use crate::engine;
-use crate::metrics::Sources;
 use crate::reload::ReloadReport;
+use crate::sources::Sources;
 
 /// Each wake-up takes a slot of the ring that all channels share, so readers get time in between.
 const WAKES_PER_PAUSE: usize = 64;

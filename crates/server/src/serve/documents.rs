@@ -12,20 +12,7 @@ use tokio::task::JoinSet;
 use crate::admin::Status;
 use crate::config::Settings;
 use crate::migrate::marker;
-
-/// The server's document store.
-#[derive(Debug)]
-pub(crate) struct Documents {
-    pub(crate) store: Arc<dyn Store>,
-    /// The same store, if it is in local files, which have metrics of their own.
-    pub(crate) files: Option<FileStore>,
-    /// The same store, if it is a relay.
-    pub(crate) relay: Option<relay::Relay>,
-    /// The lock of the data directory, unless the file store holds it.
-    _lock: Option<Box<dyn Lock>>,
-    /// Tasks that run for as long as the store is served.
-    _tasks: JoinSet<()>,
-}
+use crate::sources::Documents;
 
 /// Opens the store that the settings select. Cancelling it may leave the opening running.
 pub(super) async fn open(

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::faces::Faces;
 use crate::admin::Status;
-use crate::metrics::Sources;
+use crate::sources::Sources;
 
 /// The exit code of a server that was told twice: it did not drain.
 const LEFT_AT_ONCE: i32 = 1;

@@ -14,7 +14,7 @@ use super::banner::Addresses;
 use super::web::WebFaces;
 use crate::admin::Status;
 use crate::config::Settings;
-use crate::metrics::Sources;
+use crate::sources::Sources;
 
 /// What listens.
 pub(super) struct Faces {

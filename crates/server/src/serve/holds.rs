@@ -23,7 +23,8 @@ use web::Front;
 use wire::Epoch;
 
 use crate::config::Settings;
-use crate::metrics::{ProxyMetrics, Sources};
+use crate::metrics::ProxyMetrics;
+use crate::sources::Sources;
 
 /// Where the journal lies in the data directory.
 const DIR: &str = ".tidings/holds";

@@ -30,7 +30,7 @@ use tracing::{info, warn};
 
 use crate::admin::Status;
 use crate::config::{NotifyRoot, Settings};
-use crate::metrics::Sources;
+use crate::sources::Sources;
 
 /// The pauses between two tries.
 const PAUSE_MIN: Duration = Duration::from_millis(250);

@@ -19,7 +19,7 @@ use web::{BindError, Config, OptionalSources, StreamConfig, WebServer, WebTokens
 use super::holds;
 use crate::admin::Status;
 use crate::config::Settings;
-use crate::metrics::Sources;
+use crate::sources::Sources;
 
 /// Members that leave at once in a drain: at four batches a second a large site has left within
 /// the window of its goodbyes, and no announcement holds up the events.
