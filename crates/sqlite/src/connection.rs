@@ -30,7 +30,7 @@ pub(crate) fn connect(path: &Path, timeout: Duration) -> Result<Connection> {
     db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DML, false)?;
     // On macOS only `fullfsync` flushes the drive's cache. Other systems ignore it.
     db.execute_batch("PRAGMA foreign_keys = ON; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON")?;
-    math::register_if_missing(&db)?;
+    math::register(&db)?;
     Ok(db)
 }
 

@@ -1,9 +1,9 @@
-//! SQLite's [math functions](https://sqlite.org/lang_mathfunc.html), for builds that lack them.
+//! SQLite's [math functions](https://sqlite.org/lang_mathfunc.html).
 //!
-//! The bundled SQLite gets them only from an environment variable in `.cargo/config.toml`, which
-//! Cargo ignores for `cargo install --git` and for dependencies.
+//! The bundled SQLite has its own only if `LIBSQLITE3_FLAGS` enables them at build time, which a
+//! package cannot arrange for `cargo install --git`.
 
-use std::f64::consts::PI;
+use std::f64::consts::{LN_2, PI};
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value, ValueRef};
@@ -11,6 +11,12 @@ use rusqlite::{Connection, Result};
 
 type Unary = fn(f64) -> f64;
 type Binary = fn(f64, f64) -> f64;
+
+/// From here on, `sqrt(x² ± 1)` equals `x` in double precision.
+const LARGE: f64 = (1 << 28) as f64;
+
+/// Below this, `asinh(x)` and `atanh(x)` equal `x` in double precision.
+const SMALL: f64 = 1.0 / LARGE;
 
 /// These return an integer argument unchanged.
 const ROUNDING: &[(&str, Unary)] = &[
@@ -22,11 +28,11 @@ const ROUNDING: &[(&str, Unary)] = &[
 
 const UNARY: &[(&str, Unary)] = &[
     ("acos", f64::acos),
-    ("acosh", f64::acosh),
+    ("acosh", acosh),
     ("asin", f64::asin),
-    ("asinh", f64::asinh),
+    ("asinh", asinh),
     ("atan", f64::atan),
-    ("atanh", f64::atanh),
+    ("atanh", atanh),
     ("cos", f64::cos),
     ("cosh", f64::cosh),
     ("degrees", f64::to_degrees),
@@ -45,26 +51,12 @@ const UNARY: &[(&str, Unary)] = &[
 
 const BINARY: &[(&str, Binary)] = &[
     ("atan2", f64::atan2),
-    ("log", |base, x| positive(x).ln() / positive(base.ln())),
     ("mod", |x, y| x % y),
     ("pow", f64::powf),
     ("power", f64::powf),
 ];
 
-pub(crate) fn register_if_missing(db: &Connection) -> Result<()> {
-    if is_built_in(db)? {
-        Ok(())
-    } else {
-        register(db)
-    }
-}
-
-fn is_built_in(db: &Connection) -> Result<bool> {
-    let sql = "SELECT sqlite_compileoption_used('ENABLE_MATH_FUNCTIONS')";
-    db.query_row(sql, [], |row| row.get(0))
-}
-
-fn register(db: &Connection) -> Result<()> {
+pub(crate) fn register(db: &Connection) -> Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8
         | FunctionFlags::SQLITE_DETERMINISTIC
         | FunctionFlags::SQLITE_INNOCUOUS;
@@ -86,7 +78,46 @@ fn register(db: &Connection) -> Result<()> {
                 .map(|(x, y)| function(x, y)))
         })?;
     }
+    db.create_scalar_function("log", 2, flags, |call| {
+        let arguments = real(call, 0).zip(leading_real(call, 1));
+        Ok(arguments.map(|(base, x)| positive(x).ln() / positive(base.ln())))
+    })?;
     db.create_scalar_function("pi", 0, flags, |_| Ok(PI))
+}
+
+// The standard library's inverse hyperbolic functions lose up to four digits near 1 and -1. These
+// use, for each range, a form of the logarithm in which nothing cancels or overflows.
+
+fn acosh(x: f64) -> f64 {
+    let excess = x - 1.0;
+    match x {
+        ..1.0 => f64::NAN,
+        ..=2.0 => (excess + (2.0 * excess + excess * excess).sqrt()).ln_1p(),
+        ..LARGE => (2.0 * x - 1.0 / (x + (x * x - 1.0).sqrt())).ln(),
+        _ => x.ln() + LN_2,
+    }
+}
+
+fn asinh(x: f64) -> f64 {
+    let size = x.abs();
+    let root = (x * x + 1.0).sqrt();
+    let result = match size {
+        ..SMALL => size,
+        ..=2.0 => (size + x * x / (1.0 + root)).ln_1p(),
+        ..=LARGE => (2.0 * size + 1.0 / (size + root)).ln(),
+        _ => size.ln() + LN_2,
+    };
+    result.copysign(x)
+}
+
+fn atanh(x: f64) -> f64 {
+    let size = x.abs();
+    let excess = match size {
+        ..SMALL => return x,
+        ..0.5 => 2.0 * size + 2.0 * size * size / (1.0 - size),
+        _ => 2.0 * size / (1.0 - size),
+    };
+    (0.5 * excess.ln_1p()).copysign(x)
 }
 
 /// SQLite turns a NaN result into NULL.
@@ -100,6 +131,29 @@ fn real(call: &Context<'_>, index: usize) -> Option<f64> {
         Value::Real(x) => Some(x),
         _ => None,
     }
+}
+
+/// Like [`real`], but ignores what follows a number in text or a blob, as SQLite does only for the
+/// `X` of `log(B, X)`.
+fn leading_real(call: &Context<'_>, index: usize) -> Option<f64> {
+    let (ValueRef::Text(text) | ValueRef::Blob(text)) = call.get_raw(index) else {
+        return real(call, index);
+    };
+    let text = text.trim_ascii_start();
+    let skip_one = |at: usize, set: &[u8]| {
+        at + usize::from(text.get(at).is_some_and(|byte| set.contains(byte)))
+    };
+    let skip_digits = |at: usize| {
+        at + text[at..]
+            .iter()
+            .take_while(|byte| byte.is_ascii_digit())
+            .count()
+    };
+    let whole_end = skip_digits(skip_one(0, b"+-"));
+    let fraction_end = skip_digits(skip_one(whole_end, b"."));
+    let exponent_end = skip_digits(skip_one(skip_one(fraction_end, b"eE"), b"+-"));
+    let parse = |end: usize| str::from_utf8(&text[..end]).ok()?.parse().ok();
+    parse(exponent_end).or_else(|| parse(fraction_end))
 }
 
 /// The argument as an integer or a real, or NULL if it is neither a number nor numeric text.
@@ -121,32 +175,27 @@ fn number(call: &Context<'_>, index: usize) -> Value {
 mod tests {
     use super::*;
 
-    /// No blob or text merely starts with digits: the built-in `log(B, X)`, unlike every other
-    /// function, reads such an `X` as a number.
-    const ARGUMENTS: &str = "NULL, 0, 1, -1, 2, 100, 0.5, -2.5, 3.0, 1e300, 9e999, \
-        9007199254740993, '7', ' -7.5 ', '+1e2', '3.0', '.5', '', 'inf', 'nan', 'tea', x'ff'";
+    /// The results of SQLite's own functions, as release `448cdbb` returned them on glibc. The
+    /// first line has the values of `X`, and each other line a call and its result for each value.
+    const BUILT_IN: &str = include_str!("../testdata/math.tsv");
 
     #[test]
     fn results_match_the_built_in_functions() {
-        let [built_in, ours] = [(); 2].map(|()| Connection::open_in_memory().unwrap());
-        assert!(is_built_in(&built_in).unwrap(), "LIBSQLITE3_FLAGS is unset");
-        register(&ours).unwrap();
-
-        let mut calls = vec!["pi()".to_owned()];
-        for x in ARGUMENTS.split(", ") {
-            let unary = ROUNDING.iter().chain(UNARY);
-            calls.extend(unary.map(|(name, _)| format!("{name}({x})")));
-            for y in ARGUMENTS.split(", ") {
-                calls.extend(BINARY.iter().map(|(name, _)| format!("{name}({x}, {y})")));
+        let db = Connection::open_in_memory().unwrap();
+        register(&db).unwrap();
+        let mut lines = BUILT_IN.lines().map(|line| line.split_once('\t').unwrap());
+        let (_, arguments) = lines.next().unwrap();
+        for (call, results) in lines {
+            for (x, expected) in arguments.split('\t').zip(results.split('\t')) {
+                let sql = format!("SELECT {}, {expected}", call.replace('X', x));
+                match db.query_row(&sql, [], |row| row.try_into()).unwrap() {
+                    // C libraries differ in the last digit.
+                    (Value::Real(ours), Value::Real(theirs)) if ours != theirs => {
+                        assert!((ours / theirs - 1.0).abs() < 1e-14, "{sql}: {ours}");
+                    }
+                    (ours, theirs) => assert_eq!(ours, theirs, "{sql}"),
+                }
             }
         }
-        calls.retain(|call| {
-            let sql = format!("SELECT {call}");
-            match [&built_in, &ours].map(|db| db.query_row(&sql, [], |row| row.get(0)).unwrap()) {
-                [Value::Real(a), Value::Real(b)] => a != b && (a / b - 1.0).abs() > 1e-14,
-                [a, b] => a != b,
-            }
-        });
-        assert!(calls.is_empty(), "different results: {calls:?}");
     }
 }
