@@ -11,9 +11,10 @@ pub(crate) fn schema(table: &Table, columns: &[usize], dialect: Dialect) -> Stri
     let describe = |index: &usize| {
         let column = &table.columns[*index];
         let mut info = json!({"type": type_name(column, dialect)});
+        let is_dynamic_bigint = dialect.has_dynamic_types() && is_bigint(column);
         if column.kind == Type::Array {
             info["dims"] = 1.into();
-        } else if !column.is_nullable && !(dialect.has_dynamic_types() && is_bigint(column)) {
+        } else if !column.is_nullable && !is_dynamic_bigint {
             // The client would apply it to the elements of an array too.
             info["not_null"] = true.into();
         }
