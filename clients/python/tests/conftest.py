@@ -7,6 +7,7 @@ from contextlib import ExitStack
 
 import httpx
 import pytest
+from server_log import assert_quiet
 from tidings import Client
 from waiting import wait_for, wait_or_kill
 
@@ -19,6 +20,7 @@ class Server:
         self.data = directory / "tidings-data"
         self.url = "http://127.0.0.1:0"
         self._env = {k: v for k, v in os.environ.items() if not k.startswith("TIDINGS_")}
+        self.expected_warnings = []
         self._binary = os.environ["TIDINGS_BIN"]
         (directory / "tidings.toml").write_text(config)
         self.token = self.add_token("--read", "/**", "--publish", "/**")
@@ -30,7 +32,7 @@ class Server:
 
     def start(self):
         command = [self._binary, "serve", "--http", self.url.partition("://")[2]]
-        command += ["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
+        command += ["--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--log", "info"]
         with (self.directory / "log").open("w") as log:
             self._process = subprocess.Popen(command, cwd=self.directory, env=self._env, stderr=log)
         self.url = self.listener("API")
@@ -48,6 +50,7 @@ class Server:
     def kill(self):
         self._process.kill()
         wait_or_kill(self._process)
+        assert_quiet((self.directory / "log").read_text(), self.expected_warnings)
 
     def restart(self):
         self.kill()

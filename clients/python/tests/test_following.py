@@ -147,6 +147,7 @@ def test_a_restored_backup_keeps_older_cursors_and_rejects_newer_ones(start_serv
     with log.project("acme", kept) as valid, log.project("acme", kept) as invalid:
         assert take(invalid, 1)[1] == lost
         server.kill()
+        server.expected_warnings += ["new epoch", "the event log was copied or restored"]
         shutil.rmtree(server.data)
         backup.rename(server.data)
         server.start()

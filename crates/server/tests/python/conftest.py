@@ -9,7 +9,11 @@ from pathlib import Path
 
 import httpx
 import pytest
+from server_log import assert_quiet
 from waiting import wait_for, wait_or_kill
+
+# Overrides a configuration file, whose level could hide warnings from `assert_quiet`.
+os.environ["TIDINGS_SERVE_LOG"] = "info"
 
 CONFIG = """
 [channels.lobby]
@@ -29,6 +33,7 @@ class Server:
         self.log = folder / "log"
         self.url = None
         self.process = None
+        self.expected_warnings = []
         (folder / "tidings.toml").write_text(CONFIG)
 
     def start(self):
@@ -41,10 +46,11 @@ class Server:
             self.process = subprocess.Popen(command, cwd=self.folder, stderr=log)
         self.url = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", self.log.read_text()))[1]
 
-    def kill(self):
-        """Ends it as a crash does."""
-        self.process.send_signal(signal.SIGKILL)
+    def kill(self, signal_number=signal.SIGKILL):
+        """Ends it, by default as a crash does."""
+        self.process.send_signal(signal_number)
         wait_or_kill(self.process)
+        assert_quiet(self.log.read_text(), self.expected_warnings)
 
     def write(self, path, body="# Tea"):
         """Publishes a document."""

@@ -6,6 +6,7 @@ import re
 import subprocess
 
 import httpx
+from server_log import assert_quiet
 from waiting import wait_for, wait_or_kill
 
 
@@ -16,6 +17,7 @@ class Node:
         folder.mkdir(exist_ok=True)
         self.folder = folder
         self.client = httpx.Client(timeout=60)
+        self.expected_warnings = []
 
     @contextlib.contextmanager
     def running(self, *command):
@@ -35,6 +37,7 @@ class Node:
         finally:
             process.kill()
             wait_or_kill(process)
+        assert_quiet(log.read_text(), self.expected_warnings)
 
     def run(self, *args):
         command = [os.environ["TIDINGS_BIN"], *args]

@@ -281,6 +281,7 @@ def test_format_1_is_served_and_a_later_format_is_not(tmp_path):
         (tmp_path / "data" / name).symlink_to(f"versions/{name}/v1")
     with Node(tmp_path).running("serve", "--dev") as node:
         assert node.request("GET", "/library/dot.gif").content == GIF
+        node.expected_warnings.append("unknown attachment format")
         assert node.request("GET", "/library/later.gif").status_code == 500
         node.write("/new.gif", GIF)
     assert (versions / "new.gif/v1").read_bytes() == stored

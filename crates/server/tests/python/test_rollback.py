@@ -2,12 +2,13 @@
 
 import json
 import os
+import signal
 import subprocess
 
 import httpx
 import pytest
 from conftest import Server
-from waiting import PATIENCE_S, wait_or_kill
+from waiting import PATIENCE_S
 
 SCOPES = ["channel:lobby", "doc:/", "events:o/t/1"]
 
@@ -42,21 +43,18 @@ def test_every_source_reports_a_gap_after_a_rollback(tmp_path, is_detected):
     def run(*command):
         subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=PATIENCE_S)
 
-    def stop():
-        server.process.terminate()
-        wait_or_kill(server.process)
-
     server = Server(tmp_path)
     server.start()
     try:
         kept = write_everywhere(server, 2)
-        stop()
+        server.kill(signal.SIGTERM)
         run("cp", "-a", "data", "copy")
         server.start()
         assert "gap" not in [first_record(server, *pair) for pair in zip(SCOPES, kept, strict=True)]
         lost = write_everywhere(server, 2)
         lost_epoch = hold_epoch(server)
-        stop()
+        server.kill(signal.SIGTERM)
+        server.expected_warnings += ["new epoch", "copied or restored", "quarantined version files"]
         run("cp", "-a", "copy/.", "data")
         if not is_detected:
             # After the rollback of a whole volume, this file would be consistent.

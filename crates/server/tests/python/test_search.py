@@ -217,6 +217,7 @@ def test_the_index_follows_writes_and_is_rebuilt_only_if_it_is_unusable(tmp_path
         execute("pragma wal_checkpoint(truncate)")
         node.index.write_bytes(b"not a database" * 1000)
 
+    node.expected_warnings.append("the search index failed")
     for damage in (
         lambda: shutil.rmtree(node.index.parent),
         overwrite,

@@ -12,6 +12,7 @@ from collections import deque
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
+from server_log import assert_quiet
 from waiting import PATIENCE_S, wait_for
 from websockets.sync.client import connect
 
@@ -121,6 +122,7 @@ class Authorize(BaseHTTPRequestHandler):
 class ChannelServer:
     def __init__(self, folder, *flags):
         self.folder, self.application = folder, Application()
+        self.expected_warnings = []
         ask = f"http://127.0.0.1:{self.application.server_port}/"
         (folder / "tidings.toml").write_text(CONFIG.format(origin=ORIGIN, secret=SECRET, ask=ask))
         self.backend = {} if "--dev" in flags else self.add_token("--publish", "/**")
@@ -151,6 +153,7 @@ class ChannelServer:
         self.process.wait(PATIENCE_S)
         self.application.shutdown()
         self.application.server_close()
+        assert_quiet((self.folder / "log").read_text(), self.expected_warnings)
 
 
 class Refused(Exception):

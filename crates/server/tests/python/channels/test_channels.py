@@ -211,6 +211,7 @@ def test_a_connection_outlives_a_refusal_that_precedes_the_body(server, path):
 
 def test_an_applications_credential_opens_nothing_else(server):
     server.application.logins["sid=s3"] = 42
+    server.expected_warnings.append("is not allowed on host")
     for headers in ({"Origin": "https://other.example"}, {"Sec-Fetch-Site": "cross-site"}):
         with pytest.raises(Refused, match="not-permitted"):
             Stream(server, "club", {"Cookie": "sid=s3", **headers})

@@ -15,6 +15,7 @@ import pytest
 import yaml
 from conda_packages import conda
 from postgres import Postgres
+from server_log import assert_quiet
 from waiting import wait_for, wait_or_kill
 
 DEPLOY = Path(__file__).parents[5] / "deploy"
@@ -204,6 +205,7 @@ def series(tmp_path_factory):
     finally:
         server.kill()
         wait_or_kill(server)
+        assert_quiet(log.read_text())
 
 
 def assert_exist(series, expression, used):

@@ -4,27 +4,29 @@ import httpx
 import postgres
 import pushpin
 import pytest
-from processes import KEY, BackEnd, Tidings, client
+from processes import KEY, BackEnd, Tidings, client, stop_both
 from waiting import wait_for
 
 
 @pytest.fixture
 def plain(tmp_path):
-    """Starts a server with the flags of a test in front of a plain Django."""
+    """Starts a server with the flags of a test in front of a plain Django.
+
+    Request it after `database`, so that the server stops first.
+    """
     running = []
 
     def start(*flags, served_by=BackEnd, **settings):
         back_end = served_by("plain:application", tmp_path)
         front = Tidings(tmp_path, back_end, *flags, **settings)
-        running.append(front)
+        running.append((front, back_end))
         front.start()
-        running.append(back_end)
         back_end.start(TIDINGS_URL=front.api)
         return front
 
     yield start
-    for process in running:
-        process.stop()
+    for front, back_end in running:
+        stop_both(front, back_end)
 
 
 def is_forwarding(front):
@@ -49,8 +51,7 @@ def grip(request, tmp_path_factory):
     if request.param == "pushpin":
         wait_for(lambda: is_forwarding(front))
     yield front
-    back_end.stop()
-    front.stop()
+    stop_both(front, back_end)
 
 
 @pytest.fixture

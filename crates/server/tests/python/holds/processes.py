@@ -10,6 +10,7 @@ import sys
 from pathlib import Path
 
 import httpx
+from server_log import assert_quiet
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 HERE = Path(__file__).parent
@@ -111,6 +112,7 @@ class Tidings(Front):
         self.back_end = back_end
         self.flags = flags
         self.settings = {f"TIDINGS_{name}": value for name, value in settings.items()}
+        self.expected_warnings = []
 
     def start(self):
         """Starts it; again where it was."""
@@ -141,6 +143,7 @@ class Tidings(Front):
         """Ends it as a crash does."""
         self.process.kill()
         wait_or_kill(self.process)
+        assert_quiet((self.folder / "log").read_text(), self.expected_warnings)
 
     stop = kill
 
@@ -151,6 +154,14 @@ class Tidings(Front):
     def end(self, channel, **session):
         """Ends the streams on a channel that are of a session."""
         return client.delete(f"{self.api}/v1/holds/{channel}", params=session).status_code
+
+
+def stop_both(front, back_end):
+    """Stops the front first, because it would warn of a back end that is gone."""
+    try:
+        front.stop()
+    finally:
+        back_end.stop()
 
 
 def address(url):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from processes import BackEnd, Tidings
+from processes import BackEnd, Tidings, stop_both
 from waiting import PATIENCE_S
 
 EXAMPLE = Path(__file__).parents[5] / "examples/chat"
@@ -26,8 +26,7 @@ def chat(tmp_path):
     front.start()
     back_end.start(TIDINGS_URL=front.api, **SETTINGS)
     yield front
-    back_end.stop()
-    front.stop()
+    stop_both(front, back_end)
 
 
 # H19

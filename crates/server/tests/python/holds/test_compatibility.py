@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 import pytest
 from gripcontrol import validate_sig
-from processes import BackEnd, Tidings, client, events
+from processes import BackEnd, Tidings, client, events, stop_both
 from waiting import wait_for
 
 BINARY_KEY = bytes(range(224, 256))
@@ -27,8 +27,7 @@ def proxy(tmp_path_factory):
     proxy.start()
     back_end.start()
     yield proxy
-    back_end.stop()
-    proxy.stop()
+    stop_both(proxy, back_end)
 
 
 def url_of(proxy, channel):
@@ -78,6 +77,7 @@ def test_the_number_of_channels_is_a_setting(plain):
     proxy = plain(HOLDS_CHANNELS_PER_HOLD="200")
     with proxy.follow(compressed(GRIP | {"Grip-Channel": channels(200)})):
         assert publish(proxy, "c199", "live")["receivers"] == 1
+    proxy.expected_warnings.append("hold has more channels than")
     refused = client.get(proxy.url + compressed(GRIP | {"Grip-Channel": channels(201)}))
     assert refused.status_code == 502
     assert "holds.channels_per_hold" in refused.text

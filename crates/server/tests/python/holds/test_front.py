@@ -5,7 +5,7 @@ import re
 import socket
 
 import pytest
-from processes import BackEnd, Tidings, client, events
+from processes import BackEnd, Tidings, client, events, stop_both
 
 
 @pytest.fixture(scope="module")
@@ -16,8 +16,7 @@ def front(tmp_path_factory):
     front.start()
     back_end.start(TIDINGS_URL=front.api)
     yield front
-    back_end.stop()
-    front.stop()
+    stop_both(front, back_end)
 
 
 def publish(front, channel, texts):
@@ -50,6 +49,7 @@ def test_a_client_can_not_speak_for_the_proxy(front):
     ],
 )
 def test_an_answer_that_asks_for_no_hold_of_ours_passes_as_it_is(front, fields):
+    front.expected_warnings.append("hold instruction ignored")
     answer = client.get(f"{front.url}/answer", params=fields)
     assert answer.status_code == int(fields.get("status", 200))
     assert answer.json()["Host"] == front.url.removeprefix("http://")
@@ -61,6 +61,7 @@ def test_an_answer_that_asks_for_no_hold_of_ours_passes_as_it_is(front, fields):
     "more", [{"Content-Encoding": "gzip"}, {"Grip-Hold": "stream", "Grip-Channel": "a"}]
 )
 def test_a_hold_that_means_two_things_is_refused(front, more):
+    front.expected_warnings.append("invalid hold instruction")
     fields = {"M0-Hold": "stream", "M0-Channel": "a"} | more
     answer = client.get(f"{front.url}/answer", params=fields)
     assert (answer.status_code, answer.json()["error"]["code"]) == (502, "bad-instruction")
@@ -146,6 +147,7 @@ def test_without_a_back_end_a_stream_is_to_come_back_and_others_get_an_error(tmp
     nobody.socket.close()
     front = Tidings(tmp_path, nobody)
     front.start()
+    front.expected_warnings.append("cannot connect to backend")
     pauses = set()
     for _ in range(20):
         with front.get("/follow/news", Accept="text/event-stream") as answer:

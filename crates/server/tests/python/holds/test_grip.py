@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from processes import client
+from processes import Tidings, client
 from waiting import wait_for
 
 
@@ -54,6 +54,8 @@ def test_a_hint_repeats_the_request_of_a_long_poll(grip):
     ],
 )
 def test_an_instruction_that_cannot_be_followed_is_no_answer_for_a_client(grip, fields):
+    if isinstance(grip, Tidings):
+        grip.expected_warnings.append("invalid hold instruction")
     answer = client.get(f"{grip.url}/answer", params=fields)
     assert answer.status_code == 502
     assert "not for clients" not in answer.text

@@ -13,7 +13,7 @@ import chromium
 import debian_packages
 import httpx
 import pytest
-from processes import BackEnd, Tidings, client
+from processes import BackEnd, Tidings, client, stop_both
 from pushpin import free_port, is_open
 from terminal import Terminal
 from waiting import PATIENCE_S, wait_for, wait_or_kill
@@ -76,8 +76,7 @@ def proxy(tmp_path_factory):
     proxy.start()
     back_end.start()
     yield proxy
-    back_end.stop()
-    proxy.stop()
+    stop_both(proxy, back_end)
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ is_secure = pytest.mark.parametrize("database", [[True]], indirect=True, ids=["s
 
 
 # H32
-def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(plain, database):
+def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(database, plain):
     front = plain(HOLDS_NOTIFY_URL=database.url)
 
     def notify(**notice):
@@ -25,6 +25,7 @@ def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(plain, da
         assert (told["event"], told["data"]) == ("tick", "1")
         second = next(stream)
         assert (second["event"], second["data"]) == ("tick", "one")
+        front.expected_warnings.append("Postgres LISTEN failed")
         database.ask(f"SELECT pg_terminate_backend(pid) FROM {LISTENERS}")
         assert next(stream)["event"] == "m0-gap"
         notify(channel="news", event="tick", data="two")
@@ -34,7 +35,7 @@ def test_what_the_database_notifies_is_told_and_so_is_that_it_was_away(plain, da
 # H32
 @is_secure
 @pytest.mark.parametrize("is_checked", [False, True])
-def test_the_database_is_listened_to_over_tls(plain, database, is_checked):
+def test_the_database_is_listened_to_over_tls(database, plain, is_checked):
     checked = {"HOLDS_NOTIFY_ROOT": database.certificate} if is_checked else {}
     front = plain(HOLDS_NOTIFY_URL=database.url, **checked)
     secure = f"SELECT ssl FROM pg_stat_ssl NATURAL JOIN {LISTENERS}"
@@ -47,8 +48,9 @@ def test_the_database_is_listened_to_over_tls(plain, database, is_checked):
 
 # H32
 @is_secure
-def test_a_database_that_nobody_vouches_for_is_not_told_the_password(plain, database):
+def test_a_database_that_nobody_vouches_for_is_not_told_the_password(database, plain):
     front = plain(HOLDS_NOTIFY_URL=database.url, HOLDS_NOTIFY_ROOT="system")
+    front.expected_warnings.append("is not trusted")
     log = front.folder / "log"
     wait_for(lambda: "is not trusted" in log.read_text())
     assert database.ask(f"SELECT count(*) FROM {LISTENERS}") == "0"

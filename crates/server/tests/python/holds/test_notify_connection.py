@@ -83,6 +83,7 @@ def test_a_version_1_certificate_is_accepted(plain, secure, version):
 
 def test_verifying_the_issuer_of_a_version_1_certificate_fails_with_advice(plain, secure):
     proxy = plain(HOLDS_NOTIFY_URL=secure.url, HOLDS_NOTIFY_ROOT=f"{secure.folder}/root.crt")
+    proxy.expected_warnings.append("X.509 version 1")
     logs(proxy, "X.509 version 1")
     assert not is_listening(proxy)
 
@@ -93,6 +94,7 @@ def test_an_unescaped_password_in_clear_text_works_with_a_warning(plain, secure)
     rules.write_text(only_plain + rules.read_text())
     configure(secure, "ssl", "on")
     proxy = plain(HOLDS_NOTIFY_URL=f"postgres://slash:a/b@127.0.0.1:{secure.port}/postgres")
+    proxy.expected_warnings.append("clear-text password")
     assert_delivers(proxy, secure)
     logs(proxy, "clear-text password")
 
@@ -107,14 +109,16 @@ def test_a_silent_peer_times_out_and_is_tried_again(plain):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
         proxy = plain(HOLDS_NOTIFY_URL=f"postgres://app@127.0.0.1:{port}?connect_timeout=1")
+        proxy.expected_warnings.append("Postgres LISTEN failed")
         with silent.accept()[0], silent.accept()[0]:
             logs(proxy, "timed out")
             assert not is_listening(proxy)
 
 
-def test_a_frozen_session_causes_a_gap_and_an_idle_one_does_not(plain, database):
+def test_a_frozen_session_causes_a_gap_and_an_idle_one_does_not(database, plain):
     database.ask("ALTER ROLE app SET idle_session_timeout = '500ms'")
     proxy = plain(HOLDS_NOTIFY_URL=f"{database.url}?keepalives_idle=1&connect_timeout=3")
+    proxy.expected_warnings.append("Postgres LISTEN failed")
     wait_for(lambda: is_listening(proxy))
     session = int(database.ask(f"SELECT pid FROM {LISTENERS}"))
     pinged = f"SELECT pid FROM {LISTENERS} AND query_start > backend_start + '1s'"

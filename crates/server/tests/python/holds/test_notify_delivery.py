@@ -82,7 +82,7 @@ def events_for(payload, proxy, database):
 
 
 @pytest.fixture
-def proxy(plain, database):
+def proxy(database, plain):
     proxy = plain(HOLDS_NOTIFY_URL=database.url)
     wait_until_listening(proxy, database)
     return proxy
@@ -103,20 +103,22 @@ def test_notification_is_delivered_as_over_http(proxy, database, fields):
 
 @pytest.mark.parametrize("payload", ["not JSON", '{"data": "no channel"}'])
 def test_invalid_payload_causes_a_gap_and_a_warning(proxy, database, payload):
+    proxy.expected_warnings.append("invalid Postgres notification")
     before = len(warnings(proxy))
     assert [name for name, _ in events_for(payload, proxy, database)] == ["m0-gap"]
     wait_for(lambda: len(warnings(proxy)) > before)
 
 
 @pytest.mark.parametrize("pool_mode", ["transaction"])
-def test_transaction_pooling_is_reported(plain, pgbouncer_url):
+def test_transaction_pooling_is_reported(pgbouncer_url, plain):
     proxy = plain(HOLDS_NOTIFY_URL=pgbouncer_url)
+    proxy.expected_warnings.append("transaction pooling")
     wait_for(lambda: any("transaction pooling" in line for line in warnings(proxy)))
     assert readiness(proxy) == 503
 
 
 @pytest.mark.parametrize("pool_mode", ["session"])
-def test_session_pooling_delivers_notifications(plain, database, pgbouncer_url):
+def test_session_pooling_delivers_notifications(database, pgbouncer_url, plain):
     proxy = plain(HOLDS_NOTIFY_URL=pgbouncer_url)
     wait_until_listening(proxy, database)
     payload = '{"channel": "news", "event": "tick", "data": "one"}'

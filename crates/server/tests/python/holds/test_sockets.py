@@ -2,7 +2,7 @@
 
 import httpx
 import pytest
-from processes import BackEnd, Tidings
+from processes import BackEnd, Tidings, stop_both
 from waiting import PATIENCE_S
 from websockets.exceptions import ConnectionClosedError, InvalidStatus
 from websockets.sync.client import connect
@@ -56,5 +56,4 @@ def test_a_view_without_a_library_holds_a_socket_and_gets_its_messages(tmp_path)
                 hear(back)
             assert closed.value.rcvd.code == 1008
     finally:
-        back_end.stop()
-        front.stop()
+        stop_both(front, back_end)

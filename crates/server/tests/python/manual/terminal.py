@@ -8,6 +8,8 @@ import tempfile
 import time
 from pathlib import Path
 
+from server_log import assert_quiet
+
 DEADLINE_S = 60
 POLL_INTERVAL_S = 0.02
 
@@ -25,6 +27,7 @@ class Terminal:
     """A command in its own process group, with stdout and stderr in one log file."""
 
     def __init__(self, command, env):
+        self.expected_warnings = []
         with tempfile.NamedTemporaryFile(dir=env["HOME"], suffix=".log", delete=False) as log:
             self.log = Path(log.name)
             self.process = subprocess.Popen(
@@ -53,3 +56,4 @@ class Terminal:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self.process.pid, signal_number)
         self.wait()
+        assert_quiet(self.text(), self.expected_warnings)

@@ -113,7 +113,8 @@ def test_the_npm_package_with_the_server_runs_the_demo(user):
     user.step("start server /queries", "sh", guide_command("npx ") + "\n")
     user.step("file first.mjs", "js", user.substitute(first_block(GUIDE, "js")))
     user.step("start program 'Write the release notes'", "sh", "node first.mjs\n")
-    # Like Ctrl-C, this signals npx and the server.
+    # Like Ctrl-C, this signals npx and the server. npx can forward it as a second signal.
+    user.outputs["server"].expected_warnings.append("exiting immediately")
     user.outputs["server"].stop(signal.SIGINT)
     wait_until(lambda: not is_listening(user), lambda: "the server outlived npx")
     assert user.shell("npx --no-install tidings --no-such-option").wait() == USAGE_ERROR

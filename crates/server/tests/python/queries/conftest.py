@@ -1,5 +1,7 @@
 """Runs each test on SQLite and on Postgres."""
 
+from contextlib import closing
+
 import pytest
 from live import App
 from postgres import Postgres
@@ -17,5 +19,5 @@ def cluster():
 def app(request, tmp_path):
     app = App(tmp_path, request.param == "postgres" and request.getfixturevalue("cluster"))
     yield app
-    app.stop()
-    app.db.close()
+    with closing(app.db):
+        app.stop()

@@ -13,12 +13,19 @@ import uuid
 import httpx
 import psycopg
 import pytest
+from server_log import REPAIR, assert_quiet
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 from websockets.sync.client import connect
 
 SECRET = "a secret that signs the tokens of these tests"
 # Shared, because each client would otherwise load the system's certificates.
 TLS = httpx.create_ssl_context()
+# Warnings that several tests provoke.
+STREAM_STOPPED = "the database change stream stopped"
+KEY_IS_SENT = "sends each row's primary key"
+DISABLED = "disabled: tidings.toml"
+OUTDATED_QUERY = ["disabled until it fits the database again", "could not run the query"]
+LOG_LEVELS = ["warn", "info", "debug", "trace"]
 BASE = f"""
 [auth]
 jwt_secret = "{SECRET}"
@@ -59,6 +66,7 @@ class App:
         self.env = dict(os.environ)
         # The command through which Tidings is run.
         self.wrapper = []
+        self.expected_warnings = []
         if postgres:
             name = f"test_{uuid.uuid4().hex}"
             postgres.ask(f"create database {name}")
@@ -73,6 +81,19 @@ class App:
     def sql(self, script):
         (self.db.execute if self.is_postgres else self.db.executescript)(script)
 
+    def migrate(self, script):
+        """Changes the schema, and waits until the server follows the new one.
+
+        Only polling notices a changed role or type, so the sampling check can come first.
+        """
+        interruptions = self.metric("database_interruptions_total")
+        log_start = len(self.log())
+        self.sql(script)
+        wait_for(lambda: self.metric("database_interruptions_total") > interruptions)
+        lines = self.log()[log_start:].splitlines()
+        self.expected_warnings += [line for line in lines if REPAIR in line]
+        wait_for(lambda: self.metric("database_connected"))
+
     def select(self, sql):
         result = self.db.execute(sql)
         names = [column[0] for column in result.description]
@@ -85,6 +106,7 @@ class App:
     def start(self, config=None, is_connected=True):
         if config:
             self.configure(config)
+        assert self.env.get("TIDINGS_LOG", "info") in LOG_LEVELS, "this level can hide a repair"
         command = [*self.wrapper, os.environ["TIDINGS_BIN"], "serve"]
         command += [f"--{name}=127.0.0.1:0" for name in ["http", "mark", "admin"]]
         with (self.folder / "log").open("w") as log:
@@ -105,7 +127,7 @@ class App:
         if self.process:
             (self.process.kill if is_crash else self.process.terminate)()
             wait_or_kill(self.process)
-            assert "panicked" not in self.log(), self.log()
+            assert_quiet(self.log(), self.expected_warnings)
 
     def run(self, *arguments):
         """Runs a command, and returns its exit code and all its output."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode
 
 from jsonschema import Draft202012Validator
-from live import Client, bearer, seq
+from live import DISABLED, Client, bearer, seq
 from waiting import wait_for
 
 FAILED = "query-failed"
@@ -135,6 +135,7 @@ def assert_refused(app, refusals):
     """Each refusal is a case, followed by the strings that its message must contain."""
     cases = [case for case, *_ in refusals]
     config = declare([*cases, Case("select 1 as one")])
+    app.expected_warnings.append(DISABLED)
     app.start(config)
     status, output = app.run("check")
     lines = config.splitlines()

@@ -10,7 +10,7 @@ import sqlalchemy
 from alembic.autogenerate import produce_migrations
 from alembic.migration import MigrationContext
 from alembic.operations import Operations
-from live import Client, only
+from live import STREAM_STOPPED, Client, only
 from waiting import PATIENCE_S, wait_for
 
 SCHEMA = """
@@ -102,6 +102,7 @@ def test_alembic_cannot_leave_the_application_unable_to_write(app):
     assert tables() == 0
     app.sql("update tasks set title = 'b'")
 
+    app.expected_warnings.append("Alembic's autogenerate drops")
     app.sql("create table alembic_version (version_num text)")
     app.start()
     advice = app.run("doctor")[1].split("include_name=")[1].splitlines()[0]
@@ -109,12 +110,14 @@ def test_alembic_cannot_leave_the_application_unable_to_write(app):
     assert (tables(), triggers(app)) == (2, 3)
 
     client = Client(app, "tasks")
+    app.expected_warnings.append(STREAM_STOPPED)
     client.settle()
     alembic_autogenerate(app)
     wait_for(lambda: (tables(), triggers(app)) == (2, 3))
     app.sql("update tasks set title = 'c'")
     assert titles(client) == ["c"]
 
+    app.expected_warnings.append("_tidings_changes was dropped")
     for repair in [app.start, lambda: app.run("uninstall")]:
         app.stop()
         alembic_autogenerate(app)
@@ -155,6 +158,7 @@ def test_a_copy_of_an_idle_database_has_every_commit_and_can_be_copied_back(app)
     wait_for(copy_has_row)
     app.sql("insert into tasks values (3, 'lost')")
     assert titles(client) == ["a", "kept", "lost"]
+    app.expected_warnings.append(STREAM_STOPPED)
     app.db.close()
     shutil.copyfile(app.folder / "old.db", app.folder / "app.db")
     for suffix in ["wal", "shm"]:
@@ -234,6 +238,7 @@ policy = "true"
 sql = "select id, at::date as day from t order by id"
 policy = "true"
 """
+    app.expected_warnings.append("the database's time zone is Asia/Tokyo")
     app.start(config)
     assert 'database.time_zone = "Asia/Tokyo"' in app.log()
     assert app.rows("days")[0]["day"] == "2026-01-01"
@@ -260,6 +265,7 @@ def test_a_lock_or_a_refused_connection_does_not_fail_a_write(app, cluster):
     assert code() == "database-unavailable"
     app.sql("rollback")
     name = app.database.split("/")[-1]
+    app.expected_warnings.append(STREAM_STOPPED)
     cluster.ask(f"alter database {name} allow_connections false")
     app.sql(f"""select pg_terminate_backend(pid, {PATIENCE_S * 1000}) from pg_stat_activity
         where datname = current_database() and pid <> pg_backend_pid()""")

@@ -85,7 +85,6 @@ def test_first_use_under_writers_misses_nothing_and_disturbs_nobody(app, backend
     app.sql("update old set n = 2")
     assert bystander.settle() == [[{"total": 2}]]
     assert app.metric("database_interruptions_total") == 0
-    assert app.metric("queries_repairs_total") == 0
 
 
 def test_a_write_that_was_open_at_the_first_use_is_not_missed(app, backend):
@@ -167,4 +166,3 @@ def test_a_caller_in_a_transaction_is_served_without_triggers_until_it_ends(app,
     wait_for(has_triggers)
     compare_through_writes()
     assert app.metric("database_interruptions_total") == 0
-    assert app.metric("queries_repairs_total") == 0

@@ -4,7 +4,7 @@ import json
 import random
 
 from channel_member import Member, emit
-from live import bearer, only, token
+from live import STREAM_STOPPED, bearer, only, token
 from waiting import wait_for
 
 SCHEMA = """
@@ -148,6 +148,7 @@ def test_nothing_is_delivered_while_the_database_is_unavailable(app, cluster):
     bob = Member(app, CHAT, sub="bob")
     assert ann.join() == bob.join() == "ack"
     name = app.database.rsplit("/", 1)[1]
+    app.expected_warnings.append(STREAM_STOPPED)
     cluster.ask(f"alter database {name} allow_connections false")
     others = f"datname = '{name}' and pid <> pg_backend_pid()"
     app.sql(f"select pg_terminate_backend(pid) from pg_stat_activity where {others}")

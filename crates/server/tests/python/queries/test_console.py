@@ -118,6 +118,10 @@ def test_only_an_operator_gets_reports_and_the_databases_message(app):
         sql = "select id from nowhere"
         policy = "true"
         """
+    app.expected_warnings += [
+        "queries.absent.sql: unknown table",
+        'could not run the query name="broken"',
+    ]
     operator = Operator(app, CONFIG + broken)
     assert app.get("broken").status_code == 500
     assert "hunter2" in operator.report("query", name="broken")["database_message"]
@@ -144,6 +148,7 @@ def test_in_development_mode_other_sites_and_host_names_are_refused(app):
     app.env["TIDINGS_SERVE_DEV"] = "true"
     app.sql(SCHEMA)
     app.start(CONFIG)
+    app.expected_warnings.append("is not allowed on host")
     ann = authorization(as_user("", sub="ann"))
     for path, headers in [("/v1/console/activity", {}), ("/v1/queries/board?team=1", ann)]:
         assert app.http.get(path, headers=headers).is_success

@@ -7,7 +7,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from live import Client, only, token
+from live import OUTDATED_QUERY, STREAM_STOPPED, Client, only, token
 from test_stats import CONFIG, SCHEMA, TEAMS, start, warnings
 from waiting import PATIENCE_S, wait_for
 
@@ -52,6 +52,7 @@ def test_the_cause_is_named_while_every_jwt_is_rejected(app):
     app.env |= {"TIDINGS_AUTH_ISSUER": "login", "TIDINGS_AUTH_AUDIENCE": "shop"}
     app.start(CONFIG)
     valid = {"sub": "secret-user", "iss": "login", "aud": "shop"}
+    app.expected_warnings.append("JWTs were all rejected")
     for bearer, cause in [
         (token(**valid | {"iss": "auth"}), 'the token has "auth", but `auth.issuer` is "login"'),
         (token(**valid | {"aud": "blog"}), 'the token has "blog", but `auth.audience` is "shop"'),
@@ -103,6 +104,7 @@ def test_doctor_names_missing_indexes_and_costly_and_failing_queries(app):
     assert code == 0 and "flagged is costly" in output and "`words` is not narrowed" in output
     assert 'fix: run: CREATE INDEX "notes_task_idx"' in output
 
+    app.expected_warnings += OUTDATED_QUERY
     app.sql("alter table words rename column word to text")
     wait_for(lambda: app.metric('query_failures_total{query="flagged"}') == len(TEAMS))
     assert "flagged is failing" in app.doctor()[1]
@@ -118,6 +120,7 @@ def test_a_disk_quota_is_storage_full_and_a_broken_disk_is_not(app):
     subprocess.run(build, input=FAILING_DISK, text=True, check=True, timeout=PATIENCE_S)
     app.env["LD_PRELOAD"] = str(library)
     start(app, CONFIG + ADD)
+    app.expected_warnings += ["the database has no space left", STREAM_STOPPED]
     for number, code in [
         (errno.EDQUOT, "storage-full"),
         (errno.EIO, "database-unavailable"),

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from live import only
+from live import STREAM_STOPPED, only
 from test_hosted import component
 from waiting import wait_for
 
@@ -79,6 +79,13 @@ def test_a_full_disk_is_storage_full_everywhere_and_is_announced(app, small_disk
         return refusals == responses
 
     assert all_succeed(write_everywhere(app))
+    app.expected_warnings += [
+        "No space left on device",
+        "journal write failed",
+        "the disk is full",
+        "the database has no space left",
+        STREAM_STOPPED,
+    ]
     fill(DISK_BYTES // 12)
     wait_for(lambda: "the disk is nearly full" in app.log())
     assert 0 < app.metric('disk_free_bytes{disk="data"}') < DISK_BYTES // 10
@@ -128,6 +135,7 @@ def test_doctor_finds_the_damage_that_a_start_would(app):
     for _ in range(3):
         assert all_succeed(write_everywhere(app))
     assert "every component is ready" in app.doctor()[1]
+    app.expected_warnings.append("reload failed")
     with changed(app.folder / "tidings.toml", lambda _: b"["):
         assert app.http.put(f"{app.admin}/reload").status_code == 422
     assert "configuration is not ready" in findings("server")

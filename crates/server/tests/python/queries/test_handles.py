@@ -89,6 +89,7 @@ def test_a_page_continues_from_the_first_rows_through_a_migration_and_a_crash(ap
     app.start()
     client.connect()
     assert client.settle() == [[{"id": 2, "title": "b"}]]
+    app.expected_warnings += ["a posted statement no longer fits", "could not run the query"]
     app.sql("alter table tasks drop title")
     error = client.next("error")
     assert error["code"] == "query-failed" and "title" not in str(error)
@@ -121,6 +122,7 @@ def test_a_view_that_is_redefined_to_read_a_forbidden_table_shows_none_of_it(app
     sql = "select title from titles where id = $1"
     assert rows(backend.live(sql, 1)) == [{"title": "a"}]
     view = "create view titles as select id, body as title from secrets"
+    app.expected_warnings.append("a posted statement no longer fits")
     app.sql(f"begin; drop view titles; {view}; commit")
     response = backend.post(sql, 7)
     assert response.is_client_error and "reads `secrets`" in response.text, response.text
@@ -130,6 +132,7 @@ def test_a_default_that_changes_by_itself_does_not_affect_a_read(app, backend):
     app.sql("""create table notes (id integer primary key, luck float default (random()),
         written text default current_timestamp, day text default CURRENT_DATE)""")
     app.sql("insert into notes (id) values (1)")
+    app.expected_warnings.append("unknown table `taks`")
     assert "warning: live.tables" in backend.reload('[live]\ntables = ["notes", "taks"]\n')
     assert len(rows(backend.live("select * from notes"))) == 1
     for condition in ["luck < RANDOM()", "written < cast(current_timestamp as text)"]:
@@ -140,6 +143,7 @@ def test_a_default_that_changes_by_itself_does_not_affect_a_read(app, backend):
 @only("postgres")
 def test_a_table_in_the_wrong_case_is_named_in_the_right_one(app, backend):
     app.sql('create table "Note" (id integer primary key)')
+    app.expected_warnings.append("unknown table `note`")
     assert "did you mean `Note`?" in backend.reload('[live]\ntables = ["note"]\n')
 
 

@@ -6,7 +6,7 @@ import uuid
 from pathlib import Path
 
 import pytest
-from live import App, Client, only
+from live import STREAM_STOPPED, App, Client, only
 from postgres import Postgres
 from test_handles import Backend, rows
 from waiting import wait_for
@@ -99,6 +99,7 @@ def test_a_database_that_does_not_wake_is_an_outage(app, cluster):
     app.start(CONFIG, is_connected=False)
     wait_for(lambda: app.metric("database_asleep"))
     allow = f"alter database {app.db.info.dbname} allow_connections"
+    app.expected_warnings.append(STREAM_STOPPED)
     cluster.ask(f"{allow} false")
     assert app.mutate("add", {"id": 2}).json()["error"]["code"] == "database-unavailable"
     assert "not currently accepting connections" in component(app, "database").json()["problem"]
@@ -129,6 +130,7 @@ def test_a_role_that_may_not_emit_messages_works_and_is_told_the_grant(app):
     app.sql(f"""{SCHEMA}; create role {role} login replication; alter table notes owner to {role};
         grant create on database {app.db.info.dbname} to {role};
         revoke execute on function {function["name"]} from public""")
+    app.expected_warnings.append("may not call pg_logical_emit_message")
     with app.connect() as writer, writer.transaction():
         app.database = app.database.replace("app@", f"{role}@")
         app.start(CONFIG)
@@ -150,6 +152,7 @@ def test_a_full_database_disk_is_storage_full(app):
         create trigger refuse before insert on notes for each row when (new.id = 2)
             execute function refuse()""")
     app.start(CONFIG)
+    app.expected_warnings.append("the database has no space left")
     refused = app.mutate("add", {"id": 2})
     assert (refused.status_code, refused.json()["error"]["code"]) == (507, "storage-full")
     assert "could not extend file" in component(app, "storage").json()["problem"]
@@ -202,7 +205,6 @@ def test_the_last_slot_and_sender_are_kept_through_migrations(small_app):
     app.sql(f"begin; drop table notes; {SCHEMA}; commit")
     wait_for(lambda: app.select("select slot_name from pg_replication_slots") not in ([], slot))
     migrate_and_compare(app, client)
-    assert "WARN" not in app.log()
 
 
 def test_the_default_root_and_the_common_name_verify_a_server(small_app, small_server):

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 import pytest
-from live import bearer, only
+from live import DISABLED, bearer, only
 from shape_clients import JS
 from waiting import PATIENCE_S, wait_for
 
@@ -242,6 +242,7 @@ def test_init_selects_json_values(app):
 
 def test_an_outdated_query_is_disabled_until_the_schema_matches(app):
     app.sql(TASKS)
+    app.expected_warnings.append(DISABLED)
     app.start(OUTDATED)
     assert app.rows("ids") == [{"id": 1}]
     assert app.get("titles").json()["error"]["code"] == "query-failed"

@@ -97,6 +97,7 @@ class Site(ThreadingHTTPServer):
 
 @pytest.fixture
 def site():
+    """A test with a short `ttl` requests this before `app`, so that the server stops first."""
     with Site() as site:
         Thread(target=site.serve_forever, args=[0.01], daemon=True).start()
         yield site
@@ -188,6 +189,7 @@ def test_a_response_is_a_sign_out_or_a_temporary_failure_and_is_never_logged(app
     signed_out += [user(subject) for subject in [None, "", False, {}]]
     failures = [(200, "<p>hunter2"), (200, body[:-1]), (200, body + " " * 2**20), (None, "")]
     failures += [(status, body) for status in [400, 404, 429, 500, 503]]
+    app.expected_warnings += ["auth.session.url failed", "no user ID at auth.session.subject"]
     for number, response in enumerate(signed_out + failures):
         site.sessions[f"hunter2-{number}"] = response
         refused = post(app, "add", cookie(f"hunter2-{number}"), id=9)
@@ -210,6 +212,7 @@ def test_a_cookie_is_ignored_from_other_origins(app, site, origin, is_dev):
     assert post(app, "add", bare, id=9).status_code == 401
     for relation in ["cross-site", "same-site"]:
         assert not claims(app, bare | {"Sec-Fetch-Site": relation})
+    app.expected_warnings.append("is not allowed on host")
     for other in ["https://other.example", "http://localhost:1", "null"]:
         headers = bare | {"Origin": other, "Content-Type": "text/plain"}
         assert not claims(app, headers)
@@ -244,7 +247,7 @@ def open_streams(app, stack):
         ((500, ""), "login-unavailable", [1]),
     ],
 )
-def test_open_connections_end_with_their_login(app, site, response, reason, visible):
+def test_open_connections_end_with_their_login(site, app, response, reason, visible):
     site.sessions["ann"] = user(1, role="admin")
     start(app, site.url, ttl="3s")
     with ExitStack() as stack:
@@ -252,6 +255,8 @@ def test_open_connections_end_with_their_login(app, site, response, reason, visi
         ann = stack.enter_context(subscribe(app, ANN))
         assert ids(receive(ann, "snapshot")) == [1, 2]
         streams = open_streams(app, stack)
+        if reason == "login-unavailable":
+            app.expected_warnings.append("auth.session.url failed")
         site.sessions["ann"] = response
         ended = receive(ann, "reconnect")
         assert ended["reason"] == reason
@@ -270,7 +275,7 @@ def test_open_connections_end_with_their_login(app, site, response, reason, visi
 
 
 @only("sqlite")
-def test_lookups_are_shared_and_unknown_cookies_do_not_delay_refreshes(app, site):
+def test_lookups_are_shared_and_unknown_cookies_do_not_delay_refreshes(site, app):
     site.sessions["held0"] = user(2)
     start(app, site.url, ttl="2s")
 
@@ -327,6 +332,8 @@ def django_url(app):
 
 @only("sqlite")
 def test_django_login(app, django_url):
+    # Django stops first, perhaps during a refresh.
+    app.expected_warnings.append("auth.session.url failed")
     start(app, django_url, ttl="3s", subject="sub")
     with httpx.Client(base_url=django_url, timeout=PATIENCE_S) as browser:
         csrf = {"Cookie": f"csrftoken={'a' * 32}", "X-CSRFToken": "a" * 32}

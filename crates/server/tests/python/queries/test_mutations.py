@@ -40,6 +40,7 @@ VOTE = {"n": 1, "team": 1}
 
 def start(app, extra=""):
     app.sql(SCHEMA)
+    app.expected_warnings.append("the mutation `renew` sends each row's primary key")
     app.start(CONFIG + extra)
 
 
@@ -79,6 +80,7 @@ policy = "true"
 [limits.queries]
 result_bytes = 10000
 """
+    app.expected_warnings.append("the mutation `bulk` sends each row's primary key")
     start(app, config)
     # Team 2 has many rows, and team 3 has one large row.
     values = ", ".join(f"({number}, 2, 0, '')" for number in range(3, 2000))
@@ -126,6 +128,7 @@ def test_an_action_gets_the_token_and_the_key(app):
                        policy = "claims.sub in (select name from members)"\n""",
         )
         assert code(app.mutate("act", {"status": 200}, "k", sub="c")) == "not-permitted"
+        app.expected_warnings.append("a mutation's action failed")
         assert code(app.mutate("act", {"status": 500}, "k", sub="a")) == "mutation-failed"
         assert code(app.mutate("act", {"status": 422}, "k", sub="a")) == "mutation-rejected"
         assert code(app.mutate("act", {"status": 503}, "k", sub="a")) == "action-unavailable"
@@ -141,6 +144,7 @@ def test_an_action_gets_the_token_and_the_key(app):
 
 def test_a_refused_write_has_its_status_whatever_the_client_accepts(app):
     start(app, '[mutations.down]\naction = "http://127.0.0.1:1/"\npolicy = "true"\n')
+    app.expected_warnings.append("a mutation's action failed")
     accept = {"Accept": "text/event-stream, text/html, application/json"}
     assert app.http.post("/v1/mutations/down", headers=accept).status_code == 503
 

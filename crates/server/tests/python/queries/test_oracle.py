@@ -3,12 +3,11 @@
 import json
 import os
 import random
-import re
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
-from live import Client
+from live import KEY_IS_SENT, STREAM_STOPPED, Client
 
 SEED = int(os.environ.get("TIDINGS_TEST_SEED", "1"))
 SCHEMA = """
@@ -131,6 +130,8 @@ def start(app, rng):
     for n, (sql, policy) in enumerate(queries):
         declared = sql.replace("POLICY", "true").replace("TIE", "")
         config += f"[queries.q{n}]\nsql = {json.dumps(declared)}\npolicy = {json.dumps(policy)}\n"
+    # Some of the queries omit their key on purpose.
+    app.expected_warnings.append(KEY_IS_SENT)
     app.start(config)
     plans = [query["plan"] for query in app.http.get("/v1/queries").json()["queries"]]
     assert plans.count("incremental") >= 8
@@ -154,8 +155,6 @@ def compare(app, clients, is_reconnecting=False):
 
 
 def test_clients_show_only_committed_states_in_order(app):
-    # A busy machine must not cause a warning.
-    app.env["TIDINGS_DATABASE_SLOW_READ_MS"] = "86400000"
     rng = random.Random(SEED)
     clients = start(app, rng)
     committed = {sql: [app.select(sql)] for queries in clients.values() for sql in queries}
@@ -184,8 +183,6 @@ def test_clients_show_only_committed_states_in_order(app):
             client.connect()
         write()
         compare(app, clients)
-        # Some of the queries omit their key on purpose.
-        assert not re.search(r"WARN(?!.*sends each row's primary key)", app.log())
 
     for client, queries in clients.items():
         for sql, shown in zip(queries, client.states.values(), strict=True):
@@ -211,6 +208,7 @@ def test_reads_are_joined_to_concurrent_commits(app):
         with ThreadPoolExecutor() as pool:
             writers = pool.map(write, [rng.random() for _ in range(4)])
             if app.is_postgres and n % 2:
+                app.expected_warnings.append(STREAM_STOPPED)
                 app.sql("select pg_terminate_backend(active_pid) from pg_replication_slots")
             elif app.is_postgres:
                 app.sql(f"alter table tasks add column c{n} text")

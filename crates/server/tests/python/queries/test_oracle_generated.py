@@ -8,6 +8,7 @@ import sqlite3
 from dataclasses import dataclass, replace
 
 import psycopg
+from live import KEY_IS_SENT, OUTDATED_QUERY
 from psycopg.types.string import TextLoader
 from query_cases import (
     FAILED,
@@ -164,7 +165,9 @@ class Generator:
     def json_aggregate(self, source):
         members = f"'id', {source.first_column()}, 'label', {self.column([source], str)}"
         if self.is_postgres:
-            return f"json_agg(json_build_object({members}))"
+            # An update moves a row, and the sampling check would repair the list's order.
+            item = f"json_build_object({members})"
+            return f"json_agg({item} order by {item}::text)"
         return f"json_group_array(json_object({members}))"
 
     def output_columns(self):
@@ -330,7 +333,7 @@ def compare(app, subscribers):
             case = subscriber.cases[number]
             user = subscriber.claims["sub"]
             wanted = expected(app, case, user)
-            is_ordered = "order by" in case.sql
+            is_ordered = "order by 1" in case.sql
             if canonical(rows, is_ordered) != canonical(wanted, is_ordered):
                 yield number, f"{user} received {rows}\n  expected {wanted}"
             elif rows != FAILED:
@@ -355,6 +358,7 @@ def test_generated_queries_equal_the_database_through_writes_and_migrations(app)
     cases = generate(app, rng)
     declared = [*cases, Case("select * from schema_version left join migrations on true")]
     app.env["TIDINGS_DATABASE_VALUES"] = "json"
+    app.expected_warnings += [KEY_IS_SENT, "would follow a column that a migration moves"]
     app.start(declare(declared))
     subscribers = [Subscriber(app, cases, sub=user, teams=[1, 2]) for user in ["ann", "bob"]]
     failures = {}
@@ -372,6 +376,7 @@ def test_generated_queries_equal_the_database_through_writes_and_migrations(app)
 
     check("first schema")
     write_and_check("first schema", TABLES)
+    app.expected_warnings += OUTDATED_QUERY
     restore = "select 1"
     for version, (migration, inverse) in enumerate(rng.sample(MIGRATIONS, len(MIGRATIONS)), 1):
         migrate(app, f"{restore}; {migration}", version)

@@ -4,7 +4,7 @@ import itertools
 import json
 import random
 
-from live import Client, bearer, only
+from live import KEY_IS_SENT, Client, bearer, only
 
 NOTES = """
 create table notes (id integer primary key, owner text, team integer);
@@ -57,6 +57,7 @@ def test_a_policy_gives_the_same_verdict_on_parameters_and_on_columns(app):
         config += query(f"p{number}", filtered, policy.format(a="params.a", b="params.b"))
         config += query(f"c{number}", "select id from t", policy.format(a="a", b="b"))
     app.start(config)
+    app.expected_warnings.append("a string claim was split")
     callers = [
         {},
         {"sub": "u"},
@@ -163,6 +164,7 @@ def test_a_claim_is_not_read_as_another_identity(app):
     config += query("admin", "select id from notes", "claims.groups contains 'Admins'")
     config += query("scope", "select id from notes", "claims.scope contains 'read'")
     claims = {"orgs": "acme labs", "groups": "Former Admins", "scope": "read write"}
+    app.expected_warnings.append("a string claim was split")
     app.start(config)
     for sub, expected in [("1", [1]), (1, [1]), ("true", 403), ("01", 403), ("+1", 403)]:
         assert ids(app.get("team", sub=sub)) == expected, sub
@@ -186,6 +188,7 @@ columns = ["who"]
 sql = "update sessions set who = :who"
 policy = "true"
 """
+    app.expected_warnings.append(KEY_IS_SENT)
     app.start(config)
     assert "the query `who` sends each row's primary key" in app.log()
     assert "the mutation `rename` sends" in app.run("check")[1]

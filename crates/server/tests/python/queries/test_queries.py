@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 from httpx_sse import connect_sse
-from live import Client, seq, token
+from live import KEY_IS_SENT, OUTDATED_QUERY, STREAM_STOPPED, Client, seq, token
 from waiting import wait_for
 
 SCHEMA = """
@@ -147,6 +147,7 @@ def test_a_stream_resumes_from_a_read_but_not_from_before_its_snapshot(app):
 
 
 def test_a_slow_reader_skips_to_the_current_rows(app):
+    app.expected_warnings.append(KEY_IS_SENT)
     start(app, '[queries.one]\nsql = "select owner, rank from tasks limit 1"\npolicy = "true"')
     fast, headers = Client(app, "one"), {"Accept": "application/x-ndjson"}
     with app.http.stream("GET", "/v1/watch?scope=query:one", headers=headers) as slow:
@@ -249,6 +250,7 @@ def test_a_migration_ends_only_the_queries_that_it_breaks(app):
     start(app)
     client = Client(app, TOP, "mine", sub="b")
     client.settle()
+    app.expected_warnings += OUTDATED_QUERY
     app.sql("alter table tasks rename column rank to weight")
     frames = {(it := client.next("snapshot", "error"))["scope"]: it for _ in range(2)}
     assert frames["query:mine"]["rows"][0]["row"]["weight"] == 20
@@ -283,6 +285,7 @@ def test_a_table_that_cannot_be_published_stops_only_its_queries(app):
     app.start(CONFIG + '[queries.notes]\nsql = "select id from notes"\npolicy = "true"')
     client = Client(app, "notes", TOP)
     client.settle()
+    app.expected_warnings += [STREAM_STOPPED, *OUTDATED_QUERY]
     app.sql("drop table notes; create table notes (id int primary key)")
     assert client.next("error")["code"] == "query-failed"
     app.sql("delete from tasks where id = 1")

@@ -86,6 +86,7 @@ def test_an_invalid_file_changes_nothing(app):
     start(app, config)
     member = Member(app, "room")
     assert member.join() == "ack"
+    app.expected_warnings.append("reload failed")
     app.configure(query("broken", table="nowhere") + query("fine") + channel("room", "false"))
     code, output = app.run("reload", "--admin", app.admin)
     assert code == 2 and "tidings.toml:2:" in output and "nowhere" in output, output
@@ -192,6 +193,7 @@ def test_other_keys_are_named_until_a_restart(app):
     start(app, query("tasks"))
     config = query("tasks") + channel("first", more="history = 5\npresence = true")
     config += '[serve]\norigins = ["https://app.example"]\n[live]\ntables = ["labels"]\n'
+    app.expected_warnings.append("restart the server to apply")
     warning = "warning: restart the server to apply serve.origins, channels.first.history"
     assert reload(app, config) == ["added channels.first", "added live.tables", warning]
     assert reload(app, config + f'secret = "{"s" * 32}"') == ["added live.secret", warning]
@@ -238,6 +240,7 @@ def test_dev_follows_the_file_and_the_schema(app):
     assert app.run("query", "watch", "mine", "--as=bob", "--exit-after=1") == (0, "id\n2\n3\n\n")
     assert app.run("query", "get", "--sql", "select id from labels")[0] == 0
 
+    app.expected_warnings.append("reload failed")
     path.write_text(text + '[queries.notes]\nsql = "select * from notes"\npolicy = "true"')
     wait_for(lambda: "reload failed" in app.log())
     app.sql("create table notes (id integer primary key)")

@@ -4,10 +4,11 @@ import re
 from dataclasses import astuple
 
 import pytest
-from live import Client, only, seq
+from live import KEY_IS_SENT, Client, only, seq
 from query_cases import Case, assert_none, declare
 from read_counts import assert_no_repairs, counters, reads
 from routing_rules import COMMON, LABELLED, POSTGRES, SQLITE, TABLES, Rule
+from server_log import REPAIR
 from waiting import wait_for
 
 MEMBERS = ["ann", "bob", "cat", "dan", "eve"]
@@ -82,6 +83,7 @@ def test_each_rule_follows_relevant_writes_and_ignores_the_others(app):
         Case(rule.sql, {"team": 1} if ":team" in rule.sql else {}, rule.policy, rule.reference)
         for rule in rules
     ]
+    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(cases))
     failures = [
         f"{name}: {violation}"
@@ -186,6 +188,7 @@ def test_a_missed_dependency_is_repaired_counted_and_logged(app):
     client = Client(app, "q0?id=1")
     assert client.settle() == [[{"name": "a"}]]
     assert "repairs" in counters(app)
+    app.expected_warnings.append(REPAIR)
     app.sql("update labels set name = 'new'; insert into tasks (id) values (8)")
     client.next("patch", "snapshot")
     assert client.settle() == [[{"name": "new"}]]

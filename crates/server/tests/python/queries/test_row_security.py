@@ -6,9 +6,8 @@ import random
 import uuid
 
 import pytest
-from live import Client, only
+from live import KEY_IS_SENT, OUTDATED_QUERY, Client, only
 from test_handles import Backend, page, rows
-from waiting import wait_for
 
 pytestmark = only("postgres")
 
@@ -113,8 +112,6 @@ def test_every_user_has_the_rows_of_set_role_through_writes_and_policy_changes(a
     assert backend.live(QUERIES[0], role=role, user="ann")["id"] == explicit["id"]
 
     def compare_through_writes(count):
-        # The sampling check can notice a migration before the stream does, but never a write.
-        repairs = app.metric("queries_repairs_total")
         for _ in range(count):
             write = random_write(rng)
             app.sql(write)
@@ -122,15 +119,14 @@ def test_every_user_has_the_rows_of_set_role_through_writes_and_policy_changes(a
                 results = expected(app, role, client.claims)
                 assert client.settle() == results, (write, client.claims)
                 assert its_page.settle() == results[:1], (write, client.claims)
-        assert app.metric("queries_repairs_total") == repairs
 
     compare_through_writes(24)
     for earlier, migration in enumerate(MIGRATIONS):
         assert app.metric("database_interruptions_total") == earlier
-        app.sql(migration.format(role=role))
-        wait_for(lambda earlier=earlier: app.metric("database_interruptions_total") > earlier)
+        app.migrate(migration.format(role=role))
         compare_through_writes(3)
 
+    app.expected_warnings += [*OUTDATED_QUERY, "a posted statement no longer fits"]
     app.sql(f"revoke select on tasks from {role}, {role}_staff")
     assert pages[0].next("error")["code"] == "query-failed"
 
@@ -167,6 +163,7 @@ def test_no_plan_or_setting_passes_to_the_next_caller(app, role):
         insert into notes values (1, 1, 'ann'), (2, 1, 'bob')""")
     sql = "select owner, team from notes order by id"
     everything = f'[queries.everything]\nsql = "{sql}"\npolicy = "true"\n'
+    app.expected_warnings.append(KEY_IS_SENT)
     start(app, declare("notes", sql, role) + "reads = []\n" + everything)
     clients = [Client(app, "notes", sub=user) for user in ("ann", "bob")]
     for team in range(8):

@@ -222,6 +222,7 @@ def test_an_error_ends_only_the_result_that_caused_it(app):
     clients = {task: Client(app, f"overflow?id={task}", sub=f"u{task}") for task in TASKS[3:12]}
     for client in clients.values():
         client.settle()
+    app.expected_warnings.append('could not run the query name="overflow"')
     app.sql("update labels set name = 'renamed'")
     assert clients.pop(len("renamed")).next("error")["code"] == "query-failed"
     assert {client.settle()[0][0]["name"] for client in clients.values()} == {"renamed"}

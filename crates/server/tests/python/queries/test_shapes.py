@@ -222,6 +222,7 @@ def test_messages_and_options(tasks):
     tasks.start()
     assert (full.changes(), plain.changes()) == ([], ["must-refetch", "insert 1", "insert 4"])
 
+    tasks.expected_warnings.append("could not run the query")
     tasks.sql("alter table tasks rename rank to old; alter table tasks add rank text")
     tasks.position()
     while (response := plain.request(live="true")).status_code != 409:

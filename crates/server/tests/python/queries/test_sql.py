@@ -1,7 +1,7 @@
 """SQL that the database accepts is either kept live, or refused with the reason."""
 
 import pytest
-from live import Client, only
+from live import OUTDATED_QUERY, Client, only
 from query_cases import (
     CLAIMS,
     FAILED,
@@ -160,6 +160,7 @@ policy = "params.id in ({IDS} where {MEMBER})"
         assert "secret" not in str(subscriber.states)
         return results == [FAILED, FAILED]
 
+    app.expected_warnings += [*OUTDATED_QUERY, 'the mutation failed name="remove"']
     app.sql("alter table members rename column team to team_id")
     wait_for(is_disabled)
     assert is_disabled()
@@ -327,10 +328,11 @@ def test_redefined_functions_and_types_update_subscribers(app):
         "alter type kind rename value 'flat' to 'house'",
     ]:
         print(change)
-        app.sql(change)
+        (app.sql if change.startswith("insert") else app.migrate)(change)
         wait_for(lambda: not subscriber.differences())
+    app.expected_warnings += OUTDATED_QUERY
     redefine = "create or replace function returned(int) returns bigint stable"
-    app.sql(f"{redefine} language sql as 'select 1'")
+    app.migrate(f"{redefine} language sql as 'select 1'")
     wait_for(lambda: subscriber.results()[1] == FAILED)
     app.sql(f"{redefine} return 2")
     wait_for(lambda: not subscriber.differences())
@@ -433,5 +435,6 @@ def test_ordinary_and_repeated_names_work_with_a_row_policy(app):
         )
         for sql in queries
     ]
+    app.expected_warnings.append("would follow a column that a migration moves")
     assert_live(app, cases, [*WRITES, "update docs set interval = id, top = -id"])
     assert list(app.rows("q4", **CLAIMS)[0]) == ["id", "id_2", "id_3"]

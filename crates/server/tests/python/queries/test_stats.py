@@ -139,6 +139,7 @@ def test_the_last_error_has_no_value_and_only_this_machine_sees_it(app):
     app.sql("update tasks set title = 'hunter2' where id = 1")
     assert app.get("broken?id=hunter2").status_code == 400
     assert stats(app)["broken"]["last_error"] is None
+    app.expected_warnings.append('could not run the query name="broken"')
     assert app.get("broken?id=1").json()["error"]["code"] == "query-failed"
     assert "could not run the statement" in stats(app)["broken"]["last_error"]["message"]
     assert samples(app, "failures_total") == {"broken": 1}
@@ -155,6 +156,7 @@ def test_a_read_that_times_out_counts_as_database_time(app):
         """
     app.env["TIDINGS_DATABASE_TIMEOUT_MS"] = "1000"
     start(app, endless, slow_read_ms=500)
+    app.expected_warnings.append('could not run the query name="endless"')
     assert app.get("endless").json()["error"]["code"] == "query-failed"
     query = stats(app)["endless"]
     assert (query["reads"], query["slow_reads"], query["failures"]) == (0, 1, 1)

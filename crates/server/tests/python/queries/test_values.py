@@ -3,7 +3,7 @@
 import json
 
 from jsonschema import Draft202012Validator
-from live import only
+from live import KEY_IS_SENT, only
 from query_cases import Case, Subscriber, assert_live, assert_none, declare, describe, type_errors
 
 # A column's type, a value as Postgres reads it, and that value as it is sent.
@@ -45,6 +45,7 @@ def differences(source, row, expected):
 def assert_values(app, table, write):
     """After `write`, each case has its list of values in the column `c`."""
     cases = [case for case, _ in table]
+    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(cases))
     subscriber = Subscriber(app, cases)
     subscriber.results()
@@ -343,6 +344,7 @@ def test_columns_are_described_as_narrowly_as_sql_allows(app):
         schemas += [("mood", "glad", "gald"), ("tags", ["a"], [1])]
     statements = [*nullable, *(f"select {expression} as c from t" for expression, *_ in schemas)]
     app.env["TIDINGS_DATABASE_VALUES"] = "json"
+    app.expected_warnings.append(KEY_IS_SENT)
     app.start(declare(map(Case, statements)))
     queries = describe(app)
     failures = []
