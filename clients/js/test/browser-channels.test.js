@@ -57,6 +57,7 @@ describe("a page of a listed origin", { skip }, () => {
 
   for (const transport of ["socket", "sse"]) {
     test(`a page of another origin is pointed to serve.origins over ${transport}`, async () => {
+      browser.server.log.expect("is not allowed on host");
       const foreign = await browser.open(browser.foreignUrl);
       const fix = await foreign.evaluate((transport) => {
         const { promise, resolve } = Promise.withResolvers();

@@ -119,6 +119,7 @@ describe("a page in Chromium", { skip }, () => {
   });
 
   test("T16: a page of an origin that is not listed opens no socket", async () => {
+    browser.server.log.expect("is not allowed on host");
     const page = await browser.open(browser.foreignUrl);
     const outcome = await page.evaluate(
       (url) =>

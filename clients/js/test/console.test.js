@@ -108,6 +108,7 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   await shown("#cards", "Live queries");
   await shown(".notice", "flagged: Reads all results");
   await shown(".title", "Needs attention");
+  server.log.expect("JWTs were all rejected");
   const forged = { headers: { authorization: "Bearer not.a.jwt" } };
   await Promise.all(Array.from({ length: 5 }, () => fetch(`${server.url}/v1/whoami`, forged)));
   await shown(".notice", "Fix: check the tokens that your application issues");

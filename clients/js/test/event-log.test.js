@@ -310,6 +310,7 @@ test("a restored backup keeps the cursors that it contains, and no later one", {
   await until(() => running.items.length > 0);
   await server.kill();
   await rm(server.data, { recursive: true });
+  server.log.expect("new epoch", "the event log was copied or restored");
   await rename(`${server.data}.backup`, server.data);
   await server.restart();
   assert.equal((await running.done).code, "cursor-invalid");

@@ -93,7 +93,8 @@ for (const create of [createStore, createOfflineStore]) {
 test("the outbox waits for an action that is down", { skip: noBinary }, async (t) => {
   const port = await freePort();
   const action = `[mutations.order]\naction = "http://127.0.0.1:${port}/"\npolicy = "true"\n`;
-  const { url } = await startTasks(t, action);
+  const { url, log } = await startTasks(t, action);
+  log.expect("a mutation's action failed");
   const store = createOfflineStore({ url, onError() {} });
   t.after(() => store.close());
   const writes = Promise.allSettled([1, 2, 3].map((n) => store.mutate("order", { n })));

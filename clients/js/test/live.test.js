@@ -142,6 +142,7 @@ for (const transport of ["socket", "sse"]) {
       const { server, store } = await start(t);
       const some = await loaded(store.query("some", { owners: ["one"] }));
       const total = await loaded(store.query("total"));
+      server.log.expect("could not run the query");
       await server.sql("update tasks set likes = 9223372036854775807");
       await until(() => total.get().error?.code === "query-failed");
       const failedAt = total.seen.length;

@@ -82,7 +82,7 @@ async function signUpAndStart({ url, transport }) {
 
 test("a Better Auth login survives an outage, and ends when it is deleted", { skip }, async (t) => {
   const application = await startApplication(t);
-  const { url } = await startTidings(t, application);
+  const { url, log } = await startTidings(t, application);
   const browser = await launch();
   t.after(() => browser.close());
   const tabs = [];
@@ -97,6 +97,7 @@ test("a Better Auth login survives an outage, and ends when it is deleted", { sk
     await shows(tab, "ready a0");
   }
 
+  log.expect("auth.session.url failed");
   application.isDown = true;
   for (const tab of tabs) {
     await shows(tab, "stale a0");

@@ -118,6 +118,7 @@ test("a JWT selects its rows, and its expiry ends the stream", options, async (t
   assert.deepEqual((await admin.call("query_mine", {})).rows[0].row, { id: 2 });
   assert.ok((await admin.toolNames()).includes("mutate_reset"));
 
+  server.log.expect("JWTs were all rejected");
   // Tokens last 30 s beyond `exp`. A loaded machine may need longer to connect in time.
   for (let seconds = 2; ; seconds *= 2) {
     const token = tokenOf("ann", { exp: Math.floor(Date.now() / 1_000) - 30 + seconds });
@@ -275,6 +276,7 @@ test("a session belongs to its caller, and outlasts its streams", options, async
   const status = async (headers) => (await post(server.url, "ping", {}, headers)).status;
   assert.equal(await status(session), 404);
   assert.equal(await status({ ...session, Authorization: `Bearer ${tokenOf("bob")}` }), 404);
+  server.log.expect("is not allowed on host");
   assert.equal(await status({ ...headers, Origin: "https://other.example" }), 403);
 
   await post(server.url, "resources/subscribe", { uri: TEAM }, headers);

@@ -145,6 +145,7 @@ describe("in Chromium", { skip }, () => {
 
   test("a tab with a valid token replaces a leader whose token has expired", async (t) => {
     const [user, device] = await Promise.all([site.user("a"), site.device(t)]);
+    site.server.log.expect("JWTs were all rejected");
     const expired = await device.open({ token: tokenOf(user.name, { exp: 1 }) });
     await mutate(expired, ["vote", { id: user.id("a"), by: 1 }]);
     await expect(expired, () => queued(), ["vote:unauthorized"]);

@@ -377,6 +377,7 @@ describe("in Chromium", { skip }, () => {
 
   test("an expired token or session only pauses the queue", async (t) => {
     const { user, tab, vote } = await setUp(t);
+    site.server.log.expect("JWTs were all rejected");
     await reload(tab, { token: tokenOf(user.name, { exp: 1 }) });
     await expect(tab, () => store.connection().get().error?.code, "signed-out");
     await mutate(tab, vote(1));
@@ -482,6 +483,7 @@ describe("in Chromium", { skip }, () => {
 
   test("a mutation that fails on the server is not repeated", async (t) => {
     const { tab, vote } = await setUp(t);
+    site.server.log.expect('the mutation failed name="overflow"');
     await mutate(tab, ["overflow", {}], vote(1));
     await expect(tab, () => [outcomes, sent.length], [["mutation-failed", "ok"], 2]);
     assert.deepEqual(await tab.evaluate(() => queued("failed")), ["overflow:mutation-failed"]);

@@ -9,6 +9,7 @@ import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { until } from "./clock.js";
+import { ServerLog } from "./server-log.js";
 import { freePort } from "./tidings.js";
 
 /** Makes the kernel stop the example if the test process is killed at its deadline. */
@@ -31,12 +32,16 @@ export async function startExample(t, name, settings = {}) {
     ...settings,
   };
   const [program, ...args] = [...LAUNCHER, join(cwd, "run")];
-  const run = spawn(program, args, { env, stdio: ["ignore", "pipe", "inherit"] });
+  const run = spawn(program, args, { env, stdio: ["ignore", "pipe", "pipe"] });
+  const log = new ServerLog();
+  log.record(run.stderr);
+  run.stderr.on("data", (text) => process.stderr.write(text));
   const exited = once(run, "exit");
   t.after(async () => {
     run.kill();
     await exited;
     await rm(folder, { recursive: true });
+    log.check();
   });
   const url = `http://127.0.0.1:${env.PORT}/`;
   let output = "";
@@ -45,5 +50,5 @@ export async function startExample(t, name, settings = {}) {
   });
   await until(() => output.includes(url) || run.exitCode !== null);
   assert.equal(run.exitCode, null, output);
-  return { url, env, cwd, database, output: () => output };
+  return { url, env, cwd, database, log, output: () => output };
 }

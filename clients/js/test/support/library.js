@@ -8,9 +8,11 @@ import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 
 import { until } from "./clock.js";
+import { ServerLog } from "./server-log.js";
 import { LAUNCHER } from "./tidings.js";
 
 export class LibraryServer {
+  log = new ServerLog();
   #process;
   #folder;
 
@@ -43,16 +45,13 @@ export class LibraryServer {
       cwd: this.#folder,
       stdio: ["ignore", "ignore", "pipe"],
     });
-    let output = "";
-    this.#process.stderr.on("data", (text) => {
-      output += text;
-    });
-    await until(() => output.includes("/readyz\n") || this.#process.exitCode !== null);
-    const address = (pattern) => output.match(pattern)?.[1];
+    this.log.record(this.#process.stderr);
+    await until(() => this.log.text.includes("/readyz\n") || this.#process.exitCode !== null);
+    const address = (pattern) => this.log.text.match(pattern)?.[1];
     this.url = address(/library +(\S+)\/library\//);
     this.mark = address(/documents +(mark:\S+)/);
     this.admin = address(/health +(\S+)\/readyz/);
-    if (!this.url) throw new Error(output);
+    if (!this.url) throw new Error(this.log.text);
   }
 
   /** Runs a command in the server's folder, and returns its output. */
@@ -76,9 +75,10 @@ export class LibraryServer {
 
   async stop() {
     if (this.#process?.exitCode === null && this.#process.kill("SIGKILL")) {
-      await once(this.#process, "exit");
+      await once(this.#process, "close");
     }
     await rm(this.#folder, { recursive: true, force: true });
+    this.log.check();
   }
 }
 

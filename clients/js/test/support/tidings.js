@@ -10,6 +10,7 @@ import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 
 import { until } from "./clock.js";
+import { ServerLog } from "./server-log.js";
 import { skipUnless } from "./skip.js";
 
 const CONFIG = `
@@ -46,6 +47,7 @@ export class Tidings {
   command = ["serve"];
   mark = "127.0.0.1:0";
   admin = "127.0.0.1:0";
+  log = new ServerLog();
   #process;
   #folder;
   #port;
@@ -83,10 +85,12 @@ export class Tidings {
     if (this.isDev) flags.push("--dev");
     flags.push("--config", join(this.#folder, "tidings.toml"));
     flags.push("--http", `127.0.0.1:${this.#port}`);
-    flags.push("--mark", this.mark, "--admin", this.admin);
-    const stdio = ["ignore", "ignore", "inherit"];
+    flags.push("--mark", this.mark, "--admin", this.admin, "--log", "info");
+    const stdio = ["ignore", "ignore", "pipe"];
     const [program, ...args] = [...LAUNCHER, resolve(process.env.TIDINGS_BIN), ...flags];
     this.#process = spawn(program, args, { cwd: this.#folder, stdio });
+    this.log.record(this.#process.stderr);
+    this.#process.stderr.on("data", (text) => process.stderr.write(text));
     await until(
       () =>
         fetch(`${this.url}/v1/whoami`).then(
@@ -100,7 +104,7 @@ export class Tidings {
   /** Ends the process without a word, as a crash does; or in order, with `SIGTERM`. */
   async kill(signal = "SIGKILL") {
     if (this.#process.exitCode !== null || this.#process.signalCode !== null) return;
-    const exited = once(this.#process, "exit");
+    const exited = once(this.#process, "close");
     this.#process.kill(signal);
     const deadline = setTimeout(() => this.#process.kill("SIGKILL"), EXIT_TIMEOUT_MS);
     const [, endedBy] = await exited.finally(() => clearTimeout(deadline));
@@ -113,6 +117,7 @@ export class Tidings {
     if (!this.isOwn) return;
     await this.kill();
     await rm(this.#folder, { recursive: true, force: true });
+    this.log.check();
   }
 
   /** Runs SQL directly on the database, from another process. */
