@@ -136,7 +136,7 @@ pub(crate) fn kill_and_restart(
     }
     for node in nodes {
         // A write that was cut short is set aside at the next start.
-        node.assert_quiet(&["quarantined"]);
+        testkit::server_log::assert_quiet(&node.log(), &["quarantined"]);
     }
     Ok((ready, back, sums))
 }

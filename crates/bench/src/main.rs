@@ -230,6 +230,8 @@ impl Part {
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> anyhow::Result<()> {
+    // Benchmarks overload servers on purpose.
+    testkit::server_log::disable_automatic_check();
     // The same program is the processes that load a server.
     let mut arguments = std::env::args().skip(1);
     match arguments.next().as_deref() {

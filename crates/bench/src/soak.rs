@@ -122,8 +122,9 @@ pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Sec
     let sampling = resources::sample(&run, &tracker.server);
     let outcome = tokio::try_join!(local.run_until(loads), sampling);
     holding.abort();
-    run.server.assert_quiet(&[" WARN "]);
-    tracker.server.assert_quiet(&[" WARN "]);
+    for server in [&run.server, &tracker.server] {
+        testkit::server_log::assert_quiet(&server.log(), &[" WARN "]);
+    }
     let mut figures = run.figures();
     figures.extend(tracker.figures());
     figures.extend(outcome.with_context(|| tracker.server.log())?.1);

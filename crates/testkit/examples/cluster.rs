@@ -32,6 +32,7 @@ async fn main() -> io::Result<()> {
     let binary = binary.ok_or_else(|| io::Error::other("usage: cluster PATH_OF_TIDINGS"))?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
+    testkit::server_log::disable_automatic_check();
     let cluster = Deployment::start(&binary, SCHEMA, CONFIG);
     for (index, node) in cluster.nodes.iter().enumerate() {
         let (http, mark, admin) = (node.http_url(), node.url(), node.admin());

@@ -10,6 +10,7 @@ mod ports;
 pub mod postgres;
 pub mod process;
 pub mod programs;
+pub mod server_log;
 pub mod silence;
 pub mod tcp;
 pub mod usage;

@@ -1,13 +1,15 @@
 //! A `tidings serve` process that a test starts, kills, restarts and listens to.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 pub use crate::ports::{free_tcp_port, free_udp_port};
+use crate::server_log::{self, INTERRUPTED_WRITE};
 use crate::usage::Usage;
 
 /// How long a server may take to become ready, or to leave, before the test fails.
@@ -19,6 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// A server process. Killed when dropped.
+///
+/// Whenever it ends, its log must pass [`server_log::assert_quiet`].
 #[derive(Debug)]
 pub struct ServerProcess {
     binary: PathBuf,
@@ -30,6 +34,9 @@ pub struct ServerProcess {
     http: SocketAddr,
     admin: SocketAddr,
     log: PathBuf,
+    /// Kept open, because a test's directory can be removed before its server is dropped.
+    unchecked_log: Option<File>,
+    expected_warnings: Mutex<Vec<&'static str>>,
     child: Option<Child>,
     /// A process that another takes over from.
     leaving: Option<Child>,
@@ -61,6 +68,13 @@ impl ServerProcess {
         arguments: &[&str],
         environment: &[(String, String)],
     ) -> Self {
+        let mut log_flag = arguments.iter().skip_while(|&&flag| flag != "--log");
+        assert!(
+            log_flag
+                .nth(1)
+                .is_none_or(|filter| server_log::shows_warnings(filter)),
+            "start the log filter with `warn` or a more verbose level"
+        );
         Self {
             binary: binary.into(),
             command: "serve",
@@ -74,6 +88,8 @@ impl ServerProcess {
             http: free_tcp_port(),
             admin: free_tcp_port(),
             log: data.with_extension("log"),
+            unchecked_log: None,
+            expected_warnings: Mutex::default(),
             child: None,
             leaving: None,
         }
@@ -104,6 +120,9 @@ impl ServerProcess {
     /// Starts the process again without waiting.
     pub fn spawn(&mut self) {
         assert!(self.child.is_none(), "the process runs already");
+        let mut log = self.open_log();
+        log.seek(SeekFrom::End(0)).expect("the log is a file");
+        self.unchecked_log = Some(log);
         self.child = Some(self.launch(&[]));
     }
 
@@ -123,12 +142,17 @@ impl ServerProcess {
         ended.expect("the wait ended with a status")
     }
 
-    fn launch(&self, more: &[&str]) -> Child {
-        let log = File::options()
+    fn open_log(&self) -> File {
+        File::options()
             .create(true)
+            .read(true)
             .append(true)
             .open(&self.log)
-            .expect("log opens");
+            .expect("log opens")
+    }
+
+    fn launch(&self, more: &[&str]) -> Child {
+        let log = self.open_log();
         Command::new(&self.binary)
             .arg(self.command)
             .arg("--data")
@@ -143,6 +167,8 @@ impl ServerProcess {
             ])
             .args(&self.arguments)
             .args(more)
+            // Overrides a configuration file, whose level could hide warnings.
+            .env("TIDINGS_SERVE_LOG", "info")
             .envs(self.environment.iter().cloned())
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("log is shared"))
@@ -192,6 +218,8 @@ impl ServerProcess {
         if let Some(mut child) = self.child.take() {
             let _gone_already = child.kill();
             child.wait().expect("the process can be waited for");
+            self.check_log();
+            self.expect_warnings(INTERRUPTED_WRITE);
         }
     }
 
@@ -219,6 +247,7 @@ impl ServerProcess {
             ended = child.try_wait().expect("the process can be waited for");
             ended.is_some()
         });
+        self.check_log();
         ended.expect("the wait ended with a status")
     }
 
@@ -269,27 +298,34 @@ impl ServerProcess {
         fs::read_to_string(&self.log).unwrap_or_default()
     }
 
-    /// Fails if the log has a WARN or ERROR line in which none of `expected` stands.
-    pub fn assert_quiet(&self, expected: &[&str]) {
-        let log = self.log();
-        let loud: Vec<&str> = log
-            .lines()
-            .filter(|line| line.contains(" WARN ") || line.contains(" ERROR "))
-            .filter(|line| !expected.iter().any(|text| line.contains(text)))
-            .collect();
-        assert!(
-            loud.is_empty(),
-            "unexpected in the log:\n{}",
-            loud.join("\n")
-        );
-        assert!(!log.contains("panicked at"), "a panic in the log:\n{log}");
+    /// Allows the warnings and errors that contain one of `texts`, also after restarts.
+    pub fn expect_warnings(&self, texts: &[&'static str]) {
+        self.expected_warnings().extend(texts);
+    }
+
+    fn expected_warnings(&self) -> MutexGuard<'_, Vec<&'static str>> {
+        let texts = self.expected_warnings.lock();
+        texts.expect("no thread panics while it adds a text")
+    }
+
+    /// Checks what was logged since the process was spawned.
+    fn check_log(&mut self) {
+        if let Some(mut file) = self.unchecked_log.take()
+            && server_log::should_check()
+        {
+            let mut bytes = Vec::new();
+            file.read_to_end(&mut bytes).expect("the log is readable");
+            let expected = self.expected_warnings().clone();
+            server_log::assert_quiet(&String::from_utf8_lossy(&bytes), &expected);
+        }
     }
 }
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
-        self.kill();
-        self.child = self.leaving.take();
+        if let Some(mut leaving) = self.leaving.take() {
+            let _gone_already = leaving.kill().and_then(|()| leaving.wait());
+        }
         self.kill();
     }
 }

@@ -65,7 +65,6 @@ fn token_commands_apply_to_the_next_request_of_a_default_server() {
         assert_eq!(get(&first), 401);
         token(&data, &["revoke", "second"]);
         assert!(token(&data, &["open", pattern]).status.success());
-        server.assert_quiet(&[]);
     }
 }
 
@@ -82,9 +81,10 @@ fn a_directory_pattern_in_an_existing_file_causes_a_warning() {
         .args(["doctor", "--data"])
         .arg(&data)
         .output();
-    let log = ServerProcess::start(TIDINGS, &data, &[]).log();
+    let server = ServerProcess::start(TIDINGS, &data, &[]);
+    server.expect_warnings(&["matches only the directory"]);
     for output in [
-        log,
+        server.log(),
         said(&token(&data, &["list"])),
         printed(&doctor.unwrap()),
     ] {

@@ -192,7 +192,8 @@ fn listed_origins_can_read_metadata_and_others_are_logged_once() {
     for line in head.lines().filter(|line| line.starts_with("tidings-")) {
         assert!(exposed.contains(line.split(':').next().unwrap()), "{line}");
     }
-    server.assert_quiet(&[]);
+    testkit::server_log::assert_quiet(&server.log(), &[]);
+    server.expect_warnings(&[r#"origin "https://b.example" is not allowed"#]);
     for _ in 0..3 {
         assert_eq!(
             header(&send("GET /v1/whoami", "https://b.example"), allow),

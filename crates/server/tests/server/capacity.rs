@@ -57,7 +57,6 @@ fn streams_use_the_hard_file_limit_and_leave_room_for_writes_and_probes() {
         server.web("PUT", "/v1/documents/a.md", "", "a").unwrap().0,
         201
     );
-    server.assert_quiet(&[]);
 }
 
 #[test]

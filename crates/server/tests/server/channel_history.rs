@@ -141,7 +141,6 @@ fn history_survives_a_kill_and_a_copy_begins_a_new_epoch() {
         [live.event(), live.event()].map(|mut it| it["data"].take()),
         [6, 8]
     );
-    server.assert_quiet(&[]);
 
     server.kill();
     let (journal, copy) = (data.join(".tidings/channels"), dir.path().join("copy"));
@@ -152,8 +151,8 @@ fn history_survives_a_kill_and_a_copy_begins_a_new_epoch() {
     assert!(copied.unwrap().success());
     fs::remove_dir_all(&journal).unwrap();
     fs::rename(copy, journal).unwrap();
+    server.expect_warnings(&["journal started a new epoch"]);
     server.restart();
     let mut restored = Stream::open(&server, &format!("room&since={first}"), "");
     assert_eq!(restored.op("gap")["reason"], "epoch");
-    server.assert_quiet(&["journal started a new epoch"]);
 }

@@ -96,5 +96,4 @@ fn a_certificate_behind_a_swapped_link_is_reloaded_without_a_signal() {
     assert!(metrics().contains(&old_expiry));
     let new_expiry = issue(2101);
     wait_for("the new certificate", || metrics().contains(&new_expiry));
-    server.assert_quiet(&[]);
 }

@@ -178,7 +178,6 @@ fn beside_a_server_and_after_it_all_is_well_and_nothing_is_changed() {
     assert_eq!(refused.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&refused.stderr).contains(&pid.to_string()));
     assert_eq!(server.stop().code(), Some(0));
-    server.assert_quiet(&[]);
     let before = files_below(&patient.data());
     let diagnosis = patient.examine();
     assert_eq!(files_below(&patient.data()), before);
@@ -475,6 +474,7 @@ fn missing_links_are_reported_and_the_advice_restores_them() {
     let patient = Patient::used();
     fs::remove_file(patient.data().join("tea.md")).unwrap();
     let mut server = ServerProcess::start(TIDINGS, &patient.data(), &[]);
+    server.expect_warnings(&["starting a new epoch", "without their symbolic link"]);
     assert_eq!(
         server
             .web("PUT", "/v1/documents/new.md", "", "x")

@@ -101,7 +101,6 @@ async fn writers_watches_and_projections_of_four_shards_survive_kills() {
     writers.join_all().await;
     assert!(interruptions > 0);
     assert_eq!((checkpoint.split(',').count(), &watched), (4, &projected));
-    server.assert_quiet(&[]);
 }
 
 #[tokio::test]
@@ -192,7 +191,6 @@ fn errors_carry_their_numbers_on_every_transport() {
         status == 413 && oversized.to_string().contains("4096"),
         "{oversized}"
     );
-    server.assert_quiet(&[]);
 }
 
 #[tokio::test]
@@ -257,7 +255,7 @@ fn every_route_needs_permission_outside_dev_mode() {
 
 #[tokio::test]
 async fn damage_ends_reads_watches_and_projections_instead_of_being_skipped() {
-    let (_server, log, dir) = start("", &["--dev"]);
+    let (server, log, dir) = start("", &["--dev"]);
     let events = [Event::json("noted", &"intact").unwrap()];
     let mut start = log
         .append("a/b/c", &events, &AppendOptions::default())
@@ -269,6 +267,7 @@ async fn damage_ends_reads_watches_and_projections_instead_of_being_skipped() {
     let segment = dir.path().join("data/.tidings/events/0").join(name);
     let mut bytes = fs::read(&segment).unwrap();
     bytes[160] ^= 1;
+    server.expect_warnings(&["is damaged"]);
     fs::write(segment, bytes).unwrap();
     let error = log
         .read("a/b/c", &ReadOptions::default())

@@ -75,6 +75,8 @@ impl Deployment {
 fn an_outage_or_a_key_rotation_signs_nobody_out() {
     let config = "issuer = 'id'\njwt_secret = 'a shared secret beside the JWKS URL'";
     let site = Deployment::start(config, None);
+    site.server
+        .expect_warnings(&["cannot use the JWKS document", "JWTs were all rejected"]);
     let [first, second] = ["1", "2"].map(|kid| site.sign(kid, json!({"iss": "id"})));
     assert_eq!(site.server.admin_get("/readyz/issuer").unwrap().0, 503);
     assert_eq!(site.status(&first), 503);
@@ -103,12 +105,13 @@ fn a_token_must_name_one_of_the_audiences() {
             "{claims}"
         );
     }
-    site.server.assert_quiet(&[]);
 }
 
 #[test]
 fn rsa_keys_from_a_url_require_an_issuer_or_an_audience() {
     let site = Deployment::start("", Some("1"));
+    site.server
+        .expect_warnings(&["it has only RSA keys", "JWTs were all rejected"]);
     assert_eq!(site.final_status(&site.sign("1", json!({}))), 401);
     wait_for("readiness to name the fix", || {
         let (status, body) = site.server.admin_get("/readyz/issuer").unwrap();

@@ -25,6 +25,7 @@ mod operations;
 mod relay;
 mod release;
 mod serve;
+mod server_log;
 mod silence;
 mod token;
 mod transports;

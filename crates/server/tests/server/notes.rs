@@ -11,6 +11,7 @@ use std::thread;
 use serde_json::Value;
 use tempfile::TempDir;
 use testkit::process::{ServerProcess, ask, wait_for};
+use testkit::server_log::COPIED_DIRECTORY;
 
 use crate::token::{printed, token};
 
@@ -177,6 +178,7 @@ fn imported_notes_are_found_by_front_matter_and_headings() {
 fn notes_in_a_data_directory_are_explained_and_every_skipped_one_is_named() {
     let files = [("a.md", "# A"), ("versions/b.md", "b"), ("c.txt", "c")];
     let mut setup = Setup::new("notes", &files);
+    setup.server.expect_warnings(&["are not imported"]);
     assert_contains(
         &setup.server.log(),
         &["not imported", "count=2", "`tidings import DIR /`"],
@@ -472,6 +474,7 @@ fn a_restored_backup_replays_idempotency_keys() {
         ask(server.http(), "POST", path, &header, key).unwrap()
     };
     let first = append(&setup.server, "one");
+    setup.server.expect_warnings(COPIED_DIRECTORY);
     for _ in 0..2 {
         setup.server.stop();
         setup.shell("cp -RP data copy; rm -r data; mv copy data");

@@ -101,6 +101,7 @@ fn a_certificate_that_has_ended_is_served_and_told() {
     let server = ServerProcess::start(TIDINGS, dir.path(), &["--dev"]);
     let told = "the certificate expired at 2001-01-01T00:00:00Z";
     assert!(server.log().contains(told), "{}", server.log());
+    server.expect_warnings(&[told]);
     server.signal("HUP");
     wait_for("the warning again", || {
         server.log().matches(told).count() == 2
@@ -140,6 +141,7 @@ async fn check_service_above_the_memory_budget() -> bool {
     let client = client_of(&server);
     let mut watch = client.watch(&everything(), None).await.unwrap();
     let over = || metrics(&server).contains("tidings_memory_over 1\n");
+    server.expect_warnings(&["limits.memory_bytes exceeded"]);
     let mut crowd = Vec::new();
     for _ in 0..DIALS_MAX {
         let one = client_of(&server);
@@ -176,7 +178,6 @@ async fn check_service_above_the_memory_budget() -> bool {
     assert_eq!(status, 200, "{body}");
     assert!(body.contains("\"over\":true"), "{body}");
     assert!(!metrics(&server).contains("tidings_mark_refusals_total{limit=\"memory\"} 0\n"));
-    server.assert_quiet(&["limits.memory_bytes exceeded"]);
     true
 }
 
@@ -213,7 +214,7 @@ async fn the_log_names_connection_request_and_scope_and_no_payload() {
     const AGENT: &str = "an-agent-that-is-nobodys-business";
 
     let dir = tempfile::tempdir().unwrap();
-    let arguments = ["--dev", "--log", "quic=debug"];
+    let arguments = ["--dev", "--log", "warn,quic=debug"];
     let mut server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &arguments);
     let client = client_of(&server);
     let watch = client.watch(&everything(), None).await.unwrap();

@@ -148,6 +148,7 @@ fn a_relay_serves_http_through_a_crash_of_the_origin_and_drains() {
     let (status, error) = put(&relay, "/a.md");
     assert!(status == 403 && error.contains(&origin.url()), "{error}");
 
+    relay.expect_warnings(&["cannot follow mark://"]);
     origin.kill();
     origin.restart();
     let written: Value = serde_json::from_str(&put(&origin, "/a.md").1).unwrap();
@@ -173,7 +174,6 @@ fn a_relay_serves_http_through_a_crash_of_the_origin_and_drains() {
             .contains("tidings_mark_watches 0\n")
     });
     assert!(!relay.log().contains(relay_token.trim()));
-    relay.assert_quiet(&["cannot follow"]);
 }
 
 #[test]

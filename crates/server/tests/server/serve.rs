@@ -80,7 +80,6 @@ fn a_server_is_alive_ready_and_counted_and_leaves_with_code_0() {
     assert_eq!(server.stop().code(), Some(0), "{}", server.log());
     server.restart();
     assert_eq!(server.stop().code(), Some(0), "{}", server.log());
-    server.assert_quiet(&[]);
 }
 
 #[test]
@@ -106,9 +105,9 @@ fn a_draining_server_is_not_ready_and_a_second_signal_ends_it_at_once() {
         status == 503 && body.contains("\"phase\":\"draining\"")
     });
     assert_eq!(server.admin_get("/livez").unwrap().0, 200);
+    server.expect_warnings(&["exiting immediately"]);
     server.signal("INT");
     assert_eq!(server.wait().code(), Some(1), "{}", server.log());
-    server.assert_quiet(&["exiting immediately"]);
 }
 
 #[test]
@@ -129,7 +128,6 @@ fn a_second_server_on_a_directory_is_refused_by_name_and_the_first_notices_nothi
     }
     assert_eq!(server.admin_get("/readyz").unwrap().0, 200);
     assert_eq!(server.stop().code(), Some(0));
-    server.assert_quiet(&[]);
 }
 
 #[test]
@@ -279,14 +277,18 @@ fn what_cannot_be_reloaded_shows_in_readiness_and_disturbs_nobody() {
     fs::create_dir_all(&private).unwrap();
     fs::write(private.join("tokens.toml"), "[tokens]\n").unwrap();
     let mut server = ServerProcess::start(TIDINGS, &data, &[]);
+    // Files that a test writes have the mode of any file.
+    server.expect_warnings(&["is accessible to other users"]);
     let problem = |source: &str| {
         let (status, body) = server.admin_get(&format!("/readyz/{source}")).unwrap();
         (status == 503).then_some(body)
     };
+    server.expect_warnings(&["keeping the previous tokens"]);
     fs::write(private.join("tokens.toml"), "[tokens.a]\nhash = 1\n").unwrap();
     wait_for("the poll to find the fault", || problem("tokens").is_some());
     assert!(problem("tokens").unwrap().contains("tokens.toml: line "));
     let certificate = fs::read(private.join("cert.pem")).unwrap();
+    server.expect_warnings(&["keeping the previous certificate"]);
     fs::write(private.join("cert.pem"), "no certificate").unwrap();
     server.signal("HUP");
     wait_for("the certificate to be looked at", || {
@@ -304,8 +306,6 @@ fn what_cannot_be_reloaded_shows_in_readiness_and_disturbs_nobody() {
         problem("tokens").is_none() && problem("certificate").is_none()
     });
     assert_eq!(server.stop().code(), Some(0));
-    // Files that a test writes have the mode of any file.
-    server.assert_quiet(&["keeping the previous", "is accessible to other users"]);
 }
 
 #[test]

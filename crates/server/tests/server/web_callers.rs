@@ -121,8 +121,8 @@ fn the_claims_of_a_web_token_decide() {
         let (status, body) = emit(&server, 42, &refused);
         assert_eq!(status, 401, "{body}");
     }
+    server.expect_warnings(&["JWTs were all rejected"]);
     assert_eq!(server.stop().code(), Some(0));
-    server.assert_quiet(&["JWTs were all rejected"]);
     assert!(!server.log().contains(SECRET));
 }
 
@@ -187,7 +187,6 @@ fn a_web_token_is_known_on_streams_and_sockets_too() {
     assert!(told.contains("not-permitted"), "{told}");
     let told = subscribe(&server, "a.b.c", "channel:room?id=42");
     assert!(told.contains("unauthorized"), "{told}");
-    server.assert_quiet(&[]);
 }
 
 /// Everything that is told on a stream of a room up to its end, which has to come soon.
@@ -221,7 +220,6 @@ fn a_stream_of_a_channel_ends_with_its_token() {
     assert!(told.contains("event: closing"), "{told}");
     let told = follow(&server, &token);
     assert!(told.starts_with("HTTP/1.1 401 "), "{told}");
-    server.assert_quiet(&[]);
 }
 
 #[test]
@@ -239,7 +237,6 @@ fn keys_at_a_url_are_fetched_beside_the_start() {
         emit(&server, 42, &token).0 == 200
     });
     assert_eq!(server.admin_get("/readyz/issuer").unwrap().0, 200);
-    server.assert_quiet(&[]);
 }
 
 #[test]
@@ -247,13 +244,13 @@ fn an_issuer_that_is_away_shows_in_readiness_and_stops_nobody() {
     let (address, _asked) = back_end(|_| answer("503 Service Unavailable", ""));
     let dir = tempfile::tempdir().unwrap();
     let server = start(&dir, &format!("[auth]\njwks = \"http://{address}/keys\"\n"));
+    server.expect_warnings(&["cannot use the JWKS document", "JWTs were all rejected"]);
     wait_for("the problem to show", || {
         server.admin_get("/readyz/issuer").unwrap().0 == 503
     });
     assert_eq!(server.admin_get("/readyz").unwrap().0, 200);
     let token = web_token(SECRET, &json!({ "rooms": [42], "exp": in_an_hour() }));
     assert_eq!(emit(&server, 42, &token).0, 503);
-    server.assert_quiet(&["JWKS", "JWTs were all rejected"]);
 }
 
 #[test]
@@ -289,7 +286,6 @@ fn a_back_end_is_asked_in_the_name_of_the_caller() {
         403,
         "the anonymous are not asked about"
     );
-    server.assert_quiet(&[]);
 }
 
 #[test]

@@ -97,7 +97,6 @@ fn both_faces_serve_one_store_and_are_named_at_the_start() {
         .unwrap();
     assert_eq!(fetched.stdout, b"# Tea");
     assert_eq!(server.stop().code(), Some(0));
-    server.assert_quiet(&[]);
 }
 
 // P13
@@ -116,7 +115,6 @@ fn a_drain_says_goodbye_to_what_is_held_before_the_process_ends() {
         assert_eq!(rest, "");
     }
     assert_eq!(server.wait().code(), Some(0), "{}", server.log());
-    server.assert_quiet(&[]);
 }
 
 #[test]
@@ -140,7 +138,6 @@ fn what_waits_for_the_item_before_it_is_published_before_the_process_ends() {
     server.restart();
     let again = publish("3", "2");
     assert!(again.contains(r#""repeated":true"#), "{again}");
-    server.assert_quiet(&[]);
 }
 
 #[test]
@@ -169,6 +166,7 @@ fn a_history_continues_its_epoch_with_new_numbers() {
 fn over_the_memory_budget_nothing_that_lasts_begins() {
     let dir = tempfile::tempdir().unwrap();
     let server = server(&dir, "[limits]\nmemory_bytes = 1\n", &["--dev"]);
+    server.expect_warnings(&["limits.memory_bytes exceeded"]);
     wait_for("the first sample", || {
         server.log().contains("limits.memory_bytes exceeded")
     });

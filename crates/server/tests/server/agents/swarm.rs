@@ -190,5 +190,4 @@ async fn eight_agents_split_500_tasks_while_some_are_killed() {
         taken_over += attempts.iter().map(|attempts| attempts - 1).sum::<u64>();
     }
     assert!(taken_over >= 4, "{taken_over}");
-    swarm.server.process.assert_quiet(&[]);
 }

@@ -1,6 +1,7 @@
 //! The connection to NATS, as an operator sees it.
 
 use testkit::process::wait_for;
+use testkit::server_log::NATS_OUTAGE;
 use testkit::tcp::Link;
 
 use super::Cluster;
@@ -14,6 +15,7 @@ fn readiness_follows_the_connection_to_nats() {
     let node = cluster.node_with("proxied", &["--dev"], &[("TIDINGS_BUS_URL", &url)]);
     assert!(node.log().contains(&cluster.name), "{}", node.log());
 
+    node.expect_warnings(NATS_OUTAGE);
     link.cut();
     wait_for("the node to report the outage", || {
         let (status, body) = node.admin_get("/readyz/bus").unwrap();

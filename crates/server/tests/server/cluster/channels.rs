@@ -5,6 +5,7 @@ use std::thread;
 use serde_json::{Value, json};
 use testkit::postgres;
 use testkit::process::{ServerProcess, ask, wait_for};
+use testkit::server_log::NATS_OUTAGE;
 use testkit::tcp::Link;
 
 use super::Cluster;
@@ -69,7 +70,6 @@ fn every_node_has_the_same_events_order_and_cursors() {
     let cleared = call(&empty, "DELETE", "/v1/channels/room/history", &Value::Null);
     assert_eq!((&cleared["count"], history(&a)), (&json!(21), json!([])));
     assert_eq!(Stream::open(&a, &since, "").op("gap")["reason"], "too-old");
-    [a, empty].iter().for_each(|it| it.assert_quiet(&[]));
 }
 
 #[test]
@@ -122,7 +122,6 @@ fn members_senders_and_disconnects_span_the_nodes() {
     assert!(b.stop().success());
     wait_for_members(&a, 0);
     wait_for_peers(&a, 1);
-    [a, b, c].iter().for_each(|it| it.assert_quiet(&[]));
 }
 
 #[test]
@@ -145,7 +144,6 @@ fn an_observer_of_a_channel_follows_the_topics_of_other_nodes() {
     publish(&a, "room?id=3", 2);
     let mut moved = Stream::open(&b, &format!("room&observe=true&since={first}"), "");
     assert_eq!(moved.event()["topic"], "channel:room?id=3");
-    a.assert_quiet(&[]);
 }
 
 #[test]
@@ -158,6 +156,7 @@ fn an_isolated_node_ends_its_streams_and_its_members_expire() {
     let mut stream = Stream::open(&b, "room", "");
     wait_for_members(&a, 1);
 
+    b.expect_warnings(NATS_OUTAGE);
     link.cut();
     let missed = publish(&a, "room", 1);
     let closing = stream.op("closing");
@@ -240,6 +239,7 @@ fn the_events_of_a_mutation_are_retried_by_its_node_or_after_its_death_by_the_ca
     let node = cluster.node("a");
     assert_eq!(node.admin_get("/readyz/channels").unwrap().0, 200);
     let mut stream = Stream::open(&node, "room", "");
+    node.expect_warnings(&["cannot publish the events of a committed mutation"]);
     limit_entries(&cluster, 1);
     call(&node, "POST", "/v1/mutations/add", &json!({ "id": 1 }));
     assert_eq!(history(&node), json!([]));
@@ -254,6 +254,7 @@ fn the_events_of_a_mutation_are_retried_by_its_node_or_after_its_death_by_the_ca
         assert_eq!(response.0, 200, "{response:?}");
     };
     let mut dying = cluster.node("b");
+    dying.expect_warnings(&["cannot publish the events of a committed mutation"]);
     limit_entries(&cluster, 1);
     add(&dying);
     dying.kill();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use testkit::minio::{BUCKET, Minio};
 use testkit::process::{ServerProcess, ask, free_tcp_port, wait_for};
+use testkit::server_log::BUCKET_OUTAGE;
 use testkit::tcp::Link;
 
 use super::{BINARY, Cluster};
@@ -166,6 +167,10 @@ fn nodes_without_a_bus_hint_to_their_peers_or_catch_up_on_demand() {
             ("ADDRESSES", first.to_string()),
         ],
     );
+    // They start and stop one at a time.
+    for node in [&a, &b] {
+        node.expect_warnings(&["cannot reach a peer"]);
+    }
     let unhinted = start("unhinted", &[]);
     wait_for_cursor(&b, &publish(&a, "/1.md", "x"));
     wait_for_cursor(&a, &publish(&b, "/2.md", "x"));
@@ -209,6 +214,7 @@ fn an_outage_fails_writes_and_readiness_and_ends_subscriptions_which_then_resume
     publish(&direct, "/before.md", "x");
     watchers.iter().for_each(|it| it.expect("/before.md"));
 
+    node.expect_warnings(BUCKET_OUTAGE);
     link.cut();
     let (status, body) = node.web("PUT", "/v1/documents/lost.md", "", "x").unwrap();
     assert!(
@@ -304,9 +310,7 @@ fn a_node_with_another_bucket_or_without_a_protected_path_does_not_start() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(stderr.contains(error), "{stderr}");
     }
-    cluster
-        .node_with("second", &[], &protected)
-        .assert_quiet(&["tokens"]);
+    cluster.node_with("second", &[], &protected);
 }
 
 #[test]

@@ -72,8 +72,6 @@ async fn writers_and_watches_fail_over_when_their_node_is_killed() {
     };
     let is_deletion = matches!(&update, WatchUpdate::Change(it) if it.to.is_none());
     assert!(is_deletion, "{update:?}");
-    b.assert_quiet(&[]);
-    empty.assert_quiet(&[]);
 }
 
 #[test]

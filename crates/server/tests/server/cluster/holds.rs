@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::process::{ServerProcess, ask, free_tcp_port, wait_for};
+use testkit::server_log::NATS_OUTAGE;
 use testkit::tcp::Link;
 
 use super::Cluster;
@@ -178,9 +179,6 @@ fn every_kind_of_hold_receives_resumes_and_ends_on_any_node() {
     for client in [&mut stream, &mut filtered, &mut resumed] {
         assert!(!client.until_closed().contains("gap"));
     }
-    for node in [a, b, empty] {
-        node.process.assert_quiet(&[]);
-    }
 }
 
 #[test]
@@ -220,6 +218,8 @@ fn a_notification_is_published_once_and_a_new_listener_is_a_gap() {
     notify("two");
     assert_eq!(stream.events("two"), ["one", "two"]);
 
+    a.process.expect_warnings(NATS_OUTAGE);
+    a.process.expect_warnings(&["Postgres LISTEN"]);
     a.process.signal("STOP");
     wait_for("the standby to take over", || b.is_listening());
     stream.until("event: m0-gap\n");
@@ -247,6 +247,7 @@ fn a_node_that_is_cut_off_ends_its_holds_and_resumes_them_afterwards() {
     let mut watch = Client::get(b.process.http(), "/v1/watch?scope=hold:news", "");
     b.wait_for_receivers(5);
 
+    b.process.expect_warnings(NATS_OUTAGE);
     link.cut();
     a.publish("missed");
     assert!(stream.until_closed().contains("retry:"));
@@ -284,6 +285,12 @@ async fn nodes_agree_after_the_stream_is_truncated_or_recreated() {
 
     // The new node sees only the repeat, and must not take it for the original.
     let b = Node::start(&cluster, "b", &[]);
+    for node in [&a, &b] {
+        node.process.expect_warnings(&[
+            "cannot follow the stream",
+            "messages of the stream are missing",
+        ]);
+    }
     let mut held = b.hold("/", &format!("Last-Event-ID: {before}\r\n"));
     let mut filtered = b.hold("/filtered", "");
     b.wait_for_receivers(2);

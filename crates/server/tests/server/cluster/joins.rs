@@ -9,7 +9,7 @@ use wire::Cursor;
 
 use super::Cluster;
 use super::live_query::{Ndjson, QueryRows, cursor_of};
-use super::rows::{metric, run};
+use super::rows::{expect_failover, metric, run};
 use super::silence::Random;
 use crate::web_callers::{SECRET, in_an_hour, web_token};
 
@@ -243,6 +243,7 @@ fn gated_joins_equal_the_database_through_revocations_resumes_and_the_loss_of_th
 
     // These commits happen while no node reads the slot.
     assert_no_repairs(&leader);
+    expect_failover([&follower]);
     leader.kill();
     oracle.write();
     oracle.transfer_ann(0);
@@ -292,6 +293,7 @@ fn a_handle_resumes_on_nodes_that_have_not_used_its_table() {
         oracle.commit(renumber);
         oracle.viewers.iter_mut().for_each(Viewer::catch_up);
     }
+    expect_failover([&issuer, &other]);
     leader.kill();
     oracle.commit(renumber);
     oracle.compare_through_writes();

@@ -179,9 +179,13 @@ fn an_interrupted_migration_resumes_and_keeps_data_and_cursors() {
     }
     put(&node, VERSIONS);
     run(0, &mut migrate());
+    old.expect_warnings(&[
+        "were migrated to a bucket",
+        "starting a new epoch",
+        "--dev ignores the tokens file",
+    ]);
     old.restart();
     assert!(contents(&cluster, &old) == before);
-    node.assert_quiet(&[]);
 }
 
 /// Whether a watch of `scope` on `node` from the cursor of `written` begins with a gap.
@@ -215,6 +219,7 @@ fn a_migrated_server_writes_in_a_new_epoch_and_can_be_migrated_again() {
     put(&old, "1");
     old.stop();
     migrate(0);
+    old.expect_warnings(&["were migrated to a bucket", "starting a new epoch"]);
     old.restart();
     let migrated = put(&old, "2");
     old.stop();

@@ -71,7 +71,6 @@ async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
         postgres.sql(slots),
         format!("tidings_cluster_{}", &hash[..16])
     );
-    node.assert_quiet(&["--dev"]);
 }
 
 #[tokio::test]
@@ -89,7 +88,6 @@ async fn a_new_node_has_the_event_log_of_the_release_after_its_streams_are_compa
     assert!(stream.cached_info().state.first_sequence > 1);
     let new = start("new");
     replay_matching(&new, "6ed87b7/cluster.ndjson", "/v1/event");
-    new.assert_quiet(&["--dev"]);
 }
 
 /// A node reads this log only from its end, so only a rolling upgrade meets the release's records.

@@ -32,6 +32,7 @@ fn a_node_that_is_reloaded_later_reports_what_it_has_missed() {
     let late = cluster.node("late");
     let early = cluster.node("early");
     let mut unchanged = Stream::open(&late, "live", "");
+    early.expect_warnings(&["other nodes with different declarations"]);
     let config = fs::read_to_string(cluster.config()).unwrap();
     fs::write(cluster.config(), config + ADDED).unwrap();
 

@@ -8,6 +8,7 @@ use std::thread;
 use serde_json::{Value, json};
 use testkit::postgres::Cluster as Postgres;
 use testkit::process::{ServerProcess, ask, wait_for};
+use testkit::server_log::{DATABASE_OUTAGE, NATS_OUTAGE};
 use wire::Cursor;
 
 use super::live_query::{Ndjson, QueryRows, cursor_of};
@@ -48,6 +49,13 @@ pub(super) fn metric(node: &ServerProcess, name: &str) -> u64 {
     let (_, metrics) = node.admin_get("/metrics").unwrap();
     let line = metrics.lines().find(|it| it.starts_with(name)).unwrap();
     line.rsplit(' ').next().unwrap().parse().unwrap()
+}
+
+/// Allows what `nodes` can log when one of them, or the reader of the slot, is paused or killed.
+pub(super) fn expect_failover<'a>(nodes: impl IntoIterator<Item = &'a ServerProcess>) {
+    for node in nodes {
+        node.expect_warnings(&[DATABASE_OUTAGE, NATS_OUTAGE].concat());
+    }
 }
 
 fn mutate(node: &ServerProcess, name: &str, key: &str, body: &str) -> (u16, Value) {
@@ -144,8 +152,8 @@ fn nodes_share_one_slot_and_resume_each_others_cursors() {
             .1
             .contains("a node reads the cluster's slot")
     );
+    expect_failover([&b, &empty]);
     for node in [&mut a, &mut b, &mut empty] {
-        node.assert_quiet(&["development mode"]);
         node.kill();
     }
     wait_for("the doctor to warn", || {
@@ -176,6 +184,7 @@ fn a_successor_takes_the_slot_from_a_paused_leader_without_a_break() {
             .log()
             .contains("reading the cluster's replication slot")
     );
+    expect_failover(&nodes);
     nodes[0].signal("STOP");
     postgres.sql("update notes set id = 2");
     assert_eq!(subscribers[1].catch_up(&postgres), ["patch"]);
@@ -192,8 +201,15 @@ fn a_successor_takes_the_slot_from_a_paused_leader_without_a_break() {
 fn results_are_read_again_after_changes_were_lost() {
     let (mut postgres, cluster) = start("");
     let (leader, follower) = (cluster.node("leader"), cluster.node("follower"));
+    expect_failover([&leader, &follower]);
     let mut subscriber = Subscriber::on(&follower, &postgres);
 
+    for node in [&leader, &follower] {
+        node.expect_warnings(&[
+            "messages of the stream are missing",
+            "keeps failing at one position",
+        ]);
+    }
     // The stream is deleted with a change that Postgres no longer has and one node has not seen.
     let mut on_leader = Subscriber::on(&leader, &postgres);
     follower.signal("STOP");
@@ -237,6 +253,10 @@ fn a_transaction_that_cannot_be_decoded_is_skipped_and_results_are_read_again() 
     let (postgres, cluster) = start("");
     let nodes = [cluster.node("a"), cluster.node("b")];
     let mut subscribers = nodes.each_ref().map(|node| Subscriber::on(node, &postgres));
+    for node in &nodes {
+        node.expect_warnings(DATABASE_OUTAGE);
+        node.expect_warnings(&["keeps failing at one position"]);
+    }
     // Postgres evaluates the filter while it decodes, and divides by zero at every attempt.
     postgres.sql(
         "create table other (n int primary key);
@@ -264,6 +284,7 @@ fn an_action_runs_once_for_a_key_that_two_nodes_receive() {
         "[mutations.pay]\naction = \"http://{address}/pay\"\npolicy = \"true\"\n"
     ));
     let (a, b) = (cluster.node("a"), cluster.node("b"));
+    a.expect_warnings(&["a mutation's action failed"]);
     for (status, expected) in [("500 Failed", None), ("200 OK", Some(json!(7)))] {
         thread::scope(|scope| {
             let first = scope.spawn(|| mutate(&a, "pay", "k", "{}").1);

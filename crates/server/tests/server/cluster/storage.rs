@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bus::{Bus, LogConfig};
 use testkit::nats::Nats;
 use testkit::process::{ServerProcess, ask, wait_for};
+use testkit::server_log::NATS_OUTAGE;
 use wire::ContentHash;
 
 use super::{BINARY, Cluster};
@@ -34,6 +35,13 @@ const WRITES: [(&str, &str, &str); 4] = [
 
 fn write_to_all(node: &ServerProcess) -> [(u16, String); 4] {
     WRITES.map(|(method, path, body)| node.web(method, path, "", body).unwrap())
+}
+
+fn expect_full_storage(nodes: &[ServerProcess]) {
+    for node in nodes {
+        node.expect_warnings(&["NATS storage is full", "NATS storage is nearly full"]);
+        node.expect_warnings(NATS_OUTAGE);
+    }
 }
 
 fn is_writable(node: &ServerProcess) -> bool {
@@ -83,6 +91,7 @@ async fn every_source_reports_a_full_storage_and_recovers(servers: usize) {
     let (_, output) = doctor(&cluster);
     assert!(output.contains("server uses 0.0 of 34.3 MiB"), "{output}");
 
+    expect_full_storage(&nodes);
     let other = fill(&cluster.nats).await;
     // A replica may still be storing the last record.
     wait_for("the first refusal", || !is_writable(&nodes[0]));
@@ -142,6 +151,7 @@ fn a_trim_and_a_compaction_free_a_full_stream() {
     let nodes = [cluster.node("a"), cluster.node("b")];
     let post = |path: &str| nodes[1].web("POST", path, "", "").unwrap();
     let storage = |node: &ServerProcess| node.admin_get("/readyz/storage").unwrap();
+    expect_full_storage(&nodes);
     let stored = (0..).find(|number| append(&nodes[0], *number).0 >= 300);
     let stored = stored.unwrap();
     wait_for("both nodes", || storage(&nodes[1]).0 == 503);

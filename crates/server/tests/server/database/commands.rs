@@ -6,6 +6,8 @@ use std::time::Duration;
 use client::http::{HttpClient, QueryUpdate, QueryWatch, Record};
 use serde_json::Value;
 
+use testkit::server_log::assert_quiet;
+
 use super::project::{ANY_PORTS, Project, assert_contains};
 
 #[test]
@@ -147,5 +149,6 @@ fn the_command_that_the_demo_prints_changes_its_database_for_good() {
         let output = Command::new("sh").args(["-c", command]).output().unwrap();
         assert_eq!(output.stdout, b"1 row changed\n", "{output:?}");
         assert_contains(&project.ok("query get tasks"), "Hello");
+        assert_quiet(&project.read("stderr"), &[]);
     }
 }

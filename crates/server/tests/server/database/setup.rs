@@ -2,6 +2,7 @@
 
 use testkit::postgres::Cluster;
 use testkit::process::wait_for;
+use testkit::server_log::DATABASE_OUTAGE;
 
 use super::project::{ANY_PORTS, CONFIG, Project, SCHEMA, assert_contains};
 
@@ -131,6 +132,7 @@ fn readiness_follows_postgres_and_its_password_is_never_shown() {
     assert_contains(&shown, "the password was not saved");
     let server = project.serve(&[]);
     assert_eq!(project.ok("query get order"), "id\tuser\n1\tada\n");
+    server.expect_warnings(DATABASE_OUTAGE);
     cluster.stop();
     wait_for("the outage", || {
         server.admin_get("/readyz/database").unwrap().0 == 503

@@ -43,7 +43,6 @@ fn released_documents_tokens_and_cursors_still_work() {
         let replayed = output.lines().filter_map(|line| line.split('\t').nth(1));
         assert_eq!(replayed.collect::<Vec<_>>(), operations);
     }
-    server.assert_quiet(&[]);
 }
 
 #[test]

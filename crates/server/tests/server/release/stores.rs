@@ -14,7 +14,6 @@ fn the_data_directory_and_sqlite_open_whole_and_cursors_resume() {
     let server = serve_fixture(&dir);
     replay(&server, "6ed87b7/data.ndjson");
     assert_changes_are_captured(&server);
-    server.assert_quiet(&["--dev"]);
 }
 
 #[test]
@@ -42,7 +41,6 @@ fn postgres_keeps_its_publication_and_receipts() {
     let server = serve(&dir, &postgres.url());
     replay(&server, "6ed87b7/postgres.ndjson");
     assert_changes_are_captured(&server);
-    server.assert_quiet(&["--dev"]);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use client::{Notice, WatchError, Which};
 use testkit::link::Link;
+use testkit::server_log::COPIED_DIRECTORY;
 use wire::{DocPath, DocumentScope, GapReason};
 
 use super::world::{World, client_of, copy_tree, head, stop, until};
@@ -37,8 +38,6 @@ async fn kills_under_load_lose_nothing_untold() {
     let report = world.checker.verify().unwrap();
     assert!(report.owed > 200, "{report:?}");
     assert_eq!(report.gaps.values().sum::<usize>(), 0, "{report:?}");
-    // An opening after a kill says what it found and mended.
-    world.server.assert_quiet(&["quarantined"]);
 }
 
 // P13: a drain says goodbye, and a watcher comes back to exactly where it was.
@@ -57,7 +56,6 @@ async fn drains_under_load_lose_nothing_untold() {
     world.settle(&[&follower], "/a.md").await;
     let report = world.checker.verify().unwrap();
     assert!(report.owed > 30 && report.gaps.is_empty(), "{report:?}");
-    world.server.assert_quiet(&[]);
 }
 
 // P13: a second process takes the directory over, and a watcher goes on where it was.
@@ -76,7 +74,6 @@ async fn take_overs_under_load_lose_nothing_untold() {
     world.settle(&[&follower], "/a.md").await;
     let report = world.checker.verify().unwrap();
     assert!(report.owed > 30 && report.gaps.is_empty(), "{report:?}");
-    world.server.assert_quiet(&[]);
 }
 
 // New tokens and new certificates are taken beside the work; nobody has to come back.
@@ -121,7 +118,6 @@ async fn reloads_under_load_drop_no_watch() {
     // Whoever comes next is shown the last certificate.
     let path = DocPath::parse("/a.md").unwrap();
     world.client().fetch(&path, Which::Current).await.unwrap();
-    world.server.assert_quiet(&[]);
 }
 
 // P12: a watcher that doesn't read is lapped and told; the others never notice.
@@ -253,6 +249,7 @@ async fn an_older_copy_put_back_is_told_as_another_epoch() {
     let known = head(&client).await;
     assert!(world.server.stop().success());
     std::fs::remove_dir_all(&data).unwrap();
+    world.server.expect_warnings(COPIED_DIRECTORY);
     copy_tree(&backup, &data);
     world.server.restart();
     publish_times(&client, 12).await;

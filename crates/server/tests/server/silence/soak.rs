@@ -82,7 +82,6 @@ async fn nothing_is_lost_untold_and_nothing_grows_over_a_soak() {
             assert_flat(first, usage);
         }
     }
-    soak.world.server.assert_quiet(&["quarantined", "tokens"]);
     soak.tally.time = begun.elapsed();
     println!("{}", soak.tally);
     if let Ok(file) = std::env::var("TIDINGS_SOAK_REPORT") {

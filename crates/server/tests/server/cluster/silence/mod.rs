@@ -21,6 +21,7 @@ mod subscriber;
 use std::time::{Duration, Instant};
 
 use testkit::cluster::Deployment;
+use testkit::server_log::{BUCKET_OUTAGE, DATABASE_OUTAGE, NATS_OUTAGE};
 
 use super::BINARY;
 use faults::Fault;
@@ -103,6 +104,15 @@ fn no_source_misses_a_change_through_any_fault() {
     eprintln!("seed {seed}");
     let (mut random, began) = (Random(seed), Instant::now());
     let cluster = &mut KeepLogs(Deployment::start(BINARY, SCHEMA, CONFIG));
+    for node in &cluster.0.nodes {
+        node.expect_warnings(&[NATS_OUTAGE, DATABASE_OUTAGE, BUCKET_OUTAGE].concat());
+        node.expect_warnings(&[
+            "messages of the stream are missing",
+            "keeps failing at one position",
+        ]);
+        // The query omits its key.
+        node.expect_warnings(&["`incremental` sends each row's primary key"]);
+    }
     for number in 1.. {
         let round = Round::start(number, &cluster.0, &mut random);
         let mut faults = Vec::from(Fault::ALL);
@@ -112,9 +122,6 @@ fn no_source_misses_a_change_through_any_fault() {
             fault.inject(&mut cluster.0, &round, &mut random);
         }
         round.verify();
-        for node in &cluster.0.nodes {
-            assert!(!node.log().contains("panicked at"), "a node has panicked");
-        }
         if began.elapsed() >= duration {
             break;
         }
