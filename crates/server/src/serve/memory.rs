@@ -6,7 +6,7 @@
 //! it too.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gate::{Crossing, Memory};
@@ -50,9 +50,19 @@ pub(super) async fn sample(memory: Memory) {
 
 /// What the process holds; `None` where the system doesn't tell.
 fn resident_bytes() -> Option<u64> {
-    let text = fs::read_to_string("/proc/self/statm").ok()?;
+    let text = fs::read_to_string(statm_path()).ok()?;
     let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
+}
+
+/// A test can name another file in a debug build. Most of that build's resident memory is its code,
+/// which the kernel evicts at any time, so a test cannot hold the real figure above a budget.
+fn statm_path() -> PathBuf {
+    #[cfg(debug_assertions)]
+    if let Some(path) = std::env::var_os("TIDINGS_TEST_STATM") {
+        return path.into();
+    }
+    "/proc/self/statm".into()
 }
 
 /// The memory of the machine or of the narrowest control group around the process.

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use client::{Client, Draft, ListQuery, Notice, Pool, ServerAddress, Trust};
+use client::{Client, Draft, Notice, Pool, ServerAddress, Trust};
 use testkit::process::{ServerProcess, wait_for};
 use wire::{DocPath, DocumentScope, Metadata};
 
@@ -110,64 +110,47 @@ fn a_certificate_that_has_ended_is_served_and_told() {
 
 // P11, P12
 #[tokio::test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only a debug build accepts a memory reading"
+)]
 async fn above_the_memory_budget_newcomers_are_refused_and_those_who_are_here_are_served() {
-    for _ in 0..3 {
-        if check_service_above_the_memory_budget().await {
-            return;
-        }
-    }
-    panic!("the server's memory never stayed above its budget");
-}
-
-/// Returns false, having checked nothing, if memory fell below the budget meanwhile. Most of a
-/// debug build's resident memory is its code, which the kernel may evict at any time.
-async fn check_service_above_the_memory_budget() -> bool {
-    /// What a hundred idle connections and the difference between two starts take.
-    const ROOM_BYTES: u64 = 8 << 20;
-    const DIALS_MAX: usize = 2_000;
+    const BUDGET_BYTES: usize = 1 << 30;
 
     let dir = tempfile::tempdir().unwrap();
-    let at_rest = {
-        let server = ServerProcess::start(TIDINGS, &dir.path().join("measured"), &["--dev"]);
-        let client = client_of(&server);
-        let _watch = client.watch(&everything(), None).await.unwrap();
-        server.usage().resident_bytes
+    let statm = dir.path().join("statm");
+    let set_resident_bytes = |bytes: usize| {
+        // The server must never read half a file.
+        let next = statm.with_extension("next");
+        fs::write(&next, format!("0 {} 0", bytes / rustix::param::page_size())).unwrap();
+        fs::rename(next, &statm).unwrap();
     };
-    let file = dir.path().join("tidings.toml");
-    let budget = at_rest + ROOM_BYTES;
-    fs::write(&file, format!("[limits]\nmemory_bytes = {budget}\n")).unwrap();
-    let arguments = ["--dev", "--config", file.to_str().unwrap()];
-    let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &arguments);
+    set_resident_bytes(BUDGET_BYTES / 2);
+    let environment = [
+        (
+            "TIDINGS_LIMITS_MEMORY_BYTES".to_owned(),
+            BUDGET_BYTES.to_string(),
+        ),
+        ("TIDINGS_TEST_STATM".to_owned(), statm.display().to_string()),
+    ];
+    let data = dir.path().join("data");
+    let server = ServerProcess::start_with_env(TIDINGS, &data, &["--dev"], &environment);
+    server.expect_warnings(&["limits.memory_bytes exceeded"]);
     let client = client_of(&server);
     let mut watch = client.watch(&everything(), None).await.unwrap();
-    let over = || metrics(&server).contains("tidings_memory_over 1\n");
-    server.expect_warnings(&["limits.memory_bytes exceeded"]);
-    let mut crowd = Vec::new();
-    for _ in 0..DIALS_MAX {
-        let one = client_of(&server);
-        let answered = one.list(&DocPath::root(), &ListQuery::default()).await;
-        crowd.push(one);
-        if answered.is_err() || over() {
-            break;
-        }
-    }
-    wait_for("the budget to be passed", over);
-    let newcomer = client_of(&server).watch(&everything(), None).await;
-    let second_watch = client.watch(&everything(), None).await;
-    let large = "x".repeat(256 << 10);
+
+    set_resident_bytes(2 * BUDGET_BYTES);
+    wait_for("the budget to be passed", || {
+        metrics(&server).contains("tidings_memory_over 1\n")
+    });
+    assert!(client_of(&server).watch(&everything(), None).await.is_err());
+    let refused = client.watch(&everything(), None).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("memory"), "{refused:?}");
+    let large = draft(&"x".repeat(256 << 10));
     let path = DocPath::parse("/large.md").unwrap();
-    let large_upload = client.publish(&path, &draft(&large)).await;
+    assert!(client.publish(&path, &large).await.is_err());
     let path = DocPath::parse("/small.md").unwrap();
     client.publish(&path, &draft("small")).await.unwrap();
-    let (status, body) = server.admin_get("/readyz").unwrap();
-    if server.log().contains("memory use is back under the limit") {
-        return false;
-    }
-
-    assert!(newcomer.is_err());
-    let refused = second_watch.unwrap_err();
-    assert!(format!("{refused:?}").contains("memory"), "{refused:?}");
-    assert!(large_upload.is_err());
     loop {
         let next = tokio::time::timeout(Duration::from_secs(60), watch.next());
         if let Notice::Change(change) = next.await.unwrap().unwrap() {
@@ -175,10 +158,16 @@ async fn check_service_above_the_memory_budget() -> bool {
             break;
         }
     }
+    let (status, body) = server.admin_get("/readyz").unwrap();
     assert_eq!(status, 200, "{body}");
     assert!(body.contains("\"over\":true"), "{body}");
     assert!(!metrics(&server).contains("tidings_mark_refusals_total{limit=\"memory\"} 0\n"));
-    true
+
+    set_resident_bytes(BUDGET_BYTES / 2);
+    wait_for("memory to be free again", || {
+        metrics(&server).contains("tidings_memory_over 0\n")
+    });
+    client_of(&server).watch(&everything(), None).await.unwrap();
 }
 
 #[tokio::test]
