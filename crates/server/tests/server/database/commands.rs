@@ -3,12 +3,12 @@
 use std::process::Command;
 use std::time::Duration;
 
-use client::http::{HttpClient, QueryUpdate, QueryWatch, Record};
-use serde_json::Value;
+use client::http::{ApiError, HttpClient, QueryUpdate, QueryWatch, Record};
+use serde_json::{Value, json};
 
 use testkit::server_log::assert_quiet;
 
-use super::project::{ANY_PORTS, Project, assert_contains};
+use super::project::{ANY_PORTS, CONFIG, Project, assert_contains};
 
 #[test]
 fn queries_are_read_and_mutations_are_applied_once() {
@@ -131,6 +131,49 @@ async fn the_rust_client_applies_patches_and_resumes_without_a_snapshot() {
         let read = client.query("team_tasks", [("team", "7")]).await.unwrap();
         assert_eq!(values(watch.rows()), values(&read.rows), "{statement}");
     }
+}
+
+#[tokio::test]
+async fn the_rust_client_watches_a_handle_only_as_its_user() {
+    let mut project = Project::new();
+    project.write(
+        "tidings.toml",
+        &format!("{CONFIG}\n[live]\ntables = [\"tasks\"]\n"),
+    );
+    let server = project.serve(&["--dev"]);
+    let sql = "select id, title from tasks where team = ? order by id";
+    let request = json!({ "sql": sql, "params": [8], "user": "ann" }).to_string();
+    let (status, body) = server.web("POST", "/v1/live", "", &request).unwrap();
+    assert_eq!(status, 200, "{body}");
+    let response: Value = serde_json::from_str(&body).unwrap();
+    let watch_as = |user: &str| {
+        let client =
+            HttpClient::new(project.url.parse().unwrap()).token(format!("dev-user:{user}"));
+        client.watch_handle(response["handle"].as_str().unwrap())
+    };
+    let titles = |watch: &QueryWatch| -> Vec<Value> {
+        watch
+            .rows()
+            .iter()
+            .map(|record| record.parse::<Value>().unwrap()["title"].take())
+            .collect()
+    };
+
+    let mut watch = watch_as("ann");
+    assert!(matches!(
+        next_change(&mut watch).await,
+        QueryUpdate::Snapshot
+    ));
+    assert_eq!(titles(&watch), ["jam"]);
+    project.sql("update tasks set team = 8 where id = 1");
+    assert!(matches!(next_change(&mut watch).await, QueryUpdate::Patch));
+    assert_eq!(titles(&watch), ["tea", "jam"]);
+
+    let error = watch_as("bob").next().await.unwrap_err();
+    assert!(
+        matches!(&error, ApiError::Rejected { code, .. } if code == "not-permitted"),
+        "{error:?}"
+    );
 }
 
 #[test]
