@@ -1,4 +1,4 @@
-//! The NATS streams, bucket and Postgres database that a cluster of release `6ed87b7` wrote.
+//! The NATS streams, bucket and Postgres database that clusters of earlier releases wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
     let postgres = Postgres::start();
     let mut cluster = Cluster::on(Arc::new(Nats::start(1)), &fixture("6ed87b7/tidings.toml"));
     postgres.sql(&fixture("6ed87b7/postgres.sql"));
-    restore_streams(&cluster.nats).await;
+    restore_streams("6ed87b7", &cluster.nats).await;
     restore_bucket(&minio, &cluster.name).await;
 
     cluster.environment = minio.environment();
@@ -55,10 +55,9 @@ async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
         ("TIDINGS_HOLDS_PUBLISH_LISTEN", "off"),
     ];
     let node = cluster.node_with("node", &["--dev"], &variables);
-    assert_includes(
-        &BTreeSet::from_iter(metrics(&node)),
-        "6ed87b7/cluster-metrics.txt",
-    );
+    let series = BTreeSet::from_iter(metrics(&node));
+    assert_includes(&series, "6ed87b7/cluster-metrics.txt");
+    assert_includes(&series, "448cdbb/cluster-metrics.txt");
     replay(&node, "6ed87b7/cluster.ndjson");
     replay(&node, "6ed87b7/postgres.ndjson");
     assert_changes_are_captured(&node);
@@ -76,7 +75,7 @@ async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
 #[tokio::test]
 async fn a_new_node_has_the_event_log_of_the_release_after_its_streams_are_compacted() {
     let nats = Arc::new(Nats::start(1));
-    restore_streams(&nats).await;
+    restore_streams("6ed87b7", &nats).await;
     let cluster = Cluster::on(nats, "");
     let start = |name| cluster.node_with(name, &["--dev"], &[("TIDINGS_BUS_NAME", NAME)]);
     let old = start("old");
@@ -90,11 +89,20 @@ async fn a_new_node_has_the_event_log_of_the_release_after_its_streams_are_compa
     replay_matching(&new, "6ed87b7/cluster.ndjson", "/v1/event");
 }
 
+#[tokio::test]
+async fn a_node_reads_the_snapshot_of_an_event_log_that_the_release_compacted() {
+    let nats = Arc::new(Nats::start(1));
+    restore_streams("448cdbb", &nats).await;
+    let cluster = Cluster::on(nats, "");
+    let node = cluster.node_with("node", &["--dev"], &[("TIDINGS_BUS_NAME", NAME)]);
+    replay(&node, "448cdbb/cluster.ndjson");
+}
+
 /// A node reads this log only from its end, so only a rolling upgrade meets the release's records.
 #[test]
 fn records_of_row_changes_are_read_and_written_as_in_the_release() {
     let mut messages = Vec::new();
-    for line in lines() {
+    for line in lines("6ed87b7") {
         if let Line::Message { subject, data, .. } = line
             && subject.starts_with("released.log.rows.")
         {
@@ -116,16 +124,16 @@ fn records_of_row_changes_are_read_and_written_as_in_the_release() {
     assert_eq!(kinds, "BRIC", "Begin, Relation, Insert and Commit");
 }
 
-fn lines() -> Vec<Line> {
-    let dump = fixture("6ed87b7/nats.ndjson");
+fn lines(release: &str) -> Vec<Line> {
+    let dump = fixture(&format!("{release}/nats.ndjson"));
     dump.lines()
         .map(|line| serde_json::from_str(line).unwrap())
         .collect()
 }
 
-async fn restore_streams(nats: &Nats) {
+async fn restore_streams(release: &str, nats: &Nats) {
     let client = async_nats::connect(nats.url()).await.unwrap();
-    for line in lines() {
+    for line in lines(release) {
         let mut header_map = HeaderMap::new();
         let (subject, payload) = match line {
             Line::Stream { stream } => {

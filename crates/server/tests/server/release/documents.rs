@@ -1,8 +1,5 @@
 //! The documents, tokens and held messages that release `3a063c3` stored.
 
-use std::fs;
-use std::os::unix::fs::PermissionsExt;
-
 use tempfile::TempDir;
 use testkit::process::{ServerProcess, ask};
 use wire::ContentHash;
@@ -76,7 +73,5 @@ fn serve_fixture() -> (ServerProcess, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     copy_data("3a063c3", &data);
-    let private = fs::Permissions::from_mode(0o600);
-    fs::set_permissions(data.join(".tidings/tokens.toml"), private).unwrap();
     (ServerProcess::start(TIDINGS, &data, &[]), dir)
 }

@@ -6,8 +6,8 @@ use std::fs;
 use serde_json::Value;
 use testkit::process::{ServerProcess, ask, free_tcp_port, wait_for};
 
-use super::stores::{create_sqlite, serve};
-use super::{CONFIG, TIDINGS, fixture, run};
+use super::stores::serve;
+use super::{CONFIG, TESTDATA, TIDINGS, create_sqlite, fixture, posted, run};
 use crate::web_callers::subscribe;
 
 #[test]
@@ -16,14 +16,18 @@ fn nothing_is_removed_from_the_released_interface() {
         [
             guarded_server(),
             development_server(),
+            posting_server(),
             commands(""),
             config_keys(""),
             config_keys(&format!("--config {CONFIG}")),
+            config_keys(&format!("--config {TESTDATA}/448cdbb/tidings.toml")),
+            config_keys(&format!("--config {TESTDATA}/448cdbb/postgres.toml")),
         ]
         .concat(),
     );
-    assert_includes(&current, "3a063c3/interface.txt");
-    assert_includes(&current, "6ed87b7/interface.txt");
+    for release in ["3a063c3", "6ed87b7", "448cdbb"] {
+        assert_includes(&current, &format!("{release}/interface.txt"));
+    }
 }
 
 /// Fails unless `current` has every line of the fixture `name`.
@@ -49,6 +53,7 @@ fn guarded_server() -> Vec<String> {
     fs::write(&config, text).unwrap();
     let flags = ["--config", config.to_str().unwrap()];
     let server = ServerProcess::start(TIDINGS, &dir.path().join("data"), &flags);
+    server.expect_warnings(&["Postgres LISTEN failed"]);
     // Some series exist only after their first use.
     run(&format!("list --url {}", server.url()));
     run(&format!(
@@ -66,7 +71,7 @@ fn guarded_server() -> Vec<String> {
 /// The interface of a server with a database and channels, and of a relay in front of it.
 fn development_server() -> Vec<String> {
     let dir = tempfile::tempdir().unwrap();
-    let server = serve(&dir, &create_sqlite(&dir));
+    let server = serve(&dir, &create_sqlite("6ed87b7", &dir));
     let flags = ["--upstream", &server.url()];
     let mut relay =
         ServerProcess::new(TIDINGS, &dir.path().join("relay"), &flags, &[]).into_relay();
@@ -78,6 +83,21 @@ fn development_server() -> Vec<String> {
         metrics(&relay),
     ]
     .concat()
+}
+
+/// The interface of a server with posted statements, login cookies and a search index.
+fn posting_server() -> Vec<String> {
+    let dir = tempfile::tempdir().unwrap();
+    let server = posted::serve_fixture(&dir);
+    // Some series exist only after their first use.
+    for path in ["/v1/queries/tagged", "/v1/search?q=tea"] {
+        assert_eq!(server.web("GET", path, "", "").unwrap().0, 200);
+    }
+    let pages = ["/queries", "/readyz/database", "/readyz/storage"]
+        .into_iter()
+        .filter(|path| server.admin_get(path).unwrap().0 != 404)
+        .map(|path| format!("admin {path}"));
+    [routes(&server), metrics(&server), pages.collect()].concat()
 }
 
 fn commands(command: &str) -> Vec<String> {

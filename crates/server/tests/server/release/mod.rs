@@ -2,14 +2,17 @@
 
 mod documents;
 pub(crate) mod interface;
+mod posted;
 mod stores;
 pub(crate) mod transcript;
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 use std::time::UNIX_EPOCH;
+
+use tempfile::TempDir;
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
 const TESTDATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata");
@@ -30,6 +33,15 @@ fn run(arguments: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+/// Loads a release's SQLite database, and returns its path.
+fn create_sqlite(release: &str, dir: &TempDir) -> String {
+    let database = dir.path().join("app.db").display().to_string();
+    run(&format!(
+        "sql --create --database {database} --file {TESTDATA}/{release}/sqlite.sql"
+    ));
+    database
+}
+
 /// Copies a release's data directory so that the server takes it for the original.
 fn copy_data(release: &str, data: &Path) {
     let copy = Command::new("cp")
@@ -37,6 +49,13 @@ fn copy_data(release: &str, data: &Path) {
         .arg(data)
         .status();
     assert!(copy.unwrap().success());
+    // Git does not keep these modes.
+    for name in [".tidings/tokens.toml", ".tidings/live-secret"] {
+        let path = data.join(name);
+        if path.exists() {
+            fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+        }
+    }
     rebind_segments(&data.join(".tidings"));
 }
 

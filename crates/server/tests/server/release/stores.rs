@@ -6,7 +6,7 @@ use testkit::postgres::Cluster as Postgres;
 use testkit::process::ServerProcess;
 
 use super::transcript::{assert_changes_are_captured, replay};
-use super::{CONFIG, TESTDATA, TIDINGS, copy_data, fixture, run};
+use super::{CONFIG, TESTDATA, TIDINGS, copy_data, create_sqlite, fixture, run};
 
 #[test]
 fn the_data_directory_and_sqlite_open_whole_and_cursors_resume() {
@@ -57,16 +57,7 @@ fn the_backup_is_restored() {
 
 fn serve_fixture(dir: &TempDir) -> ServerProcess {
     copy_data("6ed87b7", &dir.path().join("data"));
-    serve(dir, &create_sqlite(dir))
-}
-
-/// Loads the release's SQLite database, and returns its path.
-pub(super) fn create_sqlite(dir: &TempDir) -> String {
-    let database = dir.path().join("app.db").display().to_string();
-    run(&format!(
-        "sql --create --database {database} --file {TESTDATA}/6ed87b7/sqlite.sql"
-    ));
-    database
+    serve(dir, &create_sqlite("6ed87b7", dir))
 }
 
 /// Starts a server with the fixture's configuration on `DIR/data`.

@@ -19,6 +19,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 enum Exchange {
     Call {
         request: String,
+        token: Option<String>,
         key: Option<String>,
         #[serde(default)]
         body: String,
@@ -48,14 +49,16 @@ pub(crate) fn replay_matching(server: &ServerProcess, name: &str, text: &str) {
         match serde_json::from_str(line).unwrap() {
             Exchange::Call {
                 request,
+                token,
                 key,
                 body,
                 status,
                 response,
             } => {
                 let (method, path) = request.split_once(' ').unwrap();
-                let headers =
-                    key.map_or_else(String::new, |key| format!("idempotency-key: {key}\r\n"));
+                let token = token.map(|token| format!("authorization: Bearer {token}\r\n"));
+                let key = key.map(|key| format!("idempotency-key: {key}\r\n"));
+                let headers = String::from_iter(token.into_iter().chain(key));
                 let (actual_status, text) =
                     ask(server.http(), method, path, &headers, &body).unwrap();
                 let actual = serde_json::from_str(&text).unwrap_or(Value::String(text));
