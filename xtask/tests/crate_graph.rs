@@ -24,6 +24,7 @@ const LAYERS: &[&str] = &[
     "tidings-events",
     "tidings-database",
     "tidings-sql",
+    "tidings-matcher",
     "tidings-rows",
     "tidings-shapes",
     "tidings-sqlite",
@@ -64,10 +65,18 @@ const PURE: &[&str] = &[
     "tidings-sync",
     "tidings-database",
     "tidings-sql",
+    "tidings-matcher",
 ];
 
 /// What a crate of the core must not name.
-const SHELL_ONLY: &[&str] = &["tokio", "quinn", "hyper", "tracing-subscriber", "socket2"];
+const SHELL_ONLY: &[&str] = &[
+    "tokio",
+    "quinn",
+    "hyper",
+    "tracing-subscriber",
+    "socket2",
+    "prometheus-client",
+];
 
 #[test]
 fn dependencies_point_down() {

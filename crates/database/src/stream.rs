@@ -26,6 +26,17 @@ impl Capture {
         self.used_tables(&self.catalog) == self.used_tables(current)
     }
 
+    /// True if a plan that needs this capture is valid with `catalog` too.
+    pub fn is_unchanged(&self, catalog: &Catalog) -> bool {
+        let known = &self.catalog;
+        let is_same_table = |id: &usize| known.tables.get(*id) == catalog.tables.get(*id);
+        let is_same_definition =
+            |name: &String| known.definitions.get(name) == catalog.definitions.get(name);
+        self.is_current(catalog)
+            && self.tables.iter().all(is_same_table)
+            && self.names.iter().all(is_same_definition)
+    }
+
     fn used_tables<'a>(&self, catalog: &'a Catalog) -> Vec<&'a Arc<Table>> {
         let mut tables = Vec::from_iter(catalog.tables.iter().filter(|table| {
             !table.is_placeholder() && self.names.contains(&table.name.to_ascii_lowercase())

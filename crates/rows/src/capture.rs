@@ -10,8 +10,7 @@ use database::{Capture, Catalog, Error};
 use tokio::sync::{MappedMutexGuard, MutexGuard};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::matcher::interrupted;
-use crate::schema::is_unchanged;
+use crate::fault::interrupted;
 use crate::shared::Shared;
 
 const RESTART_POLL: Duration = Duration::from_millis(20);
@@ -52,7 +51,7 @@ impl CaptureGuard<'_> {
     pub(crate) async fn refresh(&mut self) -> Result<(), Error> {
         let known = &self.capture.catalog;
         let catalog = self.shared.database.catalog().await?.with_ids_of(known);
-        if !is_unchanged(&self.capture, &catalog) {
+        if !self.capture.is_unchanged(&catalog) {
             sleep(5 * RESTART_POLL).await;
             return Err(Error::SchemaChanged);
         }

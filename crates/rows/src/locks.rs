@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use database::Error;
+use mutex::lock;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::lock;
 use crate::service::Rows;
 
 /// A lock that ends sooner is a migration's normal work.

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use database::Type;
+use matcher::Query;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sql::Inputs;
 
-use crate::schema::{Mutation, Query, Schema};
+use crate::schema::{Mutation, Schema};
 
 /// The interface that clients are written against.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -102,7 +103,7 @@ impl Schema {
 
     /// Describes every query and mutation that could be planned.
     pub fn manifest(&self) -> Manifest {
-        let queries = self.queries.values().filter(|it| !it.is_channel);
+        let queries = self.queries.values().filter(|it| !it.is_channel());
         let mutations = self.mutations.iter();
         let mutations = mutations.map(|(name, it)| MutationInfo::of(name, it));
         Manifest {
@@ -130,7 +131,7 @@ impl QueryInfo {
         Self {
             name: query.name.clone(),
             description: query.description.clone(),
-            kind: query.kind.clone(),
+            kind: query.record_type.clone(),
             plan: query.plan_name().to_owned(),
             params: params(&plan.inputs),
             columns: columns.collect(),

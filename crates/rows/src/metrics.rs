@@ -4,8 +4,6 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
-use crate::stats::{Stats, StatsCollector};
-
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metrics {
     pub(crate) asleep: Gauge,
@@ -19,7 +17,6 @@ pub(crate) struct Metrics {
     pub(crate) leader: Gauge,
     pub(crate) mutations: Counter,
     pub(crate) overflows: Counter,
-    pub(crate) per_query: Stats,
     pub(crate) reads: Counter,
     pub(crate) refusals: Counter,
     pub(crate) repairs: Counter,
@@ -63,9 +60,6 @@ impl Metrics {
         queries.register("statements", "Posted statements with a plan", it.statements);
         queries.register("failures", "Results ended by an error", it.failures);
         queries.register("gaps", "Cursors that could not be resumed", it.gaps);
-        registry
-            .sub_registry_with_prefix("tidings_query")
-            .register_collector(Box::new(StatsCollector(it.per_query)));
         metrics
     }
 }

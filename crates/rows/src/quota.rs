@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use crate::lock;
+use mutex::lock;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quota(Arc<Mutex<HashMap<String, usize>>>);

@@ -5,14 +5,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use database::{Error, Visibility};
-use tokio::sync::oneshot;
+use futures_channel::oneshot;
+use matcher::{Matcher, Round, Work};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, sleep_until, timeout};
 
+use crate::fault::interrupted;
 use crate::live::plan::replan;
-use crate::matcher::{Work, interrupted};
 use crate::resume::restore;
-use crate::scheduling::Round;
 use crate::shared::Shared;
 
 /// A read also returns traces and the values of subqueries. They get this much room however low the
@@ -35,9 +35,10 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
     let mut sweeps = interval(SWEEP_INTERVAL);
     loop {
         let now = Instant::now();
-        let (all, unplanned, timer) = shared.matcher(|matcher| {
-            let all = Vec::from_iter(std::iter::from_fn(|| matcher.next_work(now)));
-            let unplanned = std::mem::take(&mut matcher.plans.requests);
+        let (all, unplanned, timer) = shared.plans(|plans, matcher| {
+            let next = || matcher.next_work(now, |query| plans.current(query));
+            let all = Vec::from_iter(std::iter::from_fn(next));
+            let unplanned = std::mem::take(&mut plans.posted.requests);
             (all, unplanned, matcher.next_timer(now))
         });
         for (lane, work) in all {
@@ -56,14 +57,29 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
         tokio::select! {
             () = shared.has_work.notified() => {}
             () = sleep_until(timer.unwrap_or(now).into()), if timer.is_some() => {}
-            _ = sweeps.tick() => {
-                shared.matcher(|matcher| matcher.sweep(Instant::now()));
-                let health = shared.database.health();
-                shared.metrics.retained_wal.set(health.retained_wal_bytes.cast_signed());
-                shared.metrics.leader.set(health.is_leader.into());
-            }
+            _ = sweeps.tick() =>
+                sweep(shared),
         }
     }
+}
+
+/// Forgets what is no longer used, and samples the gauges.
+fn sweep(shared: &Shared) {
+    let now = Instant::now();
+    let stale = shared.matcher(|matcher| {
+        matcher.sweep(now);
+        // Under the matcher's lock, so that no result takes a recorder as it expires.
+        shared.stats.expire(now);
+        matcher.stale_count()
+    });
+    shared.stats.advance(now);
+    shared.metrics.stale.set(stale as i64);
+    let health = shared.database.health();
+    shared
+        .metrics
+        .retained_wal
+        .set(health.retained_wal_bytes.cast_signed());
+    shared.metrics.leader.set(health.is_leader.into());
 }
 
 /// Verifies one result at a time, for as long as the database is being written.
@@ -71,8 +87,7 @@ pub(crate) async fn run_checks(shared: &Shared) {
     let mut checked_at = 0;
     loop {
         sleep(CHECK_INTERVAL).await;
-        sleep(CHECK_SHARE * shared.matcher(|matcher| std::mem::take(&mut matcher.check_duration)))
-            .await;
+        sleep(CHECK_SHARE * shared.matcher(Matcher::take_check_duration)).await;
         let head = shared.head.load(Ordering::Acquire);
         if std::mem::replace(&mut checked_at, head) != head {
             let random = getrandom::u32().unwrap_or_default();
@@ -118,16 +133,16 @@ async fn run(slot: Slot, work: Work) {
 
 /// Returns the snapshot, and how long the statements took.
 async fn read(shared: &Shared, round: &mut Round) -> Result<(Visibility, Duration), Error> {
-    let (bytes_max, time_max) = match &round.reads[..] {
-        [only] => (
-            READ_BYTES_MIN.max(only.query.limits(&shared.limits).database.result_bytes),
+    let (bytes_max, time_max) = match round.only_query() {
+        Some(query) => (
+            READ_BYTES_MIN.max(query.limits(&shared.limits).database.result_bytes),
             Duration::MAX,
         ),
-        _ => (BATCHED_BYTES_MAX, BATCH_TIMEOUT),
+        None => (BATCHED_BYTES_MAX, BATCH_TIMEOUT),
     };
     let mut transaction = shared.database.begin_read().await?;
     let visibility = transaction.visibility().clone();
-    let commits = shared.matcher(|matcher| matcher.recent.since(round.number));
+    let commits = shared.matcher(|matcher| matcher.commits_since(round));
     round.start(&commits.ok_or_else(interrupted)?, &visibility);
     let began = Instant::now();
     loop {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use database::Error;
 use database::identity::Digest;
+use matcher::Query;
 use source::{Code, Fault};
 use tokio::time::Instant;
 
@@ -12,10 +13,11 @@ use crate::capture::CaptureGuard;
 use crate::config::{Config, QuerySpec};
 use crate::live::tables;
 use crate::manifest::QueryInfo;
-use crate::matcher::{Stream, interrupted};
-use crate::schema::{Problem, Query, Schema};
+
+use crate::fault::interrupted;
+use crate::schema::{Problem, Schema};
 use crate::service::Rows;
-use crate::shared::Shared;
+use crate::shared::{Shared, Stream};
 
 /// Why the previous declarations remain in use.
 #[derive(Debug)]
@@ -132,7 +134,7 @@ async fn prepare(
 }
 
 fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
-    let posted = shared.matcher(|matcher| Vec::from_iter(matcher.plans.queries().cloned()));
+    let posted = shared.plans(|plans, _| Vec::from_iter(plans.posted.queries().cloned()));
     let is_disallowed = |query: &&Arc<Query>| {
         tables::check(
             &config.live_tables,
@@ -156,17 +158,20 @@ fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
         .metrics
         .disabled
         .set(stream.schema.disabled().len() as i64);
-    shared.matcher(|matcher| {
-        matcher.retire(
+    shared.stats.declare(&stream.schema);
+    shared.plans(|plans, matcher| {
+        plans.retire(
+            matcher,
             |query| disallowed.contains(&query.name),
             &Code::NotPermitted.into(),
         );
         // Each handle is opened again when its page resubscribes.
-        matcher.retire(
-            |query| query.is_posted && is_key_removed,
+        plans.retire(
+            matcher,
+            |query| query.is_posted() && is_key_removed,
             &crate::fault::unavailable(),
         );
-        matcher.reload(&stream);
+        plans.reload(matcher, &stream.schema);
         shared
             .status
             .send_modify(|status| status.stream = Some(stream));

@@ -1,16 +1,16 @@
 //! Stores and restores the histories of results, so that cursors survive a restart.
 
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use database::ResumeId;
+use database::{ResumeId, ResumeStore, Saved};
+use matcher::{History, Id};
+use mutex::lock;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::lock;
-use crate::results::history::History;
-use crate::routing::Id;
 use crate::shared::Shared;
 
 const SAVE_PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -32,7 +32,7 @@ pub(crate) async fn restore(
     }
     let shared = shared.clone();
     let load = move |(id, resume_id)| {
-        let pending = shared.matcher(|matcher| matcher.unsaved.get(&resume_id).cloned());
+        let pending = shared.matcher(|matcher| matcher.unsaved().get(&resume_id).cloned());
         let saved = pending
             .map(|(output, _)| output.saved(false))
             .or_else(|| shared.store.load(&resume_id).ok()?)?;
@@ -61,16 +61,32 @@ pub(crate) async fn run_saves(shared: &Arc<Shared>) {
 
 /// Stores the changed histories, and returns the pause before the next call. Blocks.
 pub(crate) fn save(shared: &Shared) -> Duration {
-    let (stored, outdated) = &mut *lock(&shared.saved);
+    let progress = &mut *lock(&shared.saved);
     let (unsaved, watermark) =
-        shared.matcher(|it| (std::mem::take(&mut it.unsaved), it.watermark()));
+        shared.matcher(|matcher| (matcher.take_unsaved(), matcher.watermark()));
+    store_all(
+        &*shared.store,
+        progress,
+        unsaved,
+        watermark,
+        |(output, is_live)| output.saved(is_live),
+    )
+}
+
+fn store_all<T>(
+    store: &dyn ResumeStore,
+    (stored, outdated): &mut (u64, BTreeSet<ResumeId>),
+    unsaved: HashMap<ResumeId, T>,
+    watermark: u64,
+    encode: impl Fn(T) -> Saved,
+) -> Duration {
     if unsaved.is_empty() && watermark == *stored {
         return Duration::ZERO;
     }
     let (mut unsaved, mut bytes) = (unsaved.into_iter(), 0);
     loop {
         let encoded = (unsaved.by_ref().take(SAVE_ENTRIES_MAX))
-            .map(|(id, (output, is_live))| (id, Some(output.saved(is_live))));
+            .map(|(id, result)| (id, Some(encode(result))));
         let entries: Vec<_> = outdated
             .iter()
             .map(|id| (*id, None))
@@ -79,7 +95,7 @@ pub(crate) fn save(shared: &Shared) -> Duration {
         // The watermark vouches for every stored history, so only the last transaction raises it.
         let is_last = unsaved.len() == 0;
         let reached = watermark.min(if is_last { u64::MAX } else { *stored });
-        if let Err(error) = shared.store.save(&entries, reached) {
+        if let Err(error) = store.save(&entries, reached) {
             if outdated.is_empty() {
                 warn!(%error, "cannot store resume data; subscribers will get snapshots instead");
             }
@@ -101,4 +117,53 @@ pub(crate) fn save(shared: &Shared) -> Duration {
     }
     Duration::from_secs_f64(bytes as f64 / SAVE_BYTES_PER_SECOND)
         .clamp(SAVE_PAUSE_MIN, SAVE_PAUSE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use database::Error;
+
+    use super::*;
+
+    /// Records how many entries each call stores and deletes, and its watermark. The second call
+    /// fails.
+    #[derive(Debug, Default)]
+    struct RecordingStore(Mutex<Vec<(usize, usize, u64)>>);
+
+    impl ResumeStore for RecordingStore {
+        fn save(&self, entries: &[(ResumeId, Option<Saved>)], watermark: u64) -> Result<(), Error> {
+            let stored = entries.iter().filter(|(_, saved)| saved.is_some()).count();
+            let mut calls = self.0.lock().unwrap();
+            calls.push((stored, entries.len() - stored, watermark));
+            match calls.len() {
+                2 => Err(Error::Locked),
+                _ => Ok(()),
+            }
+        }
+
+        fn load(&self, _: &ResumeId) -> Result<Option<Saved>, Error> {
+            Ok(None)
+        }
+    }
+
+    #[test]
+    fn the_watermark_rises_only_once_every_changed_history_is_stored_or_deleted() {
+        let store = RecordingStore::default();
+        let mut progress = Default::default();
+        let encode = |()| Saved {
+            data: Vec::new(),
+            until: 7,
+            is_open: true,
+        };
+        for count in [2_500_u128, 1_100] {
+            let changed = (0..count).map(|id| (id.to_le_bytes(), ())).collect();
+            store_all(&store, &mut progress, changed, 7, encode);
+        }
+        assert_eq!(
+            *store.0.lock().unwrap(),
+            [(1_024, 0, 0), (1_024, 0, 0), (1_024, 1_476, 0), (76, 0, 7)]
+        );
+    }
 }

@@ -4,20 +4,14 @@ mod load;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
 
-use auth::Claims;
-use database::{Capture, Catalog, Database, Error, TableId};
-use source::Access;
-use sql::{MutationPlan, QueryPlan};
-
+use database::{Capture, Database, Error, TableId};
+use matcher::{KeySecret, Query};
+use sql::MutationPlan;
 use wire::ChannelScope;
 
 pub(crate) use self::load::definition_digest;
-use crate::config::Limits;
-use crate::origin::RecordOrigin;
-use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
 
 /// Every declaration that could be planned, and what is wrong with the others.
@@ -66,105 +60,6 @@ impl fmt::Display for Problem {
             "{}.{}.{}: {}",
             self.section, self.name, self.key, self.message
         )
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct Query {
-    pub(crate) name: String,
-    pub(crate) description: Option<String>,
-    /// How often its results are read without a write.
-    pub(crate) refresh: Option<Duration>,
-    /// The record type.
-    pub(crate) kind: String,
-    /// Where its rows contain records, unless they are records themselves.
-    pub(crate) origins: Vec<RecordOrigin>,
-    pub(crate) plan: QueryPlan,
-    pub(crate) catalog: Arc<Catalog>,
-    /// A digest of everything that gives the rows their meaning.
-    pub(crate) definition: u64,
-    /// A digest of its configuration, which a reload can change but a migration cannot.
-    pub(crate) declaration: u64,
-    /// In a cluster, see [`Database::generation_of`]. It is set once the stream covers the query.
-    pub(crate) generation: OnceLock<String>,
-    /// True if a backend has posted it.
-    pub(crate) is_posted: bool,
-    pub(crate) is_channel: bool,
-    /// True if browsers may store the result.
-    pub(crate) is_persistent: bool,
-    pub(crate) is_ad_hoc: bool,
-    /// Set if the key is not selected, and must not be disclosed.
-    pub(crate) key_secret: Option<KeySecret>,
-    /// Only for a shape, which keeps a change log in place of a history: its own limits.
-    pub(crate) shape_limits: Option<Arc<Limits>>,
-    /// Its place in the queue for connections. The shapes of an entity share one.
-    pub(crate) lane: Arc<str>,
-}
-
-impl Query {
-    pub(crate) fn new(name: String, kind: String, plan: QueryPlan, catalog: Arc<Catalog>) -> Self {
-        Self {
-            lane: name.as_str().into(),
-            name,
-            description: None,
-            refresh: None,
-            kind,
-            origins: Vec::new(),
-            plan,
-            catalog,
-            definition: 0,
-            declaration: 0,
-            generation: OnceLock::new(),
-            is_posted: false,
-            is_channel: false,
-            is_persistent: false,
-            is_ad_hoc: false,
-            key_secret: None,
-            shape_limits: None,
-        }
-    }
-
-    /// What the stream must cover for it.
-    pub(crate) fn capture(&self) -> Capture {
-        Capture {
-            catalog: self.catalog.clone(),
-            tables: self.plan.audit.tables.clone(),
-            names: self.plan.audit.names.clone(),
-            needs_receipts: false,
-        }
-    }
-
-    /// True if its plan is valid with `catalog` too.
-    pub(crate) fn fits(&self, catalog: &Arc<Catalog>) -> bool {
-        Arc::ptr_eq(&self.catalog, catalog) || is_unchanged(&self.capture(), catalog)
-    }
-
-    pub(crate) fn learn_generation(&self, database: &dyn Database) {
-        if let Some(generation) = database.generation_of(&self.plan.audit.names) {
-            self.generation.get_or_init(|| generation);
-        }
-    }
-
-    /// False if no parameters give this caller access.
-    pub(crate) fn is_usable(&self, claims: &Claims, access: &Access) -> bool {
-        let is_exposed = !self.is_channel && (!self.is_ad_hoc || access.grants.is_dev());
-        is_exposed && self.plan.callers.admits(claims, None)
-    }
-
-    pub(crate) const fn is_shape(&self) -> bool {
-        self.shape_limits.is_some()
-    }
-
-    pub(crate) fn limits<'a>(&'a self, default: &'a Limits) -> &'a Limits {
-        self.shape_limits.as_deref().unwrap_or(default)
-    }
-
-    pub(crate) const fn plan_name(&self) -> &'static str {
-        if self.plan.window.is_ok() {
-            "incremental"
-        } else {
-            "re-executed"
-        }
     }
 }
 
@@ -283,17 +178,6 @@ impl Schema {
             .iter()
             .find_map(|(id, name)| (name == entity).then_some(*id))
     }
-}
-
-/// True if a plan that needs `capture` is valid with `catalog` too.
-pub(crate) fn is_unchanged(capture: &Capture, catalog: &Catalog) -> bool {
-    let known = &capture.catalog;
-    let is_same_table = |id: &usize| known.tables.get(*id) == catalog.tables.get(*id);
-    let is_same_definition =
-        |name: &String| known.definitions.get(name) == catalog.definitions.get(name);
-    capture.is_current(catalog)
-        && capture.tables.iter().all(is_same_table)
-        && capture.names.iter().all(is_same_definition)
 }
 
 /// The name in `{name}`.

@@ -9,24 +9,22 @@ use std::time::{Duration, Instant};
 use auth::Claims;
 use bytes::Bytes;
 use database::identity::Digest;
-use database::{Capture, Commit, Database, Dialect, Error, ResumeStore, Sink};
+use database::{Capture, Commit, Database, Error, ResumeStore, Sink};
+use matcher::{Caller, Limits, Matcher, MemoryBudget, OutputGuard, Query};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
-use crate::config::{Config, Limits, MemoryBudget};
+use crate::config::Config;
+use crate::diagnosis::stats::QueryStats;
 use crate::live::handle::HandleKey;
 use crate::manifest::{Manifest, MutationInfo, QueryInfo};
-use crate::matcher::{Matcher, Stream};
-use crate::metrics::Metrics;
-use crate::results::output::Output;
-use crate::scheduling::Caller;
-use crate::schema::{Query, Schema};
+use crate::plans::Plans;
+use crate::schema::Schema;
 use crate::scope::QueryScope;
-use crate::shared::{Shared, Status};
-use crate::stats::QueryStats;
+use crate::shared::{Shared, Status, Stream};
 use crate::{fault, refresh, resume};
 
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
@@ -38,7 +36,7 @@ pub struct Rows(pub(crate) Arc<Shared>);
 
 /// The rows of a query, which are not encoded yet.
 #[derive(Debug)]
-pub struct QueryResult(pub(crate) Arc<Output>);
+pub struct QueryResult(pub(crate) OutputGuard);
 
 impl QueryResult {
     /// The length of its last encoding, or 0.
@@ -62,17 +60,14 @@ impl Rows {
         registry: &mut Registry,
     ) -> Self {
         Self(Arc::new(Shared::new(
-            database,
-            store,
-            config,
-            limits,
-            Metrics::register(registry),
+            database, store, config, limits, registry,
         )))
     }
 
     /// Rejects new results while `budget` is full.
     pub fn limit_memory(&self, budget: impl MemoryBudget + 'static) {
-        self.0.matcher(|it| it.memory = Some(Box::new(budget)));
+        self.0
+            .matcher(|matcher| matcher.limit_memory(Box::new(budget)));
     }
 
     /// Sets the key of handles for as long as the configuration has none.
@@ -134,7 +129,7 @@ impl Rows {
 
     /// The statistics of each query, by descending database time. They are for operators only.
     pub fn stats(&self) -> Vec<QueryStats> {
-        self.0.metrics.per_query.snapshot()
+        self.0.stats.snapshot()
     }
 
     /// The limits that it was created with.
@@ -218,7 +213,7 @@ impl Rows {
         scope: &QueryScope,
         claims: &Claims,
         access: &Access,
-    ) -> Result<(Arc<Output>, bool), Fault> {
+    ) -> Result<(OutputGuard, bool), Fault> {
         let schema = &self.0.stream()?.schema;
         let query = match schema.queries.get(&scope.name) {
             Some(query) if query.is_usable(claims, access) => query,
@@ -246,8 +241,8 @@ impl Rows {
     /// Waits until an acquired result includes every earlier commit.
     pub(crate) async fn current(
         &self,
-        (output, is_new): (Arc<Output>, bool),
-    ) -> Result<Arc<Output>, Fault> {
+        (output, is_new): (OutputGuard, bool),
+    ) -> Result<OutputGuard, Fault> {
         let _awake = self.0.sleep.wake().await?;
         let seq = if is_new {
             0
@@ -275,9 +270,8 @@ impl Rows {
             shared.metrics.interruptions.inc();
             if matches!(error, Error::Stalled(_)) {
                 // The engine has already waited for as long as subscribers can.
-                let outputs = shared.matcher(Matcher::remove_all);
-                shared.metrics.failures.inc_by(outputs.len() as u64);
-                outputs.iter().for_each(|it| it.fail(fault::unavailable()));
+                let count = shared.matcher(|matcher| matcher.fail_all(&fault::unavailable()));
+                shared.metrics.failures.inc_by(count as u64);
             }
             if error == Error::SchemaChanged || began.elapsed() > RECONNECT_MAX {
                 pause = RECONNECT_MIN;
@@ -313,7 +307,7 @@ impl Rows {
         // In SQLite, a write to a table without triggers does not advance the position. A posted
         // result would then seem to include it while it waits for its new plan.
         if let Some(previous) = &*covered
-            && previous.catalog.dialect == Dialect::Sqlite
+            && !previous.catalog.dialect.counts_uncaptured_writes()
         {
             schema.capture = schema.capture_with(&previous.tables);
         }
@@ -396,8 +390,10 @@ impl Sink for StreamSink {
         ));
         let previous = self.shared.stream();
         let disabled = self.schema.disabled().len();
-        self.unless_stopped(|matcher| {
-            matcher.start(stream.clone(), seq);
+        self.unless_stopped(|plans, matcher| {
+            self.shared.stats.declare(&self.schema);
+            plans.schema = Some(self.schema.clone());
+            matcher.start(&stream.database, stream.is_clustered, seq);
             self.shared.metrics.disabled.set(disabled as i64);
             self.shared.metrics.connected.set(1);
             self.shared.status.send_replace(Status {
@@ -421,14 +417,23 @@ impl Sink for StreamSink {
 
     fn commit(&self, commit: Commit) {
         let received = Instant::now();
-        self.unless_stopped(|matcher| matcher.commit(commit, received));
+        self.unless_stopped(|_, matcher| {
+            self.shared
+                .metrics
+                .changes
+                .inc_by(commit.changes.len() as u64);
+            matcher.commit(commit, received);
+        });
     }
 }
 
 impl StreamSink {
-    fn unless_stopped(&self, run: impl FnOnce(&mut Matcher)) {
-        self.shared
-            .matcher(|it| (!self.is_stopped.load(Ordering::Relaxed)).then(|| run(it)));
+    fn unless_stopped(&self, run: impl FnOnce(&mut Plans, &mut Matcher)) {
+        self.shared.plans(|plans, matcher| {
+            if !self.is_stopped.load(Ordering::Relaxed) {
+                run(plans, matcher);
+            }
+        });
     }
 }
 
@@ -436,8 +441,9 @@ struct StopOnDrop(Arc<StreamSink>);
 
 impl Drop for StopOnDrop {
     fn drop(&mut self) {
-        self.0.unless_stopped(|matcher| {
+        self.0.unless_stopped(|plans, matcher| {
             self.0.is_stopped.store(true, Ordering::Relaxed);
+            plans.stop();
             matcher.stop();
         });
     }

@@ -9,20 +9,17 @@ use std::time::Instant;
 
 use auth::Claims;
 use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, identity, quote};
+use matcher::{Caller, ChangeLog, Limits, OutputGuard, Query, QueryKind, RESTART_WAIT, Waiter};
 use source::{Access, Code, Fault};
 use sql::{Options, Params, PlanError, Planner, QueryPlan};
 
 use wire::ContentHash;
 
-use crate::config::Limits;
 use crate::fault;
-use crate::matcher::{RESTART_WAIT, Stream};
 use crate::quota::Permit;
-use crate::results::change_log::ChangeLog;
-use crate::results::output::{Output, Waiter};
-use crate::scheduling::Caller;
-use crate::schema::{Query, Schema};
+use crate::schema::Schema;
 use crate::service::Rows;
+use crate::shared::Stream;
 use crate::subscribe::permits;
 
 /// An entity that declares `shape`.
@@ -105,8 +102,9 @@ impl Schema {
     pub(crate) fn fits_shape(&self, query: &Query) -> bool {
         let mut entities = self.shapes.iter();
         query.fits(&self.capture.catalog)
-            && entities
-                .any(|entity| entity.name == query.kind && entity.declaration == query.declaration)
+            && entities.any(|entity| {
+                entity.name == query.record_type && entity.declaration == query.declaration
+            })
     }
 }
 
@@ -155,7 +153,7 @@ pub struct Select {
 #[derive(Debug)]
 pub struct LiveRows {
     rows: Rows,
-    output: Arc<Output>,
+    output: OutputGuard,
     _permits: Box<[Arc<Permit>]>,
 }
 
@@ -169,7 +167,7 @@ impl LiveRows {
     /// Waits until the log satisfies `condition`. Cancel-safe.
     pub async fn wait_for(&self, condition: impl Fn(&ChangeLog) -> bool) -> Result<(), Fault> {
         let _waiter = self.wait();
-        let _subscriber = self.output.stats.subscriber();
+        let _subscriber = self.output.subscriber();
         loop {
             let changed = self.output.changed();
             if self.read(|log, _| condition(log))? {
@@ -265,11 +263,11 @@ impl Rows {
             entity.name,
             ContentHash::of(definition.as_bytes())
         );
+        let kind = QueryKind::Shape(entity.limits.clone());
         let query = Query {
             declaration: entity.declaration,
-            shape_limits: Some(entity.limits.clone()),
             lane: entity.lane.clone(),
-            ..Query::new(name, entity.name.clone(), plan, catalog.clone())
+            ..Query::new(name, kind, entity.name.clone(), plan, catalog.clone())
         };
         Ok(LiveRows {
             rows: self.clone(),
@@ -304,22 +302,16 @@ impl Rows {
             .database
             .read_up_to(vec![statement], entity.limits.shape_bytes)
             .await;
-        if let Some(stats) = self.0.metrics.per_query.shape_recorder(&entity.name) {
+        if let Some(stats) = self.0.stats.shape_recorder(&entity.name) {
             let now = Instant::now();
-            stats.record_time(
-                &plan.select.sql,
-                1,
-                now - began,
-                entity.limits.slow_read,
-                now,
-            );
+            stats.record_time(&plan.select.sql, 1, now - began, now);
         }
         let mut snapshot = read.map_err(|error| {
             let (name, inputs) = (&entity.name, &plan.inputs);
             explain(fault::failed(
                 &error,
                 Code::QueryFailed,
-                Some(name),
+                name,
                 inputs,
                 &[&plan.select],
             ))

@@ -7,23 +7,48 @@ use std::time::{Duration, Instant};
 
 use auth::Claims;
 use database::{Capture, Database, Error, ResumeId, ResumeStore, Row};
+use matcher::{Caller, Grant, Limits, Matcher, OutputGuard, Query, RESTART_WAIT, resume_id};
+use mutex::lock;
+use prometheus_client::registry::Registry;
 use source::{Code, Fault};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use crate::config::{Config, Limits};
-use crate::full::FullDatabase;
+use crate::config::Config;
+use crate::diagnosis::stats::Stats;
+use crate::fault;
 use crate::live::handle::HandleKey;
 use crate::locks::Locks;
-use crate::matcher::{Grant, Matcher, RESTART_WAIT, Stream, resume_id};
 use crate::metrics::Metrics;
-use crate::outbox::Outbox;
+use crate::mutations::full::FullDatabase;
+use crate::mutations::outbox::Outbox;
+use crate::plans::Plans;
 use crate::quota::{Permit, Quota};
-use crate::results::output::Output;
-use crate::scheduling::Caller;
-use crate::schema::Query;
+use crate::schema::Schema;
 use crate::sleep::Sleep;
-use crate::{fault, lock};
+
+/// A running stream.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    pub(crate) schema: Arc<Schema>,
+    /// Identifies the database and its timeline, in hex digits.
+    pub(crate) database: String,
+    pub(crate) is_clustered: bool,
+}
+
+impl Stream {
+    /// The stream of `engine` must already cover `schema`.
+    pub(crate) fn new(schema: Arc<Schema>, database: String, engine: &dyn Database) -> Self {
+        for query in schema.queries.values() {
+            query.learn_generation(engine);
+        }
+        Self {
+            schema,
+            database,
+            is_clustered: engine.generation().is_some(),
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Status {
@@ -45,7 +70,8 @@ pub(crate) struct Shared {
     /// For handles, unless the configuration has a key.
     pub(crate) default_key: OnceLock<HandleKey>,
     pub(crate) limits: Limits,
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) stats: Stats,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) head: Arc<AtomicU64>,
     /// Subscriptions by user and tenant, and running actions by idempotency key.
@@ -58,7 +84,7 @@ pub(crate) struct Shared {
     pub(crate) has_unsaved: Notify,
     /// The stored watermark, and the entries that a failed save left outdated. Locked while saving.
     pub(crate) saved: Mutex<(u64, BTreeSet<ResumeId>)>,
-    matcher: Mutex<Matcher>,
+    matcher: Mutex<(Plans, Matcher)>,
     /// When the last sync began, and its position.
     synced: tokio::sync::Mutex<Option<(Instant, u64)>>,
 }
@@ -69,9 +95,11 @@ impl Shared {
         store: Arc<dyn ResumeStore>,
         config: Config,
         limits: Limits,
-        metrics: Metrics,
+        registry: &mut Registry,
     ) -> Self {
-        let matcher = Matcher::new(limits.clone(), metrics.clone());
+        let matcher = Matcher::new(limits.clone());
+        let plans = Plans::new(limits.statements);
+        let metrics = Arc::new(Metrics::register(registry));
         Self {
             database,
             store,
@@ -80,10 +108,11 @@ impl Shared {
             restart: Notify::new(),
             default_key: OnceLock::new(),
             sleep: Sleep::new(limits.sleep_after),
+            stats: Stats::register(registry, metrics.clone(), limits.slow_read),
             limits,
             metrics,
             status: watch::Sender::default(),
-            head: matcher.head.clone(),
+            head: matcher.head(),
             quota: Quota::default(),
             outbox: Outbox::default(),
             full: FullDatabase::default(),
@@ -91,19 +120,25 @@ impl Shared {
             has_work: Notify::new(),
             has_unsaved: Notify::new(),
             saved: Mutex::default(),
-            matcher: Mutex::new(matcher),
+            matcher: Mutex::new((plans, matcher)),
             synced: tokio::sync::Mutex::default(),
         }
     }
 
     /// Uses the matcher, and wakes the tasks that it has left work for.
     pub(crate) fn matcher<T>(&self, run: impl FnOnce(&mut Matcher) -> T) -> T {
-        let mut matcher = lock(&self.matcher);
-        let result = run(&mut matcher);
-        if std::mem::take(&mut matcher.has_work) {
+        self.plans(|_, matcher| run(matcher))
+    }
+
+    /// Like [`matcher`](Self::matcher), with the plans of its queries.
+    pub(crate) fn plans<T>(&self, run: impl FnOnce(&mut Plans, &mut Matcher) -> T) -> T {
+        let (plans, matcher) = &mut *lock(&self.matcher);
+        let result = run(plans, matcher);
+        self.metrics.statements.set(plans.posted.len() as i64);
+        if matcher.take_has_work() {
             self.has_work.notify_one();
         }
-        if !matcher.unsaved.is_empty() {
+        if !matcher.unsaved().is_empty() {
             self.has_unsaved.notify_one();
         }
         result
@@ -115,14 +150,15 @@ impl Shared {
         query: &Arc<Query>,
         inputs: Vec<Row>,
         caller: Caller,
-    ) -> Result<(Arc<Output>, bool), Fault> {
+    ) -> Result<(OutputGuard, bool), Fault> {
         let _awake = self.sleep.start_waking();
         let resume_id = resume_id(&query.name, &inputs);
-        self.matcher(|matcher| matcher.acquire(query, inputs, resume_id, caller))
+        let observer = || self.stats.recorder(query) as _;
+        self.matcher(|matcher| matcher.acquire(query, inputs, resume_id, caller, observer))
     }
 
     /// Waits until `output` includes every commit up to `seq`, but not for long in the queue.
-    pub(crate) async fn reached(&self, output: &Output, seq: u64) -> Result<(), Fault> {
+    pub(crate) async fn reached(&self, output: &OutputGuard, seq: u64) -> Result<(), Fault> {
         loop {
             match timeout(self.limits.request_timeout, output.reached(seq)).await {
                 Ok(reached) => return reached,

@@ -16,13 +16,13 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use database::Error;
+use matcher::Matcher;
 use source::Fault;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use crate::fault;
-use crate::matcher::Matcher;
 use crate::service::Rows;
 use crate::shared::Shared;
 
@@ -192,13 +192,14 @@ impl Shared {
             });
             // Under the matcher's lock, so that no result is acquired in between.
             self.matcher(|matcher| {
-                let is_needed = !is_healthy || !matcher.is_running() || matcher.has_used_results();
+                let is_used = matcher.used_queries().next().is_some();
+                let is_needed = !is_healthy || !matcher.is_running() || is_used;
                 // Work that is left for the outbox belongs to a request, so it counts as use.
                 self.sleep
                     .begin_if_idle(is_needed || !self.outbox.is_settled());
                 if !self.sleep.is_awake() {
-                    matcher.is_suspended = true;
-                    matcher.remove_all();
+                    matcher.set_suspended(true);
+                    matcher.fail_all(&fault::unavailable());
                 }
             });
         }
@@ -226,8 +227,7 @@ impl Shared {
 
     /// Lets requests and reads continue, with a running stream or as in any outage.
     pub(crate) fn end_waking(&self, matcher: &mut Matcher) {
-        matcher.is_suspended = false;
-        matcher.has_work = true;
+        matcher.set_suspended(false);
         self.sleep.update(|state| state.phase = Phase::Awake);
     }
 }

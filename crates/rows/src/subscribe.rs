@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use auth::Claims;
 use feed::Outlet;
+use matcher::{OutputGuard, Subscriber};
 use serde_json::json;
 use source::{
     Access, Client, Code, Decision, Fault, Opened, Principal, Reader, Recheck, Replacement,
@@ -14,11 +15,9 @@ use wire::{Cursor, Epoch, Seq};
 
 use crate::live::subscribe as live;
 use crate::quota::Permit;
-use crate::results::output::Output;
 use crate::scope::QueryScope;
 use crate::service::Rows;
 use crate::shared::Shared;
-use crate::stats::Subscriber;
 
 impl Source for Rows {
     fn canonical(&self, scope: &str) -> Result<String, Fault> {
@@ -82,7 +81,7 @@ impl Source for Rows {
 pub(crate) struct QuerySubscription {
     rows: Rows,
     scope: Arc<str>,
-    output: Arc<Output>,
+    output: OutputGuard,
     permits: Box<[Arc<Permit>]>,
     _subscriber: Subscriber,
 }
@@ -91,11 +90,11 @@ impl QuerySubscription {
     pub(crate) fn new(
         rows: Rows,
         scope: Arc<str>,
-        output: Arc<Output>,
+        output: OutputGuard,
         permits: Box<[Arc<Permit>]>,
     ) -> Self {
         Self {
-            _subscriber: output.stats.subscriber(),
+            _subscriber: output.subscriber(),
             rows,
             scope,
             output,
@@ -106,8 +105,7 @@ impl QuerySubscription {
 
 impl Subscription for QuerySubscription {
     fn share_key(&self) -> ShareKey {
-        // The cohort's reader keeps the output alive, so its address stays unique.
-        ShareKey::new([self.scope.clone()], Arc::as_ptr(&self.output).addr())
+        ShareKey::new([self.scope.clone()], self.output.id)
     }
 
     fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {

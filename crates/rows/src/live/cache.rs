@@ -3,8 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use matcher::Query;
+
 use super::handle::Statement;
-use crate::schema::Query;
 
 /// A posted statement and its plan.
 #[derive(Clone, Debug)]
@@ -76,8 +77,9 @@ impl PlanCache {
         );
     }
 
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.entries.remove(name);
+    pub(crate) fn remove_if(&mut self, is_removed: impl Fn(&Query) -> bool) {
+        self.entries
+            .retain(|_, entry| !is_removed(&entry.planned.query));
     }
 
     pub(crate) fn mark_outdated(&mut self) {

@@ -9,12 +9,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use flate2::Compression;
 use flate2::bufread::{DeflateDecoder, DeflateEncoder};
+use matcher::KeySecret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use sql::ParamClass;
 use wire::ContentHash;
-
-use crate::record::KeySecret;
 
 const VERSION: u8 = 1;
 

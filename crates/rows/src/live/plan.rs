@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use auth::Claims;
 use database::{Catalog, Error};
+use matcher::{Caller, ERROR_GRACE, OutputGuard, Query, QueryKind, RecordOrigin};
 use source::{Code, Fault, RETRY_SOON};
 use sql::{Options, PlanError, Planner, Posted, Values};
 use tokio::time::{Instant, sleep};
@@ -16,11 +17,7 @@ use super::tables;
 use crate::capture::CaptureGuard;
 use crate::config::QuerySpec;
 use crate::fault;
-use crate::matcher::ERROR_GRACE;
-use crate::origin;
-use crate::results::output::Output;
-use crate::scheduling::Caller;
-use crate::schema::{Query, definition_digest};
+use crate::schema::definition_digest;
 use crate::shared::Shared;
 
 enum Failure {
@@ -59,7 +56,7 @@ pub(super) async fn planned(
     statement: Arc<Statement>,
 ) -> Result<Planned, Fault> {
     let name = statement.name();
-    if let Some(planned) = shared.matcher(|matcher| matcher.plans.current(&name).cloned()) {
+    if let Some(planned) = shared.plans(|plans, _| plans.posted.current(&name).cloned()) {
         return Ok(planned);
     }
     let shared = shared.clone();
@@ -72,7 +69,7 @@ pub(super) fn acquire(
     shared: &Shared,
     query: &Arc<Query>,
     grant: &Grant,
-) -> Result<(Arc<Output>, bool), Fault> {
+) -> Result<(OutputGuard, bool), Fault> {
     let names = (1..).map(|number| format!("${number}"));
     let params = names.zip(grant.params.iter().cloned()).collect();
     let claims = Claims::new(grant.claims.clone(), None);
@@ -103,11 +100,15 @@ pub(crate) async fn replan(shared: Arc<Shared>, statement: Arc<Statement>) {
                 detail = fault.detail.as_deref(),
                 "a posted statement no longer fits the database schema"
             );
-            shared.matcher(|matcher| {
-                matcher.retire(|query| query.name == name, &Code::QueryFailed.into())
+            shared.plans(|plans, matcher| {
+                plans.retire(
+                    matcher,
+                    |query| query.name == name,
+                    &Code::QueryFailed.into(),
+                )
             });
         }
-        _ => shared.matcher(|matcher| matcher.plans.end_request(&name)),
+        _ => shared.plans(|plans, _| plans.posted.end_request(&name)),
     }
 }
 
@@ -123,13 +124,13 @@ async fn plan_in_turn(
             .lock_capture(deadline)
             .await
             .map_err(|_| fault::unavailable())?;
-        if let Some(planned) = shared.matcher(|matcher| matcher.plans.current(name).cloned()) {
+        if let Some(planned) = shared.plans(|plans, _| plans.posted.current(name).cloned()) {
             return Ok(planned);
         }
-        shared.matcher(|matcher| matcher.make_room_for(name))?;
+        shared.plans(|plans, matcher| plans.make_room_for(matcher, name))?;
         let failure = match plan_and_cover(shared, statement, &mut guard).await {
             Ok(planned) => {
-                shared.matcher(|matcher| matcher.add_plan(planned.clone()));
+                shared.plans(|plans, matcher| plans.add(matcher, planned.clone()));
                 return Ok(planned);
             }
             Err(Failure::Database(_)) if !shared.matcher(|matcher| matcher.is_running()) => {
@@ -156,7 +157,7 @@ async fn plan_and_cover(
     guard: &mut CaptureGuard<'_>,
 ) -> Result<Planned, Failure> {
     let catalog = guard.catalog();
-    let last = shared.matcher(|matcher| matcher.plans.last(&statement.name()).cloned());
+    let last = shared.plans(|plans, _| plans.posted.last(&statement.name()).cloned());
     let query = match last.filter(|last| last.query.fits(&catalog)) {
         Some(last) => Query {
             catalog,
@@ -214,9 +215,8 @@ async fn plan(
         definition: definition_digest(&QuerySpec::default(), &kind, &plan, key_secret.as_ref()),
         refresh: statement.refresh_ms.map(Duration::from_millis),
         key_secret,
-        is_posted: true,
-        origins: origin::describe(&plan, &catalog, |id| catalog.tables[id].name.clone()),
-        ..Query::new(name, kind, plan, catalog)
+        origins: RecordOrigin::all(&plan, &catalog, |id| catalog.tables[id].name.clone()),
+        ..Query::new(name, QueryKind::Posted, kind, plan, catalog)
     })
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use auth::Caller;
 use bytes::Bytes;
 use jiff::Timestamp;
+use matcher::write_json;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
@@ -16,7 +17,6 @@ use super::handle::{Grant, HANDLE_LEN_MAX, Statement};
 use super::plan;
 use crate::config::{interval, one_or_many};
 use crate::manifest::type_name;
-use crate::record::write_json;
 use crate::service::{QueryResult, Rows};
 
 const TTL_DEFAULT_S: u32 = 3_600;

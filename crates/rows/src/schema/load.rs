@@ -7,16 +7,14 @@ use std::time::Duration;
 
 use database::identity::Digest;
 use database::{Capture, Catalog, Database, Error, TableId, quote};
+use matcher::{KeySecret, Limits, Query, QueryKind, RecordOrigin};
 use sql::{Encoding, Options, PlanError, Planner, QueryPlan};
 use tokio::time::{Instant, sleep};
 use wire::{ChannelScope, is_channel_name};
 
-use super::{Mutation, Problem, Query, Schema, placeholder};
-use crate::config::{
-    ChannelSpec, Config, EntitySpec, Limits, MutationSpec, PublishSpec, QuerySpec,
-};
+use super::{Mutation, Problem, Schema, placeholder};
+use crate::config::{ChannelSpec, Config, EntitySpec, MutationSpec, PublishSpec, QuerySpec};
 use crate::live::tables;
-use crate::record::KeySecret;
 use crate::shape::ShapeEntity;
 
 const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -94,7 +92,12 @@ impl Schema {
             loader.report("entities", name, result)?;
         }
         for (name, spec) in &config.queries {
-            let result = loader.query(name, spec, false).await;
+            let kind = if spec.is_ad_hoc {
+                QueryKind::AdHoc
+            } else {
+                QueryKind::Declared
+            };
+            let result = loader.query(name, spec, kind).await;
             loader.report("queries", name, check_name(name).and(result))?;
         }
         for (name, spec) in &config.mutations {
@@ -191,7 +194,7 @@ impl Loader<'_> {
         &mut self,
         name: &str,
         spec: &QuerySpec,
-        is_channel: bool,
+        kind: QueryKind,
     ) -> Result<(), PlanError> {
         let catalog = self.schema.capture.catalog.clone();
         let planner = Planner::new(
@@ -219,7 +222,7 @@ impl Loader<'_> {
                 spec.key.as_deref(),
             )
             .await?;
-        let kind = plan
+        let record_type = plan
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
         self.follow(&format!("the query `{name}`"), &plan);
@@ -229,7 +232,7 @@ impl Loader<'_> {
         if is_key_hidden && !spec.is_ad_hoc {
             self.warn_of_key(&format!("the query `{name}`"));
         }
-        let definition = definition_digest(spec, &kind, &plan, key_secret.as_ref());
+        let definition = definition_digest(spec, &record_type, &plan, key_secret.as_ref());
         let meaning = QuerySpec {
             description: None,
             ..spec.clone()
@@ -242,11 +245,9 @@ impl Loader<'_> {
             // Only a snapshot carries the flag, so changing it must prevent a resume.
             definition: definition ^ u64::from(is_persistent),
             is_persistent,
-            is_channel,
-            is_ad_hoc: spec.is_ad_hoc,
             key_secret,
-            origins: crate::origin::describe(&plan, &catalog, |id| self.schema.entity(id)),
-            ..Query::new(name.to_owned(), kind, plan, catalog)
+            origins: RecordOrigin::all(&plan, &catalog, |id| self.schema.entity(id)),
+            ..Query::new(name.to_owned(), kind, record_type, plan, catalog)
         };
         self.schema.queries.insert(name.to_owned(), Arc::new(query));
         Ok(())
@@ -315,7 +316,7 @@ impl Loader<'_> {
                 ..QuerySpec::default()
             };
             let internal = format!("{name}#{label}");
-            let mut result = self.query(&internal, &query, true).await;
+            let mut result = self.query(&internal, &query, QueryKind::Channel).await;
             let planned = self.schema.queries.get(&internal).into_iter();
             let undeclared = planned
                 .flat_map(|query| query.plan.inputs.params())
@@ -380,7 +381,7 @@ impl Loader<'_> {
             policy: Some("true".to_owned()),
             ..QuerySpec::default()
         };
-        self.query(&format!("{channel}/{entity}"), &spec, true)
+        self.query(&format!("{channel}/{entity}"), &spec, QueryKind::Channel)
             .await
     }
 
@@ -568,4 +569,25 @@ fn names(config: &Config, catalog: &Catalog) -> BTreeSet<String> {
     }
     names.extend(tables.map(|it| it.to_ascii_lowercase()));
     names
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Stored histories and other releases in a cluster resume a query only if it has this digest.
+    #[tokio::test]
+    async fn a_definition_has_a_known_digest() {
+        let folder = tempfile::tempdir().unwrap();
+        let limits = Limits::default();
+        let database = sqlite::Sqlite::create(&folder.path().join("db"), limits.database).unwrap();
+        let table = "create table t (id integer primary key, team integer)";
+        database.execute(table).await.unwrap();
+        let query = json!({"sql": "select id from t where team = :team", "policy": "true"});
+        let config = serde_json::from_value(json!({"queries": {"q": query}})).unwrap();
+        let schema = Schema::load(&database, &config, &limits).await.unwrap();
+        assert_eq!(schema.queries["q"].definition, 7_638_542_806_891_177_654);
+    }
 }

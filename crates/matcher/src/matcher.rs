@@ -1,0 +1,398 @@
+//! All instances and the position of the stream. It connects routing, scheduling and results, and
+//! does no I/O.
+
+mod cost;
+mod dispatch;
+mod failure;
+mod gate;
+mod instance;
+mod publish;
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use database::{Commit, ResumeId, Row, identity};
+use source::{Code, Fault};
+use wire::ContentHash;
+
+pub use self::cost::WIDE_RESULTS_MIN;
+pub use self::dispatch::{Grant, Work};
+use self::dispatch::{Job, Timer};
+pub use self::failure::{ERROR_GRACE, RESTART_WAIT};
+use self::gate::Gates;
+use self::instance::{Effect, Instance, State};
+use crate::fault;
+use crate::limits::{Limits, MemoryBudget};
+use crate::observer::{Event, Observer, Role};
+use crate::query::Query;
+use crate::results::guard::OutputGuard;
+use crate::results::history::History;
+use crate::results::output::Output;
+use crate::routing::{Id, Index, Term};
+use crate::scheduling::{Caller, Queue, Recent, Tracing};
+
+/// Larger results are read alone, and not kept without subscribers.
+const SMALL_BYTES_MAX: usize = 256 << 10;
+
+/// A result is in memory as rows, with their keys and index, and as a snapshot.
+const COPIES_PER_RESULT: usize = 3;
+
+/// A running stream.
+#[derive(Debug)]
+struct Stream {
+    /// Identifies the database and its timeline, in hex digits.
+    database: Box<str>,
+    is_clustered: bool,
+}
+
+/// No decision may depend on their order, or the simulator could not replay a seed.
+type Instances = HashMap<Id, Box<Instance>, foldhash::fast::RandomState>;
+
+/// Results whose histories must be stored, each with whether it is still live.
+pub type Unsaved = HashMap<ResumeId, (Arc<Output>, bool)>;
+
+/// Keeps every result of one database up to date.
+#[derive(Debug)]
+pub struct Matcher {
+    limits: Limits,
+    stream: Option<Stream>,
+    head: Arc<AtomicU64>,
+    instances: Instances,
+    /// The number of instances with [`Role::Direct`].
+    direct_count: usize,
+    ids: HashMap<ResumeId, Id>,
+    next_id: Id,
+    index: Index,
+    gates: Gates,
+    /// The position of each stale instance, or 0 if no stored history depends on it.
+    stale: HashMap<Id, u64>,
+    queue: Queue<Job>,
+    timers: BTreeSet<(Instant, Id, Timer)>,
+    has_work: bool,
+    is_suspended: bool,
+    recent: Recent,
+    /// Since when the reads of an instance have failed.
+    failing: HashMap<Id, Instant>,
+    /// The instance whose next read only verifies it.
+    checked: Option<Id>,
+    /// How long the last such read took.
+    check_duration: Duration,
+    /// The stored histories of new instances.
+    restored: HashMap<Id, (History, u64)>,
+    /// The large results whose first snapshot may not be encoded yet.
+    unsent: Vec<Id>,
+    /// How often a read has changed the rows of a result.
+    published_changes: u64,
+    memory: Option<Box<dyn MemoryBudget>>,
+    unsaved: Unsaved,
+}
+
+impl Matcher {
+    /// A matcher without results, which reads nothing before [`start`](Self::start).
+    pub fn new(limits: Limits) -> Self {
+        Self {
+            queue: Queue::new(limits.database.connections),
+            limits,
+            stream: None,
+            head: Arc::default(),
+            instances: Instances::default(),
+            direct_count: 0,
+            ids: HashMap::new(),
+            next_id: 0,
+            index: Index::default(),
+            gates: Gates::default(),
+            stale: HashMap::new(),
+            timers: BTreeSet::new(),
+            has_work: false,
+            is_suspended: false,
+            recent: Recent::default(),
+            failing: HashMap::new(),
+            checked: None,
+            check_duration: Duration::ZERO,
+            restored: HashMap::new(),
+            unsent: Vec::new(),
+            published_changes: 0,
+            memory: None,
+            unsaved: HashMap::new(),
+        }
+    }
+
+    /// Rejects new results while `budget` is full.
+    pub fn limit_memory(&mut self, budget: Box<dyn MemoryBudget>) {
+        self.memory = Some(budget);
+    }
+
+    /// The position of the last commit, for readers without the matcher's lock.
+    pub fn head(&self) -> Arc<AtomicU64> {
+        self.head.clone()
+    }
+
+    /// Follows a stream from `seq`. `database` identifies the database and its timeline, in hex
+    /// digits. If it `is_clustered`, other servers resume our cursors.
+    pub fn start(&mut self, database: &str, is_clustered: bool, seq: u64) {
+        self.stream = Some(Stream {
+            database: database.into(),
+            is_clustered,
+        });
+        self.head.store(seq, Ordering::Release);
+        self.retry_now();
+    }
+
+    /// True between [`start`](Self::start) and [`stop`](Self::stop).
+    pub const fn is_running(&self) -> bool {
+        self.stream.is_some()
+    }
+
+    /// Makes every result stale, and voids the running rounds.
+    pub fn stop(&mut self) {
+        self.stream = None;
+        self.index = Index::default();
+        self.gates = Gates::default();
+        self.recent.clear();
+        for id in BTreeSet::from_iter(self.instances.keys().copied()) {
+            let instance = get(&mut self.instances, id);
+            instance.unregister(&mut self.index);
+            instance.tracing = Tracing::On;
+            instance.outdated_verdicts = 0;
+            instance.output.mark_outdated();
+            if instance.state == State::Reading {
+                instance.state = State::Idle;
+            }
+            if instance.role == Role::Shared {
+                self.remove(id);
+            } else {
+                self.mark_stale(id);
+            }
+        }
+    }
+
+    /// Returns the result that `resume_id` identifies, and true if it is new. Only then is
+    /// `observer` called.
+    pub fn acquire(
+        &mut self,
+        query: &Arc<Query>,
+        inputs: Vec<Row>,
+        resume_id: ResumeId,
+        caller: Caller,
+        observer: impl FnOnce() -> Arc<dyn Observer>,
+    ) -> Result<(OutputGuard, bool), Fault> {
+        if let Some(id) = self.ids.get(&resume_id) {
+            let instance = get(&mut self.instances, *id);
+            if instance.query.declaration != query.declaration {
+                // A reload has come between the caller's authorisation and this call.
+                return Err(fault::unavailable());
+            }
+            instance.unused_since = None;
+            return Ok((OutputGuard::new(&instance.output), false));
+        }
+        if self.direct_count >= self.limits.results {
+            let detail = format!(
+                "at most {} distinct results (`limits.queries.results`)",
+                self.limits.results
+            );
+            return Err(Fault::detailed(Code::SubscriptionLimit, detail));
+        }
+        if self.memory.as_ref().is_some_and(|memory| memory.is_full()) {
+            return Err(fault::busy());
+        }
+        let instance = self.insert(query, inputs, resume_id, caller, Role::Direct, observer());
+        Ok((OutputGuard::new(&instance.output), true))
+    }
+
+    /// Applies the next commit of the stream, which arrived at `now`.
+    pub fn commit(&mut self, commit: Commit, now: Instant) {
+        let touched = self.route(&commit);
+        let is_grouped = touched.len() > 1;
+        let mut changed = Vec::new();
+        let mut stale = Vec::new();
+        for id in touched {
+            let instance = get(&mut self.instances, id);
+            let effect = instance.settle(&self.limits, &mut self.index);
+            if let (Effect::Changed(_), Some(window)) = (effect, &mut instance.window) {
+                let output = &instance.output;
+                if let Some(edits) = window.take_edits() {
+                    output.append(edits, &commit);
+                } else if output.update(window.visible(), commit.seq, is_grouped) {
+                    changed.push((instance.resume_id, output.clone()));
+                }
+            } else {
+                instance.is_grouped |= is_grouped;
+                if effect == Effect::Stale {
+                    instance.note_cause(now);
+                    stale.push(id);
+                }
+                self.mark_stale(id);
+            }
+        }
+        let before = self.head.swap(commit.seq, Ordering::AcqRel);
+        for (resume_id, output) in changed {
+            output.wake();
+            self.unsaved.insert(resume_id, (output, true));
+        }
+        self.record_commit(&stale, now);
+        self.recent
+            .push(before, commit, now, self.limits.database.transaction_bytes);
+    }
+
+    /// The query of each result that a subscriber or a request uses.
+    pub fn used_queries(&self) -> impl Iterator<Item = &Query> {
+        let instances = self.instances.values();
+        let used = instances.filter(|instance| instance.output.is_guarded());
+        used.map(|instance| &*instance.query)
+    }
+
+    /// Ends every subscription, and returns the number of results that it had.
+    pub fn fail_all(&mut self, fault: &Fault) -> usize {
+        let count = self.instances.len();
+        self.retire(|_| true, fault);
+        count
+    }
+
+    /// Removes the results that have had no subscriber for long enough.
+    pub fn sweep(&mut self, now: Instant) {
+        let is_crowded = self.instances.len() > self.limits.results / 2;
+        let expired = self.instances.iter_mut().filter_map(|(id, instance)| {
+            if instance.state == State::Reading || instance.output.is_guarded() {
+                return None;
+            } else if instance.role == Role::Shared {
+                return self.gates.followers(*id).next().is_none().then_some(*id);
+            }
+            let is_old = now - *instance.unused_since.get_or_insert(now) >= self.limits.linger;
+            (is_old || is_crowded || instance.bytes > SMALL_BYTES_MAX).then_some(*id)
+        });
+        for id in BTreeSet::from_iter(expired) {
+            self.remove(id);
+        }
+        self.timers
+            .retain(|(_, id, _)| self.instances.contains_key(id));
+    }
+
+    /// The number of results whose subscribers wait for a read.
+    pub fn stale_count(&self) -> usize {
+        let stale = self.stale.keys().map(|id| &self.instances[id]);
+        stale
+            .filter(|instance| instance.role == Role::Direct && instance.state != State::Parked)
+            .count()
+    }
+
+    /// The results whose histories have changed since they were last taken.
+    pub const fn unsaved(&self) -> &Unsaved {
+        &self.unsaved
+    }
+
+    /// Takes those results, which the caller must store.
+    pub fn take_unsaved(&mut self) -> Unsaved {
+        std::mem::take(&mut self.unsaved)
+    }
+
+    /// Every later patch will have a greater position.
+    pub fn watermark(&self) -> u64 {
+        let stopped = self.stale.values().copied().filter(|seq| *seq > 0);
+        stopped.fold(self.position(), u64::min)
+    }
+
+    fn position(&self) -> u64 {
+        self.head.load(Ordering::Acquire)
+    }
+
+    /// Adds an instance, and queues its first read.
+    fn insert(
+        &mut self,
+        query: &Arc<Query>,
+        inputs: Vec<Row>,
+        resume_id: ResumeId,
+        caller: Caller,
+        role: Role,
+        observer: Arc<dyn Observer>,
+    ) -> &Instance {
+        self.next_id += 1;
+        let id = self.next_id;
+        self.direct_count += usize::from(role == Role::Direct);
+        observer.observe(Event::Added(role));
+        let output = Arc::new(Output::new(id, query.clone(), self.head.clone(), observer));
+        let instance = Instance::new(resume_id, query.clone(), inputs, caller, role, output);
+        self.instances.insert(id, Box::new(instance));
+        self.ids.insert(resume_id, id);
+        self.mark_stale(id);
+        &self.instances[&id]
+    }
+
+    /// Forgets an instance, and returns its output.
+    fn remove(&mut self, id: Id) -> Option<Arc<Output>> {
+        let mut instance = self.instances.remove(&id)?;
+        instance.unregister(&mut self.index);
+        self.ids.remove(&instance.resume_id);
+        self.stale.remove(&id);
+        self.failing.remove(&id);
+        self.restored.remove(&id);
+        self.gates.detach(id);
+        for follower in Vec::from_iter(self.gates.followers(id)) {
+            self.gates.detach(follower);
+            self.mark_stale(follower);
+        }
+        instance
+            .output
+            .observer
+            .observe(Event::Removed(instance.role));
+        self.direct_count -= usize::from(instance.role == Role::Direct);
+        if instance.output.mark_stale() > 0 && instance.is_saved() {
+            self.unsaved
+                .insert(instance.resume_id, (instance.output.clone(), false));
+        }
+        Some(instance.output)
+    }
+
+    /// Applies the changes of `commit`, and returns the instances that they affect.
+    fn route(&mut self, commit: &Commit) -> Vec<Id> {
+        let mut touched = Vec::new();
+        for &table in &commit.invalidated {
+            for id in self.index.get(Term::Table(table)) {
+                get(&mut self.instances, id).invalidate(table);
+                touched.push(id);
+            }
+        }
+        let mut found = Vec::new();
+        for change in &commit.changes {
+            self.index.route(change, &mut found);
+            for &id in &found {
+                let instance = get(&mut self.instances, id);
+                let was_untouched = instance.effect == Effect::None;
+                instance.apply(change, &mut self.index);
+                touched.extend((was_untouched && instance.effect != Effect::None).then_some(id));
+            }
+        }
+        touched
+    }
+
+    /// Stops the position of an instance and its followers, and queues a read.
+    fn mark_stale(&mut self, id: Id) {
+        if self.instances[&id].state != State::Idle {
+            return;
+        }
+        for stopped in self.gates.followers(id).chain([id]) {
+            let instance = &self.instances[&stopped];
+            let position = instance.output.mark_stale();
+            self.stale
+                .insert(stopped, if instance.is_saved() { position } else { 0 });
+        }
+        self.enqueue(id);
+    }
+}
+
+/// Identifies the result of the query `name`.
+pub fn resume_id(name: &str, inputs: &[Row]) -> ResumeId {
+    let text = format!("{name} {}", identity::rows(inputs));
+    let hash = ContentHash::of(text.as_bytes());
+    std::array::from_fn(|index| hash.as_bytes()[index])
+}
+
+fn get(instances: &mut Instances, id: Id) -> &mut Instance {
+    instances
+        .get_mut(&id)
+        .expect("an instance leaves the index before it is removed")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,296 @@
+//! Queues stale instances, and turns those that are still wanted into rounds.
+
+use std::hash::BuildHasher;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use database::Error;
+use foldhash::quality::FixedState;
+use futures_channel::oneshot;
+
+use super::instance::{Instance, State};
+use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
+use crate::fault;
+use crate::observer::Role;
+use crate::query::Query;
+use crate::routing::Id;
+use crate::scheduling::{Caller, Purpose, Read, Round, Tracing};
+
+/// The right to use one connection, until it is dropped.
+pub type Grant = oneshot::Sender<()>;
+
+#[derive(Debug)]
+pub(super) enum Job {
+    Read(Id),
+    Request(oneshot::Sender<Grant>),
+}
+
+/// What to do with a connection.
+#[derive(Debug)]
+pub enum Work {
+    /// Reads results.
+    Round(Round),
+    /// A request runs a statement of its own.
+    Request(oneshot::Sender<Grant>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timer {
+    /// The interval of a query with `refresh` has passed.
+    Refresh,
+    /// The pause before an instance's next read has ended.
+    Retry,
+}
+
+impl Matcher {
+    /// Takes the next work and its lane, which must be passed to [`release`](Self::release).
+    ///
+    /// `current_plan` returns the plan that the running stream has for a query, or `None` if the
+    /// query no longer exists. After an error, the read is tried again for a while.
+    pub fn next_work(
+        &mut self,
+        now: Instant,
+        mut current_plan: impl FnMut(&Arc<Query>) -> Result<Option<Arc<Query>>, Error>,
+    ) -> Option<(Arc<str>, Work)> {
+        self.fire_timers(now);
+        if self.is_suspended {
+            return None;
+        }
+        loop {
+            let (lane, jobs) = self.queue.pop(now)?;
+            let mut reads = Vec::new();
+            for job in jobs {
+                match job {
+                    Job::Request(reply) => return Some((lane, Work::Request(reply))),
+                    Job::Read(id) => reads.extend(self.begin_read(id, &mut current_plan, now)),
+                }
+            }
+            if reads.is_empty() {
+                self.queue.release(&lane);
+                continue;
+            }
+            let instances = reads.iter().map(|read| &self.instances[&read.id]);
+            let new = instances.filter(|instance| instance.is_new && instance.is_saved());
+            let to_restore = new
+                .map(|instance| (instance.output.id, instance.resume_id))
+                .collect();
+            let round = Round::new(
+                self.recent.begin(self.position()),
+                lane.clone(),
+                reads,
+                to_restore,
+            );
+            return Some((lane, Work::Round(round)));
+        }
+    }
+
+    /// Returns the connection that some work has held.
+    pub fn release(&mut self, lane: &str) {
+        self.queue.release(lane);
+        self.has_work |= !self.queue.is_empty();
+    }
+
+    /// True if [`next_work`](Self::next_work) may have something new since the last call.
+    pub fn take_has_work(&mut self) -> bool {
+        std::mem::take(&mut self.has_work)
+    }
+
+    /// Starts the paused queries again, because their plans have changed.
+    pub fn retry_now(&mut self) {
+        self.queue.resume_all();
+        self.has_work = true;
+    }
+
+    /// While the database is disconnected on purpose, no work is started.
+    pub const fn set_suspended(&mut self, is_suspended: bool) {
+        self.is_suspended = is_suspended;
+        self.has_work |= !is_suspended;
+    }
+
+    /// When there will be work without anything else happening.
+    pub fn next_timer(&self, now: Instant) -> Option<Instant> {
+        let due = self.timers.first().map(|(due, ..)| *due);
+        due.into_iter().chain(self.queue.paused_until(now)).min()
+    }
+
+    /// Queues a request for a connection.
+    pub fn request(&mut self, lane: &Arc<str>, caller: Caller) -> oneshot::Receiver<Grant> {
+        let (reply, grant) = oneshot::channel();
+        self.queue.push(lane, caller, Job::Request(reply), true);
+        self.has_work = true;
+        grant
+    }
+
+    /// True if an instance waits for a connection.
+    pub fn is_queued(&self, id: Id) -> bool {
+        let mut instances = self
+            .gates
+            .shared(id)
+            .into_iter()
+            .chain([id])
+            .filter_map(|id| self.instances.get(&id));
+        instances.any(|instance| instance.state == State::Queued)
+    }
+
+    /// Queues a shape that has become stale while nobody was polling it.
+    pub fn unpark(&mut self, id: Id) {
+        if let Some(instance) = self.instances.get_mut(&id)
+            && instance.state == State::Parked
+        {
+            if let Some(cause) = &mut instance.cause {
+                cause.received = None;
+            }
+            self.enqueue(id);
+        }
+    }
+
+    /// Queues a result that is thought to be current, to verify that. `random` chooses it.
+    pub fn check_one(&mut self, random: usize) {
+        let is_eligible = |instance: &&Instance| {
+            let query = &instance.query;
+            instance.state == State::Idle
+                && query.plan.window.is_err()
+                && query.refresh.is_none()
+                && !query.is_shape()
+        };
+        let eligible = self.instances.values().map(Box::as_ref).filter(is_eligible);
+        let ids = eligible.map(|instance| instance.output.id);
+        let shuffle = FixedState::with_seed(random as u64);
+        if let Some(id) = ids.min_by_key(|id| shuffle.hash_one(id))
+            && self.is_wanted(id)
+        {
+            let instance = get(&mut self.instances, id);
+            if instance.role == Role::Direct && instance.tracing == Tracing::Off {
+                // Whatever made its trace fail may have passed.
+                instance.tracing = Tracing::On;
+                instance.unregister(&mut self.index);
+            }
+            self.checked = Some(id);
+            self.mark_stale(id);
+        }
+    }
+
+    /// How long the last check took, or zero if none has ended since the last call.
+    pub fn take_check_duration(&mut self) -> Duration {
+        std::mem::take(&mut self.check_duration)
+    }
+
+    pub(super) fn enqueue(&mut self, id: Id) {
+        let instance = get(&mut self.instances, id);
+        instance.state = State::Queued;
+        let runs_alone =
+            instance.bytes > SMALL_BYTES_MAX || instance.query.is_shape() || instance.runs_alone;
+        self.queue.push(
+            &instance.query.lane,
+            instance.caller,
+            Job::Read(id),
+            runs_alone,
+        );
+        self.has_work = true;
+    }
+
+    pub(super) fn enqueue_at(&mut self, id: Id, due: Instant) {
+        get(&mut self.instances, id).state = State::Queued;
+        self.timers.insert((due, id, Timer::Retry));
+        self.has_work = true;
+    }
+
+    /// Starts the periodic reads of a new instance. Its ID chooses a moment within the interval, so
+    /// that results which are opened together, as after a restart, are not read together.
+    pub(super) fn schedule(&mut self, id: Id, interval: Duration, now: Instant) {
+        // Multiples of the golden ratio spread evenly, however many there are.
+        let phase = (id as f64 * 0.618_033_988_749_895).fract();
+        self.timers
+            .insert((now + interval.mul_f64(phase), id, Timer::Refresh));
+        self.has_work = true;
+    }
+
+    fn fire_timers(&mut self, now: Instant) {
+        while let Some(&(due, id, timer)) = self.timers.first().filter(|(due, ..)| *due <= now) {
+            self.timers.pop_first();
+            let Some(instance) = self.instances.get(&id) else {
+                continue;
+            };
+            if timer == Timer::Retry {
+                self.enqueue(id);
+            } else if let Some(interval) = instance.query.refresh {
+                let missed = (now - due).div_duration_f64(interval).floor();
+                self.timers
+                    .insert((due + interval.mul_f64(missed + 1.0), id, timer));
+                self.mark_stale(id);
+            }
+        }
+    }
+
+    fn is_wanted(&self, id: Id) -> bool {
+        let mut readers = self.gates.followers(id).chain([id]);
+        readers.any(|reader| self.instances[&reader].output.is_guarded())
+    }
+
+    /// Returns `None` if the instance is not to be read now.
+    fn begin_read(
+        &mut self,
+        id: Id,
+        current_plan: impl FnOnce(&Arc<Query>) -> Result<Option<Arc<Query>>, Error>,
+        now: Instant,
+    ) -> Option<Read> {
+        let is_full = self.is_memory_full();
+        let instance = self.instances.get(&id)?;
+        if !self.is_wanted(id) {
+            self.remove(id);
+        } else if instance.is_new && is_full {
+            // Clients can queue any number of large results while there is still memory.
+            self.fail(id, &fault::busy());
+        } else if instance.query.is_shape() && !instance.output.is_awaited() {
+            get(&mut self.instances, id).state = State::Parked;
+            self.failing.remove(&id);
+        } else {
+            match self.update_query(id, current_plan) {
+                Ok(true) => {
+                    let mut read = get(&mut self.instances, id).begin_read();
+                    if self.checked.take_if(|checked| *checked == id).is_some() {
+                        read.purpose = Purpose::Check;
+                    }
+                    return Some(read);
+                }
+                // The next request plans the shape, or converts its parameters, again.
+                Ok(false) => self.fail(id, &fault::unavailable()),
+                Err(error) => self.retry(id, &error, None, now),
+            }
+        }
+        None
+    }
+
+    /// Gives an instance the current plan of its query. Returns false if it was authorised or bound
+    /// for a plan that no longer exists.
+    fn update_query(
+        &mut self,
+        id: Id,
+        current_plan: impl FnOnce(&Arc<Query>) -> Result<Option<Arc<Query>>, Error>,
+    ) -> Result<bool, Error> {
+        if !self.is_running() {
+            return Err(fault::interrupted());
+        }
+        let query = &mut get(&mut self.instances, id).query;
+        let Some(current) = current_plan(query)? else {
+            return Ok(false);
+        };
+        let previous = std::mem::replace(query, current);
+        Ok(Arc::ptr_eq(&previous, query)
+            || previous.declaration == query.declaration
+                && previous.plan.inputs == query.plan.inputs)
+    }
+
+    /// Reads can outpace the encoding of their snapshots, so those still to come count too.
+    fn is_memory_full(&mut self) -> bool {
+        let instances = &self.instances;
+        self.unsent.retain(|id| {
+            instances
+                .get(id)
+                .is_some_and(|instance| !instance.output.is_sent())
+        });
+        let bytes: usize = self.unsent.iter().map(|id| instances[id].bytes).sum();
+        let memory = self.memory.as_ref();
+        memory.is_some_and(|memory| memory.is_full_after((COPIES_PER_RESULT - 1) * bytes))
+    }
+}

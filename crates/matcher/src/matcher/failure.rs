@@ -1,0 +1,157 @@
+//! Decides whether a failed read is tried again, or ends its subscriptions.
+
+use std::time::{Duration, Instant};
+
+use database::Error;
+use source::{Code, Fault};
+use sql::Template;
+
+use super::dispatch::Job;
+use super::instance::State;
+use super::{Matcher, get};
+use crate::fault;
+use crate::observer::Event;
+use crate::query::Query;
+use crate::routing::Id;
+use crate::scheduling::{Read, Tracing};
+
+/// How long a request waits for a broken stream to start again.
+pub const RESTART_WAIT: Duration = Duration::from_secs(3);
+
+/// How long subscriptions outlast an unreachable database or a locked table before they end.
+const OUTAGE_GRACE: Duration = Duration::from_secs(15);
+
+/// How long they outlast an error that the next step of a migration may remove.
+pub const ERROR_GRACE: Duration = Duration::from_secs(2);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+impl Matcher {
+    /// Takes back an instance whose read has failed. Unless it `is_culprit`, the error may be that
+    /// of another read in its round, so it is first tried alone.
+    pub(super) fn read_failed(
+        &mut self,
+        read: Read,
+        error: &Error,
+        is_culprit: bool,
+        now: Instant,
+    ) {
+        let id = read.id;
+        let is_avoidable = !is_outage(error) && read.is_avoidable(error);
+        let template = read.select().0.clone();
+        read.contents.read_set.unregister(id, &mut self.index);
+        if is_culprit && !is_avoidable {
+            return self.retry(id, error, Some(&template), now);
+        }
+        let instance = get(&mut self.instances, id);
+        if is_culprit {
+            instance.output.observer.observe(Event::TraceFailed {
+                query: &instance.query,
+                error,
+                template: &template,
+            });
+            instance.tracing = Tracing::Off;
+        }
+        instance.runs_alone = true;
+        self.enqueue(id);
+    }
+
+    /// Queues an instance again, unless its reads have failed for too long.
+    pub(super) fn retry(
+        &mut self,
+        id: Id,
+        error: &Error,
+        template: Option<&Template>,
+        now: Instant,
+    ) {
+        let query = self.instances[&id].query.clone();
+        let mut affected = vec![id];
+        if is_outage(error) {
+            // The others would fail in the same way, so they wait for this one, without a
+            // connection.
+            affected.extend(
+                self.queue
+                    .pause(&query.lane, now)
+                    .filter_map(|job| match job {
+                        Job::Read(id) => Some(*id),
+                        Job::Request(_) => None,
+                    }),
+            );
+            self.enqueue(id);
+        } else {
+            let instance = get(&mut self.instances, id);
+            instance.runs_alone = true;
+            instance.tracing = Tracing::On;
+            self.enqueue_at(id, now + RETRY_PAUSE);
+        }
+        for id in affected {
+            let Some(instance) = self.instances.get(&id) else {
+                continue;
+            };
+            let is_new = instance.is_new
+                && self
+                    .gates
+                    .followers(id)
+                    .all(|follower| self.instances[&follower].is_new);
+            let grace = match error {
+                Error::Locked if is_new => self.limits.database.timeout / 2,
+                Error::Locked => self.limits.database.timeout / 2 + OUTAGE_GRACE,
+                _ if is_outage(error) && is_new => RESTART_WAIT,
+                _ if is_outage(error) => OUTAGE_GRACE,
+                Error::Sql(_) if !is_new => ERROR_GRACE,
+                _ => Duration::ZERO,
+            };
+            if now - *self.failing.entry(id).or_insert(now) >= grace {
+                instance.output.observer.observe(Event::Failed {
+                    query: &query,
+                    error,
+                    template,
+                    now,
+                });
+                let mut fault = fault::failed(
+                    error,
+                    Code::QueryFailed,
+                    &query.plan.inputs,
+                    template.as_slice(),
+                );
+                if let (Error::Sql(message) | Error::Setup(message), true) =
+                    (error, query.is_posted())
+                {
+                    fault = Fault::detailed(fault.code, message);
+                }
+                self.fail(id, &fault);
+            }
+        }
+    }
+
+    /// Ends the subscriptions of some queries.
+    pub fn retire(&mut self, is_retired: impl Fn(&Query) -> bool, fault: &Fault) {
+        let instances = self.instances.iter();
+        let retired = instances.filter(|(_, instance)| is_retired(&instance.query));
+        for id in Vec::from_iter(retired.map(|(id, _)| *id)) {
+            self.fail(id, fault);
+        }
+        self.queue.remove_idle_lanes();
+    }
+
+    /// Ends the subscriptions of an instance, and of the followers that wait for it alone.
+    pub(super) fn fail(&mut self, id: Id, fault: &Fault) {
+        let waiting = self
+            .gates
+            .followers(id)
+            .filter(|follower| self.instances[follower].state == State::Idle);
+        for failed in Vec::from_iter(waiting.chain([id])) {
+            if let Some(output) = self.remove(failed) {
+                output.fail(fault.clone());
+            }
+        }
+    }
+}
+
+/// True if `error` concerns the database or a table, rather than one result.
+const fn is_outage(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Unavailable(_) | Error::StorageFull(_) | Error::SchemaChanged | Error::Locked
+    )
+}

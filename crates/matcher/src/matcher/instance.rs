@@ -1,0 +1,277 @@
+//! One query with one set of inputs, and what a change means to it.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use database::{Change, Commit, ResumeId, Row, TableId};
+use sql::Bindings;
+
+use super::cost::Cause;
+use crate::limits::{Limits, lowered_in_tests};
+use crate::observer::Role;
+use crate::query::Query;
+use crate::results::merge::Rows;
+use crate::results::output::Output;
+use crate::results::window::Window;
+use crate::routing::{Index, ReadSet, Term};
+use crate::scheduling::{Caller, Contents, Read, Target, Tracing};
+
+/// Beyond this many changes to a window in one commit, a read is cheaper.
+const CHANGES_MAX: u32 = lowered_in_tests(2_000, 4) as u32;
+
+/// A gate that constant writes keep stale would deliver nothing. After this many attempts, the
+/// instance reads the query with its policy instead.
+pub(super) const OUTDATED_VERDICTS_MAX: u8 = lowered_in_tests(3, 2) as u8;
+
+/// What the current commit means to a result so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Effect {
+    #[default]
+    None,
+    /// The window took this many changes.
+    Changed(u32),
+    Stale,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// It needs no read of its own.
+    Idle,
+    Queued,
+    /// A round has its contents, and will apply the commits that arrive meanwhile.
+    Reading,
+    /// A stale shape that is read when it is next requested.
+    Parked,
+}
+
+#[derive(Debug)]
+pub(super) struct Instance {
+    pub(super) resume_id: ResumeId,
+    pub(super) query: Arc<Query>,
+    pub(super) inputs: Arc<[Row]>,
+    /// The first to ask for it, whose turns its reads take.
+    pub(super) caller: Caller,
+    pub(super) output: Arc<Output>,
+    pub(super) window: Option<Window>,
+    pub(super) contents: Option<Box<Contents>>,
+    pub(super) state: State,
+    pub(super) effect: Effect,
+    /// The table whose change last altered `effect`.
+    pub(super) effect_table: TableId,
+    pub(super) cause: Option<Cause>,
+    pub(super) unused_since: Option<Instant>,
+    /// The size of its rows at the last read.
+    pub(super) bytes: usize,
+    pub(super) role: Role,
+    /// True until a subscriber could have received its rows.
+    pub(super) is_new: bool,
+    pub(super) tracing: Tracing,
+    /// True if a pending commit also affects other results. The page then needs this result's
+    /// position, even if its rows stay the same.
+    pub(super) is_grouped: bool,
+    /// True if its last read failed, so that the next must not affect others.
+    pub(super) runs_alone: bool,
+    /// How many reads of its gate in a row were outdated when they ended.
+    pub(super) outdated_verdicts: u8,
+    terms: Box<[u64]>,
+}
+
+impl Instance {
+    pub(super) fn new(
+        resume_id: ResumeId,
+        query: Arc<Query>,
+        inputs: Vec<Row>,
+        caller: Caller,
+        role: Role,
+        output: Arc<Output>,
+    ) -> Self {
+        Self {
+            resume_id,
+            query,
+            inputs: inputs.into(),
+            caller,
+            output,
+            window: None,
+            contents: None,
+            state: State::Idle,
+            effect: Effect::None,
+            effect_table: 0,
+            cause: None,
+            unused_since: None,
+            bytes: 0,
+            role,
+            is_new: true,
+            tracing: Tracing::On,
+            is_grouped: false,
+            outdated_verdicts: 0,
+            runs_alone: false,
+            terms: Box::default(),
+        }
+    }
+
+    /// True if its history is stored for subscribers who resume.
+    pub(super) fn is_saved(&self) -> bool {
+        self.role == Role::Direct && !self.query.is_shape()
+    }
+
+    /// Hands its contents to a round.
+    pub(super) fn begin_read(&mut self) -> Read {
+        let is_traced = self.tracing == Tracing::On;
+        let can_use_gate = is_traced && self.outdated_verdicts < OUTDATED_VERDICTS_MAX;
+        let target = match (&self.query.plan.gate, self.role) {
+            (Some(_), Role::Shared) => Target::Shared,
+            (Some(_), Role::Direct) if can_use_gate => Target::Gate,
+            _ => Target::Result,
+        };
+        let contents = self.contents.take().unwrap_or_else(|| {
+            let plan = target.plan(&self.query).clone();
+            Box::new(Contents {
+                rows: Rows::default(),
+                read_set: ReadSet::new(plan, self.inputs.clone(), is_traced),
+                is_open: false,
+                tracing: self.tracing,
+            })
+        });
+        self.state = State::Reading;
+        Read::new(
+            self.output.id,
+            self.query.clone(),
+            target,
+            self.inputs.clone(),
+            contents,
+        )
+    }
+
+    /// Takes its contents back from a round, and registers them in the index.
+    pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) {
+        let id = self.output.id;
+        let mut contents = read.contents;
+        let mut terms = contents.read_set.terms(index);
+        self.state = State::Idle;
+        self.bytes = contents.rows.bytes;
+        for term in &self.terms {
+            index.terms.remove(*term, id);
+        }
+        if let Ok(plan) = &self.query.plan.window {
+            let window =
+                self.window
+                    .insert(Window::new(id, plan.limit(&self.inputs), read.subqueries));
+            let rows = std::mem::take(&mut contents.rows);
+            window.fill(
+                &rows.records,
+                (&self.query.plan, plan),
+                self.query.limits(limits),
+                index,
+            );
+            let bindings = Bindings {
+                inputs: &self.inputs,
+                subqueries: &window.subqueries,
+            };
+            terms.push(Term::Table(plan.table));
+            terms.extend(index.cover(plan.table, &plan.predicate, bindings));
+        }
+        let hashes = terms.iter().map(|term| term.id());
+        self.terms = hashes
+            .filter(|term| index.terms.insert(*term, id))
+            .collect();
+        contents.read_set.register(id, index);
+        let is_needed = self.window.is_none() || !contents.read_set.plan.reaches.is_empty();
+        self.contents = is_needed.then_some(contents);
+    }
+
+    /// Applies one change of the current commit.
+    pub(super) fn apply(&mut self, change: &Change, index: &mut Index) {
+        let before = self.effect;
+        self.update_effect(change, index);
+        if self.effect != before {
+            self.effect_table = change.table;
+        }
+    }
+
+    fn update_effect(&mut self, change: &Change, index: &mut Index) {
+        if let Some(contents) = &mut self.contents {
+            contents.read_set.apply(change);
+            contents.read_set.register(self.output.id, index);
+            if !contents.read_set.is_clean() {
+                self.effect = Effect::Stale;
+            }
+        }
+        if self.state != State::Idle {
+            self.effect = Effect::Stale;
+        }
+        let count = match self.effect {
+            Effect::None => 0,
+            Effect::Changed(count) => count,
+            Effect::Stale => return,
+        };
+        if let (Some(window), Ok(plan)) = (&mut self.window, &self.query.plan.window)
+            && plan.table == change.table
+        {
+            match window.apply(change, (&self.query, plan), &self.inputs, index) {
+                Ok(false) => {}
+                Ok(true) if count < CHANGES_MAX => self.effect = Effect::Changed(count + 1),
+                Ok(true) | Err(_) => self.effect = Effect::Stale,
+            }
+        }
+    }
+
+    /// Notes that one of its tables changed in an unknown way.
+    pub(super) fn invalidate(&mut self, table: TableId) {
+        self.effect = Effect::Stale;
+        self.effect_table = table;
+        if let Some(contents) = &mut self.contents {
+            contents.read_set.invalidate();
+        }
+    }
+
+    /// Notes that the commit which arrived at `received` has made it stale. A running read may
+    /// include that commit, and otherwise replays it.
+    pub(super) fn note_cause(&mut self, received: Instant) {
+        if self.state != State::Reading {
+            self.cause.get_or_insert(Cause {
+                table: self.effect_table,
+                received: Some(received),
+            });
+        }
+    }
+
+    /// Ends the current commit.
+    pub(super) fn settle(&mut self, limits: &Limits, index: &mut Index) -> Effect {
+        let effect = std::mem::take(&mut self.effect);
+        let limits = self.query.limits(limits);
+        let broken = self
+            .window
+            .take_if(|window| effect == Effect::Stale || window.settle(limits, index).is_err());
+        broken.map_or(effect, |window| {
+            window.unregister(index);
+            Effect::Stale
+        })
+    }
+
+    /// Applies a whole commit that a read did not include.
+    pub(super) fn replay(&mut self, commit: &Commit, limits: &Limits, index: &mut Index) -> Effect {
+        let mut invalidated = commit.invalidated.iter().copied();
+        if let Some(table) =
+            invalidated.find(|table| self.terms.contains(&Term::Table(*table).id()))
+        {
+            self.invalidate(table);
+        }
+        for change in &commit.changes {
+            self.apply(change, index);
+        }
+        self.settle(limits, index)
+    }
+
+    pub(super) fn unregister(&mut self, index: &mut Index) {
+        let id = self.output.id;
+        for term in std::mem::take(&mut self.terms) {
+            index.terms.remove(term, id);
+        }
+        if let Some(contents) = self.contents.take() {
+            contents.read_set.unregister(id, index);
+        }
+        if let Some(window) = self.window.take() {
+            window.unregister(index);
+        }
+    }
+}

@@ -1,0 +1,226 @@
+//! Takes back the results of a round, and publishes each at a position where it holds.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use database::identity::Digest;
+use database::{Error, Visibility};
+
+use super::instance::{Effect, OUTDATED_VERDICTS_MAX};
+use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
+use crate::observer::{Event, Role};
+use crate::results::output::Loaded;
+use crate::results::record::Record;
+use crate::routing::Id;
+use crate::scheduling::{Logged, Purpose, Read, Round, Tracing};
+
+/// Under constant writes, a result pauses for as long as its read took, and at least this long.
+const REREAD_PAUSE_MIN: Duration = Duration::from_millis(10);
+
+/// The position at which a result equals the database.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Version {
+    pub(super) seq: u64,
+    /// True if a later commit affects it.
+    pub(super) is_stale: bool,
+}
+
+impl Matcher {
+    /// The commits since `round` began, for [`Round::start`]. `None` if its stream has ended.
+    pub fn commits_since(&self, round: &Round) -> Option<Vec<Logged>> {
+        self.recent.since(round.number)
+    }
+
+    /// Publishes the results of a round, or queues them again. `outcome` has the round's snapshot,
+    /// and how long its statements took.
+    pub fn finish_round(
+        &mut self,
+        round: Round,
+        outcome: &Result<(Visibility, Duration), Error>,
+        now: Instant,
+    ) {
+        let Some(commits) = self.recent.end(round.number) else {
+            return;
+        };
+        self.record_round(&round, now);
+        let count = round.reads.len();
+        let restored = round.restored.into_iter();
+        self.restored
+            .extend(restored.filter(|(id, _)| self.instances.contains_key(id)));
+        match outcome {
+            Ok((_, duration)) => self.queue.record(&round.lane, count, *duration),
+            Err(Error::Timeout | Error::TooLarge) => {
+                self.queue.record(&round.lane, count, Duration::MAX)
+            }
+            Err(_) => {}
+        }
+        for mut read in round.reads {
+            let id = read.id;
+            match (read.error.take(), outcome) {
+                // Its query was retired during the read.
+                _ if !self.instances.contains_key(&id) => {
+                    read.contents.read_set.unregister(id, &mut self.index)
+                }
+                (_, Err(error)) => self.read_failed(read, error, count == 1, now),
+                (Some(error), _) => self.read_failed(read, &error, true, now),
+                (None, Ok((visibility, duration))) => {
+                    let duration = *duration / count as u32;
+                    self.account(&read, duration, now);
+                    let version = self.finish_and_record_read(read, visibility, &commits, now);
+                    if version.is_stale {
+                        self.enqueue_at(id, now + REREAD_PAUSE_MIN.max(duration));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Sends an instance's own rows to its subscribers or, if given, `records`.
+    pub(super) fn publish(&mut self, id: Id, records: Option<&[Arc<Record>]>, version: Version) {
+        let Some(stream) = &self.stream else { return };
+        let instance = get(&mut self.instances, id);
+        let window = instance.window.as_ref().map(|window| window.visible());
+        let own = instance
+            .contents
+            .as_ref()
+            .map(|contents| &contents.rows.records[..]);
+        // Only an incremental result has one order, and knows its rows at every position.
+        let generation = instance
+            .query
+            .generation
+            .get()
+            .filter(|_| instance.query.plan.window.is_ok());
+        let applied = instance.output.load(Loaded {
+            identity: generation.map(|generation| {
+                Digest::new()
+                    .string(generation)
+                    .bytes(&instance.resume_id)
+                    .finish()
+            }),
+            query: &instance.query,
+            database: &stream.database,
+            records: records.or(window).or(own).unwrap_or_default(),
+            seq: version.seq,
+            is_stale: version.is_stale,
+            is_grouped: instance.is_grouped,
+            saved: self.restored.remove(&id),
+        });
+        instance.output.wake();
+        self.published_changes += u64::from(applied.has_changed_rows);
+        instance.is_grouped &= version.is_stale;
+        let is_saved = instance.is_saved();
+        if std::mem::take(&mut instance.is_new) && is_saved && instance.bytes > SMALL_BYTES_MAX {
+            self.unsent.push(id);
+        }
+        if is_saved && applied.has_changed_history {
+            self.unsaved
+                .insert(instance.resume_id, (instance.output.clone(), true));
+        }
+        if let Some(window) = instance.window.as_mut().filter(|_| !is_saved) {
+            window.record_edits();
+        }
+        if !version.is_stale {
+            self.stale.remove(&id);
+        } else if is_saved {
+            self.stale.insert(id, version.seq);
+        }
+    }
+
+    /// Reports a successful read, and updates the memory budget and the timers.
+    fn account(&mut self, read: &Read, duration: Duration, now: Instant) {
+        self.failing.remove(&read.id);
+        let instance = get(&mut self.instances, read.id);
+        let observer = &instance.output.observer;
+        if std::mem::take(&mut instance.runs_alone) && instance.tracing == Tracing::Off {
+            observer.observe(Event::Untraced);
+        }
+        if read.has_overflowed {
+            observer.observe(Event::Overflowed);
+        }
+        if read.purpose != Purpose::Update {
+            observer.observe(Event::Checked);
+            self.check_duration = duration;
+        }
+        if read.purpose == Purpose::Repair {
+            observer.observe(Event::Repaired(&read.query));
+        }
+        if let Some(memory) = &self.memory {
+            let traced = if instance.is_new {
+                read.contents.read_set.bytes()
+            } else {
+                0
+            };
+            memory.charge(
+                traced
+                    + COPIES_PER_RESULT * read.contents.rows.bytes.saturating_sub(instance.bytes),
+            );
+        }
+        if let Some(interval) = read.query.refresh.filter(|_| instance.is_new) {
+            self.schedule(read.id, interval, now);
+        }
+    }
+
+    /// Applies the commits that a read did not include. Returns where its rows are valid.
+    pub(super) fn finish_read(
+        &mut self,
+        read: Read,
+        visibility: &Visibility,
+        commits: &[Logged],
+    ) -> Version {
+        let id = read.id;
+        let is_open = read.contents.is_open;
+        let mut version = Version {
+            seq: self.position(),
+            is_stale: false,
+        };
+        let instance = get(&mut self.instances, id);
+        instance.load(read, &self.limits, &mut self.index);
+        let is_included =
+            |logged: &&Logged| visibility.includes(logged.commit.seq, logged.commit.xid);
+        let window = instance.window.as_ref().filter(|_| !commits.is_empty());
+        let as_read = window.map(|window| window.visible().to_vec());
+        let mut valid_at = None;
+        for logged in commits.iter().filter(|logged| !is_included(logged)) {
+            let effect = instance.replay(&logged.commit, &self.limits, &mut self.index);
+            valid_at = valid_at.or_else(|| (effect != Effect::None).then_some(logged.before));
+            if effect == Effect::Stale {
+                version.is_stale = true;
+                instance.note_cause(logged.received);
+            }
+        }
+        // A result that is out of date is published too, or constant writes would starve it.
+        match (valid_at.filter(|_| version.is_stale), visibility) {
+            (Some(before), Visibility::UpTo(seq)) => version.seq = before.max(*seq),
+            (Some(before), _) => version.seq = before,
+            (None, _) => {}
+        }
+        let is_clustered = self
+            .stream
+            .as_ref()
+            .is_some_and(|stream| stream.is_clustered);
+        let mut included = commits
+            .iter()
+            .filter(is_included)
+            .map(|logged| &logged.commit);
+        if is_clustered
+            && as_read.is_some()
+            && included.any(|commit| commit.seq > version.seq && commit.xid != 0)
+        {
+            // Another server would resume this position from different rows.
+        } else if instance.role == Role::Shared {
+            self.publish_to_followers(id, version);
+        } else if !is_open {
+            self.gates.detach(id);
+            self.publish(id, as_read.as_deref().filter(|_| version.is_stale), version);
+        } else if version.is_stale {
+            instance.outdated_verdicts += 1;
+            if instance.outdated_verdicts == OUTDATED_VERDICTS_MAX {
+                instance.unregister(&mut self.index);
+            }
+        } else {
+            instance.outdated_verdicts = 0;
+            self.follow(id);
+        }
+        version
+    }
+}

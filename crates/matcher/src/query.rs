@@ -1,0 +1,153 @@
+//! A planned query, as the matcher needs it.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use auth::Claims;
+use database::{Capture, Catalog, Database};
+use source::Access;
+use sql::QueryPlan;
+
+use crate::limits::Limits;
+use crate::origin::RecordOrigin;
+use crate::results::record::KeySecret;
+
+/// A query, planned against one version of the database's schema.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// Unique among the queries of all kinds.
+    pub name: String,
+    /// Where it comes from.
+    pub kind: QueryKind,
+    /// What it is for, in its author's words.
+    pub description: Option<String>,
+    /// How often its results are read without a write.
+    pub refresh: Option<Duration>,
+    /// The type of its rows, for clients.
+    pub record_type: String,
+    /// Where its rows contain records, unless they are records themselves.
+    pub origins: Vec<RecordOrigin>,
+    /// How it is read and kept live.
+    pub plan: QueryPlan,
+    /// The schema that the plan refers to.
+    pub catalog: Arc<Catalog>,
+    /// A digest of everything that gives the rows their meaning.
+    pub definition: u64,
+    /// A digest of its configuration, which a reload can change but a migration cannot.
+    pub declaration: u64,
+    /// In a cluster, see [`Database::generation_of`]. It is set once the stream covers the query.
+    pub generation: OnceLock<String>,
+    /// True if browsers may store the result.
+    pub is_persistent: bool,
+    /// Set if the key is not selected, and must not be disclosed.
+    pub key_secret: Option<KeySecret>,
+    /// Its place in the queue for connections. The shapes of an entity share one.
+    pub lane: Arc<str>,
+}
+
+/// Where a query comes from.
+#[derive(Clone, Debug)]
+pub enum QueryKind {
+    /// `[queries.NAME]` in the configuration.
+    Declared,
+    /// A developer has typed it. It is usable only in development mode.
+    AdHoc,
+    /// The records or a policy of a channel.
+    Channel,
+    /// A backend has posted it.
+    Posted,
+    /// A shape, which has limits of its own, and keeps a change log in place of a history.
+    Shape(Arc<Limits>),
+}
+
+impl Query {
+    /// A query without options, in a lane of its own.
+    pub fn new(
+        name: String,
+        kind: QueryKind,
+        record_type: String,
+        plan: QueryPlan,
+        catalog: Arc<Catalog>,
+    ) -> Self {
+        Self {
+            lane: name.as_str().into(),
+            name,
+            kind,
+            description: None,
+            refresh: None,
+            record_type,
+            origins: Vec::new(),
+            plan,
+            catalog,
+            definition: 0,
+            declaration: 0,
+            generation: OnceLock::new(),
+            is_persistent: false,
+            key_secret: None,
+        }
+    }
+
+    /// What the stream must cover for it.
+    pub fn capture(&self) -> Capture {
+        Capture {
+            catalog: self.catalog.clone(),
+            tables: self.plan.audit.tables.clone(),
+            names: self.plan.audit.names.clone(),
+            needs_receipts: false,
+        }
+    }
+
+    /// True if its plan is valid with `catalog` too.
+    pub fn fits(&self, catalog: &Arc<Catalog>) -> bool {
+        Arc::ptr_eq(&self.catalog, catalog) || self.capture().is_unchanged(catalog)
+    }
+
+    /// Sets [`generation`](Self::generation). The stream of `database` must cover the query.
+    pub fn learn_generation(&self, database: &dyn Database) {
+        if let Some(generation) = database.generation_of(&self.plan.audit.names) {
+            self.generation.get_or_init(|| generation);
+        }
+    }
+
+    /// False if no parameters let this caller use the query by its name.
+    pub fn is_usable(&self, claims: &Claims, access: &Access) -> bool {
+        let is_exposed = match self.kind {
+            QueryKind::Declared => true,
+            QueryKind::AdHoc => access.grants.is_dev(),
+            QueryKind::Channel | QueryKind::Posted | QueryKind::Shape(_) => false,
+        };
+        is_exposed && self.plan.callers.admits(claims, None)
+    }
+
+    /// True for [`QueryKind::Channel`].
+    pub const fn is_channel(&self) -> bool {
+        matches!(self.kind, QueryKind::Channel)
+    }
+
+    /// True for [`QueryKind::Posted`].
+    pub const fn is_posted(&self) -> bool {
+        matches!(self.kind, QueryKind::Posted)
+    }
+
+    /// True for [`QueryKind::Shape`].
+    pub const fn is_shape(&self) -> bool {
+        matches!(self.kind, QueryKind::Shape(_))
+    }
+
+    /// The limits of its results.
+    pub fn limits<'a>(&'a self, default: &'a Limits) -> &'a Limits {
+        match &self.kind {
+            QueryKind::Shape(limits) => limits,
+            _ => default,
+        }
+    }
+
+    /// How its results are kept live, in one word.
+    pub const fn plan_name(&self) -> &'static str {
+        if self.plan.window.is_ok() {
+            "incremental"
+        } else {
+            "re-executed"
+        }
+    }
+}

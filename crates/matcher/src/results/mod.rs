@@ -1,0 +1,12 @@
+//! The rows of results, their histories, and the frames that subscribers receive. No I/O.
+
+pub(crate) mod change_log;
+mod diff;
+mod encode;
+mod frame;
+pub(crate) mod guard;
+pub(crate) mod history;
+pub(crate) mod merge;
+pub(crate) mod output;
+pub(crate) mod record;
+pub(crate) mod window;

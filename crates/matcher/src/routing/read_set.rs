@@ -1,0 +1,415 @@
+//! The rows that one result depends on, and what a change to one of them means.
+
+use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use database::{Change, Commit, Row, Value};
+use sql::{Bindings, Link, Partitioning, Predicate, Reach, ReadPlan, can_look_up};
+
+use super::index::{Id, Index, Term, hash, hasher, tuple_term};
+use super::store::{Entry, PartitionId, Role, Store, WHOLE};
+use crate::limits::lowered_in_tests;
+
+/// After partitions were made dirty this many times, a new trace is cheaper than further changes.
+const DIRTY_MAX: usize = lowered_in_tests(1_000, 8);
+
+/// How much of a result must be read again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Extent {
+    /// The dirty partitions, if there are any.
+    Partitions,
+    /// All rows.
+    Result,
+    /// All rows, and the read set, which ignores changes until then.
+    ReadSet,
+}
+
+/// Each change is applied exactly once, unless the snapshot of a trace already includes it.
+#[derive(Debug)]
+pub(crate) struct ReadSet {
+    pub(crate) plan: Arc<ReadPlan>,
+    /// The values of [`ReadPlan::constants`], once they are read.
+    pub(crate) constants: Vec<Row>,
+    pub(super) inputs: Arc<[Row]>,
+    pub(super) store: Store,
+    /// For each reach, whether the store has all its rows.
+    pub(super) is_traced: Box<[bool]>,
+    /// The last row of a result that fills its LIMIT, and the condition for rows up to it.
+    pub(super) boundary: Option<(Row, Predicate)>,
+    /// The size of the store at which a new trace removes what no longer matters.
+    pub(super) size_max: usize,
+    pub(super) extent: Extent,
+    pub(super) dirty: BTreeSet<Row>,
+    /// How often a partition was made dirty since the last read.
+    pub(super) marks: usize,
+}
+
+impl ReadSet {
+    /// Without `is_traced`, it routes changes by the conditions on single tables alone.
+    pub(crate) fn new(plan: Arc<ReadPlan>, inputs: Arc<[Row]>, is_traced: bool) -> Self {
+        Self {
+            is_traced: plan
+                .reaches
+                .iter()
+                .map(|reach| reach.is_traced && is_traced)
+                .collect(),
+            plan,
+            constants: Vec::new(),
+            inputs,
+            store: Store::default(),
+            boundary: None,
+            size_max: 0,
+            extent: Extent::ReadSet,
+            dirty: BTreeSet::new(),
+            marks: 0,
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.store.bytes()
+    }
+
+    pub(crate) fn is_clean(&self) -> bool {
+        self.extent == Extent::Partitions && self.dirty.is_empty()
+    }
+
+    /// The partitions to read, if the others are unchanged.
+    pub(crate) fn dirty_partitions(&self) -> Option<&BTreeSet<Row>> {
+        let can_select = self.dirty.iter().flatten().all(can_look_up);
+        (self.extent == Extent::Partitions && can_select).then_some(&self.dirty)
+    }
+
+    /// Notes that its tables changed in an unknown way.
+    pub(crate) const fn invalidate(&mut self) {
+        self.extent = Extent::ReadSet;
+    }
+
+    /// Like [`invalidate`](Self::invalidate), and tries again to trace what was too large.
+    pub(crate) fn reset(&mut self) {
+        self.is_traced = self
+            .plan
+            .reaches
+            .iter()
+            .map(|reach| reach.is_traced)
+            .collect();
+        self.invalidate();
+    }
+
+    /// True if `commit` changes one of its tables.
+    pub(crate) fn concerns(&self, commit: &Commit) -> bool {
+        let changed = commit.changes.iter().map(|change| &change.table);
+        let mut tables = commit.invalidated.iter().chain(changed);
+        tables.any(|table| self.plan.reaches.iter().any(|reach| reach.id == *table))
+    }
+
+    /// Applies a commit that was not routed through the index.
+    pub(crate) fn replay(&mut self, commit: &Commit) {
+        if self
+            .plan
+            .reaches
+            .iter()
+            .any(|reach| commit.invalidated.contains(&reach.id))
+        {
+            self.invalidate();
+        }
+        for change in &commit.changes {
+            self.apply(change);
+        }
+    }
+
+    pub(crate) fn apply(&mut self, change: &Change) {
+        for index in 0..self.plan.reaches.len() {
+            if self.plan.reaches[index].id != change.table || self.extent == Extent::ReadSet {
+                continue;
+            }
+            if self.is_traced[index] {
+                self.apply_to_traced(index, change);
+            } else {
+                self.apply_to_untraced(index, change);
+            }
+        }
+    }
+
+    /// The terms for the changes that its keys and join values do not find.
+    pub(crate) fn terms(&self, index: &mut Index) -> Vec<Term<'_>> {
+        let mut terms = Vec::new();
+        for (reach, is_traced) in self.plan.reaches.iter().zip(&self.is_traced) {
+            terms.push(Term::Table(reach.id));
+            terms.extend((!is_traced).then_some(Term::Removed(reach.id)));
+            index.add_key(reach.id, &reach.table.key);
+            for path in &reach.paths {
+                match self.usable(path.link.as_ref()) {
+                    Some(link) => index.add_join(reach.id, &link.columns),
+                    None => terms.extend(index.cover(reach.id, &path.filter, self.bindings())),
+                }
+            }
+        }
+        terms
+    }
+
+    /// Registers its current keys and join values for the instance `id`.
+    pub(crate) fn register(&mut self, id: Id, index: &mut Index) {
+        self.store.register(id, &mut index.read_sets);
+    }
+
+    pub(crate) fn unregister(mut self, id: Id, index: &mut Index) {
+        self.store.clear();
+        self.register(id, index);
+    }
+
+    pub(super) fn bindings(&self) -> Bindings<'_> {
+        Bindings {
+            inputs: &self.inputs,
+            subqueries: &self.constants,
+        }
+    }
+
+    /// A link narrows a reach only if all of its parent's values are known.
+    pub(super) fn usable<'a>(&self, link: Option<&'a Link>) -> Option<&'a Link> {
+        link.filter(|link| self.is_traced[link.parent])
+    }
+
+    /// The partitioning, if the reach `index` is its anchor.
+    pub(super) fn anchored_at(&self, index: usize) -> Option<&Partitioning> {
+        self.plan
+            .partitioning
+            .as_ref()
+            .filter(|partitioning| partitioning.anchor == index)
+    }
+
+    /// True if each partition is one row of the anchor, from which it can be traced alone.
+    pub(super) fn has_row_partitions(&self) -> bool {
+        let is_key = |plan: &Partitioning| plan.columns == self.plan.reaches[plan.anchor].table.key;
+        self.plan.partitioning.as_ref().is_some_and(is_key)
+    }
+
+    /// The partitions whose join values lead to `row`, or `None` if it lacks a value to say.
+    pub(super) fn parents(&self, index: usize, row: &[Value]) -> Option<BTreeSet<PartitionId>> {
+        self.parents_if(index, row, |filter| {
+            filter.matches(row, self.bindings()) != Ok(false)
+        })
+    }
+
+    fn parents_if(
+        &self,
+        index: usize,
+        row: &[Value],
+        may_match: impl Fn(&Predicate) -> bool,
+    ) -> Option<BTreeSet<PartitionId>> {
+        let reach = &self.plan.reaches[index];
+
+        let boundary = self.anchored_at(index).and(self.boundary.as_ref());
+        let mut found = BTreeSet::new();
+        if boundary.is_some_and(|(_, boundary)| !may_match(boundary)) {
+            return Some(found);
+        }
+        for (number, path) in reach
+            .paths
+            .iter()
+            .enumerate()
+            .filter(|(_, path)| may_match(&path.filter))
+        {
+            let Some(link) = self.usable(path.link.as_ref()) else {
+                found.insert(WHOLE);
+                continue;
+            };
+            let values = project(row, &link.columns);
+            if values.contains(&Value::Unchanged) {
+                return None;
+            } else if !values.contains(&Value::Null) {
+                let term = tuple_term(reach.id, &link.columns, &values);
+                found.extend(
+                    self.store
+                        .find(term, Role::join(index, number))
+                        .map(|(id, _)| id),
+                );
+            }
+        }
+        Some(found)
+    }
+
+    fn apply_to_traced(&mut self, index: usize, change: &Change) {
+        let plan = self.plan.clone();
+        let reach = &plan.reaches[index];
+        let role = Role::key(index);
+        let new = change.row.as_deref().map(|row| (row, digest(reach, row)));
+        let mut old = BTreeSet::new();
+        if let Some(key) = &change.old_key {
+            let term = tuple_term(reach.id, &reach.table.key, key);
+            let mut known = self.store.find(term, role).peekable();
+            let is_same = |(_, old)| new.is_some_and(|(_, digest)| digest == old);
+            if !reach.uses_unlisted_columns && known.peek().is_some() && known.all(is_same) {
+                return;
+            }
+            old.extend(self.store.find(term, role).map(|(partition, _)| Entry {
+                term,
+                role,
+                partition,
+            }));
+        }
+        if let Some((row, digest)) = new {
+            let Some(mut partitions) = self.parents(index, row) else {
+                return self.invalidate();
+            };
+            if let Some(partitioning) = self.anchored_at(index).filter(|_| !partitions.is_empty()) {
+                let values = project(row, &partitioning.columns);
+                if values.contains(&Value::Unchanged) {
+                    return self.invalidate();
+                }
+                partitions = [self.store.add_partition(values)].into();
+            }
+            let term = key_term(reach, row);
+            for partition in partitions {
+                let entry = Entry {
+                    term,
+                    role,
+                    partition,
+                };
+                old.remove(&entry);
+                self.store.insert(entry, digest);
+                let is_known = |join: Join| self.store.contains(join.entry(partition));
+                self.mark(partition, !joins(&plan, index, row).all(is_known));
+            }
+        }
+        let has_children = plan.links().any(|(.., link)| link.parent == index);
+        let is_partition = self.anchored_at(index).is_some() && self.has_row_partitions();
+        for entry in old {
+            self.store.remove(entry);
+            self.mark(entry.partition, has_children || is_partition);
+        }
+    }
+
+    /// Without its key in the store, only a row's old values can show that it did not matter.
+    fn apply_to_untraced(&mut self, index: usize, change: &Change) {
+        let reach = &self.plan.reaches[index];
+        let old = old_values(reach, change);
+        // An old key alone does not prove that the row existed: SQLite gives an insert one too.
+        if let (Some(old), Some(new)) = (&old, &change.row)
+            && change.old_row.is_some()
+            && !reach.uses_unlisted_columns
+            && reach
+                .columns
+                .iter()
+                .all(|column| old[*column] != Value::Unchanged)
+            && digest(reach, old) == digest(reach, new)
+        {
+            return;
+        }
+        for (row, is_old) in [(&old, true), (&change.row, false)] {
+            let Some(row) = row else { continue };
+            let may_match = |filter: &Predicate| {
+                is_old && filter.tests_null() || filter.matches(row, self.bindings()) != Ok(false)
+            };
+            for partition in self
+                .parents_if(index, row, may_match)
+                .unwrap_or_else(|| [WHOLE].into())
+            {
+                match self.anchored_at(index) {
+                    Some(partitioning) => self.mark_values(project(row, &partitioning.columns)),
+                    None => self.mark(partition, false),
+                }
+            }
+        }
+    }
+
+    /// Makes a partition dirty. If its join values have changed, it is removed until its next
+    /// trace.
+    fn mark(&mut self, partition: PartitionId, has_changed_joins: bool) {
+        if partition == WHOLE {
+            self.extent = self.extent.max(Extent::Result);
+        } else if let Some(values) = self.store.partition(partition) {
+            self.mark_values(values.clone());
+        }
+        if has_changed_joins && partition != WHOLE && self.has_row_partitions() {
+            self.store.remove_partition(partition);
+        } else if has_changed_joins || self.store.size() > self.size_max {
+            self.invalidate();
+        }
+    }
+
+    fn mark_values(&mut self, values: Row) {
+        self.marks += 1;
+        if self.marks <= DIRTY_MAX {
+            self.dirty.insert(values);
+        } else {
+            self.invalidate();
+        }
+    }
+
+    pub(super) fn has_partition(&self, values: &Row) -> bool {
+        self.store.partition(hash(values)).is_some()
+    }
+}
+
+/// The values by which a row leads into the reach of a child.
+pub(super) struct Join {
+    pub(super) child: usize,
+    pub(super) path: usize,
+    pub(super) values: Row,
+    term: u64,
+}
+
+impl Join {
+    pub(super) const fn entry(&self, partition: PartitionId) -> Entry {
+        Entry {
+            term: self.term,
+            role: Role::join(self.child, self.path),
+            partition,
+        }
+    }
+}
+
+pub(super) fn joins(plan: &ReadPlan, parent: usize, row: &[Value]) -> impl Iterator<Item = Join> {
+    let links = plan.links().filter(move |(.., link)| link.parent == parent);
+    links.map(|(child, path, link)| {
+        let values = project(row, &link.parent_columns);
+        Join {
+            child,
+            path,
+            term: tuple_term(plan.reaches[child].id, &link.columns, &values),
+            values,
+        }
+    })
+}
+
+/// What is known of a row before `change`. Any other value is [`Value::Unchanged`], even NULL: some
+/// releases of Postgres send that for a column that was added with a default.
+fn old_values(reach: &Reach, change: &Change) -> Option<Row> {
+    let key = reach
+        .table
+        .key
+        .iter()
+        .copied()
+        .zip(change.old_key.as_ref()?);
+    let mut row = Row::from(vec![Value::Unchanged; reach.table.columns.len()]);
+    for (column, value) in key.chain(change.old_row.iter().flatten().enumerate()) {
+        if *value != Value::Null {
+            row[column] = value.clone();
+        }
+    }
+    Some(row)
+}
+
+pub(super) fn key_term(reach: &Reach, row: &[Value]) -> u64 {
+    let key = &reach.table.key;
+    tuple_term(reach.id, key, key.iter().map(|column| &row[*column]))
+}
+
+pub(super) fn project(row: &[Value], columns: &[usize]) -> Row {
+    columns.iter().map(|column| row[*column].clone()).collect()
+}
+
+/// Stands for the columns that matter. An omitted value counts as a value of its own: if the next
+/// change has the same digest, it omits that column too, and so has left it as it was.
+pub(super) fn digest(reach: &Reach, row: &[Value]) -> u64 {
+    let mut hasher = hasher();
+    for column in &reach.columns {
+        match &row[*column] {
+            // A statement can tell 1.0 from 1, and -0.0 from 0.0.
+            Value::Float(float) => (u8::MAX, float.to_bits()).hash(&mut hasher),
+            value => value.hash(&mut hasher),
+        }
+    }
+    hasher.finish()
+}

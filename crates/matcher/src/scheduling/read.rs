@@ -1,0 +1,341 @@
+//! The steps that bring one result up to date within one snapshot.
+//!
+//! ```text
+//! Partitions ──▶ Whole ──▶ Denied      if a gate is closed
+//!      │           │         │
+//!      └───────────┴─────────┴──▶ Trace, once for each level of joins ──▶ Done
+//! ```
+
+use std::sync::Arc;
+
+use database::{Error, Identity, Row, Statement};
+use sql::{Partitioning, ReadPlan, Template, WindowPlan};
+
+use crate::limits::Limits;
+use crate::query::Query;
+use crate::results::merge::Rows;
+use crate::results::record::Record;
+use crate::results::window::Window;
+use crate::routing::{Id, Overflow, ReadSet, Shown, Tracer};
+
+/// The most partitions that are read one by one. Without an index, each costs as much as them all.
+const PARTITIONS_MAX: usize = 4;
+
+/// What is read for an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The query with its policy.
+    Result,
+    /// The verdict of the query's gate.
+    Gate,
+    /// The query without its policy, for the callers whose gate is open.
+    Shared,
+}
+
+impl Target {
+    pub(crate) const fn plan(self, query: &Query) -> &Arc<ReadPlan> {
+        match (self, &query.plan.gate) {
+            (Self::Gate, Some(gate)) => &gate.verdict,
+            (Self::Shared, Some(gate)) => &gate.shared,
+            _ => &query.plan.read,
+        }
+    }
+}
+
+/// Whether the reads of an instance use the statements that we derive from the author's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tracing {
+    On,
+    /// Only the author's statement runs, because a derived one has failed.
+    Off,
+}
+
+/// Why a result is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// It is new or stale.
+    Update,
+    /// It is thought to be current, and the read only verifies that.
+    Check,
+    /// That check has found a difference.
+    Repair,
+}
+
+/// What one read leaves for the next.
+#[derive(Debug)]
+pub(crate) struct Contents {
+    pub(crate) rows: Rows,
+    pub(crate) read_set: ReadSet,
+    /// True if a gate grants the shared result, which then replaces `rows`.
+    pub(crate) is_open: bool,
+    pub(crate) tracing: Tracing,
+}
+
+#[derive(Debug)]
+pub(crate) struct Read {
+    pub(crate) id: Id,
+    pub(crate) query: Arc<Query>,
+    pub(crate) target: Target,
+    pub(crate) contents: Box<Contents>,
+    /// The values of a window's subqueries.
+    pub(crate) subqueries: Box<[Row]>,
+    pub(crate) purpose: Purpose,
+    /// True if a reach has proved too large to trace.
+    pub(crate) has_overflowed: bool,
+    pub(crate) error: Option<Error>,
+    inputs: Arc<[Row]>,
+    step: Step,
+}
+
+#[derive(Debug)]
+enum Step {
+    Partitions(Vec<Row>),
+    Whole,
+    Denied,
+    Trace(Tracer),
+    Done,
+}
+
+impl Read {
+    pub(crate) fn new(
+        id: Id,
+        query: Arc<Query>,
+        target: Target,
+        inputs: Arc<[Row]>,
+        contents: Box<Contents>,
+    ) -> Self {
+        Self {
+            id,
+            query,
+            target,
+            contents,
+            subqueries: Box::default(),
+            purpose: Purpose::Update,
+            has_overflowed: false,
+            error: None,
+            inputs,
+            step: Step::Whole,
+        }
+    }
+
+    /// Chooses the first step, once the read set has every commit that the snapshot includes.
+    pub(super) fn start(&mut self) {
+        let Contents { rows, read_set, .. } = &*self.contents;
+        if !read_set.is_clean() {
+            self.purpose = Purpose::Update;
+        }
+        let count_max = (rows.records.len() / 4).clamp(1, PARTITIONS_MAX);
+        if let Some(dirty) = read_set.dirty_partitions()
+            && (1..=count_max).contains(&dirty.len())
+            && self
+                .partitioning()
+                .is_some_and(|plan| plan.select_one.is_some())
+        {
+            self.step = Step::Partitions(dirty.iter().cloned().collect());
+        }
+    }
+
+    /// Whom the current step reads for. A trace ignores row-level security, because a row that is
+    /// hidden now can become visible.
+    pub(super) fn identity(&self) -> Option<Arc<Identity>> {
+        match self.step {
+            Step::Trace(_) | Step::Done => None,
+            _ => self.query.plan.inputs.identity(&self.inputs).map(Arc::new),
+        }
+    }
+
+    /// The statements of the current step. There are none once the read is complete.
+    pub(super) fn statements(&self, limits: &Limits) -> Vec<Statement> {
+        let inputs = &self.query.plan.inputs;
+        let fill = |template: &Template| inputs.statement(template, &self.inputs);
+        let read_set = &self.contents.read_set;
+        match &self.step {
+            Step::Partitions(dirty) => {
+                let statement = |values: &Row| {
+                    let values = values.iter().map(|value| Row::from([value.clone()]));
+                    let bound = Vec::from_iter(self.inputs.iter().cloned().chain(values));
+                    Some(inputs.statement(self.partitioning()?.select_one.as_ref()?, &bound))
+                };
+                dirty.iter().filter_map(statement).collect()
+            }
+            Step::Whole => {
+                let mut statements = vec![fill(self.select().0)];
+                if let Ok(window) = &self.query.plan.window {
+                    let capacity = Window::capacity(window.limit(&self.inputs), limits);
+                    statements[0].sql = format!("{} LIMIT {capacity}", statements[0].sql).into();
+                    statements.extend(window.subqueries.iter().map(fill));
+                }
+                statements.extend(
+                    read_set.plan.constants[read_set.constants.len()..]
+                        .iter()
+                        .map(fill),
+                );
+                statements
+            }
+            Step::Denied => vec![fill(self.select().0)],
+            Step::Trace(tracer) => tracer.statements(read_set),
+            Step::Done => Vec::new(),
+        }
+    }
+
+    /// Takes the results of [`statements`](Self::statements), and moves to the next step.
+    pub(super) fn advance(&mut self, results: Vec<Vec<Row>>, limits: &Limits) {
+        let width = self.select().1;
+        let next = match std::mem::replace(&mut self.step, Step::Done) {
+            Step::Partitions(dirty) => self.load_partitions(&dirty, results, limits),
+            Step::Whole => self.load_whole(results, limits),
+            Step::Denied => self.load_rows(results.concat(), width, limits),
+            Step::Trace(mut tracer) => {
+                Ok(match tracer.load(&mut self.contents.read_set, results) {
+                    Ok(()) => self.continue_trace(tracer),
+                    Err(Overflow) => {
+                        self.has_overflowed = true;
+                        self.start_trace(None)
+                    }
+                })
+            }
+            Step::Done => return,
+        };
+        match next {
+            Ok(step) => self.step = step,
+            Err(error) => self.error = Some(error),
+        }
+    }
+
+    /// The statement that reads all rows in the current step, and the number of its columns.
+    pub(crate) fn select(&self) -> (&Template, usize) {
+        let plan = match self.step {
+            Step::Denied => &self.query.plan.read,
+            _ => &self.contents.read_set.plan,
+        };
+        self.partitioning()
+            .map_or((&plan.select, plan.width), |plan| {
+                (&plan.select, plan.width)
+            })
+    }
+
+    /// True if the author's own statement might not have given `error`.
+    pub(crate) fn is_avoidable(&self, error: &Error) -> bool {
+        let is_derived = match self.step {
+            Step::Partitions(_) | Step::Trace(_) => true,
+            _ if *error == Error::Timeout => false,
+            _ => self.partitioning().is_some() || self.target == Target::Gate,
+        };
+        is_derived && self.contents.tracing == Tracing::On
+    }
+
+    fn partitioning(&self) -> Option<&Partitioning> {
+        self.contents
+            .read_set
+            .plan
+            .partitioning
+            .as_ref()
+            .filter(|_| self.contents.tracing == Tracing::On)
+    }
+
+    fn load_partitions(
+        &mut self,
+        dirty: &[Row],
+        results: Vec<Vec<Row>>,
+        limits: &Limits,
+    ) -> Result<Step, Error> {
+        let Contents { rows, read_set, .. } = &mut *self.contents;
+        let plan = read_set
+            .plan
+            .partitioning
+            .as_ref()
+            .expect("only a partitioned result has this step");
+        results
+            .iter()
+            .try_for_each(|rows| check_width(rows, plan.width))?;
+        let records = results
+            .into_iter()
+            .map(|rows| Record::list(rows, &self.query));
+        let Some(evicted) = rows.merge(dirty.iter().zip(records), plan, plan.limit(&self.inputs))
+        else {
+            return Ok(Step::Whole);
+        };
+        self.check_size(limits)?;
+        Ok(self.start_trace(Some(&evicted)))
+    }
+
+    fn load_whole(&mut self, results: Vec<Vec<Row>>, limits: &Limits) -> Result<Step, Error> {
+        let mut results = results.into_iter();
+        let rows = results.next().unwrap_or_default();
+        let mut values = results.map(WindowPlan::subquery_values);
+        if let Ok(window) = &self.query.plan.window {
+            self.subqueries = values.by_ref().take(window.subqueries.len()).collect();
+        }
+        self.contents.read_set.constants.extend(values);
+        if self.target != Target::Gate {
+            return self.load_rows(rows, self.select().1, limits);
+        }
+        let is_open = !rows.is_empty();
+        if self.purpose == Purpose::Check && is_open != self.contents.is_open {
+            self.purpose = Purpose::Repair;
+            self.contents.read_set.invalidate();
+        }
+        self.contents.is_open = is_open;
+        Ok(if is_open {
+            self.start_trace(None)
+        } else {
+            Step::Denied
+        })
+    }
+
+    fn load_rows(&mut self, rows: Vec<Row>, width: usize, limits: &Limits) -> Result<Step, Error> {
+        check_width(&rows, width)?;
+        let rows = Rows::new(Record::list(rows, &self.query));
+        if self.purpose != Purpose::Update {
+            let known = &self.contents.rows;
+            if !known.is_equivalent(&rows, self.partitioning(), &self.inputs) {
+                self.purpose = Purpose::Repair;
+            }
+            if self.contents.tracing == Tracing::On {
+                self.contents.read_set.reset();
+            }
+        }
+        if self.purpose != Purpose::Check {
+            self.contents.rows = rows;
+        }
+        self.check_size(limits)?;
+        Ok(self.start_trace(None))
+    }
+
+    fn check_size(&self, limits: &Limits) -> Result<(), Error> {
+        let Rows { records, bytes } = &self.contents.rows;
+        let window = self.query.plan.window.as_ref();
+        let limit = window.map_or(usize::MAX, |window| window.limit(&self.inputs));
+        if records.len().min(limit) > limits.result_rows || *bytes > limits.database.result_bytes {
+            return Err(Error::TooLarge);
+        }
+        Ok(())
+    }
+
+    fn start_trace(&mut self, evicted: Option<&[Arc<Record>]>) -> Step {
+        let is_partitioned = self.partitioning().is_some();
+        let Contents { rows, read_set, .. } = &mut *self.contents;
+        let tracer = Tracer::start(
+            read_set,
+            Shown {
+                records: &rows.records,
+                is_partitioned,
+                evicted,
+            },
+        );
+        self.continue_trace(tracer)
+    }
+
+    fn continue_trace(&mut self, tracer: Tracer) -> Step {
+        tracer
+            .finish(&mut self.contents.read_set)
+            .map_or(Step::Done, Step::Trace)
+    }
+}
+
+fn check_width(rows: &[Row], width: usize) -> Result<(), Error> {
+    if rows.iter().any(|row| row.len() != width) {
+        return Err(Error::SchemaChanged);
+    }
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! Reads several results of one query in one snapshot, and joins that snapshot to the stream.
+//!
+//! ```text
+//! commit 11   makes issue 7 of a board dirty
+//!             the round takes the board, which receives no changes until it is returned
+//! commit 12   makes issue 8 dirty
+//!             the snapshot is taken; it includes 11 and 12
+//! commit 13   makes issue 9 dirty
+//!             the stream has passed the snapshot, so 12 is applied, and issues 7 and 8 are read
+//!             the board is returned, and 13 is applied
+//! ```
+//!
+//! The board is then published at 12, and queued again for issue 9.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use database::{Change, Commit, Identity, ResumeId, Row, Statement, Visibility};
+
+use super::read::Read;
+use crate::limits::Limits;
+use crate::query::Query;
+use crate::results::history::History;
+use crate::routing::Id;
+
+/// The reads that share one connection and one snapshot.
+#[derive(Debug)]
+pub struct Round {
+    /// Its number in [`Recent`].
+    pub(crate) number: u64,
+    pub(crate) lane: Arc<str>,
+    pub(crate) reads: Vec<Read>,
+    /// The new instances, and where their histories may be stored.
+    pub to_restore: Vec<(Id, ResumeId)>,
+    /// Those histories, each with the position up to which it is complete.
+    pub restored: Vec<(Id, (History, u64))>,
+    /// How long its statements have run, including one that failed.
+    pub elapsed: Duration,
+    /// The number of statements that each read has in the current step.
+    counts: Vec<usize>,
+}
+
+impl Round {
+    pub(crate) const fn new(
+        number: u64,
+        lane: Arc<str>,
+        reads: Vec<Read>,
+        to_restore: Vec<(Id, ResumeId)>,
+    ) -> Self {
+        Self {
+            number,
+            lane,
+            reads,
+            to_restore,
+            restored: Vec::new(),
+            elapsed: Duration::ZERO,
+            counts: Vec::new(),
+        }
+    }
+
+    /// The query, if the round reads a single result.
+    pub fn only_query(&self) -> Option<&Query> {
+        let [read] = &self.reads[..] else { return None };
+        Some(&read.query)
+    }
+
+    /// Applies those of the commits since the round began that its snapshot includes.
+    pub fn start(&mut self, commits: &[Logged], visibility: &Visibility) {
+        for read in &mut self.reads {
+            let read_set = &mut read.contents.read_set;
+            for Logged { before, commit, .. } in commits {
+                if visibility.includes(commit.seq, commit.xid) {
+                    read_set.replay(commit);
+                } else if matches!(visibility, Visibility::UpTo(seq) if seq > before)
+                    && read_set.concerns(commit)
+                {
+                    // SQLite reports the net effect of several transactions, and the snapshot lies
+                    // between two of them. It can have rows that no change shows.
+                    read_set.invalidate();
+                }
+            }
+            read.start();
+        }
+    }
+
+    /// The statements of the next round trip. There are none once every read is complete.
+    pub fn statements(&mut self, limits: &Limits) -> Vec<(Option<Arc<Identity>>, Statement)> {
+        let mut all = Vec::new();
+        self.counts.clear();
+        for read in &self.reads {
+            let statements = read.statements(read.query.limits(limits));
+            self.counts.push(statements.len());
+            all.extend(std::iter::repeat(read.identity()).zip(statements));
+        }
+        all
+    }
+
+    /// Takes the rows of those statements.
+    pub fn advance(&mut self, results: Vec<Vec<Row>>, limits: &Limits) {
+        let mut results = results.into_iter();
+        for (read, count) in self.reads.iter_mut().zip(&self.counts) {
+            let query = read.query.clone();
+            read.advance(
+                results.by_ref().take(*count).collect(),
+                query.limits(limits),
+            );
+        }
+    }
+}
+
+/// A commit, and the position before it.
+#[derive(Clone, Debug)]
+pub struct Logged {
+    pub(crate) before: u64,
+    pub(crate) commit: Arc<Commit>,
+    pub(crate) received: Instant,
+}
+
+/// The commits since the oldest running round began.
+#[derive(Debug, Default)]
+pub(crate) struct Recent {
+    /// The position at which each running round began, by its number.
+    rounds: BTreeMap<u64, u64>,
+    last_number: u64,
+    commits: VecDeque<Logged>,
+    bytes: usize,
+}
+
+impl Recent {
+    /// Starts keeping the commits after `head`, and returns the round's number.
+    pub(crate) fn begin(&mut self, head: u64) -> u64 {
+        self.last_number += 1;
+        self.rounds.insert(self.last_number, head);
+        self.last_number
+    }
+
+    /// Beyond `bytes_max`, it keeps only which tables have changed.
+    pub(crate) fn push(
+        &mut self,
+        before: u64,
+        mut commit: Commit,
+        received: Instant,
+        bytes_max: usize,
+    ) {
+        if self.rounds.is_empty() {
+            return;
+        }
+        if self.bytes > bytes_max {
+            let changes = std::mem::take(&mut commit.changes);
+            commit
+                .invalidated
+                .extend(changes.iter().map(|change| change.table));
+        }
+        self.bytes += commit.changes.iter().map(Change::bytes).sum::<usize>();
+        self.commits.push_back(Logged {
+            before,
+            commit: commit.into(),
+            received,
+        });
+    }
+
+    /// The commits since a round began, unless its stream has ended.
+    pub(crate) fn since(&self, number: u64) -> Option<Vec<Logged>> {
+        let from = *self.rounds.get(&number)?;
+        let first = self
+            .commits
+            .partition_point(|logged| logged.commit.seq <= from);
+        Some(self.commits.range(first..).cloned().collect())
+    }
+
+    /// Like [`since`](Self::since), for the last time.
+    pub(crate) fn end(&mut self, number: u64) -> Option<Vec<Logged>> {
+        let commits = self.since(number);
+        self.rounds.remove(&number);
+        let oldest = self.rounds.values().copied().min().unwrap_or(u64::MAX);
+        while let Some(logged) = self
+            .commits
+            .pop_front_if(|logged| logged.commit.seq <= oldest)
+        {
+            self.bytes -= logged
+                .commit
+                .changes
+                .iter()
+                .map(Change::bytes)
+                .sum::<usize>();
+        }
+        commits
+    }
+
+    /// Voids the running rounds.
+    pub(crate) fn clear(&mut self) {
+        *self = Self {
+            last_number: self.last_number,
+            ..Self::default()
+        };
+    }
+}

@@ -1,0 +1,407 @@
+//! The simulated database: its transactions, its stream and its snapshots.
+//!
+//! The rows after each transaction are kept in memory. To run a statement on any of those states,
+//! the difference is written to an in-memory SQLite.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use database::{Change, Commit, Row, Table, TableId, Value, Visibility};
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, params_from_iter};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use super::schedule::Write;
+use super::workload::{SCHEMA, catalog};
+
+/// How commits reach the matcher. The SQL is always SQLite's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Stream {
+    /// As the net effect of consecutive transactions. Each is visible at once.
+    Sqlite,
+    /// One by one, possibly before they are visible, and without large values that are unchanged.
+    Postgres,
+    /// Likewise, under `REPLICA IDENTITY FULL`.
+    PostgresWithOldRows,
+}
+
+/// Every row, by its table and key.
+pub(super) type State = BTreeMap<(TableId, Row), Rc<Row>>;
+
+/// One row before and after a write.
+struct Edit {
+    table: TableId,
+    old: Option<Rc<Row>>,
+    new: Option<Rc<Row>>,
+}
+
+struct Transaction {
+    edits: Vec<Edit>,
+    is_listed: bool,
+    is_visible: bool,
+    /// The rows after it and all earlier ones.
+    state: Rc<State>,
+}
+
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    pub(super) state: Rc<State>,
+    pub(super) visibility: Visibility,
+    /// The position of the last commit that it includes.
+    pub(super) last: u64,
+}
+
+pub(super) struct Database {
+    stream: Stream,
+    /// The index of a transaction is its position and its ID. The first two are empty.
+    log: Vec<Transaction>,
+    /// The position up to which the matcher has the commits.
+    pub(super) delivered: u64,
+    /// The snapshots that lack one commit and include a later one.
+    pub(super) reordered: Vec<Snapshot>,
+}
+
+impl Database {
+    pub(super) fn new(stream: Stream) -> Self {
+        let empty = || Transaction {
+            edits: Vec::new(),
+            is_listed: true,
+            is_visible: true,
+            state: Rc::default(),
+        };
+        Self {
+            stream,
+            log: vec![empty(), empty()],
+            delivered: 1,
+            reordered: Vec::new(),
+        }
+    }
+
+    pub(super) fn head(&self) -> u64 {
+        self.log.len() as u64 - 1
+    }
+
+    pub(super) fn state(&self, seq: u64) -> &Rc<State> {
+        &self.log[seq as usize].state
+    }
+
+    pub(super) fn commit(&mut self, writes: &[Write], is_listed: bool, is_visible: bool) {
+        let mut state = State::clone(self.state(self.head()));
+        let mut edits = Vec::new();
+        for write in writes {
+            if let Some(edit) = Edit::of(write, &state) {
+                edit.apply(&mut state);
+                edits.push(edit);
+            }
+        }
+        // A transaction holds its row locks until it is visible.
+        let locked = BTreeSet::from_iter(edits.iter().flat_map(Edit::keys));
+        for earlier in self.log.iter_mut().filter(|earlier| !earlier.is_visible) {
+            let mut keys = earlier.edits.iter().flat_map(Edit::keys);
+            earlier.is_visible = keys.any(|key| locked.contains(&key));
+        }
+        self.log.push(Transaction {
+            edits,
+            is_listed,
+            is_visible: is_visible || self.stream == Stream::Sqlite,
+            state: state.into(),
+        });
+    }
+
+    pub(super) fn reveal(&mut self, number: usize) {
+        let mut hidden = Vec::from_iter(self.log.iter_mut().filter(|logged| !logged.is_visible));
+        let index = number % hidden.len().max(1);
+        if let Some(transaction) = hidden.get_mut(index) {
+            transaction.is_visible = true;
+        }
+    }
+
+    /// Takes a snapshot, which includes at least the commits up to `floor`.
+    pub(super) fn snapshot(&mut self, floor: u64) -> Snapshot {
+        for transaction in &mut self.log[..=floor as usize] {
+            transaction.is_visible = true;
+        }
+        let last = self
+            .log
+            .iter()
+            .rposition(|logged| logged.is_visible)
+            .unwrap();
+        let hidden =
+            Vec::from_iter((0..last as u32).filter(|seq| !self.log[*seq as usize].is_visible));
+        let mut snapshot = Snapshot {
+            state: self.log[last].state.clone(),
+            visibility: match self.stream {
+                Stream::Sqlite => Visibility::UpTo(last as u64),
+                _ => Visibility::Transactions {
+                    xmax: last as u32 + 1,
+                    in_progress: hidden.clone(),
+                },
+            },
+            last: last as u64,
+        };
+        if let Some(first) = hidden.first().map(|seq| *seq as usize) {
+            let mut state = State::clone(&self.log[first - 1].state);
+            for transaction in self.log[first..].iter().filter(|logged| logged.is_visible) {
+                transaction
+                    .edits
+                    .iter()
+                    .for_each(|edit| edit.apply(&mut state));
+            }
+            snapshot.state = state.into();
+            self.reordered.push(snapshot.clone());
+        }
+        snapshot
+    }
+
+    /// Takes the commits that follow the delivered ones, up to the position `last`.
+    pub(super) fn deliver(&mut self, last: u64) -> Vec<Commit> {
+        let pending = self.delivered + 1..=last.min(self.head());
+        self.delivered = self.delivered.max(*pending.end());
+        match self.stream {
+            _ if pending.is_empty() => Vec::new(),
+            Stream::Sqlite => vec![self.net_effect(*pending.start(), *pending.end())],
+            _ => pending.map(|seq| self.decoded(seq)).collect(),
+        }
+    }
+
+    fn net_effect(&self, first: u64, last: u64) -> Commit {
+        let merged = &self.log[first as usize..=last as usize];
+        let invalidated = BTreeSet::from_iter(merged.iter().flat_map(Transaction::invalidated));
+        let edits = merged.iter().flat_map(|transaction| &transaction.edits);
+        let keys = edits
+            .filter(|edit| !invalidated.contains(&edit.table))
+            .flat_map(Edit::keys);
+        let change = |key: (TableId, Row)| Change {
+            table: key.0,
+            row: self.state(last).get(&key).map(|row| Row::clone(row)),
+            old_key: Some(key.1),
+            old_row: None,
+        };
+        let changes = BTreeSet::from_iter(keys).into_iter().map(change).collect();
+        Commit {
+            seq: last,
+            xid: 0,
+            changes,
+            invalidated,
+        }
+    }
+
+    fn decoded(&self, seq: u64) -> Commit {
+        let transaction = &self.log[seq as usize];
+        let invalidated = BTreeSet::from_iter(transaction.invalidated());
+        let change = |edit: &Edit| {
+            let mut row = edit.new.as_deref().cloned();
+            for (new, old) in row
+                .iter_mut()
+                .flatten()
+                .zip(edit.old.iter().flat_map(|old| old.iter()))
+            {
+                // This text stands for a large one.
+                if *old == "b".into() && new == old {
+                    *new = Value::Unchanged;
+                }
+            }
+            Change {
+                table: edit.table,
+                old_key: edit.old.as_ref().map(|old| key(edit.table, old).1),
+                old_row: edit
+                    .old
+                    .as_deref()
+                    .cloned()
+                    .filter(|_| self.stream == Stream::PostgresWithOldRows),
+                row,
+            }
+        };
+        let listed = transaction
+            .edits
+            .iter()
+            .filter(|edit| !invalidated.contains(&edit.table));
+        Commit {
+            seq,
+            xid: seq as u32,
+            changes: listed.map(change).collect(),
+            invalidated,
+        }
+    }
+}
+
+impl Transaction {
+    fn invalidated(&self) -> impl Iterator<Item = TableId> {
+        let tables = self.edits.iter().map(|edit| edit.table);
+        tables.filter(|table| !self.is_listed || catalog().tables[*table].key.is_empty())
+    }
+}
+
+impl Edit {
+    /// Returns `None` if the write finds no row, or would repeat a key.
+    fn of(write: &Write, state: &State) -> Option<Self> {
+        let (Write::Put(name, values)
+        | Write::Update(name, values, ..)
+        | Write::Delete(name, values)) = write;
+        let table = catalog()
+            .tables
+            .iter()
+            .position(|table| table.name == *name)
+            .unwrap();
+        let values = Row::from_iter(values.iter().map(from_json));
+        // In a table without a key, the empty key finds the first row.
+        let find = |wanted: &Row| {
+            let ((found, key), row) = state.range((table, wanted.clone())..).next()?;
+            (*found == table && key.starts_with(wanted)).then(|| row.clone())
+        };
+        let (old, new) = match write {
+            Write::Put(..) => (find(&key(table, &values).1), Some(values)),
+            Write::Delete(..) => (Some(find(&values)?), None),
+            Write::Update(_, _, column, value) => {
+                let old = find(&values)?;
+                let columns = &catalog().tables[table].columns;
+                let mut new = Row::clone(&old);
+                new[columns
+                    .iter()
+                    .position(|known| known.name == *column)
+                    .unwrap()] = from_json(value);
+                if key(table, &new) != key(table, &old) && state.contains_key(&key(table, &new)) {
+                    return None;
+                }
+                (Some(old), Some(new))
+            }
+        };
+        Some(Self {
+            table,
+            old,
+            new: new.map(Rc::new),
+        })
+    }
+
+    fn keys(&self) -> impl Iterator<Item = (TableId, Row)> {
+        self.old
+            .iter()
+            .chain(&self.new)
+            .map(|row| key(self.table, row))
+    }
+
+    fn apply(&self, state: &mut State) {
+        if let Some(old) = &self.old {
+            state.remove(&key(self.table, old));
+        }
+        state.extend(
+            self.new
+                .iter()
+                .map(|new| (key(self.table, new), new.clone())),
+        );
+    }
+}
+
+/// All columns identify a row of a table without a key.
+fn key_columns(table: &Table) -> impl Iterator<Item = usize> {
+    (0..table.columns.len()).filter(|column| table.key.is_empty() || table.key.contains(column))
+}
+
+fn key(table: TableId, row: &Row) -> (TableId, Row) {
+    let columns = key_columns(&catalog().tables[table]);
+    (table, columns.map(|column| row[column].clone()).collect())
+}
+
+/// Evaluates SQL on any state.
+pub(super) struct Sqlite {
+    connection: Connection,
+    loaded: Rc<State>,
+    /// For each table, the statements that delete and insert a row.
+    writes: Vec<[String; 2]>,
+}
+
+impl Sqlite {
+    pub(super) fn new() -> Self {
+        let connection = Connection::open_in_memory().unwrap();
+        connection.set_prepared_statement_cache_capacity(4_096);
+        connection.execute_batch(SCHEMA).unwrap();
+        connection.execute_batch("begin").unwrap();
+        let writes = catalog().tables.iter().map(|table| {
+            let tests =
+                key_columns(table).map(|column| format!("{} is ?", table.columns[column].name));
+            [
+                format!(
+                    "delete from {} where {}",
+                    table.name,
+                    Vec::from_iter(tests).join(" and ")
+                ),
+                format!(
+                    "insert into {} values ({})",
+                    table.name,
+                    vec!["?"; table.columns.len()].join(",")
+                ),
+            ]
+        });
+        Self {
+            connection,
+            loaded: Rc::default(),
+            writes: writes.collect(),
+        }
+    }
+
+    pub(super) fn select(&mut self, state: &Rc<State>, sql: &str, params: &[Value]) -> Vec<Row> {
+        self.load(state);
+        let mut statement = self.connection.prepare_cached(sql).expect(sql);
+        let width = statement.column_count();
+        let params = params_from_iter(params.iter().take(statement.parameter_count()).map(to_sql));
+        let rows = statement.query_map(params, |row| {
+            Ok((0..width)
+                .map(|column| from_sql(row.get_ref_unwrap(column)))
+                .collect())
+        });
+        rows.unwrap().map(Result::unwrap).collect()
+    }
+
+    fn load(&mut self, state: &Rc<State>) {
+        let loaded = std::mem::replace(&mut self.loaded, state.clone());
+        if Rc::ptr_eq(&loaded, state) {
+            return;
+        }
+        let lacks =
+            |state: &State, key, row| state.get(key).is_none_or(|own| !Rc::ptr_eq(own, row));
+        let gone = loaded.iter().filter(|(key, row)| lacks(state, *key, *row));
+        let added = state.iter().filter(|(key, row)| lacks(&loaded, *key, *row));
+        let deletes = gone.map(|((table, key), _)| (&self.writes[*table][0], key));
+        let inserts = added.map(|((table, _), row)| (&self.writes[*table][1], &**row));
+        for (sql, values) in deletes.chain(inserts) {
+            let mut statement = self.connection.prepare_cached(sql).unwrap();
+            // U+FFFD stands for text that is not UTF-8, which a lookup cannot find again.
+            let params = values.iter().map(|value| match value {
+                Value::Text(text) if &**text == "\u{fffd}" => {
+                    ToSqlOutput::Borrowed(ValueRef::Text(b"\xff"))
+                }
+                value => to_sql(value),
+            });
+            assert_eq!(statement.execute(params_from_iter(params)).unwrap(), 1);
+        }
+    }
+}
+
+pub(super) fn from_json(json: &Json) -> Value {
+    match json {
+        Json::String(text) => text.as_str().into(),
+        Json::Number(number) => number
+            .as_i64()
+            .map_or_else(|| Value::Float(number.as_f64().unwrap()), Value::Int),
+        _ => Value::Null,
+    }
+}
+
+fn to_sql(value: &Value) -> ToSqlOutput<'_> {
+    ToSqlOutput::Borrowed(match value {
+        Value::Int(int) => ValueRef::Integer(*int),
+        Value::Float(float) => ValueRef::Real(*float),
+        Value::Text(text) => ValueRef::Text(text.as_bytes()),
+        _ => ValueRef::Null,
+    })
+}
+
+fn from_sql(value: ValueRef<'_>) -> Value {
+    match value {
+        ValueRef::Integer(int) => Value::Int(int),
+        ValueRef::Real(float) => Value::Float(float),
+        ValueRef::Text(text) => Value::Text(String::from_utf8_lossy(text).into()),
+        _ => Value::Null,
+    }
+}

@@ -1,0 +1,333 @@
+//! Executes the steps of one schedule. It uses the matcher as the `rows` crate does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use database::{Error, ResumeId, Saved, Visibility};
+
+use super::Costs;
+use super::database::{Database, Snapshot, Sqlite};
+use super::schedule::{Failure, Schedule, Step};
+use super::subscriber::{Subscriber, Truth};
+use super::workload::PLANNED;
+use crate::{Event, History, Limits, Matcher, Observer, Round, Work, fault};
+
+/// Without further commits, all work ends within this many rounds of each result.
+const SETTLE_PASSES_MAX: usize = 20;
+
+/// What a round's statements are said to take, which sets the size of batches.
+const READ_DURATION: Duration = Duration::from_millis(1);
+
+pub(super) struct Run<'a> {
+    schedule: &'a Schedule,
+    sqlite: &'a mut Sqlite,
+    costs: &'a mut Costs,
+    limits: Limits,
+    matcher: Matcher,
+    database: Database,
+    now: Instant,
+    rounds: Vec<Running>,
+    subscribers: Vec<Subscriber>,
+    store: BTreeMap<ResumeId, Saved>,
+    repairs: Arc<Repairs>,
+    /// True once a round or the stream has failed, after which a subscription may end.
+    has_failures: bool,
+}
+
+struct Running {
+    lane: Arc<str>,
+    round: Round,
+    stage: Stage,
+}
+
+enum Stage {
+    /// Its snapshot must include the commits up to this position.
+    Dispatched(u64),
+    /// It waits for the stream to pass its snapshot.
+    Waiting(Snapshot),
+    Reading(Snapshot),
+}
+
+/// True once the sampling check has found a difference.
+#[derive(Debug, Default)]
+struct Repairs(AtomicBool);
+
+impl Observer for Repairs {
+    fn observe(&self, event: Event<'_>) {
+        self.0
+            .fetch_or(matches!(event, Event::Repaired(_)), Ordering::Relaxed);
+    }
+}
+
+impl<'a> Run<'a> {
+    pub(super) fn new(
+        schedule: &'a Schedule,
+        sqlite: &'a mut Sqlite,
+        costs: &'a mut Costs,
+    ) -> Self {
+        let mut limits = Limits::default();
+        limits.database.connections = schedule.setup.connections;
+        limits.database.transaction_bytes = schedule.setup.transaction_bytes;
+        Self {
+            schedule,
+            sqlite,
+            costs,
+            matcher: Matcher::new(limits.clone()),
+            limits,
+            database: Database::new(schedule.setup.stream),
+            now: Instant::now(),
+            rounds: Vec::new(),
+            subscribers: Vec::new(),
+            store: BTreeMap::new(),
+            repairs: Arc::default(),
+            has_failures: false,
+        }
+    }
+
+    pub(super) fn execute(mut self) -> Result<(), String> {
+        self.start_stream();
+        for step in &self.schedule.steps {
+            self.step(step)?;
+            self.verify()?;
+        }
+
+        self.settle()
+    }
+
+    fn step(&mut self, step: &Step) -> Result<(), String> {
+        let round = |number: &usize| number.checked_rem(self.rounds.len());
+        let subscriber = |number: &usize| number.checked_rem(self.subscribers.len());
+        match step {
+            Step::Commit {
+                writes,
+                is_listed,
+                is_visible,
+            } => self.database.commit(writes, *is_listed, *is_visible),
+            Step::Reveal(number) => self.database.reveal(*number),
+            Step::Deliver(count) => self.deliver(self.database.delivered + *count as u64)?,
+            Step::ToggleStream if self.matcher.is_running() => {
+                self.has_failures = true;
+                self.matcher.stop();
+            }
+            Step::ToggleStream => self.start_stream(),
+            Step::Dispatch => self.dispatch(),
+            Step::Advance(number) if let Some(index) = round(number) => _ = self.advance(index)?,
+            Step::Complete(number) if let Some(index) = round(number) => {
+                while self.advance(index)? {}
+            }
+            Step::Fail(number, failure) if let Some(index) = round(number) => {
+                self.fail(index, *failure)
+            }
+            Step::Settle => self.settle()?,
+            Step::Subscribe {
+                query,
+                param,
+                user,
+                is_slow,
+            } => {
+                let planned = &PLANNED[query.as_str()];
+                let query = if self.schedule.setup.is_clustered {
+                    &planned.clustered
+                } else {
+                    &planned.query
+                };
+                self.subscribers
+                    .push(Subscriber::new(query.clone(), *param, *user, *is_slow));
+                self.toggle_subscriber(self.subscribers.len() - 1);
+            }
+            Step::Read(number) if let Some(index) = subscriber(number) => self.read(index)?,
+            Step::ToggleSubscriber(number) if let Some(index) = subscriber(number) => {
+                self.toggle_subscriber(index)
+            }
+            Step::Save => {
+                let unsaved = self.matcher.take_unsaved().into_iter();
+                self.store
+                    .extend(unsaved.map(|(id, (output, is_live))| (id, output.saved(is_live))));
+            }
+            Step::Check(number) => self.matcher.check_one(*number),
+            Step::Wait(millis) => {
+                self.now += Duration::from_millis(*millis);
+                self.matcher.sweep(self.now);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn start_stream(&mut self) {
+        let head = self.database.head();
+        self.database.snapshot(head);
+        self.database.delivered = head;
+        self.matcher
+            .start("d", self.schedule.setup.is_clustered, head);
+    }
+
+    fn deliver(&mut self, last: u64) -> Result<(), String> {
+        if self.matcher.is_running() {
+            for commit in self.database.deliver(last) {
+                self.matcher.commit(commit, self.now);
+                self.verify()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn toggle_subscriber(&mut self, index: usize) {
+        let subscriber = &mut self.subscribers[index];
+        if subscriber.output.is_some() {
+            subscriber.leave();
+        } else {
+            subscriber.join(&mut self.matcher, self.repairs.clone());
+        }
+    }
+
+    fn dispatch(&mut self) {
+        // A shape is read only while a request waits for it.
+        let outputs = self
+            .subscribers
+            .iter()
+            .flat_map(|subscriber| &subscriber.output);
+        let _waiters = Vec::from_iter(outputs.map(|output| output.waiter()));
+        let same_plan = |query: &Arc<_>| Ok(Some(Arc::clone(query)));
+        while let Some((lane, Work::Round(round))) = self.matcher.next_work(self.now, same_plan) {
+            let stage = Stage::Dispatched(self.database.delivered);
+            self.rounds.push(Running { lane, round, stage });
+        }
+    }
+
+    /// Takes the next step of a round. Returns false if that has ended it.
+    fn advance(&mut self, index: usize) -> Result<bool, String> {
+        if let Stage::Waiting(snapshot) = &self.rounds[index].stage {
+            // SQLite's stream reports all that is committed, which can be more than the snapshot.
+            let is_merged = snapshot.visibility == Visibility::UpTo(snapshot.last);
+            if self.database.delivered < snapshot.last {
+                self.deliver(if is_merged { u64::MAX } else { snapshot.last })?;
+            }
+        }
+        let Running { lane, round, stage } = &mut self.rounds[index];
+        match stage {
+            Stage::Dispatched(floor) => {
+                for (id, resume_id) in &round.to_restore {
+                    let pending = self.matcher.unsaved().get(resume_id);
+                    let pending = pending.map(|(output, _)| output.saved(false));
+                    let Some(saved) = pending.as_ref().or_else(|| self.store.get(resume_id)) else {
+                        continue;
+                    };
+                    round.restored.extend(
+                        History::decode(&saved.data).map(|history| (*id, (history, saved.until))),
+                    );
+                }
+                *stage = Stage::Waiting(self.database.snapshot(*floor));
+            }
+            Stage::Waiting(snapshot) => {
+                let Some(commits) = self.matcher.commits_since(round) else {
+                    self.finish(index, Err(fault::interrupted()));
+                    return Ok(false);
+                };
+                round.start(&commits, &snapshot.visibility);
+                *stage = Stage::Reading(snapshot.clone());
+            }
+            Stage::Reading(snapshot) => {
+                let statements = round.statements(&self.limits);
+                if statements.is_empty() {
+                    let visibility = snapshot.visibility.clone();
+                    self.finish(index, Ok(visibility));
+                    return Ok(false);
+                }
+                let results = Vec::from_iter(statements.iter().map(|(_, statement)| {
+                    self.sqlite
+                        .select(&snapshot.state, &statement.sql, &statement.params)
+                }));
+                let [statement_count, row_count] = self.costs.entry(lane.to_string()).or_default();
+                *statement_count += results.len() as u64;
+                *row_count += results.iter().map(Vec::len).sum::<usize>() as u64;
+                round.advance(results, &self.limits);
+            }
+        }
+        Ok(true)
+    }
+
+    fn fail(&mut self, index: usize, failure: Failure) {
+        let error = match failure {
+            Failure::Unavailable => Error::Unavailable("simulated".into()),
+            Failure::Locked => Error::Locked,
+            Failure::Timeout => Error::Timeout,
+            Failure::Sql => Error::Sql("simulated".into()),
+        };
+        self.has_failures = true;
+        self.finish(index, Err(error));
+    }
+
+    fn finish(&mut self, index: usize, outcome: Result<Visibility, Error>) {
+        let Running { lane, round, .. } = self.rounds.remove(index);
+        let outcome = outcome.map(|visibility| (visibility, READ_DURATION));
+        self.matcher.finish_round(round, &outcome, self.now);
+        self.matcher.release(&lane);
+    }
+
+    /// Requires that every subscriber reaches the last commit, once nothing else happens.
+    fn settle(&mut self) -> Result<(), String> {
+        if !self.matcher.is_running() {
+            self.start_stream();
+        }
+        self.deliver(u64::MAX)?;
+        for _ in 0..SETTLE_PASSES_MAX {
+            self.dispatch();
+            if self.rounds.is_empty() && self.matcher.stale_count() == 0 {
+                return self.require_head();
+            } else if self.rounds.is_empty() {
+                self.now = self
+                    .matcher
+                    .next_timer(self.now)
+                    .ok_or("a stale result is not queued")?;
+            }
+            while !self.rounds.is_empty() {
+                while self.advance(0)? {}
+                self.verify()?;
+            }
+        }
+        Err("the matcher keeps reading, although nothing changes".to_owned())
+    }
+
+    fn require_head(&mut self) -> Result<(), String> {
+        let head = self.database.head();
+        for index in 0..self.subscribers.len() {
+            self.read(index)?;
+            let subscriber = &self.subscribers[index];
+            if subscriber.output.is_some() && subscriber.verified != head {
+                return Err(format!(
+                    "subscriber {index} stays at {} of {head}",
+                    subscriber.verified
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the subscribers read that are not slow.
+    fn verify(&mut self) -> Result<(), String> {
+        for index in 0..self.subscribers.len() {
+            if !self.subscribers[index].is_slow {
+                self.read(index)?;
+            }
+        }
+        if self.repairs.0.load(Ordering::Relaxed) {
+            return Err("the sampling check has repaired a result".to_owned());
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, index: usize) -> Result<(), String> {
+        let subscriber = &mut self.subscribers[index];
+        subscriber.read(&mut Truth {
+            database: &self.database,
+            sqlite: self.sqlite,
+        })?;
+        match subscriber.failure {
+            Some(code) if !self.has_failures => Err(format!("a subscription ended with {code:?}")),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Channel policies that query the database.
+//!
+//! Each is a live query that has a row while it grants access. A subscriber's reader holds back
+//! each batch until that result includes every commit that the batch can depend on:
+//!
+//! ```text
+//! commit 11   removes Ann from the team and adds a task: her result becomes stale at 10
+//!             the task is published on the topic; Bob's result is not stale, so he receives it
+//!             Ann's reader holds it back
+//!             her result is read: it has no row, so her subscription ends without the task
+//! ```
+//!
+//! During an outage every result is stale, so nothing is delivered.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use auth::Claims;
+use channels::{PolicyQueries, Question, Refusal, Right, Topic, Verdict};
+use feed::{Outlet, Token};
+use matcher::{Caller, OutputGuard, OutputReader};
+use source::{Access, Batch, BoxFuture, Code, Fault, ReadStatus, Reader, ShareKey, Since};
+use wire::Cursor;
+
+use crate::service::Rows;
+use crate::shared::Shared;
+
+/// Decides single requests. The reference is weak, because a task of [`Shared`] owns the hub.
+pub(crate) struct Evaluator(pub(crate) Weak<Shared>);
+
+impl PolicyQueries for Evaluator {
+    fn decide(&self, question: &Question, claims: &Claims) -> BoxFuture<Verdict> {
+        let Some(shared) = self.0.upgrade() else {
+            return Box::pin(std::future::ready(Verdict::Undecided));
+        };
+        let acquired = acquire(&shared, question.right(), question.topic(), claims);
+        Box::pin(async move {
+            let decision = async { require(&Rows(shared), acquired?).await };
+            match decision.await.map_err(|fault| fault.code) {
+                Ok(()) => Verdict::Allowed,
+                Err(Code::NotPermitted | Code::BadParameter) => Verdict::Denied,
+                Err(_) => Verdict::Undecided,
+            }
+        })
+    }
+
+    fn sync(&self) -> BoxFuture<()> {
+        // During an outage, readers hold back everything anyway. During a sleep there are none.
+        let is_running = |shared: &Arc<Shared>| {
+            shared.sleep.is_awake() && shared.status.borrow().error.is_none()
+        };
+        let shared = self.0.upgrade().filter(is_running);
+        Box::pin(async move {
+            if let Some(shared) = shared {
+                drop(shared.sync_in_task().await);
+            }
+        })
+    }
+}
+
+/// Returns the result of a topic's policy for `claims`, and true if it is new.
+pub(crate) fn acquire(
+    shared: &Shared,
+    right: Right,
+    topic: &Topic,
+    claims: &Claims,
+) -> Result<(OutputGuard, bool), Fault> {
+    let stream = shared.stream()?;
+    let name = format!("{}#{}", topic.declaration().name(), right.key());
+    let query = stream.schema.queries.get(&name).ok_or(Refusal::Undecided)?;
+    let inputs = &query.plan.inputs;
+    let mut params = topic.params().clone();
+    if inputs.normalize(&mut params).is_err() || !query.plan.callers.admits(claims, Some(&params)) {
+        return Err(Refusal::NotPermitted.into());
+    }
+    let bound = inputs
+        .bind(claims, &params)
+        .map_err(|_| Refusal::NotPermitted)?;
+    shared.acquire(query, bound, Caller::of(claims))
+}
+
+/// Fails unless an acquired policy grants access after every earlier commit.
+pub(crate) async fn require(rows: &Rows, acquired: (OutputGuard, bool)) -> Result<(), Fault> {
+    let (is_granted, _) = rows.current(acquired).await?.has_rows()?;
+    is_granted
+        .then_some(())
+        .ok_or_else(|| Refusal::NotPermitted.into())
+}
+
+/// The results of a subscription's policies, for those of its topics that have one with a query.
+#[derive(Clone, Debug)]
+pub(crate) struct Permissions {
+    head: Arc<AtomicU64>,
+    /// Each with the index of its scope.
+    outputs: Vec<(usize, OutputGuard)>,
+}
+
+impl Permissions {
+    pub(crate) fn new(
+        shared: &Shared,
+        topics: &[(usize, Topic)],
+        claims: &Claims,
+    ) -> Result<Self, Fault> {
+        let mut outputs = Vec::new();
+        for (scope, topic) in topics {
+            if topic.has_policy_query(Right::Join) {
+                outputs.push((*scope, acquire(shared, Right::Join, topic, claims)?.0));
+            }
+        }
+        Ok(Self {
+            head: shared.head.clone(),
+            outputs,
+        })
+    }
+
+    /// True if all grant access now, and false if that is not known yet.
+    pub(crate) fn check(&self) -> Result<bool, Code> {
+        self.check_at(u64::MAX)
+    }
+
+    /// The scopes whose policy denies access.
+    pub(crate) fn denied(&self) -> impl Iterator<Item = usize> {
+        let outputs = self.outputs.iter();
+        outputs
+            .filter(|(_, output)| grants(output, 0) == Err(Code::NotPermitted))
+            .map(|(scope, _)| *scope)
+    }
+
+    /// Narrows a cohort to the subscribers with the same results.
+    pub(crate) fn share_key(&self, channel: ShareKey) -> ShareKey {
+        if self.outputs.is_empty() {
+            return channel;
+        }
+        let ids = Vec::from_iter(self.outputs.iter().map(|(_, output)| output.id));
+        let mut key = ShareKey::new(channel.scopes.iter().cloned(), (channel.clone(), ids));
+        key.min_gap = channel.min_gap;
+        key
+    }
+
+    /// Makes `inner` deliver only while all grant access.
+    pub(crate) fn guard(&self, inner: Box<dyn Reader>, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        if self.outputs.is_empty() {
+            return inner;
+        }
+        let wakers = self
+            .outputs
+            .iter()
+            .map(|(_, output)| output.open(&Since::Head, outlet).0);
+        Box::new(GuardedReader {
+            inner,
+            permissions: self.clone(),
+            wakers: wakers.collect(),
+            held: None,
+        })
+    }
+
+    fn check_at(&self, seq: u64) -> Result<bool, Code> {
+        self.outputs
+            .iter()
+            .try_fold(true, |all, (_, output)| Ok(grants(output, seq)? && all))
+    }
+}
+
+/// True if a policy grants access at the position `seq` or later, and false if that is not known.
+fn grants(output: &OutputGuard, seq: u64) -> Result<bool, Code> {
+    match output.has_rows()? {
+        (_, Some(0)) => Ok(false),
+        (false, _) => Err(Code::NotPermitted),
+        // Not `>=`: during an outage, a result is stale at the head.
+        (true, stale_at) => Ok(stale_at.is_none_or(|position| position > seq)),
+    }
+}
+
+#[derive(Debug)]
+struct GuardedReader {
+    inner: Box<dyn Reader>,
+    permissions: Permissions,
+    /// They are never read: they only wake this reader when a result changes.
+    wakers: Vec<OutputReader>,
+    held: Option<Box<Held>>,
+}
+
+/// A read that waits for a policy.
+#[derive(Debug)]
+struct Held {
+    batch: Batch,
+    status: ReadStatus,
+    /// The channel's position before it.
+    before: Cursor,
+    /// The database's position after it.
+    seq: u64,
+}
+
+impl Reader for GuardedReader {
+    fn read(&mut self, access: &Access, batch: &mut Batch) -> ReadStatus {
+        let held = match self.held.take() {
+            Some(held) => held,
+            None => {
+                let before = self.inner.position();
+                let status = self.inner.read(access, batch);
+                let seq = self.permissions.head.load(Ordering::Acquire);
+                match self.permissions.check_at(seq) {
+                    Ok(is_granted) if is_granted || batch.span().is_none() => return status,
+                    _ => Box::new(Held {
+                        batch: std::mem::take(batch),
+                        status,
+                        before,
+                        seq,
+                    }),
+                }
+            }
+        };
+        let verdict = self.permissions.check_at(held.seq);
+        if verdict != Ok(true) {
+            // It is kept after an error too, so that a retry resumes before it.
+            self.held = Some(held);
+            return verdict.map_or_else(ReadStatus::Denied, |_| ReadStatus::Idle);
+        }
+        *batch = held.batch;
+        match held.status {
+            // The channel's wake-ups were ignored in the meantime.
+            ReadStatus::Idle => ReadStatus::More,
+            status => status,
+        }
+    }
+
+    fn position(&self) -> Cursor {
+        self.held
+            .as_ref()
+            .map_or_else(|| self.inner.position(), |held| held.before.clone())
+    }
+
+    fn prefetch(&mut self) {
+        self.inner.prefetch();
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        let wakers = self.wakers.iter().flat_map(Reader::tokens);
+        wakers.chain(self.inner.tokens()).collect()
+    }
+}

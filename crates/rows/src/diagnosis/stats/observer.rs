@@ -1,0 +1,104 @@
+//! Turns the matcher's events into statistics, metrics and log lines.
+
+use std::time::Instant;
+
+use database::Error;
+use matcher::{Event, Observer, Query, Role};
+use source::Code;
+use sql::Template;
+use tracing::{debug, warn};
+
+use super::recorder::{Example, Recorder};
+use crate::diagnosis::redact::redact;
+use crate::fault;
+
+const REPAIRED: &str = "repaired a result that differed from the database; check that the query's \
+    LIMITs and aggregates have a complete ORDER BY and that its IMMUTABLE functions read no table, \
+    and otherwise report this as a bug";
+
+impl Observer for Recorder {
+    fn observe(&self, event: Event<'_>) {
+        let metrics = &self.metrics;
+        match event {
+            Event::Added(role) => {
+                metrics.results.inc_by((role == Role::Direct).into());
+                self.add_result(role);
+            }
+            Event::Removed(role) => {
+                metrics.results.dec_by((role == Role::Direct).into());
+                self.remove_result(role);
+            }
+            Event::Subscribed => self.add_subscriber(),
+            Event::Unsubscribed => self.remove_subscriber(),
+            Event::MadeStale {
+                table,
+                role,
+                count,
+                now,
+            } => self.record_commit(table, count, role, now),
+            Event::RoundEnded {
+                query,
+                inputs,
+                count,
+                elapsed,
+                now,
+            } => {
+                self.record_time(&query.plan.select.sql, count, elapsed, now);
+                if let Some(inputs) = inputs {
+                    self.offer_example(Example::new(query, inputs, elapsed / count as u32, now));
+                }
+            }
+            Event::Read {
+                has_changed,
+                table,
+                lag,
+            } => {
+                metrics.reads.inc();
+                self.record_read(has_changed, table, lag);
+            }
+            Event::Checked => _ = metrics.checks.inc(),
+            Event::Repaired(query) => {
+                metrics.repairs.inc();
+                warn!(name = query.name, "{REPAIRED}");
+            }
+            Event::Overflowed => _ = metrics.overflows.inc(),
+            Event::TraceFailed {
+                query,
+                error,
+                template,
+            } => {
+                let error = redact(error, &[&template.sql]);
+                debug!(
+                    name = query.name,
+                    error, "reading a result again without a trace"
+                );
+            }
+            Event::Untraced => _ = metrics.untraced.inc(),
+            Event::Failed {
+                query,
+                error,
+                template,
+                now,
+            } => self.report_failure(query, error, template, now),
+        }
+    }
+}
+
+impl Recorder {
+    fn report_failure(
+        &self,
+        query: &Query,
+        error: &Error,
+        template: Option<&Template>,
+        now: Instant,
+    ) {
+        self.metrics.failures.inc();
+        self.record_failure(error);
+        if self.should_log(error, now) {
+            let templates = template.as_slice();
+            let fault =
+                matcher::fault::failed(error, Code::QueryFailed, &query.plan.inputs, templates);
+            fault::log(&fault, error, &query.name, templates);
+        }
+    }
+}

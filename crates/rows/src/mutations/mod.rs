@@ -1,0 +1,496 @@
+//! Runs mutations: SQL in one transaction, or an HTTP action in the application.
+
+pub(crate) mod full;
+pub(crate) mod outbox;
+mod publish;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
+
+use auth::Claims;
+use channels::{ChannelSource, Payload};
+use database::{Error, Render, Row, Statement, Write, Written};
+use matcher::{key_parts, write_row};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
+use source::{Access, BoxFuture, Code, Fault, RETRY_SOON};
+use sql::Params;
+use wire::{ChannelScope, ContentHash};
+
+use crate::fault;
+use crate::mutations::outbox::Claim;
+use crate::mutations::publish::{Events, publish, reports_gaps};
+use crate::schema::{Mutation, Schema, placeholder};
+use crate::service::Rows;
+use crate::shared::Shared;
+
+/// How long a server that dies during an action blocks its key. An action times out before this.
+const ACTION_LOCK: Duration = Duration::from_secs(60);
+
+/// Posts a JSON body to the application, and returns its JSON response, if any.
+pub trait Action:
+    FnOnce(http::Uri, String) -> BoxFuture<Result<Option<Box<RawValue>>, Fault>>
+{
+}
+
+impl<F: FnOnce(http::Uri, String) -> BoxFuture<Result<Option<Box<RawValue>>, Fault>>> Action for F {}
+
+/// One call of a mutation.
+#[derive(Debug)]
+pub struct MutationRequest {
+    /// The mutation.
+    pub name: String,
+    /// Its parameters.
+    pub params: Params,
+    /// The caller.
+    pub claims: Arc<Claims>,
+    /// The current grants.
+    pub access: Access,
+    /// The idempotency key, qualified by the caller.
+    pub key: Option<String>,
+    /// Where its events are published.
+    pub channels: Option<ChannelSource>,
+}
+
+/// The response to a mutation.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Mutated {
+    /// A live query includes the write once it reaches this position. Null if the change stream
+    /// is not running.
+    pub cursor: Option<String>,
+    /// The database's transaction ID. Null for an action that does not return one.
+    pub txid: Option<u64>,
+    /// The changed records, by entity.
+    #[serde(default)]
+    pub records: BTreeMap<String, Vec<KeyedRow>>,
+    /// True if `records` is empty because the rows exceeded `limits.queries.result_bytes`. The
+    /// write has committed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub records_omitted: bool,
+    /// The JSON response of an action.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<Box<RawValue>>,
+    /// True if an earlier request with the same key made the write.
+    #[serde(skip)]
+    pub is_repeated: bool,
+}
+
+/// What is stored with an idempotency key, beside the members of the response.
+#[derive(Serialize, Deserialize)]
+struct Stored<T> {
+    written_at: SystemTime,
+    #[serde(flatten)]
+    response: T,
+}
+
+/// A row and its key.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct KeyedRow {
+    /// The values that identify the row.
+    pub key: Vec<String>,
+    /// The row is at least as new as this position.
+    #[serde(default)]
+    pub version: u64,
+    /// The columns, or null for a deleted record.
+    pub row: Option<Box<RawValue>>,
+}
+
+impl Rows {
+    /// Fails if no parameters would let the caller run the mutation `name`.
+    pub fn check_mutation(
+        &self,
+        name: &str,
+        claims: &Claims,
+        access: &Access,
+    ) -> Result<(), Fault> {
+        find(&self.0.stream()?.schema, name, claims, access).map(drop)
+    }
+
+    /// Authorises and runs a mutation. Dropping the future may lose its events.
+    pub async fn mutate(
+        &self,
+        request: MutationRequest,
+        action: impl Action,
+    ) -> Result<Mutated, Fault> {
+        // The schema may have changed during a sleep, but only a permitted caller ends one.
+        self.check_mutation(&request.name, &request.claims, &request.access)?;
+        let _awake = self.0.sleep.wake().await?;
+        self.run_mutation(request, action).await
+    }
+
+    async fn run_mutation(
+        &self,
+        mut request: MutationRequest,
+        action: impl Action,
+    ) -> Result<Mutated, Fault> {
+        let schema = self.0.stream()?.schema.clone();
+        let mutation = authorize(&schema, &mut request)?;
+        let bound = mutation
+            .plan
+            .inputs
+            .bind(&request.claims, &request.params)
+            .map_err(fault::unbound)?;
+        let body = serde_json::to_string(&request.params).map_err(|_| Code::Internal)?;
+        let events = events(&mutation, &request, &body)?;
+        let mut identity = json!([request.name, body]);
+        if request.claims.subject().is_none() && !request.claims.is_anonymous() {
+            // These callers share their keys, so the claims in use must tell them apart.
+            identity = json!([identity, key_parts(bound.iter().flatten())]);
+        }
+        let digest = ContentHash::of(identity.to_string().as_bytes()).to_string();
+        let tenant = json!(request.claims.members().get(&self.0.limits.tenant_claim));
+        let key = request.key.map(|key| format!("{key} {tenant}"));
+        let is_tracked = request
+            .channels
+            .iter()
+            .any(|channels| reports_gaps(channels, &events));
+        let data = mutation.action.is_none().then_some(&*body);
+        let claim = is_tracked.then(|| self.0.outbox.claim(&events, key.as_deref(), data));
+        let call = Call {
+            shared: &self.0,
+            name: &request.name,
+            mutation: &mutation,
+            bound,
+            key: key.map(|key| (key, digest.clone())),
+            outbox: claim.as_ref().map(Claim::entry),
+        };
+        let written = match mutation.action.clone() {
+            Some(url) => call.run_action(action(url, body)).await,
+            None => call.run_sql(schema).await,
+        };
+        let written = match written {
+            Ok(written) => written,
+            Err(fault) => {
+                // After any other error, the write may have been made.
+                if let Some(claim) = claim.filter(|_| !fault.is_temporary()) {
+                    claim.finish();
+                }
+                return Err(fault);
+            }
+        };
+        let (response, is_repeated) = match written {
+            Written::Applied(response) => (response, false),
+            Written::Repeated(receipt) if receipt.digest == digest => (receipt.response, true),
+            Written::Repeated(_) => return Err(Code::IdempotencyKeyReused.into()),
+            Written::Denied => return Err(Code::NotPermitted.into()),
+        };
+        self.0.metrics.mutations.inc_by((!is_repeated).into());
+        if let Some(channels) = request.channels.filter(|_| !events.is_empty()) {
+            let repeated_after = is_repeated.then(|| age(&response));
+            publish(&channels, events, claim, repeated_after, &self.0.quota).await;
+        }
+        let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
+        let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
+        let stored = serde_json::from_str(&response).map_err(|_| Code::Internal)?;
+        Ok(Mutated {
+            cursor,
+            is_repeated,
+            ..stored
+        })
+    }
+}
+
+struct Call<'a> {
+    shared: &'a Shared,
+    name: &'a str,
+    mutation: &'a Arc<Mutation>,
+    bound: Vec<Row>,
+    /// The idempotency key and the digest of the request.
+    key: Option<(String, String)>,
+    /// The ID and payload of its entry in the outbox.
+    outbox: Option<(String, String)>,
+}
+
+impl Call<'_> {
+    async fn run_sql(&self, schema: Arc<Schema>) -> Result<Written, Fault> {
+        let (plan, mutation, head) = (
+            &self.mutation.plan,
+            self.mutation.clone(),
+            self.shared.head.clone(),
+        );
+        let render = move |results: Option<Vec<Vec<Row>>>, txid| {
+            let records_omitted = results.is_none();
+            let records = records(
+                &schema,
+                &mutation,
+                results.unwrap_or_default(),
+                head.load(Ordering::Acquire) + 1,
+            );
+            encode(&Mutated {
+                txid: Some(txid),
+                records,
+                records_omitted,
+                ..Mutated::default()
+            })
+        };
+        let write = Write {
+            key: self.key.clone(),
+            guard: self.guard(),
+            statements: plan
+                .steps
+                .iter()
+                .map(|it| plan.inputs.statement(&it.template, &self.bound))
+                .collect(),
+            outbox: self.outbox.clone(),
+            render: Box::new(render),
+        };
+        let written = self.shared.database.write(write).await;
+        if matches!(written, Ok(Written::Applied(_))) {
+            self.shared.full.clear();
+        }
+        written.map_err(|error| self.failed(&error))
+    }
+
+    /// Runs an action, unless one with the same key is running on any server.
+    async fn run_action(
+        &self,
+        action: BoxFuture<Result<Option<Box<RawValue>>, Fault>>,
+    ) -> Result<Written, Fault> {
+        let Some((key, _)) = &self.key else {
+            return self.call_action(action).await;
+        };
+        let (database, name) = (&self.shared.database, format!("action {key}"));
+        let busy = || Fault::new(Code::IdempotencyKeyInProgress).retry_after(RETRY_SOON);
+        let _running = self
+            .shared
+            .quota
+            .acquire(name.clone(), 1)
+            .ok_or_else(busy)?;
+        let owner = getrandom::u64().map_err(|_| Code::Internal)?;
+        let locked = database.try_lock(&name, owner, ACTION_LOCK).await;
+        let is_locked = locked.map_err(|error| self.failed(&error))?;
+        let written = match database.receipt(key).await {
+            Ok(Some(receipt)) => Ok(Written::Repeated(receipt)),
+            Ok(None) if is_locked => self.call_action(action).await,
+            Ok(None) => Err(busy()),
+            Err(error) => Err(self.failed(&error)),
+        };
+        if is_locked && let Err(error) = database.unlock(&name, owner).await {
+            tracing::warn!(name = self.name, %error, "cannot unlock an idempotency key");
+        }
+        written
+    }
+
+    /// The application's write and our receipt commit separately, so it receives the key too.
+    async fn call_action(
+        &self,
+        action: BoxFuture<Result<Option<Box<RawValue>>, Fault>>,
+    ) -> Result<Written, Fault> {
+        let (database, failed) = (&self.shared.database, |error| self.failed(&error));
+        if let Some(guard) = self.guard()
+            && database
+                .read(vec![guard])
+                .await
+                .map_err(failed)?
+                .results
+                .concat()
+                .is_empty()
+        {
+            return Ok(Written::Denied);
+        }
+        if self.outbox.is_some() {
+            let write = Write {
+                key: None,
+                guard: None,
+                statements: Vec::new(),
+                outbox: self.outbox.clone(),
+                render: Box::new(|_, _| String::new()),
+            };
+            database.write(write).await.map_err(failed)?;
+        }
+        let result = action.await?;
+        let reported = result
+            .as_ref()
+            .and_then(|it| serde_json::from_str(it.get()).ok());
+        let response = encode(&Mutated {
+            result,
+            ..reported.unwrap_or_default()
+        });
+        if self.key.is_some() {
+            let stored = response.clone();
+            let render: Render = Box::new(move |_, _| stored.clone());
+            let write = Write {
+                key: self.key.clone(),
+                guard: None,
+                statements: Vec::new(),
+                outbox: None,
+                render,
+            };
+            // The action has succeeded, and an error would make the caller repeat it.
+            if let Err(error) = database.write(write).await {
+                tracing::warn!(name = self.name, %error, "cannot store an idempotency key");
+            }
+        }
+        Ok(Written::Applied(response))
+    }
+
+    fn guard(&self) -> Option<Statement> {
+        let plan = &self.mutation.plan;
+        Some(plan.inputs.statement(plan.guard.as_ref()?, &self.bound))
+    }
+
+    fn failed(&self, error: &Error) -> Fault {
+        self.shared.locks.suspect(error);
+        if let Error::StorageFull(message) = error {
+            self.shared.full.record(message);
+        }
+        let plan = &self.mutation.plan;
+        let templates: Vec<_> = plan
+            .guard
+            .iter()
+            .chain(plan.steps.iter().map(|it| &it.template))
+            .collect();
+        fault::failed(
+            error,
+            Code::MutationFailed,
+            self.name,
+            &plan.inputs,
+            &templates,
+        )
+    }
+}
+
+fn find(
+    schema: &Schema,
+    name: &str,
+    claims: &Claims,
+    access: &Access,
+) -> Result<Arc<Mutation>, Fault> {
+    match schema.mutations.get(name) {
+        Some(mutation) if mutation.plan.callers.admits(claims, None) => Ok(mutation.clone()),
+        None if schema.is_broken("mutations", name) => Err(Code::MutationFailed.into()),
+        None if schema.locked > 0 => Err(fault::unavailable()),
+        None if access.grants.is_dev() => Err(fault::undeclared("mutations", name)),
+        _ => Err(Code::NotPermitted.into()),
+    }
+}
+
+/// Finds the mutation, converts the parameters and applies the caller policy.
+fn authorize(schema: &Schema, request: &mut MutationRequest) -> Result<Arc<Mutation>, Fault> {
+    let claims = &request.claims;
+    let mutation = find(schema, &request.name, claims, &request.access)?;
+    if !mutation.accepts_any_params {
+        mutation
+            .plan
+            .inputs
+            .check_names(&request.params)
+            .map_err(fault::unbound)?;
+    }
+    mutation
+        .plan
+        .inputs
+        .normalize(&mut request.params)
+        .map_err(fault::unbound)?;
+    match mutation.plan.callers.admits(claims, Some(&request.params)) {
+        true => Ok(mutation),
+        false => Err(Code::NotPermitted.into()),
+    }
+}
+
+/// Validates the events before the write, so that they cannot be refused afterwards.
+fn events<'a>(
+    mutation: &'a Mutation,
+    request: &MutationRequest,
+    body: &str,
+) -> Result<Events<'a>, Fault> {
+    let fill = |value: &str| match placeholder(value).map(|name| request.params.get(name)) {
+        None => value.to_owned(),
+        Some(Some(Json::String(text))) => text.clone(),
+        Some(other) => json!(other).to_string(),
+    };
+    let event = |(template, event): &'a (ChannelScope, String)| {
+        // A reload replaces the mutations just before the channels.
+        if let Some(channels) = &request.channels
+            && !channels.hub.declares(template.name(), event)
+        {
+            return Err(fault::unavailable());
+        }
+        let params: Vec<_> = template
+            .params()
+            .map(|(name, value)| (name, fill(value)))
+            .collect();
+        let scope = ChannelScope::new(
+            template.name(),
+            params.iter().map(|(name, value)| (*name, &**value)),
+        );
+        let scope = scope.ok().filter(|scope| {
+            request
+                .channels
+                .iter()
+                .any(|it| it.hub.topic(scope).is_ok())
+        });
+        let scope = scope.ok_or_else(|| {
+            let names: Vec<_> = template
+                .params()
+                .filter_map(|(_, value)| placeholder(value))
+                .collect();
+            let detail = format!(
+                "`{}` is not valid for the channel `{}`",
+                names.join("` or `"),
+                template.name()
+            );
+            Fault::detailed(Code::BadParameter, detail)
+        })?;
+        let data = Payload::parse(body.as_bytes())
+            .map_err(|error| Fault::detailed(Code::TooLarge, error.to_string()))?;
+        Ok((scope, &**event, data))
+    };
+    mutation.publish.iter().map(event).collect()
+}
+
+fn records(
+    schema: &Schema,
+    mutation: &Mutation,
+    results: Vec<Vec<Row>>,
+    version: u64,
+) -> BTreeMap<String, Vec<KeyedRow>> {
+    let mut records = BTreeMap::<_, Vec<_>>::new();
+    for (step, rows) in mutation.plan.steps.iter().zip(results) {
+        let Some(returning) = &step.returning else {
+            continue;
+        };
+        let width =
+            returning.columns.len() + schema.capture.catalog.tables[returning.table].key.len();
+        let entity = schema.entity(returning.table);
+        let key_secret = schema
+            .key_secret
+            .as_ref()
+            .filter(|_| returning.is_key_hidden);
+        // The width differs if `RETURNING *` meets a schema change that is not yet planned for.
+        for row in rows.iter().filter(|it| it.len() == width) {
+            let (mut json, key) = (Vec::new(), key_parts(&row[returning.columns.len()..]));
+            let key = key_secret
+                .map(|secret| secret.hide(&entity, &key))
+                .unwrap_or(key);
+            write_row(&returning.columns, row, &[], &mut json);
+            let row = serde_json::from_slice(&json)
+                .ok()
+                .filter(|_| !returning.is_delete);
+            records
+                .entry(entity.clone())
+                .or_default()
+                .push(KeyedRow { key, version, row });
+        }
+    }
+    records
+}
+
+fn encode(response: &Mutated) -> String {
+    let stored = Stored {
+        written_at: SystemTime::now(),
+        response,
+    };
+    serde_json::to_string(&stored).expect("a response is plain data")
+}
+
+/// The time since `response` was [encoded](encode), or the maximum if it is unknown.
+fn age(response: &str) -> Duration {
+    let stored = serde_json::from_str::<Stored<()>>(response);
+    stored.map_or(Duration::MAX, |it| {
+        it.written_at.elapsed().unwrap_or_default()
+    })
+}

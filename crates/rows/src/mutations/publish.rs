@@ -1,0 +1,106 @@
+//! Publishes the channel events of a committed mutation, or else has them reported as a gap.
+
+use std::time::Duration;
+
+use channels::{ChannelSource, Hub, NewEvent, Payload, Sender};
+use tokio::time::{Instant, sleep};
+use wire::ChannelScope;
+
+use crate::mutations::outbox::Claim;
+use crate::quota::Quota;
+
+/// How long events are retried. It is well within the lifetime of their idempotency key.
+const PUBLISH_RETRY_TIME: Duration = Duration::from_secs(60);
+
+/// For how long after a write its retry publishes the events again, in case the first server died
+/// before it could. With [`PUBLISH_RETRY_TIME`], it is within the lifetime of their key.
+pub(crate) const REPUBLISH_TIME: Duration = Duration::from_secs(180);
+
+/// The mutations whose events are being retried.
+const PUBLISH_RETRIES_MAX: usize = 1_024;
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The topic, name and data of each event of a mutation.
+pub(crate) type Events<'a> = Vec<(ChannelScope, &'a str, Payload)>;
+
+pub(crate) fn reports_gaps(channels: &ChannelSource, events: &Events<'_>) -> bool {
+    let mut topics = events
+        .iter()
+        .filter_map(|(scope, ..)| channels.hub.topic(scope).ok());
+    topics.any(|topic| topic.declaration().tells_gaps())
+}
+
+/// Omits the events that their channel no longer declares.
+pub(crate) fn prepare(channels: &ChannelSource, events: Events<'_>) -> Vec<NewEvent> {
+    let now = channels.environment.now();
+    let prepare = |(scope, name, data)| {
+        let topic = channels.hub.topic(&scope).ok()?;
+        channels
+            .hub
+            .prepare(topic, name, data, Sender::default(), now)
+            .ok()
+    };
+    events.into_iter().filter_map(prepare).collect()
+}
+
+/// Waits for the first attempt. It reports no error, which would only make the caller repeat the
+/// write. Dropping the future after its first poll does not cancel it.
+///
+/// There is a `claim` if one of the channels reports gaps. `repeated_after` is the age of the
+/// write, if an earlier request made it.
+pub(crate) async fn publish(
+    channels: &ChannelSource,
+    events: Events<'_>,
+    claim: Option<Claim>,
+    repeated_after: Option<Duration>,
+    quota: &Quota,
+) {
+    if repeated_after.is_some_and(|age| claim.is_none() || age > REPUBLISH_TIME) {
+        if let Some(claim) = claim {
+            claim.finish();
+        }
+        return;
+    }
+    let hub = channels.hub.clone();
+    let prepared = prepare(channels, events);
+    let quota = quota.clone();
+    let first_attempt = tokio::spawn(async move {
+        let key = claim.as_ref().map(|claim| &*claim.key);
+        hub.sync_policies(&prepared).await;
+        let published = hub.publish_all(prepared.clone(), key).await;
+        match (published, claim) {
+            (Ok(_), None) => {}
+            (Ok(_), Some(claim)) => claim.finish(),
+            (Err(fault), None) => give_up(&hub, &prepared, fault.code.as_str()),
+            // Without a permit, the outbox retries later.
+            (Err(_), Some(claim)) => {
+                if let Some(permit) = quota.acquire("publish retries".into(), PUBLISH_RETRIES_MAX) {
+                    tokio::spawn(async move {
+                        retry(&hub, &prepared, &claim.key).await;
+                        claim.finish();
+                        drop(permit);
+                    });
+                }
+            }
+        }
+    });
+    let _ = first_attempt.await;
+}
+
+async fn retry(hub: &Hub, events: &[NewEvent], key: &str) {
+    let deadline = Instant::now() + PUBLISH_RETRY_TIME;
+    loop {
+        sleep(RETRY_DELAY).await;
+        match hub.publish_all(events.to_vec(), Some(key)).await {
+            Ok(_) => return,
+            Err(_) if Instant::now() < deadline => {}
+            Err(fault) => return give_up(hub, events, fault.code.as_str()),
+        }
+    }
+}
+
+fn give_up(hub: &Hub, events: &[NewEvent], code: &str) {
+    tracing::warn!(code, "cannot publish the events of a committed mutation");
+    hub.report_lost(events);
+}
