@@ -1,6 +1,7 @@
 //! The tables, views and functions of a database.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use crate::dialect::Dialect;
@@ -10,7 +11,7 @@ use crate::value::Type;
 pub type TableId = usize;
 
 /// The application's schema, without system tables and those of Tidings.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Catalog {
     /// The dialect.
     pub dialect: Dialect,
@@ -25,6 +26,25 @@ pub struct Catalog {
     /// Further entries stand for the grants, row policies and roles behind [`crate::RoleReads`].
     pub definitions: BTreeMap<String, String>,
 }
+
+impl PartialEq for Catalog {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            dialect,
+            tables,
+            volatile_functions,
+            enums,
+            definitions,
+        } = self;
+        discriminant(dialect) == discriminant(&other.dialect)
+            && *tables == other.tables
+            && *volatile_functions == other.volatile_functions
+            && *enums == other.enums
+            && *definitions == other.definitions
+    }
+}
+
+impl Eq for Catalog {}
 
 impl Catalog {
     /// A schema of tables and views alone.

@@ -1,7 +1,10 @@
 //! The rules in which SQL dialects differ.
 
 /// The SQL dialect of a database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+///
+/// It has no `PartialEq`, because `==` would give a new dialect the rules of another one. A rule is
+/// a method here, or a `match` that names every dialect.
+#[derive(Clone, Copy, Debug)]
 pub enum Dialect {
     /// Parameters are `?1`, and names ignore ASCII case.
     Sqlite,
