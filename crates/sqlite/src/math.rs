@@ -3,7 +3,7 @@
 //! The bundled SQLite has its own only if `LIBSQLITE3_FLAGS` enables them at build time, which a
 //! package cannot arrange for `cargo install --git`.
 
-use std::f64::consts::{LN_2, PI};
+use std::f64::consts::PI;
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value, ValueRef};
@@ -11,12 +11,6 @@ use rusqlite::{Connection, Result};
 
 type Unary = fn(f64) -> f64;
 type Binary = fn(f64, f64) -> f64;
-
-/// From here on, `sqrt(x² ± 1)` equals `x` in double precision.
-const LARGE: f64 = (1 << 28) as f64;
-
-/// Below this, `asinh(x)` and `atanh(x)` equal `x` in double precision.
-const SMALL: f64 = 1.0 / LARGE;
 
 /// These return an integer argument unchanged.
 const ROUNDING: &[(&str, Unary)] = &[
@@ -26,13 +20,14 @@ const ROUNDING: &[(&str, Unary)] = &[
     ("trunc", f64::trunc),
 ];
 
+/// The standard library's inverse hyperbolic functions lose up to four digits near 1 and -1.
 const UNARY: &[(&str, Unary)] = &[
     ("acos", f64::acos),
-    ("acosh", acosh),
+    ("acosh", |x| if x < 1.0 { f64::NAN } else { libm::acosh(x) }),
     ("asin", f64::asin),
-    ("asinh", asinh),
+    ("asinh", libm::asinh),
     ("atan", f64::atan),
-    ("atanh", atanh),
+    ("atanh", libm::atanh),
     ("cos", f64::cos),
     ("cosh", f64::cosh),
     ("degrees", f64::to_degrees),
@@ -83,41 +78,6 @@ pub(crate) fn register(db: &Connection) -> Result<()> {
         Ok(arguments.map(|(base, x)| positive(x).ln() / positive(base.ln())))
     })?;
     db.create_scalar_function("pi", 0, flags, |_| Ok(PI))
-}
-
-// The standard library's inverse hyperbolic functions lose up to four digits near 1 and -1. These
-// use, for each range, a form of the logarithm in which nothing cancels or overflows.
-
-fn acosh(x: f64) -> f64 {
-    let excess = x - 1.0;
-    match x {
-        ..1.0 => f64::NAN,
-        ..=2.0 => (excess + (2.0 * excess + excess * excess).sqrt()).ln_1p(),
-        ..LARGE => (2.0 * x - 1.0 / (x + (x * x - 1.0).sqrt())).ln(),
-        _ => x.ln() + LN_2,
-    }
-}
-
-fn asinh(x: f64) -> f64 {
-    let size = x.abs();
-    let root = (x * x + 1.0).sqrt();
-    let result = match size {
-        ..SMALL => size,
-        ..=2.0 => (size + x * x / (1.0 + root)).ln_1p(),
-        ..=LARGE => (2.0 * size + 1.0 / (size + root)).ln(),
-        _ => size.ln() + LN_2,
-    };
-    result.copysign(x)
-}
-
-fn atanh(x: f64) -> f64 {
-    let size = x.abs();
-    let excess = match size {
-        ..SMALL => return x,
-        ..0.5 => 2.0 * size + 2.0 * size * size / (1.0 - size),
-        _ => 2.0 * size / (1.0 - size),
-    };
-    (0.5 * excess.ln_1p()).copysign(x)
 }
 
 /// SQLite turns a NaN result into NULL.
