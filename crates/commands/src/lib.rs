@@ -31,12 +31,12 @@ pub mod publish;
 pub mod query;
 pub mod search;
 mod source;
-mod web;
 pub mod stderr;
 pub mod terminal;
 pub mod value;
 pub mod versions;
 pub mod watch;
+mod web;
 
 use std::pin::Pin;
 
