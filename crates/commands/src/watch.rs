@@ -3,7 +3,7 @@
 //! One line a change, `cursor op path version hash agent` between tabs, flushed at once. A gap is a
 //! line whose op is `gap` and whose last field is the reason. The last cursor that was printed is
 //! the one to give as `--since` the next time. An interrupt ends the command with success. What is
-//! watched over HTTP, channels above all, goes through [`lines`].
+//! watched over HTTP, channels above all, goes through `lines`.
 //!
 //! Several scopes are several watches, each with a position of its own, and one cursor has to say
 //! where all of them stand: what is printed then is the position that none of them is behind, so

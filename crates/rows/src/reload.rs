@@ -11,10 +11,9 @@ use tokio::time::Instant;
 
 use crate::capture::CaptureGuard;
 use crate::config::{Config, QuerySpec};
+use crate::fault::interrupted;
 use crate::live::tables;
 use crate::manifest::QueryInfo;
-
-use crate::fault::interrupted;
 use crate::schema::{Problem, Schema};
 use crate::service::Rows;
 use crate::shared::{Shared, Stream};

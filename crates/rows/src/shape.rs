@@ -12,7 +12,6 @@ use database::{Catalog, Database, Dialect, Row, Table, TableId, Visibility, iden
 use matcher::{Caller, ChangeLog, Limits, OutputGuard, Query, QueryKind, RESTART_WAIT, Waiter};
 use source::{Access, Code, Fault};
 use sql::{Options, Params, PlanError, Planner, QueryPlan};
-
 use wire::ContentHash;
 
 use crate::fault;

@@ -1,6 +1,6 @@
 //! `tidings import`: publishes the files of a folder as first versions.
 //!
-//! A folder is read here and published over the wire: see [`upload`]. What the server has already
+//! A folder is read here and published over the wire: see `upload`. What the server has already
 //! with the same content is left alone, so a run that was cut goes on where it was and a second run
 //! makes nothing. What it has with other content is refused unless `--update` is given. Each file
 //! that is refused is named with its reason on stderr, the rest is imported, and the exit code
@@ -9,8 +9,8 @@
 //! Images and PDFs become attachments. Files of other types, empty files and attachments that
 //! cannot be imported are skipped without failing.
 //!
-//! Without a prefix, a folder inside a data directory is imported where it is: see [`in_place`].
-//! With `--watch`, the folder is followed: see [`mirror`].
+//! Without a prefix, a folder inside a data directory is imported where it is: see `in_place`.
+//! With `--watch`, the folder is followed: see `mirror`.
 
 mod in_place;
 mod interrupt;

@@ -17,7 +17,6 @@ use feed::{Notifier, Outlet, Token};
 use futures_channel::oneshot;
 use mutex::lock;
 use source::{Access, Batch, Code, Fault, Item, Kind, ReadStatus, Reader, Since, Start};
-
 use wire::{Cursor, Epoch, GapReason, Seq};
 
 use crate::observer::{Observer, Subscriber};
