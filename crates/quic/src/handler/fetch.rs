@@ -41,6 +41,7 @@ impl Handler {
         match (self.service.fetch(&ask.caller, path, which), resolved) {
             (Ok(fetched), _) => Ok(self.document(ask, fetched, which)),
             (Err(ServiceError::Read(ReadError::NotFound)), Resolved::ContentAddress(hash)) => {
+                self.refuse_invalid_token(ask)?;
                 let message = format!("content not found for hash {hash}");
                 Err(Response::error(Status::NotFound, &message))
             }
@@ -64,7 +65,10 @@ impl Handler {
             Err(ServiceError::Read(ReadError::Unavailable(error))) => {
                 Err(super::unavailable(&error))
             }
-            Err(_) => self.directory_text(ask, dir),
+            Err(_) => {
+                self.refuse_invalid_token(ask)?;
+                self.directory_text(ask, dir)
+            }
         }
     }
 

@@ -106,11 +106,8 @@ impl Handler {
         if let Some(len) = wire::batch::declared_len(&ask.request) {
             return self.create_batch(&ask, len);
         }
-        // An invalid token is not anonymous: a listing would silently omit protected documents.
-        let grants = self.service.authority().current();
-        let is_health_check = verb == Verb::Fetch && ask.path.as_str() == fetch::HEALTH_PATH;
-        if !verb.is_write() && !is_health_check && grants.rejects(&ask.caller, self.now()) {
-            return Err(denied(Denied::Unauthorized));
+        if matches!(verb, Verb::List | Verb::Lookup) {
+            self.refuse_invalid_token(&ask)?;
         }
         if !verb.is_write() && ask.path.as_str() != fetch::HEALTH_PATH {
             let refreshed = self.service.refresh();
@@ -127,6 +124,16 @@ impl Handler {
             Verb::Versions => self.versions(&ask),
             Verb::Watch => Err(bad_request("bad request")),
         }
+    }
+
+    /// Guards a response that depends on what the caller can read. With an invalid token, it would
+    /// silently omit the protected documents.
+    fn refuse_invalid_token(&self, ask: &Ask) -> Result<(), Response> {
+        let grants = self.service.authority().current();
+        if grants.rejects(&ask.caller, self.now()) {
+            return Err(denied(Denied::Unauthorized));
+        }
+        Ok(())
     }
 
     fn resolve(&self, ask: &Ask) -> Result<Resolved, Response> {

@@ -206,14 +206,22 @@ async fn the_servers_own_files_are_out_of_reach_of_every_verb() {
 }
 
 #[tokio::test]
-async fn an_invalid_token_is_refused_on_public_paths() {
+async fn an_invalid_token_reads_a_public_document_but_no_listing() {
     let world = World::with_tokens(TOKENS, limits()).await;
     world.publish("/x.md", "# Public").await;
     let client = world.dial().await;
     for token in [Some("unknown-token"), Some("expired-token")] {
         for verb in Verb::ALL {
             let status = ask(&client, verb, "/x.md", token).await;
-            assert_eq!(status, Status::Unauthorized, "{verb}");
+            let expected = match verb {
+                Verb::Fetch | Verb::Versions => Status::Ok,
+                _ => Status::Unauthorized,
+            };
+            assert_eq!(status, expected, "{verb}");
+        }
+        for path in ["/".to_owned(), format!("/sha256-{}", "0".repeat(64))] {
+            let status = ask(&client, Verb::Fetch, &path, token).await;
+            assert_eq!(status, Status::Unauthorized, "{path}");
         }
         assert_eq!(
             ask(&client, Verb::Fetch, "/health", token).await,
