@@ -14,7 +14,7 @@ pub(crate) struct FrontMatter {
     pub(crate) tags: String,
     /// Other names of the document.
     pub(crate) aliases: Vec<String>,
-    /// See [`is_unpublished`].
+    /// See [`Publication::Unpublished`].
     is_unpublished: bool,
 }
 
@@ -27,15 +27,56 @@ struct Invalid {
 
 /// Describes the error that makes LOOKUP ignore the front matter of `body`, if there is one.
 pub fn describe_invalid_front_matter(body: &[u8]) -> Option<String> {
-    let Invalid { line, reason } = FrontMatter::parse(body).0.err()?;
-    let (line, reason) = (line + 1, one_line(&reason));
-    Some(format!("invalid front matter on line {line} ({reason})"))
+    Some(FrontMatter::parse(body).0.err()?.describe(0))
 }
 
-/// Returns true if the front matter has `draft: true` (Hugo), `publish: false` (Obsidian) or
-/// `published: false` (Jekyll).
-pub fn is_unpublished(body: &[u8]) -> bool {
-    FrontMatter::split(body).0.is_unpublished
+impl Invalid {
+    fn describe(&self, lines_before: usize) -> String {
+        let line = lines_before + self.line + 1;
+        let reason = one_line(&self.reason);
+        format!("invalid front matter on line {line} ({reason})")
+    }
+}
+
+/// Whether the author of a note wants it published.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Publication {
+    /// The note has no front matter, or none that forbids it.
+    Published,
+    /// The front matter has `draft: true` (Hugo), `publish: false` (Obsidian) or
+    /// `published: false` (Jekyll).
+    Unpublished,
+    /// The front matter cannot be read, for this reason.
+    Unknown(String),
+}
+
+impl Publication {
+    /// Reads the front matter of `body`. It errs towards not publishing, so it also reads a block
+    /// that LOOKUP takes for text: one after blank lines, with CR line ends, or without an end.
+    pub fn of(body: &[u8]) -> Self {
+        let whole = String::from_utf8_lossy(body).replace("\r\n", "\n");
+        let whole = whole.replace('\r', "\n");
+        let text = whole.trim_start_matches(['\u{feff}', ' ', '\t', '\n']);
+        let lines_before = whole[..whole.len() - text.len()].matches('\n').count();
+        let (fields, rest) = FrontMatter::parse(text.as_bytes());
+        let is_unclosed =
+            rest.len() == text.len() && (text.starts_with("---") || text.starts_with("+++"));
+        match fields {
+            Err(invalid) => Self::Unknown(invalid.describe(lines_before)),
+            Ok(fields) if fields.is_unpublished => Self::Unpublished,
+            Ok(_) if is_unclosed && text.lines().any(is_unpublished_line) => Self::Unpublished,
+            Ok(_) => Self::Published,
+        }
+    }
+}
+
+fn is_unpublished_line(line: &str) -> bool {
+    let mut fields = FrontMatter::default();
+    if let Some((key, value)) = line.split_once([':', '=']) {
+        let value = value.split('#').next().unwrap_or_default();
+        fields.set(key.trim_end(), value.trim().trim_matches(['"', '\'']));
+    }
+    fields.is_unpublished
 }
 
 impl FrontMatter {
@@ -137,8 +178,8 @@ impl FrontMatter {
     fn set(&mut self, key: &str, value: &str) {
         let is_any =
             |text: &str, words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
-        self.is_unpublished |= is_any(key, &["draft"]) && is_any(value, &["true", "yes"])
-            || is_any(key, &["publish", "published"]) && is_any(value, &["false", "no"]);
+        self.is_unpublished |= is_any(key, &["draft"]) && is_any(value, &["true", "yes", "on"])
+            || is_any(key, &["publish", "published"]) && is_any(value, &["false", "no", "off"]);
         if key.eq_ignore_ascii_case("title") {
             self.title = Some(one_line(value)).filter(|title| !title.is_empty());
         } else if key.eq_ignore_ascii_case("tags") && !value.contains(',') {

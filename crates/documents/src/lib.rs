@@ -68,7 +68,7 @@ pub use disabled::DisabledStore;
 pub use draft::{Draft, DraftError, MetadataError, RESERVED_KEYS};
 pub use error::{OpenError, ReadError, Unavailable, WriteError};
 pub use file_store::{Config, FileStore, Health, Progress, Stats};
-pub use front_matter::{describe_invalid_front_matter, is_unpublished};
+pub use front_matter::{Publication, describe_invalid_front_matter};
 pub use import::{Candidate, Existing, Folder, ImportError, ImportVisit};
 pub use index::fold;
 pub use inspect::{CheckpointState, Inspection, inspect};

@@ -18,10 +18,11 @@ mod mirror;
 mod orphans;
 mod place;
 mod tally;
+mod unpublished;
 mod upload;
 mod walk;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -30,11 +31,12 @@ use wire::{DocPath, Status};
 
 use super::connect::Connection;
 use super::failure::Failure;
-use super::source::parse_path;
+use super::source::{parse_path, read_file};
 use in_place::Place;
 pub(super) use in_place::data_directory_of;
 use place::Outcome;
 use tally::Tally;
+use unpublished::Usage;
 use upload::Uploader;
 use walk::walk;
 
@@ -54,7 +56,8 @@ pub struct ImportArgs {
     /// Update documents whose content differs.
     #[arg(long)]
     update: bool,
-    /// Skip notes whose front matter has `draft: true`, `publish: false` or `published: false`.
+    /// Skip notes whose front matter has `draft: true`, `publish: false` or `published: false`, or
+    /// cannot be read, and the attachments that only they use.
     #[arg(long)]
     skip_unpublished: bool,
     /// Keep running, and mirror edits, renames and deletions. Never writes to the folder.
@@ -151,7 +154,11 @@ async fn import(
     client: &Client,
     tally: &mut Tally,
 ) -> Result<(), Failure> {
-    let mut uploader = Uploader::new(client, tally, args);
+    let skipped = match args.skip_unpublished {
+        true => draft_attachments(&items),
+        false => BTreeSet::new(),
+    };
+    let mut uploader = Uploader::new(client, tally, args, skipped);
     let mut directory = Directory::default();
     for item in items {
         let known = directory.entry(client, &item.path).await?;
@@ -160,6 +167,17 @@ async fn import(
             .await?;
     }
     uploader.finish().await
+}
+
+/// Reads every note, to find the attachments that only drafts use.
+fn draft_attachments(items: &[Item]) -> BTreeSet<DocPath> {
+    let read = |item: &Item| match documents::is_markdown(&item.file) {
+        true => Usage::of(&item.file, &read_file(&item.file).unwrap_or_default()),
+        false => Usage::default(),
+    };
+    let usages = Vec::from_iter(items.iter().map(read));
+    let paths = items.iter().map(|item| &item.path);
+    unpublished::draft_attachments(&Vec::from_iter(paths.zip(&usages)))
 }
 
 /// What the server has in the directory that the files go to at the moment. Files come directory

@@ -24,9 +24,6 @@ const RATE_TRIES_MAX: u32 = 60;
 pub(super) const TOO_LARGE: &str = "skipped, because it exceeds the limit of 16 MiB";
 const _: () = assert!(limits::ATTACHMENT_LEN_MAX == 16 << 20);
 
-/// The reason for skipping a note with `--skip-unpublished`.
-pub(super) const UNPUBLISHED: &str = "skipped, because it is marked as unpublished";
-
 /// What became of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -195,11 +192,6 @@ pub(super) fn check_note(file: &Path, read: io::Result<Vec<u8>>) -> Result<Vec<u
     }
     source::check_utf8(&body).map_err(Outcome::Refused)?;
     Ok(body)
-}
-
-/// Returns true if `file` is a note whose front matter marks it as unpublished.
-pub(super) fn is_unpublished(file: &Path, body: &[u8]) -> bool {
-    documents::is_markdown(file) && documents::is_unpublished(body)
 }
 
 #[cfg(test)]

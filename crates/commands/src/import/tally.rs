@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use documents::Publication;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
@@ -117,8 +118,8 @@ impl Tally {
         self.print(&record, false)
     }
 
-    /// Counts `file` if it is marked as unpublished. Warns if its front matter is invalid, which
-    /// does not prevent its import.
+    /// Counts `file` if it is marked as unpublished. Warns if it is imported although its front
+    /// matter is invalid.
     pub(super) fn check_front_matter(&mut self, file: &Path) {
         if documents::is_markdown(file) {
             self.check_front_matter_of(file, &read_note(file).unwrap_or_default());
@@ -130,7 +131,11 @@ impl Tally {
         if !documents::is_markdown(file) {
             return;
         }
-        self.unpublished += usize::from(documents::is_unpublished(body));
+        let publication = Publication::of(body);
+        self.unpublished += usize::from(publication == Publication::Unpublished);
+        if self.skips_unpublished && publication != Publication::Published {
+            return;
+        }
         if let Some(error) = documents::describe_invalid_front_matter(body) {
             let text = printable(&format!("{}: {error}", file.display()));
             self.bar

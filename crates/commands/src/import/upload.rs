@@ -3,7 +3,7 @@
 //! What a batch does not create is sent again alone, which yields its outcome. No more batches
 //! are sent to a server that does not support them, or after many in a row got no response.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use client::{BatchError, Client, Entry};
@@ -12,8 +12,9 @@ use wire::DocPath;
 use wire::batch::BATCH_DOCUMENTS_MAX;
 use wire::limits::BODY_LEN_MAX;
 
-use super::place::{Outcome, UNPUBLISHED, is_unpublished, place, read_note};
+use super::place::{Outcome, place, read_note};
 use super::tally::Tally;
+use super::unpublished::{ONLY_IN_DRAFTS, reason_to_skip};
 use super::{ImportArgs, Item, UNDER_WAY_MAX};
 use crate::failure::Failure;
 
@@ -33,6 +34,7 @@ pub(super) struct Uploader<'a> {
     client: &'a Client,
     tally: &'a mut Tally,
     args: &'a ImportArgs,
+    draft_attachments: BTreeSet<DocPath>,
     uses_batches: bool,
     unknown_outcomes: usize,
     batch: Vec<PendingFile>,
@@ -57,11 +59,17 @@ enum Finished {
 }
 
 impl<'a> Uploader<'a> {
-    pub(super) fn new(client: &'a Client, tally: &'a mut Tally, args: &'a ImportArgs) -> Self {
+    pub(super) fn new(
+        client: &'a Client,
+        tally: &'a mut Tally,
+        args: &'a ImportArgs,
+        draft_attachments: BTreeSet<DocPath>,
+    ) -> Self {
         Self {
             client,
             tally,
             args,
+            draft_attachments,
             uses_batches: true,
             unknown_outcomes: 0,
             batch: Vec::new(),
@@ -82,8 +90,7 @@ impl<'a> Uploader<'a> {
             Err(outcome) => return self.tally.count(item.path.as_str(), &outcome),
         };
         self.tally.check_front_matter_of(&item.file, &body);
-        if self.args.skip_unpublished && is_unpublished(&item.file, &body) {
-            let mut reason = UNPUBLISHED.to_owned();
+        if let Some(mut reason) = self.reason_to_skip(&item, &body) {
             if known.is_some_and(|entry| !entry.is_archived) {
                 reason += "; it is already on the server, and `tidings archive` removes it";
             }
@@ -107,6 +114,16 @@ impl<'a> Uploader<'a> {
             self.send_batch().await?;
         }
         self.send_singles().await
+    }
+
+    fn reason_to_skip(&self, item: &Item, body: &[u8]) -> Option<String> {
+        if self.draft_attachments.contains(&item.path) {
+            Some(ONLY_IN_DRAFTS.to_owned())
+        } else if self.args.skip_unpublished {
+            reason_to_skip(&item.file, body)
+        } else {
+            None
+        }
     }
 
     /// Sends the rest, and waits for every outcome.

@@ -113,6 +113,68 @@ def test_unpublished_notes_are_counted_and_can_be_skipped(vault):
     assert command(vault, "list", "/some").split() == ["3.md", "4.md"]
 
 
+def test_a_note_that_may_be_a_draft_is_skipped_and_named(vault):
+    drafts = [
+        "---\ntitle: Plan: next year\ndraft: true\n---",
+        "---\ntags:\n\t- a\ndraft: true\n---",
+        "\n---\ndraft: true\n---",
+        "---\rdraft: true\r---\r",
+        "---\ndraft: true\n--\nTea",
+        "+++\ndraft = true\n\nTea",
+        "---\npublished: off\n---",
+        "\n\n---\ntitle: Plan: next year\n---",
+    ]
+    others = {"rule.md": b"---\n\nNote: tea: hot", "late.md": b"\n---\ntitle: Tea\n---"}
+    files = {f"{number}.md": text.encode() for number, text in enumerate(drafts)}
+    write_files(vault.folder / "unreadable", files | others)
+    output = command(vault, "import", "unreadable", "/unreadable", "--skip-unpublished")
+    assert command(vault, "list", "/unreadable").split() == sorted(others)
+    assert all(f"/unreadable/{name}: skipped" in output for name in files)
+    assert "/7.md: skipped, because it may be a draft: invalid front matter on line 4" in output
+    assert "ignored" not in output
+
+
+def test_an_attachment_that_only_drafts_use_is_skipped(vault):
+    notes = {
+        "tea/index.md": "![](cover.gif) ![[both.gif]] ![[teacup.gif]] ![](my%20pot.gif)",
+        "rye/index.md": "---\ndraft: true\nimage: front.gif\n---\n![](cover.gif) ![[both.gif|9]]"
+        '![[CUP.gif]] <img src="../up.gif"> ![](caf%C3%A9.gif) ![[pot.gif]] ![[a/deep.gif]]',
+    }
+    skipped = ["rye/cover", "front", "img/cup", "up", "rye/cafe\u0301", "pot", "a/deep"]
+    imported = ["tea/cover", "both", "teacup", "rye/up", "tea/my pot", "rye/deep", "unused"]
+    files = {name: text.encode() for name, text in notes.items()}
+    files |= {f"{name}.gif": GIF for name in skipped + imported}
+    write_files(vault.folder / "bundles", files)
+    output = command(vault, "import", "bundles", "/bundles", "--skip-unpublished")
+    assert output.count("only skipped notes use it") == len(skipped)
+    for name in skipped + imported:
+        response = vault.request("GET", f"/v1/documents/bundles/{name}.gif")
+        assert response.is_success == (name in imported), name
+
+
+def test_a_mirror_publishes_and_archives_an_attachment_with_its_note(vault):
+    folder = vault.folder / "illustrated"
+    note = b"![[a.gif]]"
+    write_files(folder, {"a.md": b"---\ndraft: true\n---\n" + note, "a.gif": GIF, "z.md": b"Tea"})
+    line = [os.environ["TIDINGS_BIN"], "import", "--watch", "--skip-unpublished", folder, "/i"]
+    mirror = subprocess.Popen([*line, "--url", vault.url], stderr=subprocess.PIPE, text=True)
+
+    def statuses():
+        names = ["a.md", "a.gif"]
+        return {vault.request("GET", f"/v1/documents/i/{name}").status_code for name in names}
+
+    try:
+        assert any("watching" in line for line in mirror.stderr)
+        assert statuses() == {404}
+        for front_matter, status in [(b"", 200), (b"---\na: b: c\n---\n", 409), (b"", 200)]:
+            write_files(folder, {"a.md": front_matter + note})
+            wait_for(lambda status=status: statuses() == {status})
+    finally:
+        mirror.terminate()
+        wait_or_kill(mirror)
+        mirror.stderr.close()
+
+
 def test_a_mirror_follows_attachments_and_archives_a_note_that_becomes_a_draft(vault):
     folder = vault.folder / "mirrored"
     write_files(folder, {"a.md": b"Tea", "b.gif": GIF, "c.gif": GIF})

@@ -16,7 +16,8 @@ use wire::{ContentHash, DocPath, Metadata, Status};
 use super::folder::mount_depth;
 use super::plan::{Job, Remote, Synced};
 use crate::import::ImportArgs;
-use crate::import::place::{Outcome, UNPUBLISHED, check_note, is_unpublished, refusal_of};
+use crate::import::place::{Outcome, check_note, refusal_of};
+use crate::import::unpublished::{ONLY_IN_DRAFTS, reason_to_skip};
 use crate::source::read_file;
 
 /// The metadata key of the marker, whose value is `MIRROR:CONTENT:MOUNT_DEPTH`.
@@ -64,14 +65,19 @@ impl Syncer {
         };
         let result = if job.is_removal {
             self.remove(job, &mut remote).await
+        } else if job.is_draft_attachment {
+            Ok(Some(Outcome::Skipped(ONLY_IN_DRAFTS.to_owned())))
         } else {
             let read = read_file(&job.file);
             local = read.as_deref().ok().map(ContentHash::of);
             match check_note(&job.file, read) {
-                Ok(body) if self.skips_unpublished && is_unpublished(&job.file, &body) => {
-                    Ok(Some(Outcome::Skipped(UNPUBLISHED.to_owned())))
-                }
-                Ok(body) => self.publish(job, body, &mut remote).await.map(Some),
+                Ok(body) => match self
+                    .skips_unpublished
+                    .then(|| reason_to_skip(&job.file, &body))
+                {
+                    Some(Some(reason)) => Ok(Some(Outcome::Skipped(reason))),
+                    _ => self.publish(job, body, &mut remote).await.map(Some),
+                },
                 Err(outcome) => Ok(Some(outcome)),
             }
         };

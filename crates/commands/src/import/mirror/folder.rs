@@ -1,13 +1,13 @@
 //! A scan of the mirrored folder. A file is read only if it may have changed since the last scan.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use wire::{ContentHash, DocPath};
 
-use crate::import::place::is_unpublished;
+use crate::import::unpublished::{Usage, draft_attachments};
 use crate::import::walk::{Rejection, walk};
 use crate::source::read_file;
 
@@ -28,6 +28,8 @@ pub(super) struct Folder {
     /// The directory on the server.
     pub(super) prefix: DocPath,
     pub(super) notes: BTreeMap<DocPath, Note>,
+    /// The attachments that only skipped notes use.
+    pub(super) draft_attachments: BTreeSet<DocPath>,
     pub(super) refused: Vec<(PathBuf, Rejection)>,
     pub(super) others: Vec<PathBuf>,
     pub(super) hidden: usize,
@@ -44,6 +46,8 @@ pub(super) struct Note {
     pub(super) hash: Option<ContentHash>,
     /// Also true for a note that `--skip-unpublished` skips, so that its document is archived.
     pub(super) is_empty: bool,
+    /// Empty without `--skip-unpublished`.
+    usage: Usage,
     /// `None` if the file must be read again by the next scan.
     stamp: Option<Stamp>,
 }
@@ -55,6 +59,7 @@ impl Folder {
             root,
             prefix,
             notes: BTreeMap::new(),
+            draft_attachments: BTreeSet::new(),
             refused: Vec::new(),
             others: Vec::new(),
             hidden: 0,
@@ -80,7 +85,9 @@ impl Folder {
             })
             .collect();
         let id = directory_id(&self.root).filter(|after| before == Some(*after));
+        let usages = Vec::from_iter(notes.iter().map(|(path, note)| (path, &note.usage)));
         Self {
+            draft_attachments: draft_attachments(&usages),
             populated: id.filter(|_| !notes.is_empty() || id == self.populated),
             notes,
             refused: found.refused,
@@ -102,7 +109,7 @@ impl Folder {
     /// Returns true if the scan proves that the document `path` has no file with content.
     pub(super) fn lacks(&self, path: &DocPath) -> bool {
         if let Some(note) = self.notes.get(path) {
-            return note.is_empty;
+            return note.is_empty || self.draft_attachments.contains(path);
         }
         let file = self.file_of(path);
         let is_unknown = |(refused, _): &(PathBuf, _)| file.starts_with(refused);
@@ -133,14 +140,16 @@ impl Note {
             return note.clone();
         }
         let body = read_file(&file).ok();
-        let is_skipped = |body: &[u8]| skips_unpublished && is_unpublished(&file, body);
-        let is_empty = body
-            .as_ref()
-            .is_some_and(|body| body.is_empty() || is_skipped(body));
+        let usage = match &body {
+            Some(body) if skips_unpublished => Usage::of(&file, body),
+            _ => Usage::default(),
+        };
+        let is_empty = usage.is_draft || body.as_ref().is_some_and(Vec::is_empty);
         Self {
             file,
             hash: body.as_deref().map(ContentHash::of),
             is_empty,
+            usage,
             stamp: body.and(stamp),
         }
     }

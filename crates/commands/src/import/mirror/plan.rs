@@ -28,6 +28,8 @@ pub(super) struct Job {
     pub(super) file: PathBuf,
     /// The file is missing or empty, and the document is live.
     pub(super) is_removal: bool,
+    /// Only notes that `--skip-unpublished` skips use the file.
+    pub(super) is_draft_attachment: bool,
     pub(super) remote: Option<Remote>,
     /// The content that file and document last had in common during this run.
     pub(super) base: Option<ContentHash>,
@@ -95,8 +97,8 @@ impl State {
             jobs.extend((now - since >= REMOVAL_DELAY).then_some(job));
         }
         self.missing = missing;
-        let present = folder.notes.iter().filter(|(path, note)| {
-            !note.is_empty || self.remote.get(*path).is_none_or(|it| it.is_archived)
+        let present = folder.notes.iter().filter(|(path, _)| {
+            !folder.lacks(path) || self.remote.get(*path).is_none_or(|it| it.is_archived)
         });
         jobs.extend(present.filter_map(|(path, _)| self.job(folder, path, false)));
         jobs.sort_by_key(|job| job.remote.is_some_and(|it| Some(it.hash) == job.local));
@@ -150,13 +152,17 @@ impl State {
 
     /// Returns the job for `path`, unless nothing has changed since its last one.
     fn job(&self, folder: &Folder, path: &DocPath, is_removal: bool) -> Option<Job> {
-        let local = folder.notes.get(path).and_then(|note| note.hash);
+        let is_draft_attachment = folder.draft_attachments.contains(path);
+        // Without a hash, the attachment counts as changed once a published note uses it.
+        let note = folder.notes.get(path).filter(|_| !is_draft_attachment);
+        let local = note.and_then(|note| note.hash);
         let (remote, handled) = (self.remote.get(path).copied(), self.handled.get(path));
         let is_handled = handled.is_some_and(|it| it.contents == Some(contents(local, remote)));
         (!is_handled).then(|| Job {
             path: path.clone(),
             file: folder.file_of(path),
             is_removal,
+            is_draft_attachment,
             remote,
             base: handled.and_then(|handled| handled.base),
             local,
