@@ -11,6 +11,7 @@ use clap::Args;
 use commands::stderr::say;
 use commands::terminal::printable;
 use commands::{Failure, Output};
+use database::Catalog;
 use rows::Schema;
 use serde_json::json;
 
@@ -48,7 +49,8 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
         engine::create(&settings)?
     };
     let url = settings.database()?;
-    let mut template = Template::new(url.to_string(), &database.catalog().await?);
+    let catalog = database.catalog().await?;
+    let mut template = Template::new(url.to_string(), &catalog);
     let config = Settings::of_text(&file, &template.to_string(), &[])?.rows()?;
     let schema = Schema::load(&*database, &config, &settings.query_limits).await?;
     for problem in &schema.problems {
@@ -56,6 +58,7 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
     }
     let mut warnings = database.diagnose(&schema.capture).await?;
     warnings.extend(database.warnings().await?);
+    warnings.extend(row_security_warning(&catalog));
     if matches!(url, DatabaseUrl::Postgres(full) if full != url.to_string()) {
         warnings.push("the password was not saved; set PGPASSWORD or TIDINGS_DATABASE_URL".into());
     }
@@ -86,6 +89,19 @@ pub(super) async fn run(args: &InitArgs) -> anyhow::Result<()> {
         ),
     }
     Ok(())
+}
+
+/// Names the tables that got no query because a public one would bypass their row policies.
+fn row_security_warning(catalog: &Catalog) -> Option<String> {
+    let tables = catalog.tables.iter();
+    let restricted = tables.filter(|table| table.is_visible && table.has_row_security);
+    let names = Vec::from_iter(restricted.map(|table| table.name.as_str())).join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "no query was written for the tables with row-level security: {names}; to apply their \
+             policies, give a query `row_security = \"ROLE\"`"
+        )
+    })
 }
 
 /// The only SQLite file in the working directory, or the name for a new one.

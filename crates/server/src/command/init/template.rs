@@ -129,6 +129,8 @@ fn reason_to_skip(table: &Table) -> Option<&str> {
         Some("belongs to a framework")
     } else if !table.is_visible {
         Some("not in the search path")
+    } else if table.has_row_security {
+        Some("has row-level security; a query on it needs `row_security = \"ROLE\"`")
     } else if is_secret(&name)
         || table
             .key

@@ -240,6 +240,20 @@ def test_init_selects_json_values(app):
     assert 'database.values must be "text" or "json"' in app.run("check")[1]
 
 
+@only("postgres")
+def test_init_writes_no_query_for_a_table_with_row_security(app):
+    app.sql("""create table open (id int primary key);
+        create table closed (id int primary key);
+        create view shown as select * from closed;
+        alter table closed enable row level security""")
+    code, output = app.run("init", "--database", app.database, "--json")
+    assert code == 0, output
+    report = json.loads(output)
+    assert report["queries"] == ["open"]
+    assert any("row-level security: closed;" in warning for warning in report["warnings"])
+    assert "closed: has row-level security" in (app.folder / "tidings.toml").read_text()
+
+
 def test_an_outdated_query_is_disabled_until_the_schema_matches(app):
     app.sql(TASKS)
     app.expected_warnings.append(DISABLED)
