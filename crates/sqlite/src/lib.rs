@@ -14,6 +14,7 @@ mod engine;
 mod error;
 mod file;
 mod follower;
+mod heap;
 mod install;
 mod log;
 mod math;
@@ -29,4 +30,6 @@ mod write;
 
 pub use backup::{backup, reset_history};
 pub use engine::Sqlite;
+pub use heap::limit_heap;
 pub use resume::ResumeFile;
+pub use tools::CHANGE_COUNTS;

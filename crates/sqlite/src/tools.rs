@@ -1,4 +1,4 @@
-//! Recognises the schema tools that would drop our tables, by their own tables and files.
+//! Recognises the tools that our tables and triggers disturb, by their own tables and files.
 
 use std::fs;
 use std::path::Path;
@@ -11,6 +11,11 @@ use crate::statement::has_table;
 
 /// A tool's own table, a test of whether a directory has its files, and what to do about the tool.
 type Tool = (&'static str, fn(&Path) -> bool, &'static str);
+
+/// SQLite counts every row that a trigger writes in `total_changes()`, and no trigger can opt out.
+pub const CHANGE_COUNTS: &str = "Bun before 1.4.4 (`changes` in bun:sqlite) and sqlite-jdbc \
+    (`Statement.executeUpdate`) count the rows that Tidings' triggers log as changed rows; if your \
+    application uses that count, upgrade Bun, or read `select changes()` instead";
 
 const ADVICE: [Tool; 3] = [
     (
@@ -49,7 +54,16 @@ pub(crate) fn warnings(db: &Connection) -> Result<Vec<String>> {
             warnings.push(advice.to_owned());
         }
     }
+    if has_bun_files(Path::new(".")) || directory.is_some_and(has_bun_files) {
+        warnings.push(CHANGE_COUNTS.to_owned());
+    }
     Ok(warnings)
+}
+
+fn has_bun_files(directory: &Path) -> bool {
+    ["bun.lock", "bun.lockb", "bunfig.toml"]
+        .iter()
+        .any(|name| directory.join(name).exists())
 }
 
 fn has_unfiltered_drizzle_config(directory: &Path) -> bool {

@@ -2,6 +2,7 @@
 
 use bytesize::ByteSize;
 use postgres::cluster::Slot;
+use sqlite::CHANGE_COUNTS;
 
 use super::finding::Finding;
 use crate::config::{DatabaseUrl, Settings};
@@ -15,8 +16,14 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
             checked.diagnose().await?;
             let text = format!("{} is ready for live queries", settings.database()?);
             found.push(Finding::ok(SUBJECT, text));
-            for warning in checked.warnings().await? {
-                found.push(Finding::advice(SUBJECT, &warning));
+            let warnings = checked.warnings().await?;
+            for warning in &warnings {
+                found.push(Finding::advice(SUBJECT, warning));
+            }
+            // The application's files may be elsewhere, so its driver cannot always be recognised.
+            let is_sqlite = matches!(settings.database()?, DatabaseUrl::Sqlite(_));
+            if is_sqlite && !warnings.iter().any(|warning| warning == CHANGE_COUNTS) {
+                found.push(Finding::ok(SUBJECT, CHANGE_COUNTS));
             }
             found.extend(missing_indexes(&checked).await?);
             // The server starts without these tables, and captures each on its first use.

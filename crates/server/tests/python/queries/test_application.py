@@ -144,6 +144,16 @@ def test_schema_tools_are_recognised_by_their_files(app, directory):
 
 
 @only("sqlite")
+def test_doctor_names_the_drivers_that_count_the_rows_of_triggers(app):
+    app.sql(SCHEMA)
+    app.configure(CONFIG)
+    for level in ["OK", "WARN"]:
+        lines = app.run("doctor")[1].splitlines()
+        assert [line.split()[0] for line in lines if "Bun before 1.4.4" in line] == [level]
+        (app.folder / "bun.lock").touch()
+
+
+@only("sqlite")
 def test_a_copy_of_an_idle_database_has_every_commit_and_can_be_copied_back(app):
     def copy_has_row():
         subprocess.run(["cp", "app.db", "old.db"], cwd=app.folder, check=True)
