@@ -6,6 +6,7 @@ use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, Params, Rows, params_from_iter};
 
 use crate::error::{Failure, Result};
+use crate::heap::statement_failure;
 
 /// Runs an internal query and returns its rows as tuples.
 pub(crate) fn select<T>(db: &Connection, sql: &str, params: impl Params) -> Result<Vec<T>>
@@ -48,16 +49,18 @@ pub(crate) fn run_to_end(
 fn query<T>(
     db: &Connection,
     statement: &Statement,
-    read: impl Fn(&mut Rows<'_>) -> Result<T>,
+    read: impl Fn(&mut Rows<'_>) -> rusqlite::Result<T>,
 ) -> Result<T> {
     with_legacy_quotes(db, &statement.sql, || {
         let mut prepared = db.prepare_cached(&statement.sql)?;
-        read(&mut prepared.query(params_from_iter(statement.params.iter().map(encode)))?)
+        let rows = prepared.query(params_from_iter(statement.params.iter().map(encode)));
+        rows.and_then(|mut rows| read(&mut rows))
+            .map_err(statement_failure)
     })
 }
 
 /// Stops, and returns `None`, once the rows exceed `bytes_max`.
-fn collect(rows: &mut Rows<'_>, bytes_max: usize) -> Result<Option<Vec<Row>>> {
+fn collect(rows: &mut Rows<'_>, bytes_max: usize) -> rusqlite::Result<Option<Vec<Row>>> {
     let mut result = Vec::new();
     let mut bytes = 0;
     while let Some(row) = rows.next()? {

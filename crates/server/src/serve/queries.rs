@@ -14,7 +14,7 @@ use prometheus_client::registry::Registry;
 use rows::{HandleKey, Rows};
 use sqlite::ResumeFile;
 
-use crate::config::{ConfigError, Settings};
+use crate::config::{ConfigError, DatabaseUrl, Settings};
 use crate::engine::{self, Checked};
 
 /// Creating a replication slot waits for all open transactions, which can take hours.
@@ -37,6 +37,9 @@ pub(super) async fn start(
     }
     for warning in checked.warnings().await? {
         tracing::warn!("{warning}");
+    }
+    if let DatabaseUrl::Sqlite(_) = settings.database()? {
+        sqlite::limit_heap(settings.memory_bytes.unwrap_or_default())?;
     }
     let path = settings.private_dir().join(ResumeFile::NAME);
     let resume = ResumeFile::open(&path, ResumeFile::BYTES_MAX)

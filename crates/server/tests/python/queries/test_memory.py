@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from live import only
+from test_handles import Backend
 from waiting import PATIENCE_S
 
 pytestmark = only("sqlite")
@@ -109,3 +110,24 @@ def test_a_body_of_many_small_values_is_refused_before_it_is_parsed(app):
     record = {"title": "x" * 40, "done": False, "owner": "y" * 20}
     records = [{"id": number, **record} for number in range(30_000)]
     assert app.mutate("save", {"v": records}).is_success
+
+
+@pytest.mark.parametrize(
+    "sql",
+    [
+        "select length(hex(zeroblob(?))) as size from pages limit 1",
+        "select zeroblob(?) as body from pages limit 1",
+        "select length(group_concat(hex(zeroblob(? / 100)))) as size from pages",
+    ],
+)
+def test_a_statement_cannot_build_values_beyond_the_budget(app, sql):
+    app.env["TIDINGS_LIVE_TABLES"] = "pages"
+    app.configure(CONFIG)
+    backend = Backend(app)
+    start(app, "96MiB")
+    assert backend.live(sql, 1000)["rows"]
+    before = peak(app)
+    app.expected_warnings.append("the statement needs more memory than SQLite may use")
+    assert backend.post(sql, 200_000_000).json()["error"]["code"] == "query-failed"
+    assert peak(app) - before < 56 * MIB
+    assert backend.live(sql, 2000)["rows"]
