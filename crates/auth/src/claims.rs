@@ -5,6 +5,8 @@ use std::sync::Once;
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
+use crate::Identity;
+
 /// The claims that OAuth defines as words with spaces between them.
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
@@ -16,6 +18,7 @@ pub struct Claims {
     members: Map<String, Value>,
     expires: Option<Timestamp>,
     splits_only_scopes: bool,
+    tenant: Option<Box<Value>>,
 }
 
 impl Claims {
@@ -30,7 +33,15 @@ impl Claims {
             members,
             expires,
             splits_only_scopes: false,
+            tenant: None,
         }
+    }
+
+    /// Takes the caller's tenant from `claim`, which is the value of `auth.tenant_claim`.
+    #[must_use]
+    pub fn with_tenant_from(mut self, claim: &str) -> Self {
+        self.tenant = self.members.get(claim).cloned().map(Box::new);
+        self
     }
 
     /// Makes every string claim except `scope` and `scp` a list of one element.
@@ -82,7 +93,17 @@ impl Claims {
         &self.members
     }
 
-    /// Who the caller is, if the claims say so: `sub`.
+    /// Who the caller is.
+    pub fn identity(&self) -> Identity {
+        Identity::from_claims(self.members.get("sub"), self.tenant_claim())
+    }
+
+    /// The tenant as the issuer wrote it. To compare callers, use [`identity`](Self::identity).
+    pub fn tenant_claim(&self) -> Option<&Value> {
+        self.tenant.as_deref()
+    }
+
+    /// `sub`, if it is a string. To compare callers, use [`identity`](Self::identity).
     pub fn subject(&self) -> Option<&str> {
         self.members.get("sub").and_then(Value::as_str)
     }

@@ -58,7 +58,7 @@ impl Registration {
         let grant = Grant::of_token(&principal, self.topic.declaration().name(), access);
         let owner = match hub.user(&principal.claims).or(named) {
             _ if grant > Grant::None => Owner::Backend,
-            Some(user) => Owner::User(user),
+            Some(user) => Owner::User(user, principal.claims.identity().tenant.map(Arc::from)),
             None => Owner::address(principal.address),
         };
         let mut current = self.owner.lock().unwrap_or_else(PoisonError::into_inner);
@@ -69,7 +69,7 @@ impl Registration {
             .add(&owner, &self.topic, &self.connection)
             .map_err(|max| {
                 hub.counters().refused_user_topics.add(1);
-                let unit = if matches!(owner, Owner::User(_)) {
+                let unit = if matches!(owner, Owner::User(..)) {
                     "user"
                 } else {
                     "anonymous address"

@@ -201,7 +201,8 @@ impl Socket {
     pub fn identify(&self, claims: impl Into<Arc<Claims>>, now: Now) -> Recheck {
         let claims = claims.into();
         let mut own = self.shared.own();
-        let is_other = self.shared.hub.user(&own.claims) != self.shared.hub.user(&claims);
+        let is_other = self.shared.hub.user(&own.claims) != self.shared.hub.user(&claims)
+            || own.claims.identity().tenant != claims.identity().tenant;
         own.claims = claims;
         own.identity += 1;
         own.denied.clear();

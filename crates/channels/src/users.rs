@@ -47,7 +47,8 @@ pub(crate) enum Owner {
     Address(Option<IpAddr>),
     /// Not limited.
     Backend,
-    User(Arc<str>),
+    /// A user ID, and its tenant.
+    User(Arc<str>, Option<Arc<str>>),
 }
 
 impl Owner {
@@ -148,17 +149,19 @@ impl Users {
         since > recent.len() || recent.take(since).any(|it| &**it == user)
     }
 
-    /// Records a disconnect. Returns the topics of `user`, once for each of their connections.
+    /// Records a disconnect. Returns the topics of `user` in any tenant, once for each connection.
     pub(crate) fn disconnect(&self, user: &str) -> Vec<(Topic, Arc<Connection>)> {
-        let (mut state, owner) = (self.lock(), Owner::User(user.into()));
+        let mut state = self.lock();
         if state.disconnected.len() == RECENT_DISCONNECTS {
             state.disconnected.pop_front();
         }
         state.disconnected.push_back(user.into());
         state.disconnects += 1;
-        let from_first = state.subscriptions.range((owner.clone(), None, 0)..);
+        let from_first = state
+            .subscriptions
+            .range((Owner::User(user.into(), None), None, 0)..);
         from_first
-            .take_while(|((own, ..), _)| *own == owner)
+            .take_while(|((owner, ..), _)| matches!(owner, Owner::User(id, _) if &**id == user))
             .filter_map(|((_, topic, _), connection)| topic.clone().zip(connection.upgrade()))
             .collect()
     }

@@ -15,7 +15,7 @@ use wire::events::{ListPage, LogPage};
 use crate::cluster::Replica;
 use crate::config::Config;
 use crate::limits::Limits;
-use crate::model::{Command, Key, Layout, Scope, fault, segment};
+use crate::model::{Append, Command, IdempotencyKey, Key, Layout, Scope, fault, segment};
 use crate::output::{AggregatePage, Committed, LogStats};
 use crate::permission::Policies;
 use crate::store::{
@@ -151,6 +151,28 @@ impl EventLog {
         let (sender, result) = oneshot::channel();
         self.submit(command, Box::new(move |result| drop(sender.send(result))))?;
         result.await.map_err(|_| Code::Internal)?
+    }
+
+    /// Returns the result of an earlier append of the same batches with `key`, and writes nothing.
+    pub async fn find_append(
+        &self,
+        appends: &[Append],
+        key: IdempotencyKey,
+    ) -> Result<Option<Committed>, Fault> {
+        // The writer looks up the key before it checks the versions, and no aggregate has this one.
+        let unsatisfiable = appends.iter().map(|append| Append {
+            expect: Some(u64::MAX),
+            ..append.clone()
+        });
+        let command = Command::Append {
+            appends: unsatisfiable.collect(),
+            idempotency: Some(key),
+        };
+        match self.execute(command).await {
+            Ok(committed) => Ok(Some(committed).filter(|committed| committed.is_replayed)),
+            Err(fault) if fault.is_temporary() => Err(fault),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Like [`execute`](Self::execute), but blocks.

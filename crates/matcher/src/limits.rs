@@ -17,12 +17,10 @@ pub struct Limits {
     pub shape_rows: usize,
     /// The size of one shape, by [`database::Value::bytes`].
     pub shape_bytes: usize,
-    /// Subscriptions of one `claims.sub`.
+    /// Subscriptions of one user.
     pub per_user: usize,
     /// Subscriptions of one tenant.
     pub per_tenant: usize,
-    /// The claim that names a caller's tenant.
-    pub tenant_claim: String,
     /// How long a small result without subscribers is kept up to date.
     pub linger: Duration,
     /// How long a request waits for its turn to read.
@@ -46,7 +44,6 @@ impl Default for Limits {
             shape_bytes: 128 << 20,
             per_user: 1_024,
             per_tenant: 65_536,
-            tenant_claim: "tenant".to_owned(),
             linger: Duration::from_secs(15),
             request_timeout: Duration::from_secs(10),
             sleep_after: None,

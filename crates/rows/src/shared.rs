@@ -225,9 +225,10 @@ impl Shared {
 
     /// Counts a request towards its user's limit, until the permit is dropped.
     pub(crate) fn count_read(&self, claims: &Claims) -> Result<Option<Permit>, Fault> {
-        let Some(user) = claims.members().get("sub") else {
+        let user = claims.identity();
+        if user.subject.is_none() {
             return Ok(None);
-        };
+        }
         let permit = self
             .quota
             .acquire(format!("reads {user}"), self.limits.per_user);

@@ -138,12 +138,14 @@ pub(crate) fn permits(
     held: &[Arc<Permit>],
 ) -> Result<Box<[Arc<Permit>]>, Fault> {
     let limits = &shared.limits;
+    let identity = claims.identity();
+    let user = identity.subject.is_some().then(|| identity.to_string());
     let quotas = [
-        ("user", "sub", limits.per_user),
-        ("tenant", &limits.tenant_claim, limits.per_tenant),
+        ("user", user, limits.per_user),
+        ("tenant", identity.tenant, limits.per_tenant),
     ];
-    let acquire = |(kind, claim, max): (&str, &str, usize)| {
-        let name = format!("{kind} {}", claims.members().get(claim)?);
+    let acquire = |(kind, owner, max): (&str, Option<String>, usize)| {
+        let name = format!("{kind} {}", owner?);
         let held = held.iter().find(|it| it.name == name).cloned();
         let permit = held.or_else(|| shared.quota.acquire(name, max).map(Arc::new));
         let detail =

@@ -101,12 +101,14 @@ async fn mutate(mut call: Call) -> Result<Answer, Fault> {
             Fault::detailed(Code::BadBody, format!("expected a JSON object: {error}"))
         })?,
     };
+    let key = idempotency_key::read_without_tenant(&call)?;
     let request = MutationRequest {
         name: call.param("name").to_owned(),
         params,
         claims: call.principal.claims.clone(),
         access,
-        key: idempotency_key::digest(&call)?.map(|it| it.to_string()),
+        key: key.as_ref().map(|key| key.digest().to_string()),
+        former_key: key.and_then(|key| Some(key.former_digest()?.to_string())),
         channels: call.app.channels.clone(),
     };
     let (rows, app, headers) = (

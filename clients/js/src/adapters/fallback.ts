@@ -35,7 +35,7 @@ export async function fallBack(
   return {
     stale: true,
     handle: `unavailable-${randomId()}`,
-    id: await digest([statement, options.user]),
+    id: await digest([statement, options.user, options.tenant]),
     cursor: "",
     expires_at: new Date(Date.now() + TTL_S * 1_000).toISOString(),
     ttl_s: TTL_S,

@@ -12,6 +12,8 @@ type Audience = { user: string | number | bigint; public?: false } | { public: t
 export type LiveOptions = Audience & Settings;
 
 interface Settings extends ServerOptions {
+  /** Only callers of this tenant may subscribe. `auth.tenant_claim` names their claim. */
+  tenant?: string | number | bigint | undefined;
   /** The SQL names or zero-based positions of the columns that identify a row. */
   key?: readonly (string | number)[];
   /** The handle's lifetime in seconds: an hour by default, and at most a day. */
@@ -47,9 +49,10 @@ export async function post(sql: string, params: string[], options: LiveOptions):
   if (((user ?? "") !== "") === (isPublic === true)) {
     throw refusal("it needs exactly one of `user` and `public`", "pass the signed-in user's ID");
   }
-  const audience = isPublic
-    ? { public: true }
-    : { user: typeof user === "bigint" ? `${user}` : user };
+  const audience = {
+    ...(isPublic ? { public: true } : { user: jsonId(user) }),
+    tenant: jsonId(options.tenant),
+  };
   const members = JSON.stringify({ sql, ...audience, key, ttl_s, refresh, schema, role, claims });
   const init = {
     method: "POST",
@@ -64,6 +67,10 @@ export async function post(sql: string, params: string[], options: LiveOptions):
   });
   const { database, time_zone: timeZone, ...live } = body;
   return { live, columns: live.columns, database, timeZone } as unknown as Posted;
+}
+
+function jsonId(id: string | number | bigint | undefined): string | number | undefined {
+  return typeof id === "bigint" ? `${id}` : id;
 }
 
 /** The fix is part of the message, because a framework's error page shows nothing else. */

@@ -15,6 +15,8 @@ class LiveOptions(TypedDict, total=False):
     """The ID of the only user who can subscribe."""
     public: bool
     """True if anyone who has the handle can subscribe."""
+    tenant: str | int | UUID | None
+    """Only callers of this tenant can subscribe. `auth.tenant_claim` names their claim."""
     key: Sequence[str | int]
     """The columns that identify a row, by name or index. By default they are inferred."""
     ttl_s: int
@@ -46,6 +48,9 @@ def check_options(options: LiveOptions) -> None:
         )
     elif isinstance(user, bool) or not isinstance(user, str | int | UUID):
         raise TypeError(f"`user` must be an ID, such as `user.pk`, found {type(user).__name__}")
+    tenant = options.get("tenant")
+    if isinstance(tenant, bool) or not isinstance(tenant, str | int | UUID | None):
+        raise TypeError(f"`tenant` must be an ID, such as `org.pk`, found {type(tenant).__name__}")
 
 
 def request_body(sql: str, params: Sequence[object], options: LiveOptions) -> Json:
@@ -56,6 +61,8 @@ def request_body(sql: str, params: Sequence[object], options: LiveOptions) -> Js
     body: Json = {**options, "sql": sql, "params": [_encode(value) for value in params]}
     if body.get("user") is not None:
         body["user"] = str(body["user"])
+    if (tenant := body.pop("tenant", None)) is not None:
+        body["tenant"] = str(tenant)
     return body
 
 

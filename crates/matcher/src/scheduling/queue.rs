@@ -14,7 +14,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use auth::Claims;
+use auth::{Claims, Identity};
 use database::identity::Digest;
 
 /// How long a batch should take, judging by the lane's last one.
@@ -24,19 +24,22 @@ const BATCH_LEN_MAX: usize = 64;
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A user. Everyone without `claims.sub` counts as one.
+/// A user. Everyone of a tenant without `claims.sub` counts as one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Caller(u64);
 
 impl Caller {
     /// The user with these claims.
     pub fn of(claims: &Claims) -> Self {
-        Self::user(claims.id("sub").as_deref())
+        Self::user(&claims.identity())
     }
 
-    /// The user with this `claims.sub`.
-    pub fn user(id: Option<&str>) -> Self {
-        Self(id.map_or(0, |id| Digest::new().string(id).finish()))
+    /// The user with this identity.
+    pub fn user(identity: &Identity) -> Self {
+        if *identity == Identity::default() {
+            return Self::default();
+        }
+        Self(Digest::new().string(&identity.to_string()).finish())
     }
 }
 

@@ -128,7 +128,7 @@ impl Rows {
         let query = &example.query;
         let identity = query.plan.inputs.identity(&example.inputs).map(Arc::new);
         let statements = vec![(identity, self.explain_statement(&example))];
-        let _turn = self.0.turn(&query.lane, Caller::user(None)).await?;
+        let _turn = self.0.turn(&query.lane, Caller::default()).await?;
         let read = async {
             let mut transaction = self.0.database.begin_read().await?;
             let results = transaction.run_as(statements, PLAN_BYTES).await?;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::Read;
 use std::sync::Arc;
 
+use auth::Identity;
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,7 +16,9 @@ use serde_json::{Map, Value as Json};
 use sql::ParamClass;
 use wire::ContentHash;
 
-const VERSION: u8 = 1;
+/// A handle has the oldest format that expresses it, so that older nodes of a cluster accept it
+/// unless they would overlook one of its restrictions.
+const FORMAT_MAX: u8 = 2;
 
 /// With its prefix, a handle fits the longest scope that a WebSocket accepts.
 pub(crate) const HANDLE_LEN_MAX: usize = 16_000;
@@ -43,10 +46,27 @@ pub(crate) struct Grant {
     pub(crate) claims: Map<String, Json>,
     /// `None` if it is public.
     pub(crate) user: Option<String>,
+    /// `None` if it is for every tenant. Since format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
     /// In seconds since 1970.
     pub(crate) expires: i64,
     /// The hash of the token that asked for it, or `None` in development mode.
     pub(crate) issuer: Option<String>,
+}
+
+impl Grant {
+    /// Who can subscribe. A part that is `None` admits everyone.
+    pub(crate) fn audience(&self) -> Identity {
+        Identity {
+            subject: self.user.clone(),
+            tenant: self.tenant.clone(),
+        }
+    }
+
+    const fn format(&self) -> u8 {
+        if self.tenant.is_some() { 2 } else { 1 }
+    }
 }
 
 impl Statement {
@@ -87,20 +107,22 @@ impl HandleKey {
     }
 
     pub(crate) fn seal(&self, compressed_statement: &[u8], grant: &Grant) -> String {
-        self.encrypt([compressed_statement, &to_json(grant)].concat())
+        let contents = [compressed_statement, &to_json(grant)].concat();
+        self.encrypt(grant.format(), contents)
     }
 
     /// Returns `None` unless this key has sealed exactly this text.
     pub(crate) fn open(&self, handle: &str) -> Option<(Statement, Grant)> {
         let mut bytes = URL_SAFE_NO_PAD.decode(handle).ok()?;
-        let [VERSION, rest @ ..] = &mut bytes[..] else {
+        let (&mut format, rest) = bytes.split_first_mut()?;
+        if !(1..=FORMAT_MAX).contains(&format) {
             return None;
-        };
+        }
         let (nonce, sealed) = rest.split_first_chunk_mut::<NONCE_LEN>()?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
         let mut contents = &*self
             .cipher
-            .open_in_place(nonce, Aad::from([VERSION]), sealed)
+            .open_in_place(nonce, Aad::from([format]), sealed)
             .ok()?;
         let mut statement = Vec::new();
         DeflateDecoder::new(&mut contents)
@@ -111,17 +133,17 @@ impl HandleKey {
         Some((serde_json::from_slice(&statement).ok()?, grant))
     }
 
-    fn encrypt(&self, mut contents: Vec<u8>) -> String {
+    fn encrypt(&self, format: u8, mut contents: Vec<u8>) -> String {
         let mut nonce = [0; NONCE_LEN];
         getrandom::fill(&mut nonce).expect("the system provides random numbers");
         self.cipher
             .seal_in_place_append_tag(
                 Nonce::assume_unique_for_key(nonce),
-                Aad::from([VERSION]),
+                Aad::from([format]),
                 &mut contents,
             )
             .expect("a request is far below the cipher's limit");
-        URL_SAFE_NO_PAD.encode([&[VERSION][..], &nonce, &contents].concat())
+        URL_SAFE_NO_PAD.encode([&[format][..], &nonce, &contents].concat())
     }
 
     /// For the fuzzer: opens `input` as a handle, and as the contents of a valid one.
@@ -129,7 +151,7 @@ impl HandleKey {
     pub fn fuzz(&self, input: &[u8]) {
         assert_eq!(self.open(&String::from_utf8_lossy(input)), None);
         assert_eq!(self.open(&URL_SAFE_NO_PAD.encode(input)), None);
-        if let Some((statement, grant)) = self.open(&self.encrypt(input.to_vec())) {
+        if let Some((statement, grant)) = self.open(&self.encrypt(FORMAT_MAX, input.to_vec())) {
             let reopened = self.open(&self.seal(&statement.compress(), &grant));
             assert_eq!(reopened.map(|(statement, _)| statement), Some(statement));
         }
@@ -155,6 +177,7 @@ mod tests {
 
     const SECRET: &str = "the secret of the handle fixture";
     const FORMAT_1: &str = include_str!("../../testdata/handle-1.txt");
+    const FORMAT_2: &str = include_str!("../../testdata/handle-2.txt");
 
     fn contents() -> (Statement, Grant) {
         let params = vec![
@@ -177,6 +200,7 @@ mod tests {
             params,
             claims: Map::from_iter([("sub".into(), json!("7"))]),
             user: Some("7".into()),
+            tenant: None,
             expires: 1_800_000_000,
             issuer: Some(ContentHash::of(b"token").hex()),
         };
@@ -190,6 +214,20 @@ mod tests {
             Some(contents())
         );
         assert_eq!(HandleKey::new("another").open(FORMAT_1.trim()), None);
+    }
+
+    #[test]
+    fn only_a_handle_with_a_tenant_has_the_second_format() {
+        let key = HandleKey::new(SECRET);
+        let (statement, mut grant) = key.open(FORMAT_2.trim()).unwrap();
+        assert_eq!(grant.audience().to_string(), "tenant 4 acme subject 7");
+        let format = |grant: &Grant| {
+            let handle = key.seal(&statement.compress(), grant);
+            URL_SAFE_NO_PAD.decode(handle).unwrap()[0]
+        };
+        assert_eq!(format(&grant), 2);
+        grant.tenant = None;
+        assert_eq!(format(&grant), 1);
     }
 
     proptest::proptest! {

@@ -78,7 +78,7 @@ pub(super) fn acquire(
         .inputs
         .bind(&claims, &params)
         .map_err(fault::unbound)?;
-    shared.acquire(query, inputs, Caller::user(grant.user.as_deref()))
+    shared.acquire(query, inputs, Caller::user(&grant.audience()))
 }
 
 /// Plans a statement that has results again, or ends their subscriptions.

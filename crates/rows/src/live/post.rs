@@ -36,6 +36,8 @@ pub struct LiveRequest {
     /// In place of `user`: anyone who has the handle can subscribe.
     #[serde(default)]
     public: bool,
+    /// Only callers of this tenant can subscribe. `auth.tenant_claim` names the claim.
+    tenant: Option<StringOrInteger>,
     /// The columns that identify a row, by name or by index from 0.
     key: Option<Vec<StringOrInteger>>,
     /// How long the handle lasts: an hour by default, and at most a day.
@@ -56,7 +58,7 @@ pub struct LiveRequest {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(
     untagged,
-    expecting = "`user` and the elements of `key` must be strings or integers"
+    expecting = "`user`, `tenant` and the elements of `key` must be strings or integers"
 )]
 enum StringOrInteger {
     String(String),
@@ -68,7 +70,7 @@ enum StringOrInteger {
 pub struct LiveHandle {
     /// Watch `live:HANDLE` to keep the rows up to date.
     handle: String,
-    /// The same for all handles of one result and user.
+    /// The same for all handles of one result, user and tenant.
     id: String,
     /// When the handle expires, in RFC 3339.
     expires_at: String,
@@ -167,10 +169,9 @@ impl Rows {
             db_type: db_types.next(),
             nullable: column.is_nullable,
         });
-        let identity = json!([grant.params, grant.claims, grant.user]).to_string();
         let handle = LiveHandle {
             handle,
-            id: key.digests.digest(&query.name, &[identity]),
+            id: key.digests.digest(&query.name, &id_parts(&grant)),
             expires_at: Timestamp::from_second(grant.expires)
                 .unwrap_or(Timestamp::MAX)
                 .to_string(),
@@ -181,6 +182,13 @@ impl Rows {
         };
         Ok((handle, QueryResult(output)))
     }
+}
+
+/// What distinguishes the IDs of one statement's handles.
+fn id_parts(grant: &Grant) -> Vec<String> {
+    let mut parts = vec![json!([grant.params, grant.claims, grant.user]).to_string()];
+    parts.extend(grant.tenant.clone());
+    parts
 }
 
 impl LiveRequest {
@@ -206,6 +214,7 @@ impl LiveRequest {
             params: self.params,
             claims,
             user,
+            tenant: self.tenant.map(String::from),
             expires,
             issuer,
         };
@@ -216,6 +225,8 @@ impl LiveRequest {
         let is_blank = matches!(&self.user, Some(StringOrInteger::String(user)) if user.is_empty());
         if self.user.is_some() == self.public || is_blank {
             Err("pass either `user`, the ID of the signed-in user, or `\"public\": true`".into())
+        } else if matches!(&self.tenant, Some(StringOrInteger::String(name)) if name.is_empty()) {
+            Err("`tenant` is empty; pass the ID of the user's tenant, or omit it".into())
         } else if self
             .ttl_s
             .is_some_and(|ttl_s| !(1..=TTL_MAX_S).contains(&ttl_s))

@@ -1,8 +1,8 @@
 //! Subscriptions to `live:HANDLE`.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
-use auth::{Caller, Claims};
+use auth::{Caller, Claims, Identity};
 use feed::{Outlet, Token};
 use source::{
     Access, Batch, Code, Decision, Fault, Opened, Principal, ReadStatus, Reader, Recheck,
@@ -51,7 +51,7 @@ pub(crate) fn open(
         expires: grant.expires,
         issuer: issuer.map(Caller::with_token_hash).unwrap_or_default(),
     };
-    check_user(grant.user.as_deref(), claims)?;
+    check_audience(&grant.audience(), claims)?;
     validity.check(access)?;
     Ok((statement, grant, validity))
 }
@@ -77,7 +77,7 @@ pub(crate) fn authorize(
         Ok(Arc::new(HandleSubscription {
             inner,
             validity,
-            user: grant.user,
+            audience: grant.audience(),
         }) as _)
     }))
 }
@@ -91,15 +91,36 @@ fn for_page(mut fault: Fault) -> Fault {
     fault
 }
 
-fn check_user(user: Option<&str>, claims: &Claims) -> Result<(), Fault> {
-    let detail = match (user, claims.id("sub")) {
-        (Some(_), None) => {
-            "the handle is for one user, but this connection has no login (`auth.session`) or JWT"
+fn check_audience(audience: &Identity, claims: &Claims) -> Result<(), Fault> {
+    static WARNING: Once = Once::new();
+
+    let refuse = |detail: &'static str| Err(Fault::detailed(Code::NotPermitted, detail));
+    let caller = claims.identity();
+    if audience.subject.is_some() && claims.id("sub").is_none() {
+        return refuse(
+            "the handle is for one user, but this connection has no login (`auth.session`) or JWT",
+        );
+    }
+    if audience.subject.is_some() && audience.subject != caller.subject {
+        return refuse("the handle is bound to another user");
+    }
+    match (&audience.tenant, &caller.tenant) {
+        (Some(_), None) => refuse(
+            "the handle is for one tenant, but this connection lacks the claim that \
+             `auth.tenant_claim` names",
+        ),
+        (Some(bound), Some(own)) if bound != own => refuse("the handle is bound to another tenant"),
+        (None, Some(_)) if audience.subject.is_some() => {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "a caller with a tenant used a handle that names none, so the same user ID of \
+                     any tenant can use it; pass `tenant` to `live()` or POST /v1/live"
+                );
+            });
+            Ok(())
         }
-        (Some(user), Some(subject)) if user != subject => "the handle is bound to another user",
-        _ => return Ok(()),
-    };
-    Err(Fault::detailed(Code::NotPermitted, detail))
+        _ => Ok(()),
+    }
 }
 
 /// What can end a handle while it is in use.
@@ -125,7 +146,7 @@ impl Validity {
 struct HandleSubscription {
     inner: QuerySubscription,
     validity: Validity,
-    user: Option<String>,
+    audience: Identity,
 }
 
 impl HandleSubscription {
@@ -156,7 +177,7 @@ impl Subscription for HandleSubscription {
     }
 
     fn change_principal(&self, principal: &Principal, _: &Access) -> Replacement {
-        check_user(self.user.as_deref(), &principal.claims).map(|()| None)
+        check_audience(&self.audience, &principal.claims).map(|()| None)
     }
 }
 

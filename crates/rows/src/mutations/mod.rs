@@ -3,11 +3,12 @@
 pub(crate) mod full;
 pub(crate) mod outbox;
 mod publish;
+mod receipt;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use auth::Claims;
 use channels::{ChannelSource, Payload};
@@ -19,11 +20,12 @@ use serde_json::value::RawValue;
 use serde_json::{Value as Json, json};
 use source::{Access, BoxFuture, Code, Fault, RETRY_SOON};
 use sql::Params;
-use wire::{ChannelScope, ContentHash};
+use wire::ChannelScope;
 
 use crate::fault;
 use crate::mutations::outbox::Claim;
 use crate::mutations::publish::{Events, publish, reports_gaps};
+use crate::mutations::receipt::{Fingerprint, age};
 use crate::schema::{Mutation, Schema, placeholder};
 use crate::service::Rows;
 use crate::shared::Shared;
@@ -50,8 +52,10 @@ pub struct MutationRequest {
     pub claims: Arc<Claims>,
     /// The current grants.
     pub access: Access,
-    /// The idempotency key, qualified by the caller.
+    /// The idempotency key, qualified by the caller's subject.
     pub key: Option<String>,
+    /// The key as releases up to `448cdbb` qualified it, if that differs.
+    pub former_key: Option<String>,
     /// Where its events are published.
     pub channels: Option<ChannelSource>,
 }
@@ -67,8 +71,8 @@ pub struct Mutated {
     /// The changed records, by entity.
     #[serde(default)]
     pub records: BTreeMap<String, Vec<KeyedRow>>,
-    /// True if `records` is empty because the rows exceeded `limits.queries.result_bytes`. The
-    /// write has committed.
+    /// True if `records` is empty because the rows exceeded `limits.queries.result_bytes`, or a
+    /// retry has other claims. The write has committed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub records_omitted: bool,
     /// The JSON response of an action.
@@ -77,14 +81,6 @@ pub struct Mutated {
     /// True if an earlier request with the same key made the write.
     #[serde(skip)]
     pub is_repeated: bool,
-}
-
-/// What is stored with an idempotency key, beside the members of the response.
-#[derive(Serialize, Deserialize)]
-struct Stored<T> {
-    written_at: SystemTime,
-    #[serde(flatten)]
-    response: T,
 }
 
 /// A row and its key.
@@ -136,14 +132,9 @@ impl Rows {
             .map_err(fault::unbound)?;
         let body = serde_json::to_string(&request.params).map_err(|_| Code::Internal)?;
         let events = events(&mutation, &request, &body)?;
-        let mut identity = json!([request.name, body]);
-        if request.claims.subject().is_none() && !request.claims.is_anonymous() {
-            // These callers share their keys, so the claims in use must tell them apart.
-            identity = json!([identity, key_parts(bound.iter().flatten())]);
-        }
-        let digest = ContentHash::of(identity.to_string().as_bytes()).to_string();
-        let tenant = json!(request.claims.members().get(&self.0.limits.tenant_claim));
-        let key = request.key.map(|key| format!("{key} {tenant}"));
+        let fingerprint = Fingerprint::new(&request, &body, &bound);
+        let key = fingerprint.find_key(&request, &*self.0.database).await;
+        let key = key.map_err(|error| failed(&self.0, &request.name, &mutation, &error))?;
         let is_tracked = request
             .channels
             .iter()
@@ -155,7 +146,8 @@ impl Rows {
             name: &request.name,
             mutation: &mutation,
             bound,
-            key: key.map(|key| (key, digest.clone())),
+            key: key.map(|key| (key, fingerprint.request.clone())),
+            fingerprint: &fingerprint,
             outbox: claim.as_ref().map(Claim::entry),
         };
         let written = match mutation.action.clone() {
@@ -174,7 +166,9 @@ impl Rows {
         };
         let (response, is_repeated) = match written {
             Written::Applied(response) => (response, false),
-            Written::Repeated(receipt) if receipt.digest == digest => (receipt.response, true),
+            Written::Repeated(receipt) if receipt.digest == fingerprint.request => {
+                (receipt.response, true)
+            }
             Written::Repeated(_) => return Err(Code::IdempotencyKeyReused.into()),
             Written::Denied => return Err(Code::NotPermitted.into()),
         };
@@ -185,11 +179,15 @@ impl Rows {
         }
         let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
         let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
-        let stored = serde_json::from_str(&response).map_err(|_| Code::Internal)?;
+        let stored = if is_repeated {
+            fingerprint.replay(&request.name, &response)
+        } else {
+            serde_json::from_str(&response)
+        };
         Ok(Mutated {
             cursor,
             is_repeated,
-            ..stored
+            ..stored.map_err(|_| Code::Internal)?
         })
     }
 }
@@ -201,6 +199,7 @@ struct Call<'a> {
     bound: Vec<Row>,
     /// The idempotency key and the digest of the request.
     key: Option<(String, String)>,
+    fingerprint: &'a Fingerprint,
     /// The ID and payload of its entry in the outbox.
     outbox: Option<(String, String)>,
 }
@@ -212,6 +211,7 @@ impl Call<'_> {
             self.mutation.clone(),
             self.shared.head.clone(),
         );
+        let fingerprint = self.fingerprint.clone();
         let render = move |results: Option<Vec<Vec<Row>>>, txid| {
             let records_omitted = results.is_none();
             let records = records(
@@ -220,7 +220,7 @@ impl Call<'_> {
                 results.unwrap_or_default(),
                 head.load(Ordering::Acquire) + 1,
             );
-            encode(&Mutated {
+            fingerprint.encode(&Mutated {
                 txid: Some(txid),
                 records,
                 records_omitted,
@@ -306,7 +306,7 @@ impl Call<'_> {
         let reported = result
             .as_ref()
             .and_then(|it| serde_json::from_str(it.get()).ok());
-        let response = encode(&Mutated {
+        let response = self.fingerprint.encode(&Mutated {
             result,
             ..reported.unwrap_or_default()
         });
@@ -334,24 +334,19 @@ impl Call<'_> {
     }
 
     fn failed(&self, error: &Error) -> Fault {
-        self.shared.locks.suspect(error);
-        if let Error::StorageFull(message) = error {
-            self.shared.full.record(message);
-        }
-        let plan = &self.mutation.plan;
-        let templates: Vec<_> = plan
-            .guard
-            .iter()
-            .chain(plan.steps.iter().map(|it| &it.template))
-            .collect();
-        fault::failed(
-            error,
-            Code::MutationFailed,
-            self.name,
-            &plan.inputs,
-            &templates,
-        )
+        failed(self.shared, self.name, self.mutation, error)
     }
+}
+
+fn failed(shared: &Shared, name: &str, mutation: &Mutation, error: &Error) -> Fault {
+    shared.locks.suspect(error);
+    if let Error::StorageFull(message) = error {
+        shared.full.record(message);
+    }
+    let plan = &mutation.plan;
+    let steps = plan.steps.iter().map(|step| &step.template);
+    let templates: Vec<_> = plan.guard.iter().chain(steps).collect();
+    fault::failed(error, Code::MutationFailed, name, &plan.inputs, &templates)
 }
 
 fn find(
@@ -477,20 +472,4 @@ fn records(
         }
     }
     records
-}
-
-fn encode(response: &Mutated) -> String {
-    let stored = Stored {
-        written_at: SystemTime::now(),
-        response,
-    };
-    serde_json::to_string(&stored).expect("a response is plain data")
-}
-
-/// The time since `response` was [encoded](encode), or the maximum if it is unknown.
-fn age(response: &str) -> Duration {
-    let stored = serde_json::from_str::<Stored<()>>(response);
-    stored.map_or(Duration::MAX, |it| {
-        it.written_at.elapsed().unwrap_or_default()
-    })
 }

@@ -232,8 +232,8 @@ const SERVER: &[Key] = &[
     key(
         "auth",
         "tenant_claim",
-        Kind::Text(|s| &mut s.query_limits.tenant_claim),
-        "The JWT claim that identifies a tenant, for `limits.queries.per_tenant`.",
+        Kind::Text(|s| &mut s.tenant_claim),
+        "The claim that names a caller's tenant, for handles, idempotency keys and limits.",
     ),
     key(
         "auth",

@@ -69,7 +69,8 @@ pub(super) async fn write(mut call: Call, action: Action) -> Result<Answer, Faul
             if_none_match: etags(call.headers(), &IF_NONE_MATCH),
         },
     };
-    let key = idempotency_key::digest(&call)?;
+    // Only a capability token can write documents, and its keys have no former owner.
+    let key = idempotency_key::read(&call)?.map(|key| key.digest());
     let permits = (call.turn().await?, upload.place);
     let (service, keys) = (call.app.documents.clone(), call.app.keys.clone());
     let (caller, body) = (call.principal.caller.clone(), request.body.clone());

@@ -56,6 +56,7 @@ pub(super) async fn append_or_trim(mut call: Call) -> Result<Answer, Fault> {
     // The body is read first, so that a rejection leaves the connection usable.
     let upload = upload::receive(&mut call, APPEND_BYTES_MAX).await?;
     let (key, expect) = (key(&call)?, version(&call, "expect")?);
+    let mut former_key = None;
     let command = match version(&call, "trim")? {
         Some(keep_from) if upload.bytes.is_empty() => Command::Trim {
             key,
@@ -68,28 +69,34 @@ pub(super) async fn append_or_trim(mut call: Call) -> Result<Answer, Fault> {
                 "a trim has no body; append first",
             ));
         }
-        None => Command::Append {
-            appends: vec![Append {
-                key,
-                expect,
-                events: parse(&upload, input::events).await?,
-            }],
-            idempotency: idempotency(&call)?,
-        },
+        None => {
+            let events = parse(&upload, input::events).await?;
+            let keys = Keys::read(&call)?;
+            former_key = keys.former;
+            Command::Append {
+                appends: vec![Append {
+                    key,
+                    expect,
+                    events,
+                }],
+                idempotency: keys.own,
+            }
+        }
     };
     drop(upload.bytes);
     let app = authorize(call, &command)?;
-    respond_with_version(execute(&app, command).await?)
+    respond_with_version(execute(&app, command, former_key).await?)
 }
 
 pub(super) async fn append_atomically(mut call: Call) -> Result<Answer, Fault> {
     let upload = upload::receive(&mut call, APPEND_BYTES_MAX).await?;
-    let (appends, idempotency) = (parse(&upload, input::appends).await?, idempotency(&call)?);
+    let appends = parse(&upload, input::appends).await?;
+    let keys = Keys::read(&call)?;
     let batches = appends.iter().filter(|it| !it.events.is_empty());
     let names: Vec<String> = batches.map(|it| it.key.to_string()).collect();
     let command = Command::Append {
         appends,
-        idempotency,
+        idempotency: keys.own,
     };
     drop(upload.bytes);
     let app = authorize(call, &command)?;
@@ -97,7 +104,7 @@ pub(super) async fn append_atomically(mut call: Call) -> Result<Answer, Fault> {
         versions,
         cursor,
         is_replayed,
-    } = execute(&app, command).await?;
+    } = execute(&app, command, keys.former).await?;
     let appends = names
         .into_iter()
         .zip(versions)
@@ -125,7 +132,7 @@ pub(super) async fn delete(call: Call) -> Result<Answer, Fault> {
         continues,
     };
     let app = authorize(call, &command)?;
-    respond_with_version(execute(&app, command).await?)
+    respond_with_version(execute(&app, command, None).await?)
 }
 
 pub(super) async fn compact(call: Call) -> Result<Answer, Fault> {
@@ -152,8 +159,24 @@ async fn parse<T: Send + 'static>(
     blocking::run("parse events", move || parse(&bytes)).await?
 }
 
-fn idempotency(call: &Call) -> Result<Option<IdempotencyKey>, Fault> {
-    Ok(idempotency_key::read(call)?.map(|(owner, key)| IdempotencyKey::new(&owner, key)))
+/// A request's idempotency key, under its owner and under its former owner.
+#[derive(Default)]
+struct Keys {
+    own: Option<IdempotencyKey>,
+    former: Option<IdempotencyKey>,
+}
+
+impl Keys {
+    fn read(call: &Call) -> Result<Self, Fault> {
+        let Some(key) = idempotency_key::read(call)? else {
+            return Ok(Self::default());
+        };
+        let under = |owner: &str| IdempotencyKey::new(owner, &key.text);
+        Ok(Self {
+            own: Some(under(&key.owner)),
+            former: key.former_owner.as_deref().map(under),
+        })
+    }
 }
 
 /// Also frees the request. After the commit, its memory would be cold, and often another thread's.
@@ -163,9 +186,20 @@ fn authorize(call: Call, command: &Command) -> Result<Arc<App>, Fault> {
     Ok(call.app)
 }
 
-async fn execute(app: &App, command: Command) -> Result<Committed, Fault> {
+async fn execute(
+    app: &App,
+    command: Command,
+    former_key: Option<IdempotencyKey>,
+) -> Result<Committed, Fault> {
     let log = app.events.as_ref().ok_or(Code::Internal)?;
-    let committed = log.execute(command).await?;
+    let earlier = match (&command, former_key) {
+        (Command::Append { appends, .. }, Some(key)) => log.find_append(appends, key).await?,
+        _ => None,
+    };
+    let committed = match earlier {
+        Some(committed) => committed,
+        None => log.execute(command).await?,
+    };
     if committed.is_replayed {
         app.context.metrics.replayed.inc();
     }

@@ -103,7 +103,8 @@ class Statement:
         Once Tidings is back, it reports the handle as expired, and the page calls `renew`.
         """
         values = json.loads(json.dumps(rows, default=encode), parse_constant=str)
-        identity = json.dumps([self._plain_sql, self.params, options.get("user")], default=str)
+        audience = [options.get("user"), options.get("tenant")]
+        identity = json.dumps([self._plain_sql, self.params, *audience], default=str)
         return {
             "stale": True,
             "handle": f"unavailable-{uuid4().hex}",
