@@ -34,13 +34,15 @@ pub struct Login {
 struct State {
     refresh_at: Instant,
     expires_at: Instant,
+    /// What `check` returns from `expires_at` on.
+    expiry: LoginEnd,
     end: Option<LoginEnd>,
 }
 
 /// Why a login is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginEnd {
-    /// The application reported other claims.
+    /// The application reported other claims, or replaced the cookies.
     Changed,
     /// The application no longer accepts the cookies.
     SignedOut,
@@ -76,6 +78,7 @@ impl Login {
             state: Mutex::new(State {
                 refresh_at: now,
                 expires_at: now,
+                expiry: LoginEnd::Unconfirmed,
                 end: None,
             }),
         }
@@ -88,7 +91,7 @@ impl Login {
             return Err(end);
         }
         if now >= state.expires_at {
-            return Err(LoginEnd::Unconfirmed);
+            return Err(state.expiry);
         }
         let remaining = state.expires_at - now;
         if now >= state.refresh_at {
@@ -113,9 +116,20 @@ impl Login {
     /// Records a confirmation. It counts from when the request was sent, because the login may
     /// have been deleted while the response was in transit.
     pub fn confirm(&self, sent_at: Instant, refresh_after: Duration) {
+        self.extend(sent_at, refresh_after, LoginEnd::Unconfirmed);
+    }
+
+    /// Records a confirmation after which the cookies must not be replayed. Connections end when
+    /// it expires, and come back with the browser's current cookies.
+    pub fn confirm_without_refresh(&self, sent_at: Instant) {
+        self.extend(sent_at, self.ttl, LoginEnd::Changed);
+    }
+
+    fn extend(&self, sent_at: Instant, refresh_after: Duration, expiry: LoginEnd) {
         let mut state = self.state();
         state.refresh_at = sent_at + refresh_after;
         state.expires_at = sent_at + self.ttl;
+        state.expiry = expiry;
     }
 
     /// Ends the login permanently.

@@ -14,6 +14,7 @@ use tidings_http::answer::JSON;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::session_effect::{SessionEffect, mark_as_lookup};
 use crate::auth_client::{HttpClient, chain, http_client};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,13 +36,15 @@ pub struct LoginConfig {
     pub claims: BTreeMap<String, String>,
     /// `auth.split_claims`.
     pub split_claims: bool,
+    /// `auth.tenant_claim`.
+    pub tenant_claim: String,
     /// How long a confirmation is valid.
     pub ttl: Duration,
 }
 
 /// What the application reported for a set of cookies.
 pub(super) enum Outcome {
-    SignedIn(Claims),
+    SignedIn(Claims, SessionEffect),
     SignedOut,
     Failed,
 }
@@ -69,7 +72,7 @@ impl Endpoint {
 
     pub(super) async fn call(&self, cookies: &str) -> Outcome {
         let cause = match timeout(RESPONSE_TIMEOUT, self.request(cookies)).await {
-            Ok(Ok(claims)) => return claims.map_or(Outcome::SignedOut, Outcome::SignedIn),
+            Ok(Ok(outcome)) => return outcome,
             Ok(Err(cause)) => cause,
             Err(_) => format!("timed out after {} s", RESPONSE_TIMEOUT.as_secs()),
         };
@@ -82,15 +85,16 @@ impl Endpoint {
     }
 
     /// Errors never quote the response, which may contain the cookie.
-    async fn request(&self, cookies: &str) -> Result<Option<Claims>, String> {
-        let Ok(mut cookies) = HeaderValue::from_str(cookies) else {
-            return Ok(None);
+    async fn request(&self, cookies: &str) -> Result<Outcome, String> {
+        let Ok(mut header) = HeaderValue::from_str(cookies) else {
+            return Ok(Outcome::SignedOut);
         };
-        cookies.set_sensitive(true);
+        header.set_sensitive(true);
         let mut request = Request::new(Full::default());
         *request.uri_mut() = self.config.url.clone();
         request.headers_mut().insert(ACCEPT, JSON);
-        request.headers_mut().insert(COOKIE, cookies);
+        request.headers_mut().insert(COOKIE, header);
+        mark_as_lookup(request.headers_mut());
         let response = self.client.get_or_init(http_client).request(request).await;
         let (head, body) = response.map_err(|error| chain(&error))?.into_parts();
         let claims = match head.status.as_u16() {
@@ -111,7 +115,12 @@ impl Endpoint {
                  that the URL does not redirect and that auth.session.subject is in its JSON"
             );
         }
-        Ok(claims)
+        let Some(claims) = claims else {
+            return Ok(Outcome::SignedOut);
+        };
+        let effect = SessionEffect::of(cookies, &head.headers);
+        effect.report("auth.session.url");
+        Ok(Outcome::SignedIn(claims, effect))
     }
 
     fn read_claims(&self, body: &[u8]) -> Result<Option<Claims>, String> {
@@ -127,7 +136,9 @@ impl Endpoint {
                 .try_fold(&json, |parent, key| parent.get(key));
             members.extend(found.map(|value| (name.clone(), value.clone())));
         }
-        let claims = Claims::new(members, None).splitting_only_scopes(!self.config.split_claims);
+        let claims = Claims::new(members, None)
+            .splitting_only_scopes(!self.config.split_claims)
+            .with_tenant_from(&self.config.tenant_claim);
         let has_subject = claims.id("sub").is_some();
         // `null`, `{}`, `{"user": null}` and `{"signedIn": false}` are usual after a sign-out.
         let is_data = |value: &Value| !value.is_null() && !value.is_boolean();

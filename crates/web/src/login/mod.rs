@@ -5,6 +5,7 @@
 
 mod cache;
 mod endpoint;
+pub(crate) mod session_effect;
 mod throttle;
 
 use std::collections::HashMap;
@@ -26,6 +27,7 @@ use wire::ContentHash;
 use cache::{Cache, Refusal};
 pub use endpoint::LoginConfig;
 use endpoint::{Endpoint, Outcome};
+use session_effect::SessionEffect;
 use throttle::Throttle;
 
 /// Short, because some applications keep a visitor's cookie when the visitor signs in.
@@ -130,7 +132,9 @@ impl Logins {
         let sent_at = Instant::now();
         // Boxed, so that a queued lookup stays small.
         let lookup = match Box::pin(self.endpoint.call(&cookies)).await {
-            Outcome::SignedIn(claims) => self.confirm(key, cookies, claims, sent_at),
+            Outcome::SignedIn(claims, effect) => {
+                self.confirm(key, cookies, claims, effect, sent_at)
+            }
             Outcome::SignedOut => Err(Refusal::SignedOut),
             Outcome::Failed => Err(Refusal::Failed),
         };
@@ -146,6 +150,7 @@ impl Logins {
         key: ContentHash,
         cookies: Arc<str>,
         claims: Claims,
+        effect: SessionEffect,
         sent_at: Instant,
     ) -> Lookup {
         let ttl = self.endpoint.config.ttl;
@@ -165,7 +170,11 @@ impl Logins {
             }
         };
         state.confirmations += 1;
-        login.confirm(sent_at, gate::jittered(state.confirmations, ttl * 2 / 3));
+        if effect == SessionEffect::Replaced {
+            login.confirm_without_refresh(sent_at);
+        } else {
+            login.confirm(sent_at, gate::jittered(state.confirmations, ttl * 2 / 3));
+        }
         Ok(login)
     }
 
