@@ -28,6 +28,10 @@ pub struct Audit {
     pub names: BTreeSet<String>,
     /// False if the database could not say what it reads, so that functions were judged by name.
     pub is_confirmed: bool,
+    /// True if it was planned without a role, but row policies apply to that of the application.
+    pub is_filtered: bool,
+    /// True if the statement, a view or a row policy may read the clock.
+    pub reads_clock: bool,
 }
 
 impl Planner<'_> {
@@ -57,6 +61,7 @@ impl Planner<'_> {
                 return Err(format!("{cause}; {fix}").into());
             }
         };
+        audit.is_filtered = reads.is_filtered && self.options.role.is_none();
         for call in &reads.calls {
             self.check_call(call)?;
             if call.volatility == Volatility::KnownTables {
@@ -65,7 +70,11 @@ impl Planner<'_> {
                     .get_or_insert_with(|| format!("`{}()` reads tables", call.function));
             }
         }
+        let mut calls = reads.calls.iter().chain(&policies.policies.calls);
+        audit.reads_clock = calls.any(|call| call.volatility == Volatility::Clock)
+            || clock::may_convert_now(&prepared.text, tree);
         self.compare(prepared, &reads, &mut audit)?;
+        self.add_settings(&reads, &policies.policies)?;
         self.add_policies(policies, &mut audit)?;
         for name in self.options.reads.unwrap_or_default() {
             audit.tables.insert(
@@ -111,20 +120,32 @@ impl Planner<'_> {
             description,
             ..
         } = prepared;
-        let account = match self.options.role {
-            Some(role) => {
-                let reads = self
-                    .database
-                    .reads_as(role, &template.sql, description)
-                    .await;
-                reads.map(|reads| (Some(reads.statement.clone()), reads))
-            }
-            None => {
-                let reads = self.database.reads(&template.sql, description).await;
-                reads.map(|reads| (reads, RoleReads::default()))
-            }
+        let account = if self.options.role.is_some() {
+            let session = self.session_as(self.options.role);
+            let reads = self.database.reads_as(&session, &template.sql, description);
+            reads
+                .await
+                .map(|reads| (Some(reads.statement.clone()), reads))
+        } else {
+            let role = self
+                .options
+                .posted
+                .and_then(|posted| posted.session.role.as_deref());
+            let session = self.session_as(role);
+            let reads = self.database.reads(&session, &template.sql, description);
+            reads.await.map(|reads| (reads, RoleReads::default()))
         };
         let (reads, policies) = account.map_err(PlanError::from_database)?;
+        let stated_role = self.options.posted.and_then(|posted| posted.stated_role);
+        if let Some(exemption) = &policies.exemption
+            && self.options.role != stated_role
+        {
+            let fix = match self.options.posted {
+                Some(_) => ", or pass it as `connection.role` if the application connects with it",
+                None => "",
+            };
+            return Err(format!("{exemption}; use a role that they apply to{fix}").into());
+        }
         if self.options.posted.is_some() {
             let unconfirmed = "Postgres cannot list what the statement reads; grant the role of \
                 Tidings TEMP on the database";

@@ -73,6 +73,13 @@ pub(crate) fn conversions(tree: &Tree, dialect: Dialect) -> Vec<(String, BTreeSe
     found
 }
 
+/// True if the statement has text such as `'now'`, or it or a view has a call such as `date()`.
+pub(crate) fn may_convert_now(text: &Text, tree: &Tree) -> bool {
+    let mut conversions = conversions(tree, text.dialect).into_iter();
+    (0..text.len()).any(|position| is_relative_literal(text, position))
+        || conversions.any(|(_, sources)| sources.contains(&TextSource::RelativeLiteral))
+}
+
 /// Like [`conversions`], for a statement and its views that the binder does not understand. If they
 /// convert any text, it may be any literal or input.
 pub(crate) fn possible_conversions(texts: &[Text]) -> Vec<(String, BTreeSet<TextSource>)> {
@@ -121,7 +128,8 @@ pub(crate) async fn parsed_literal(
         for word in POSTGRES_WORDS {
             *literal = literal.to_ascii_lowercase().replace(word, "nonsense");
         }
-        match database.describe(&inputs.template(&misspelt).sql).await {
+        let sql = inputs.template(&misspelt).sql;
+        match database.describe_in(&inputs.shared_session, &sql).await {
             Err(Error::Sql(message)) if message.contains(INVALID_DATETIME_FORMAT) => {
                 return Ok(Some(text.lexemes[position].spelling.clone()));
             }

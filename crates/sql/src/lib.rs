@@ -16,6 +16,7 @@
 
 mod audit;
 mod bind;
+mod bound_clock;
 mod clause;
 mod clock;
 mod compile;
@@ -37,11 +38,13 @@ mod predicate;
 mod query;
 mod routing;
 mod scan;
+mod session;
 mod text;
 mod value_type;
 mod window;
 
 pub use audit::Audit;
+pub use bound_clock::{BoundClock, ClockCheck};
 pub use error::PlanError;
 pub use gate::Gate;
 pub use input::{BindError, Inputs, Param, Params, Template};
@@ -55,6 +58,7 @@ pub use posted::{ParamClass, Posted};
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
 pub use routing::{Link, Partitioning, Path, Reach, ReadPlan, Trace, can_look_up};
+pub use session::Settings;
 pub use window::WindowPlan;
 
 #[cfg(test)]

@@ -43,6 +43,10 @@ export interface Posted {
   readonly timeZone: string | undefined;
 }
 
+/** Bounds the memory of a backend that generates its statements. */
+const WARNED_MAX = 256;
+const warned = new Set<string>();
+
 /** Each of `params` is JSON text, in which `2` and `2.0` differ. */
 export async function post(sql: string, params: string[], options: LiveOptions): Promise<Posted> {
   const { user, public: isPublic, key, ttl_s, refresh, schema, role, claims } = { ...options };
@@ -65,8 +69,16 @@ export async function post(sql: string, params: string[], options: LiveOptions):
     const fix = "set TIDINGS_TOKEN to a token from `tidings token add --sql`";
     throw new TidingsError(error.code, `${error.message}; ${fix}`, { fix, detail: error.detail });
   });
-  const { database, time_zone: timeZone, ...live } = body;
+  const { database, time_zone: timeZone, warnings = [], ...live } = body;
+  for (const warning of warnings as string[]) warnOnce(`Tidings: ${warning}, in: ${sql}`);
   return { live, columns: live.columns, database, timeZone } as unknown as Posted;
+}
+
+function warnOnce(message: string): void {
+  if (warned.has(message)) return;
+  if (warned.size >= WARNED_MAX) warned.clear();
+  warned.add(message);
+  console.warn(message);
 }
 
 function jsonId(id: string | number | bigint | undefined): string | number | undefined {

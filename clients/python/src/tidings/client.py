@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from .errors import TidingsError, retry_after_ms
 from .event_log import AsyncEventLog, EventLog
-from .live import LiveOptions, parse_response, request_body
+from .live import LiveOptions, parse_response, request_body, warn_once
 from .queries import Mutated, Params, Rows, snapshot_rows, to_json, with_params
 from .runtime import Runtime, Tasks, Threads, blocking, delegate
 from .streams import OnInterrupt, ShardStreams
@@ -160,9 +160,12 @@ class AsyncClient:
         Placeholders are `$1` on Postgres and `?` on SQLite. `params` are JSON values or bytes.
         """
         body = request_body(sql, params, options)
-        return await self._transport.request(
+        query = await self._transport.request(
             "POST", "/v1/live", parse_response, body=body, is_read=True
         )
+        for warning in query.pop("warnings", []):
+            warn_once(warning, sql)
+        return query
 
     async def publish(
         self,

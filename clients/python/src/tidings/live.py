@@ -1,7 +1,9 @@
 """The body and the response of `POST /v1/live`."""
 
 import base64
+import logging
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from typing import TypedDict
 from uuid import UUID
 
@@ -71,6 +73,12 @@ def parse_response(response: Json) -> Json:
     if not isinstance(response["handle"], str) or not isinstance(response["columns"], list):
         raise TypeError("`handle` must be a string, and `columns` an array")
     return response
+
+
+@lru_cache(maxsize=256)
+def warn_once(warning: str, sql: str) -> None:
+    """Logs the server's warning about a statement, which a view posts for every request."""
+    logging.getLogger("tidings").warning("%s, in: %s", warning, sql)
 
 
 def _encode(value: object) -> object:

@@ -11,6 +11,8 @@
 //! query.
 
 pub(crate) mod cache;
+mod clock;
+mod connection;
 pub(crate) mod handle;
 pub(crate) mod plan;
 pub(crate) mod post;

@@ -1,6 +1,5 @@
 //! Answers a backend's statement with its first rows and a handle.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Caller;
@@ -13,8 +12,10 @@ use serde_json::{Map, Value as Json, json};
 use source::{Access, Code, Fault};
 use sql::ParamClass;
 
+use super::cache::Planned;
+use super::connection::Connection;
 use super::handle::{Grant, HANDLE_LEN_MAX, Statement};
-use super::plan;
+use super::{clock, plan};
 use crate::config::{interval, one_or_many};
 use crate::manifest::type_name;
 use crate::service::{QueryResult, Rows};
@@ -46,7 +47,9 @@ pub struct LiveRequest {
     #[serde(default, deserialize_with = "interval")]
     #[schemars(with = "Option<String>")]
     refresh: Option<Duration>,
-    /// Postgres: the search path of the application's connection. One schema can be a string.
+    /// The state of the application's connection.
+    connection: Option<Connection>,
+    /// Postgres: the schemas in which to find tables. One schema can be a string.
     #[serde(default, deserialize_with = "one_or_many")]
     schema: Option<Vec<String>>,
     /// Postgres: the role to read as, under row-level security.
@@ -82,6 +85,9 @@ pub struct LiveHandle {
     database: String,
     /// In Postgres, the time zone in which the statement is evaluated.
     time_zone: Option<String>,
+    /// Messages for the backend's log.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -138,9 +144,10 @@ impl Rows {
         let issuer = caller.token_hash().filter(|_| !access.grants.is_dev());
         // Rounded up, so that it lasts for at least `ttl_s`.
         let expires = access.now.as_second() + 1 + i64::from(ttl_s);
-        let (statement, grant) = request.split(expires, issuer.map(|hash| hash.hex()));
-        let statement = Arc::new(statement);
-        let planned = plan::planned(&self.0, statement.clone()).await?;
+        let issuer = issuer.map(|hash| hash.hex());
+        let (planned, grant, warnings) = self
+            .plan_request(request, expires, issuer, access.now)
+            .await?;
         let key = &self.0.handle_keys()?[0];
         let handle = key.seal(&planned.compressed, &grant);
         if handle.len() > HANDLE_LEN_MAX {
@@ -156,7 +163,7 @@ impl Rows {
             Ok(output) => output,
             // If a migration has outdated the plan, planning again gives the reason.
             Err(fault) if fault.code == Code::QueryFailed => {
-                plan::planned(&self.0, statement).await?;
+                plan::planned(&self.0, planned.statement).await?;
                 return Err(fault);
             }
             Err(fault) => return Err(fault),
@@ -179,8 +186,40 @@ impl Rows {
             columns: columns.collect(),
             database: self.0.database.name().to_owned(),
             time_zone: self.0.database.time_zone().map(str::to_owned),
+            warnings,
         };
         Ok((handle, QueryResult(output)))
+    }
+
+    /// Returns the plan of the request's statement, what its handle grants, and any warnings.
+    async fn plan_request(
+        &self,
+        mut request: LiveRequest,
+        expires: i64,
+        issuer: Option<String>,
+        now: Timestamp,
+    ) -> Result<(Planned, Grant, Vec<String>), Fault> {
+        let has_own_claims = request.claims.is_some();
+        let connection = request.connection.take();
+        let mut state = None;
+        if let Some(connection) = &connection {
+            state = connection.shared_state(&*connection.catalog(&self.0).await?)?;
+            if !has_own_claims && (request.role.is_none() || request.role == connection.role) {
+                request.claims = connection.claims()?;
+            }
+        }
+        let (mut statement, mut grant) = request.split(expires, issuer);
+        statement.connection = state;
+        let (planned, warnings) =
+            clock::planned(&self.0, statement, &mut grant.params, now).await?;
+        grant.tables = plan::resolution(&planned.query);
+        if let Some(connection) = &connection {
+            connection.check_local_time(&planned.query, &grant.params)?;
+            if planned.statement.connection.is_some() {
+                grant.settings = Some(connection.caller_settings(&planned.query, has_own_claims)?);
+            }
+        }
+        Ok((planned, grant, warnings))
     }
 }
 
@@ -188,6 +227,12 @@ impl Rows {
 fn id_parts(grant: &Grant) -> Vec<String> {
     let mut parts = vec![json!([grant.params, grant.claims, grant.user]).to_string()];
     parts.extend(grant.tenant.clone());
+    parts.extend(
+        grant
+            .settings
+            .as_ref()
+            .map(|settings| json!(settings).to_string()),
+    );
     parts
 }
 
@@ -209,10 +254,13 @@ impl LiveRequest {
             refresh_ms: self.refresh.map(|interval| interval.as_millis() as u64),
             search_path: self.schema.unwrap_or_default(),
             role: self.role,
+            connection: None,
         };
         let grant = Grant {
             params: self.params,
             claims,
+            settings: None,
+            tables: None,
             user,
             tenant: self.tenant.map(String::from),
             expires,
@@ -232,7 +280,7 @@ impl LiveRequest {
             .is_some_and(|ttl_s| !(1..=TTL_MAX_S).contains(&ttl_s))
         {
             Err(format!("`ttl_s` must be from 1 to {TTL_MAX_S}"))
-        } else if self.claims.is_some() && self.role.is_none() {
+        } else if self.claims.is_some() && self.role.is_none() && self.connection.is_none() {
             Err("`claims` are for row-level security, and need a `role`".into())
         } else {
             Ok(())

@@ -134,3 +134,14 @@ def assert_stays_equal(app, queries, expected, rows_of, rounds=ROUNDS):
                 if rows:
                     always_empty.discard(name)
     assert always_empty == {name for name in queries if name.startswith("empty")}
+
+
+def await_rows(app, query, expected):
+    """Subscribes, and reads until the server's rows are `expected`."""
+    page = Client(app, sub=USER)
+    scope = f"live:{query['handle']}"
+    page.states[scope] = []
+    with page.socket:
+        page.subscribe(scope)
+        while page.states[scope][-1:] != [expected]:
+            page.next("snapshot", "patch")

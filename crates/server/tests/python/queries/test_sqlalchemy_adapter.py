@@ -19,6 +19,7 @@ from orm_oracle import (
     Writer,
     as_javascript,
     assert_stays_equal,
+    await_rows,
     row_mapper,
     serve,
 )
@@ -250,3 +251,15 @@ def test_raw_sql(app, live, rows_of):
     ]:
         with pytest.raises((TypeError, ValueError), match=message):
             client.live(sql, **options)
+
+
+def test_the_current_time_advances_with_refresh(app, live):
+    now = datetime.now(UTC)
+    statements = [
+        ids.where(Issue.id > 16, Issue.created <= time) for time in [now, now.replace(tzinfo=None)]
+    ]
+    queries = [live(statement, refresh="1s") for statement in statements]
+    app.writer.write_issue(17)
+    app.writer.orm.update("issue", 17, {"created": datetime.now(UTC)})
+    for query in queries:
+        await_rows(app, query, [{"id": 17}])
