@@ -14,6 +14,7 @@ from ..orm.connection import ConnectionState, inspect_connection
 from ..orm.parameters import from_psycopg, sqlite_value
 from ..orm.statement import Output, Shape, Statement
 from .columns import decoder
+from .pagination import with_full_page
 
 __all__ = ["live"]
 
@@ -40,6 +41,7 @@ def live(
     The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
     """
     check_options(options)
+    queryset = with_full_page(queryset)
     if getattr(queryset, "_iterable_class", None) is querysets.ModelIterable:
         queryset = _loaded_values(queryset)
     statement = _compile(queryset)

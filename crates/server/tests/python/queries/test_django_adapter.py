@@ -3,6 +3,7 @@
 import difflib
 import inspect
 import json
+import pickle
 import random
 import uuid
 from datetime import timedelta
@@ -14,6 +15,7 @@ import pytest
 import tidings
 from django import test
 from django.apps import apps
+from django.core.paginator import Paginator
 from django.db import connection, connections, models, transaction
 from django.db.models import Count, F, Value
 from django.db.models.functions import Cast, Now, TruncDay
@@ -31,12 +33,14 @@ from orm_oracle import (
     Writer,
     as_javascript,
     assert_stays_equal,
+    await_rows,
     row_mapper,
     serve,
 )
 from tidings import UnsupportedQuery
 from tidings import django as adapter
 from tidings.django.columns import decoder
+from tidings.live import warn_once
 from tidings.orm.statement import _default_client
 
 
@@ -159,6 +163,59 @@ def test_a_view_becomes_live_by_changing_three_lines(app, live, rows_of, monkeyp
     browser.force_login(apps.get_model("auth.User").objects.create(id=USER))
     queries = browser.get("/after/1").json()
     assert_stays_equal(app, queries, lambda name: browser.get("/before/1").json()[name], rows_of, 2)
+
+
+def test_the_last_page_of_a_paginator_grows_to_its_size(app, live, rows_of):
+    later = ids.filter(id__gt=16)
+    paginators = {
+        "first": (ids, 1, {"per_page": 10}),
+        "last": (ids, 2, {"per_page": 10}),
+        "descending": (ids.order_by("-id"), 1, {"per_page": 18}),
+        "new": (later, 1, {"per_page": 3}),
+        "union": (later.order_by().union(later.order_by()).order_by("id"), 1, {"per_page": 3}),
+        "orphans": (ids, 2, {"per_page": 8, "orphans": 7}),
+        "sliced": (ids[:18], 2, {"per_page": 10}),
+        "instances": (issues.filter(id__gt=15), 1, {"per_page": 4}),
+    }
+
+    def page(name):
+        queryset, number, options = paginators[name]
+        rows = Paginator(queryset.all(), **options).page(number).object_list
+        return rows.values("id") if name == "instances" else rows
+
+    queries = {name: live(page(name)) for name in paginators}
+    assert all(rows_of(queries[name]) == response(page(name)) for name in paginators)
+    shortened = live(page("last")[:2])
+    assert pickle.loads(pickle.dumps(page("last")))[0] == {"id": 11}
+    for id in range(17, 23):
+        app.writer.write_issue(id)
+    assert_stays_equal(app, queries, lambda name: response(page(name)), rows_of, rounds=0)
+    assert_stays_equal(app, {"two": shortened}, lambda _: response(ids[10:12]), rows_of, rounds=0)
+
+
+def test_the_current_time_advances_with_refresh_and_is_otherwise_reported(app, live, caplog):
+    def warning(queryset, **options):
+        caplog.clear()
+        live(queryset, **options)
+        return caplog.text
+
+    warn_once.cache_clear()
+    recent = ids.filter(project__gte=0, created__lte=timezone.now(), id__gt=16)
+    query = live(recent, refresh="1s")
+    assert "parameter 1 is the current time, so it advances" in caplog.text
+    app.writer.write_issue(17)
+    issues.filter(id=17).update(created=timezone.now())
+    await_rows(app, query, [{"id": 17}])
+
+    now = timezone.now()
+    since = ids.filter(created__gt=now)
+    assert "stays fixed" in warning(since)
+    assert not warning(since)
+    assert "stays fixed" in warning(since.filter(created__lt=Now()), refresh="1m")
+    assert "does not advance" in warning(ids.filter(created__gte=now - timedelta(7)), refresh="1m")
+    assert not warning(ids.filter(created__gte=now - timedelta(7)))
+    assert not warning(ids.filter(created=now), refresh="1m")
+    assert not warning(ids.filter(created__in=[now, now - timedelta(seconds=1)]), refresh="1m")
 
 
 class Reversed(models.TextField):
