@@ -125,6 +125,10 @@ async function ignoresRows(plugin: KyselyPlugin, { queryId }: CompiledQuery): Pr
       isRead = true;
       return Reflect.get(target, key);
     },
+    ownKeys(target) {
+      isRead = true;
+      return Reflect.ownKeys(target);
+    },
   });
   const result = await plugin.transformResult({ queryId, result: { rows } });
   return result.rows === rows && !isRead;

@@ -18,14 +18,21 @@ export type Execute = (query: DriverQuery) => Promise<DriverResult>;
 type Interceptor = (query: DriverQuery, execute: Execute) => Promise<DriverResult>;
 
 /** Part of `AsyncLocalStorage`, because this package is built without Node's types. */
-interface Storage {
-  getStore(): Interceptor | undefined;
-  run<T>(interceptor: Interceptor, work: () => T): T;
+interface Storage<Value> {
+  getStore(): Value | undefined;
+  run<T>(value: Value, work: () => T): T;
 }
 
 /** Global, because applications keep their Prisma client while a bundler reloads this module. */
-const STORAGE = Symbol.for("tidings.prisma");
-const shared = globalThis as { [STORAGE]?: Storage };
+export function asyncStorage<Value>(name: string): Storage<Value> {
+  const shared = globalThis as unknown as Record<symbol, Storage<Value>>;
+  const hooks = Reflect.get(globalThis, "process").getBuiltinModule("node:async_hooks");
+  const storage = shared[Symbol.for(name)] ?? new hooks.AsyncLocalStorage();
+  shared[Symbol.for(name)] = storage;
+  return storage;
+}
+
+const interceptors = () => asyncStorage<Interceptor>("tidings.prisma");
 
 /**
  * Lets `live()` see the SQL of `findMany` and `findFirst`. Other queries run as before.
@@ -33,9 +40,7 @@ const shared = globalThis as { [STORAGE]?: Storage };
  *     new PrismaClient({ adapter: capture(new PrismaPg({ connectionString })) })
  */
 export function capture<F extends { connect(): Promise<object> }>(factory: F): F {
-  const hooks = Reflect.get(globalThis, "process").getBuiltinModule("node:async_hooks");
-  const storage: Storage = shared[STORAGE] ?? new hooks.AsyncLocalStorage();
-  shared[STORAGE] = storage;
+  const storage = interceptors();
   const connect = factory.connect.bind(factory);
   factory.connect = async () => {
     const adapter = (await connect()) as { queryRaw: Execute };
@@ -46,9 +51,9 @@ export function capture<F extends { connect(): Promise<object> }>(factory: F): F
   return factory;
 }
 
-/** Awaits `query`, whose one statement goes to `interceptor` instead of the database. */
+/** Runs `query`, whose one statement goes to `interceptor` instead of the database. */
 export async function intercept(
-  query: PromiseLike<unknown>,
+  query: () => Promise<unknown>,
   interceptor: Interceptor,
 ): Promise<unknown> {
   let intercepted: Promise<DriverResult> | undefined;
@@ -60,8 +65,8 @@ export async function intercept(
     return intercepted;
   };
   // The interceptor's own error takes the place of the one that Prisma makes of it.
-  const result = await shared[STORAGE]
-    ?.run(first, async () => await query)
+  const result = await interceptors()
+    .run(first, query)
     .finally(() => intercepted);
   if (statements === 1) return result;
   if (statements > 1) throw refusal("Prisma runs several statements for it", "use Prisma.sql");

@@ -5,31 +5,21 @@
 
 import { type Decoder, decode, rowsOf } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
-import type { Row } from "../store/rows.js";
 import { type Connection, chain, postFrom, withMapping } from "./connection.js";
 import { isSame } from "./driver.js";
 import { canFallBack, fallBack } from "./fallback.js";
 import { type Column, type LiveOptions, type Posted, refusal } from "./post.js";
 import { type DriverQuery, type DriverResult, type Execute, intercept } from "./prisma-capture.js";
-
-/** The private members of a Prisma client that are read here. */
-export interface Client {
-  _activeProvider: string;
-  _runtimeDataModel: { models: Record<string, { fields: Field[] }> };
-  _engineConfig: { inlineSchema: string };
-  _extensions: { getAllComputedFields(model: string): object | undefined };
-  _globalOmit?: Record<string, Row>;
-}
-
-interface Field {
-  name: string;
-  kind: string;
-  type: string;
-  dbName?: string;
-}
+import {
+  type Client,
+  type ExtensionOptions,
+  type Field,
+  type Request,
+  runSealed,
+} from "./prisma-extensions.js";
 
 export interface ModelQuery extends PromiseLike<unknown> {
-  spec: { action: string; model: string; args?: Row & { select?: Row; omit?: Row } };
+  spec: { action: string; model: string };
 }
 
 const SCALARS: Record<string, Decoder> = {
@@ -46,16 +36,29 @@ const SCALARS: Record<string, Decoder> = {
 const USE_SQL = "write it with Prisma.sql or TypedSQL";
 
 export async function liveModel(
-  client: Client,
+  db: Client,
   dialect: Connection["dialect"],
   query: ModelQuery,
-  options: LiveOptions,
+  options: LiveOptions & ExtensionOptions,
 ): Promise<LiveQuery<never>> {
-  const fields = client._runtimeDataModel.models[query.spec.model]?.fields ?? [];
-  checkSupported(client, query, fields);
+  checkAction(query.spec.action);
+  const fields = db._runtimeDataModel.models[query.spec.model]?.fields ?? [];
+  let executed: { client: Client; request: Request } | undefined;
+  const run = () =>
+    runSealed(db, query, options, (client, request) => {
+      checkSupported(client, request, fields);
+      executed = { client, request };
+    });
   let live: LiveQuery<never> | undefined;
   let withOwnRows: ((rows: unknown) => Promise<LiveQuery<never>>) | undefined;
-  const result = await intercept(query, async (statement, execute) => {
+  const result = await intercept(run, async (statement, execute) => {
+    if (!executed) {
+      throw refusal(
+        "its first statement is not that of `db`'s query",
+        "pass the client that runs it as `db`, without extensions that run other queries",
+      );
+    }
+    const { client, request } = executed;
     const params = dialect === "sqlite" ? statement.args : postgresArgs(statement);
     const connection = connectionOf(dialect, statement, execute);
     let posted: Posted;
@@ -71,7 +74,7 @@ export async function liveModel(
     const types = posted.columns.map((column, position) => {
       const field = fields.find(({ name, dbName }) => (dbName ?? name) === column.name);
       if (!field) throw refusal(`"${column.name}" is not a field of the model`, USE_SQL);
-      if (isSelected(client, query, field)) {
+      if (isSelected(client, request, field)) {
         const value = chain(position, fieldDecoder(client, field, column));
         // Prisma returns a list that is NULL as an empty one.
         object[field.name] = column.type === "array" ? { first: [value, { tuple: [] }] } : value;
@@ -86,12 +89,16 @@ export async function liveModel(
   throw refusal("Prisma or an extension changes its rows after reading them", USE_SQL);
 }
 
-/** Refuses what Prisma does in memory, which an empty result would not reveal. */
-function checkSupported(client: Client, { spec }: ModelQuery, fields: Field[]): void {
-  const { action, model, args = {} } = spec;
+function checkAction(action: string): void {
   if (action !== "findMany" && action !== "findFirst") {
     throw refusal(`${action} is not supported`, `use findMany or findFirst, or ${USE_SQL}`);
   }
+}
+
+/** Refuses what Prisma does in memory, which an empty result would not reveal. */
+function checkSupported(client: Client, request: Request, fields: Field[]): void {
+  const { action, model = "", args = {} } = request;
+  checkAction(action);
   const option = ["include", "distinct", "cursor"].find((name) => args[name]);
   const relation = fields.find(({ name, kind }) => kind === "object" && args.select?.[name]);
   const cause = option ?? relation?.name ?? (Number(args.take) < 0 && "take");
@@ -102,11 +109,7 @@ function checkSupported(client: Client, { spec }: ModelQuery, fields: Field[]): 
 }
 
 /** Prisma also reads the primary key if the query leaves it out. */
-function isSelected(
-  client: Client,
-  { spec: { model, args } }: ModelQuery,
-  { name }: Field,
-): boolean {
+function isSelected(client: Client, { model = "", args }: Request, { name }: Field): boolean {
   if (args?.select) return args.select[name] === true;
   const omitted = client._globalOmit?.[model.replace(/^./, (letter) => letter.toLowerCase())];
   return !(args?.omit?.[name] ?? omitted?.[name]);

@@ -14,15 +14,22 @@ import {
 import { driverDecoder } from "./driver.js";
 import { fallBack } from "./fallback.js";
 import { type Column, type LiveOptions, type Posted, refusal } from "./post.js";
-import { type Client, liveModel, type ModelQuery, postgresArg } from "./prisma-model.js";
+import {
+  type Client,
+  type ExtensionOptions,
+  queryCallbacks,
+  runSealed,
+} from "./prisma-extensions.js";
+import { liveModel, type ModelQuery, postgresArg } from "./prisma-model.js";
 
 export { capture } from "./prisma-capture.js";
 export type { LiveQuery };
 
-export type PrismaLiveOptions = LiveOptions & {
-  /** The client that would run the query. */
-  db: { $queryRawUnsafe(sql: string, ...values: unknown[]): PromiseLike<unknown> };
-};
+export type PrismaLiveOptions = LiveOptions &
+  ExtensionOptions & {
+    /** The client that would run the query. */
+    db: { $queryRawUnsafe(sql: string, ...values: unknown[]): PromiseLike<unknown> };
+  };
 
 interface Sql {
   readonly sql: string;
@@ -65,8 +72,9 @@ export async function live(
     run: async (text, params = []) => (await options.db.$queryRawUnsafe(text, ...params)) as Row[],
   };
   const isSqlite = dialect === "sqlite";
-  const sql = isSqlite ? given.sql : (given.text ?? given.sql);
-  const params = isSqlite ? given.values : given.values.map((value) => postgresArg(value));
+  const statement = await afterExtensions(client, given as Sql, options);
+  const sql = isSqlite ? statement.sql : (statement.text ?? statement.sql);
+  const params = isSqlite ? statement.values : statement.values.map((value) => postgresArg(value));
   let posted: Posted;
   try {
     posted = await postFrom(connection, sql, params, options);
@@ -81,6 +89,22 @@ export async function live(
     object[names[position] as string] = chain(position, decoder);
   }
   return withMapping(posted, { object });
+}
+
+/** Runs the statement if an extension applies to it, and returns it as the extension left it. */
+async function afterExtensions(
+  client: Client,
+  given: Sql,
+  options: ExtensionOptions,
+): Promise<Sql> {
+  const clientMethod = given.text === undefined ? "$queryRawTyped" : "$queryRaw";
+  if (queryCallbacks(client, { action: "queryRaw", clientMethod }).length === 0) return given;
+  let statement = given;
+  const query = Reflect.get(client, clientMethod).call(client, given);
+  await runSealed(client, query, options, (_client, { args }) => {
+    if (typeof args?.sql === "string") statement = args as unknown as Sql;
+  });
+  return statement;
 }
 
 /**

@@ -93,8 +93,16 @@ export function kyselySuite({ isPostgres, pool, execute }) {
     transformQuery: ({ node }) => node,
     transformResult: async ({ result }) => ({ rows: result.rows.reverse() }),
   };
+  const hide = {
+    transformQuery: ({ node }) => node,
+    async transformResult({ result }) {
+      for (const row of Object.values(result.rows)) delete row.name;
+      return result;
+    },
+  };
   const refused = [
     [users.withPlugin(reverse), /changes rows/],
+    [users.withPlugin(hide), /changes rows/],
     [
       users.select((isPostgres ? sql`interval '1 day'` : sql`json_array(id)`).as("odd")),
       /"odd".*cast/,
@@ -102,5 +110,5 @@ export function kyselySuite({ isPostgres, pool, execute }) {
     [db.deleteFrom("users"), /not a select builder/],
   ];
   const queries = combine(shapes(db, isPostgres ? postgres : sqlite), filters);
-  return { live, queries, refused, run: (query) => query.execute() };
+  return { db, live, queries, refused, run: (query) => query.execute() };
 }

@@ -92,6 +92,7 @@ export function prismaSuite(database) {
   database.cleanups.push(() => db.$disconnect());
   const findMany = async ({ args, query }) => [...(await query(args)), {}];
   return {
+    db,
     live: (query, options) => live(query, { db, ...options }),
     queries: [...modelQueries(db), ...rawQueries(database.isPostgres)],
     refused: [

@@ -1,0 +1,209 @@
+/** What an application's code does around a query: Prisma extensions, and reading the clock. */
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { makeTypedQueryFactory, sqltag as sql } from "@prisma/client/runtime/client";
+import { rowsOf } from "@tidings/client/live";
+import { live as liveSql } from "@tidings/client/server";
+import { createStore } from "@tidings/client/store";
+import { and, eq, lte } from "drizzle-orm";
+import WebSocket from "ws";
+import { hasPostgres, startDatabase } from "./orm/databases.js";
+import { drizzleSuite } from "./orm/drizzle.js";
+import { kyselySuite } from "./orm/kysely.js";
+import { prismaSuite } from "./orm/prisma.js";
+import { until } from "./support/clock.js";
+import { skipUnless } from "./support/skip.js";
+import { observe } from "./support/store.js";
+import { tokenOf } from "./support/tasks.js";
+import { noBinary } from "./support/tidings.js";
+
+// node-postgres writes a time in the zone of the process, which then differs from the database's.
+process.env.TZ = "America/New_York";
+
+const user = "ada";
+const NOBODY = { where: { id: -1 } };
+
+/** Each takes a list or one row. None changes an empty result. */
+const WITHHOLDERS = {
+  copy: (result) => result && [result].flat().map(({ name: _, ...rest }) => rest),
+  conditional(result) {
+    for (const row of [result ?? []].flat()) if (row.name === "secret") row.name = null;
+    return result;
+  },
+  "early return"(result) {
+    if (!result || result.length === 0) return result;
+    delete (Array.isArray(result) ? result[0] : result).name;
+    return result;
+  },
+  walk(result) {
+    for (const key in result) result[key] = null;
+    return result;
+  },
+  caught(result) {
+    try {
+      return WITHHOLDERS.conditional(result);
+    } catch {
+      return result;
+    }
+  },
+  serialised: (result) => JSON.parse(JSON.stringify(result)),
+};
+
+function extend(db, callback) {
+  return db.$extends({ query: { $allOperations: callback } });
+}
+
+async function checkWithholders(database) {
+  const { db, live } = prismaSuite(database);
+  const statement = sql`select id, name from users where id = -1`;
+  for (const [name, withhold] of Object.entries(WITHHOLDERS)) {
+    const extended = extend(db, async ({ args, query }) => withhold(await query(args)));
+    const redirected = extend(db, async ({ args }) => withhold(await db.user.findMany(args)));
+    for (const [query, client] of [
+      [extended.user.findMany(NOBODY), extended],
+      [extended.user.findFirst(NOBODY), extended],
+      [extended.user.findMany(), db],
+      [redirected.user.findMany(NOBODY), redirected],
+      [statement, extended],
+      [makeTypedQueryFactory(statement.sql)(), extended],
+    ]) {
+      await assert.rejects(live(query, { db: client, user }), /changes its rows/, name);
+    }
+  }
+  const masked = db.$extends({ result: { user: { name: { compute: () => null } } } });
+  await assert.rejects(live(masked.user.findMany(NOBODY), { user }), /computes "name"/);
+  const distinct = extend(db, ({ args, query }) => query({ ...args, distinct: "name" }));
+  await assert.rejects(live(distinct.user.findMany(NOBODY), { user }), /`distinct`/);
+}
+
+async function checkHarmlessExtensions(database) {
+  const { db, live } = prismaSuite(database);
+  const kept = [];
+  const logged = extend(db, async ({ args, query }) => {
+    const result = await query(args);
+    kept.push([result, result?.length, result?.count, JSON.stringify(result)]);
+    return result;
+  });
+  const omitting = extend(logged, ({ args, query }) => query({ ...args, omit: { name: true } }));
+  const redirected = extend(db, ({ args, operation }) => logged.user[operation](args));
+  for (const client of [logged, omitting, redirected]) {
+    for (const method of ["findMany", "findFirst"]) {
+      for (const args of [NOBODY, { orderBy: { id: "asc" } }]) {
+        const expected = [(await client.user[method](args)) ?? []].flat();
+        assert.deepEqual(rowsOf(await live(client.user[method](args), { user })), expected);
+      }
+    }
+  }
+  const users = await db.user.findMany();
+  await live(logged.user.findMany(), { user });
+  assert.deepEqual([[...kept.at(-1)[0]], kept.at(-1)[3]], [users, JSON.stringify(users)]);
+
+  const limited = db.$extends({
+    query: { $queryRaw: ({ args, query }) => query(sql`${args} limit 1`) },
+  });
+  const statement = sql`select id from users where id > ${0} order by id`;
+  assert.deepEqual(
+    rowsOf(await live(statement, { db: limited, user })),
+    await limited.$queryRaw(statement),
+  );
+
+  const audited = extend(db, async ({ args, query }) => {
+    const rows = await query(args);
+    kept.push(rows.map(({ id }) => id));
+    return rows;
+  });
+  await assert.rejects(live(audited.user.findMany(), { user }), /readOnlyExtensions/);
+  const vouched = await live(audited.user.findMany(), { user, readOnlyExtensions: true });
+  assert.deepEqual(rowsOf(vouched), users);
+}
+
+/** Each adapter selects the issue with one ID once its time has come, and writes that time. */
+function clockCases(database) {
+  const { db: drizzle, schema, live: liveDrizzle } = drizzleSuite(database);
+  const { db: kysely, live: liveKysely } = kyselySuite(database);
+  const { db: prisma, live: livePrisma } = prismaSuite(database);
+  const { issues } = schema;
+  const kyselyNow = () => (database.isPostgres ? new Date() : new Date().toISOString());
+  const byId = (id) => kysely.selectFrom("issues").select("id").where("id", "=", id);
+  return [
+    [
+      (id, options) => {
+        const where = and(lte(issues.createdAt, midMinute()), eq(issues.id, id));
+        return liveDrizzle(drizzle.select({ id: issues.id }).from(issues).where(where), options);
+      },
+      (id) =>
+        drizzle
+          .update(issues)
+          .set({ createdAt: new Date(Date.now() + 1_500) })
+          .where(eq(issues.id, id)),
+    ],
+    [
+      (id, options) => liveKysely(byId(id).where("due", "<=", kyselyNow()), options),
+      (id) => kysely.updateTable("issues").set({ due: kyselyNow() }).where("id", "=", id).execute(),
+    ],
+    [
+      (id, options) => {
+        const where = { due: { lte: new Date() }, id };
+        return livePrisma(prisma.issue.findMany({ where, select: { id: true } }), options);
+      },
+      (id) => prisma.issue.updateMany({ where: { id }, data: { due: new Date() } }),
+    ],
+    [
+      (id, options) => {
+        // A warning is logged once for each text.
+        const text = `select id from issues where big <= $1 and id = $2 -- ${database.isPostgres}`;
+        return liveSql({ text, values: [Date.now(), id] }, options);
+      },
+      (id) => database.execute("update issues set big = $1 where id = $2", [Date.now(), id]),
+    ],
+  ];
+}
+
+/** The current time, unless that is a whole minute when it is stored in seconds. */
+function midMinute() {
+  const now = new Date();
+  return now.getSeconds() === 0 ? new Date(now - 1_000) : now;
+}
+
+async function checkClock(t, database) {
+  const warn = t.mock.method(console, "warn", () => {});
+  const store = createStore({ url: database.server.url, token: tokenOf(user), WebSocket });
+  t.after(() => store.close());
+  for (const [index, [live, publish]] of clockCases(database).entries()) {
+    const id = 100 + index;
+    await database.execute("insert into issues (id, title, votes) values ($1, '', 0)", [id]);
+    warn.mock.resetCalls();
+    await live(id, { user });
+    await live(id, { user });
+    const query = await live(id, { user, refresh: "1s" });
+    const warnings = warn.mock.calls.map((call) => /stays fixed|advances/.exec(call.arguments[0]));
+    assert.deepEqual([index, ...warnings.flat()], [index, "stays fixed", "advances"]);
+    assert.ok(!("warnings" in query));
+    const list = observe(store.query(query));
+    await publish(id);
+    await until(() => list.get().rows[0]?.id === id, `case ${index} shows the new row`);
+  }
+}
+
+const noPostgres =
+  noBinary ||
+  skipUnless(hasPostgres, "ORM tests on Postgres: install the Debian package postgresql");
+
+for (const [engine, skip] of Object.entries({ SQLite: noBinary, Postgres: noPostgres })) {
+  describe(engine, { skip }, () => {
+    let database;
+    before(async () => {
+      database = await startDatabase(engine);
+      process.env.TIDINGS_URL = database.server.url;
+    });
+    after(() => database?.stop());
+
+    test("a Prisma extension that could withhold a field is refused on any data", () =>
+      checkWithholders(database));
+    test("a Prisma extension that changes the arguments or logs is accepted", () =>
+      checkHarmlessExtensions(database));
+    test("the current time advances with refresh, and is reported once", (t) =>
+      checkClock(t, database));
+  });
+}
