@@ -1,0 +1,70 @@
+"""The database's clock replaces a parameter that is the current time, in that value's format."""
+
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
+
+from test_handles import Backend, rows
+
+ZONE = "Asia/Kathmandu"
+
+
+def now(zone=UTC):
+    """The current time, but never a whole minute."""
+    time = datetime.now(zone)
+    return time - timedelta(seconds=1) if time.second == 0 else time
+
+
+def wall(time):
+    return time.replace(tzinfo=None)
+
+
+def test_each_format_keeps_its_offset_and_its_unit(app):
+    app.sql("create table one (id integer primary key); insert into one values (1)")
+    app.env["TIDINGS_DATABASE_TIME_ZONE" if app.is_postgres else "TZ"] = ZONE
+    if app.is_postgres:
+        app.sql(f"alter database {app.db.info.dbname} set timezone = '{ZONE}'")
+    app.configure('[live]\ntables = ["one"]\n')
+    backend = Backend(app)
+    app.start()
+    local = ZoneInfo(ZONE)
+    formats = [
+        ("timestamptz", lambda time: time.isoformat()),
+        ("timestamptz", lambda time: str(wall(time.astimezone(local)))),
+        ("timestamp", lambda time: str(wall(time))),
+        ("timestamp", lambda time: wall(time).isoformat(timespec="seconds") + "Z"),
+        ("timestamp", lambda time: str(wall(time.astimezone(local)))),
+        ("timestamp", lambda time: time.astimezone(ZoneInfo("America/Lima")).isoformat()),
+        ("date", lambda time: time.isoformat()),
+        ("bigint", lambda time: int(time.timestamp())),
+        ("bigint", lambda time: {"$int": str(int(time.timestamp() * 1000))}),
+        ("float8", lambda time: time.timestamp()),
+    ]
+    for kind, write in formats:
+        low, value, high = (f"${n}::{kind}" if app.is_postgres else "?" for n in (1, 2, 3))
+        sql = f"select id from one where {value} between {low} and {high}"
+        time = now()
+        bounds = [write(time + timedelta(minutes=minutes)) for minutes in (-1, 5)]
+        params = [bounds[0], write(time), bounds[1]] if app.is_postgres else [write(time), *bounds]
+        query = backend.live(sql, *params, refresh="1m")
+        assert sum("so it advances" in warning for warning in query["warnings"]) == 1, params
+        assert rows(query) == [{"id": 1}], params
+
+
+def test_a_value_is_kept_unless_refresh_can_only_be_meant_for_it(app):
+    app.sql("create table one (id integer primary key); insert into one values (1)")
+    app.configure('[live]\ntables = ["one"]\n')
+    backend = Backend(app)
+    app.start()
+    sql = "select id from one where id < cast($1 as bigint)"
+    clock = "now()" if app.is_postgres else "date('now')"
+
+    def is_kept(sql, value, **options):
+        ids = {backend.live(sql, value - age, **options)["id"] for age in (0, 1)}
+        return len(ids) == 2
+
+    milliseconds = int(now().timestamp() * 1000)
+    assert not is_kept(sql, milliseconds, refresh="1m")
+    assert is_kept(sql, milliseconds)
+    assert is_kept(f"{sql} and {clock} is not null", milliseconds, refresh="1m")
+    assert is_kept(sql.replace("<", "="), milliseconds, refresh="1m")
+    assert is_kept(sql, milliseconds - 20_000, refresh="1m")
