@@ -1,16 +1,19 @@
 """Makes a Django queryset live."""
 
+from contextlib import suppress
 from functools import partial
 from typing import Any, Unpack
 
 from django.core.exceptions import EmptyResultSet
 from django.core.serializers.json import DjangoJSONEncoder
+from django.db.models import Model, signals
 from django.db.models import query as querysets
 
 from ..client import Client
 from ..errors import UnsupportedQuery
 from ..live import LiveOptions, check_options
-from ..orm.connection import ConnectionState, inspect_connection
+from ..orm.connection import ConnectionState, IncompleteStateError, inspect_connection
+from ..orm.load_hooks import warn_of_load_hook
 from ..orm.parameters import from_psycopg, sqlite_value
 from ..orm.statement import Output, Shape, Statement
 from .columns import decoder
@@ -44,8 +47,11 @@ def live(
     queryset = with_full_page(queryset)
     if getattr(queryset, "_iterable_class", None) is querysets.ModelIterable:
         queryset = _loaded_values(queryset)
-    statement = _compile(queryset)
-    query = statement.post(client, allow_uncommitted, options)
+    while True:
+        statement = _compile(queryset)
+        with suppress(IncompleteStateError):
+            query = statement.post(client, allow_uncommitted, options)
+            break
     return query or statement.stale(list(queryset.all()), DjangoJSONEncoder().default, options)
 
 
@@ -65,7 +71,22 @@ def _loaded_values(queryset: Any) -> Any:
             "the page would receive `password`; list the fields that it can see with `.values()` "
             "or `.only()`"
         )
+    if hook := _load_hook(queryset.model):
+        warn_of_load_hook(queryset.model, hook)
     return queryset.values(*query.extra_select, *names, *query.annotation_select)
+
+
+def _load_hook(model: Any) -> str | None:
+    """Names the application's code that runs when an instance is loaded."""
+    for base in model.__mro__:
+        if base is Model:
+            break
+        # Django's own mixins and models hide no values.
+        if not base.__module__.startswith("django."):
+            for method in ("from_db", "__init__"):
+                if method in vars(base):
+                    return f"{base.__name__}.{method}"
+    return "a post_init receiver" if signals.post_init.has_listeners(model) else None
 
 
 def _compile(queryset: Any) -> Statement:

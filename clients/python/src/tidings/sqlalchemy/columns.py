@@ -1,5 +1,6 @@
 """Names a statement's columns as SQLAlchemy does, and reproduces its result processors."""
 
+import inspect
 import json
 from functools import partial
 from typing import Any
@@ -10,6 +11,7 @@ from sqlalchemy.orm import Bundle
 from ..errors import UnsupportedQuery
 from ..orm import decoders
 from ..orm.decoders import Decoder
+from ..orm.load_hooks import warn_of_load_hook
 from ..orm.statement import Output
 from ..transport import Json
 
@@ -62,7 +64,18 @@ def _attribute_names(state: Any, columns: list[Any]) -> list[str]:
     for name in names:
         if name.startswith("_"):
             raise UnsupportedQuery(f"the page would receive the private {name}; `defer()` it")
+    for listener in [mapper._reconstructor, *mapper.class_manager.dispatch.load]:
+        # SQLAlchemy wraps a listener, and has some of its own.
+        if listener and _is_application_code(listener):
+            warn_of_load_hook(mapper.class_, "its reconstructor or `load` listener")
     return names
+
+
+def _is_application_code(listener: Any) -> bool:
+    function = listener
+    if getattr(listener, "__module__", "") == "sqlalchemy.orm.events":
+        function = inspect.getclosurevars(listener).nonlocals.get("fn", listener)
+    return not getattr(function, "__module__", "").startswith("sqlalchemy.")
 
 
 def _has_eager_option(state: Any) -> bool:

@@ -218,6 +218,24 @@ def test_the_current_time_advances_with_refresh_and_is_otherwise_reported(app, l
     assert not warning(ids.filter(created__in=[now, now - timedelta(seconds=1)]), refresh="1m")
 
 
+@only("sqlite")
+def test_code_that_runs_when_an_instance_is_loaded_is_reported(app, live, caplog, monkeypatch):
+    def hide(instance, **_):
+        instance.title = ""
+
+    live(issues.all())
+    assert not caplog.text
+    models.signals.post_init.connect(hide, Issue)
+    live(issues.all())
+    assert "stored values of Issue, even one that a post_init receiver" in caplog.text
+    models.signals.post_init.disconnect(hide, Issue)
+    monkeypatch.setattr(Issue, "from_db", Issue.from_db)
+    live(issues.values("id"))
+    assert "from_db" not in caplog.text
+    live(issues.all())
+    assert "Issue.from_db" in caplog.text
+
+
 class Reversed(models.TextField):
     def from_db_value(self, value, expression, connection):
         return value[::-1]

@@ -263,3 +263,21 @@ def test_the_current_time_advances_with_refresh(app, live):
     app.writer.orm.update("issue", 17, {"created": datetime.now(UTC)})
     for query in queries:
         await_rows(app, query, [{"id": 17}])
+
+
+@only("sqlite")
+def test_code_that_runs_when_an_entity_is_loaded_is_reported(app, live, caplog):
+    def hide(issue, _context):
+        issue.title = ""
+
+    entities = select(Issue).options(orm.load_only(Issue.title))
+    live(entities)
+    assert not caplog.text
+    event.listen(Issue, "load", hide)
+    try:
+        live(ids)
+        assert not caplog.text
+        live(entities)
+    finally:
+        event.remove(Issue, "load", hide)
+    assert "stored values of Issue" in caplog.text
