@@ -364,6 +364,7 @@ impl Session {
             heartbeat_ms: millis(self.config.heartbeat),
             server: SERVER,
             build: current.as_deref(),
+            login: self.client.principal.login.is_some(),
         };
         io.send(&encode(|out| hello.encode_into(out)));
         self.handle_build(io);

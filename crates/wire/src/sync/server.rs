@@ -20,6 +20,9 @@ pub struct Hello<'a> {
     /// The build of the application that is current, if the server was told.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<&'a str>,
+    /// True if the connection's claims come from the application's login cookie.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub login: bool,
 }
 
 /// Answers a request that was granted.
@@ -325,6 +328,7 @@ mod tests {
             heartbeat_ms: 15_000,
             server: "tidings/0.1.0",
             build: None,
+            login: false,
         };
         let expected = json!({"t": "hello", "v": 1, "session": "s1", "heartbeat_ms": 15_000,
                               "server": "tidings/0.1.0"});

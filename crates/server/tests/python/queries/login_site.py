@@ -28,6 +28,7 @@ settings.configure(
     PASSWORD_HASHERS=["django.contrib.auth.hashers.MD5PasswordHasher"],
     ROOT_URLCONF=__name__,
     SECRET_KEY="a secret of these tests",
+    SESSION_SAVE_EVERY_REQUEST=True,
 )
 application = get_wsgi_application()
 call_command("migrate", verbosity=0)

@@ -65,6 +65,7 @@ ANN = cookie("ann")
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.server.calls.append(self.headers["Cookie"])
+        self.server.last_headers = self.headers
         session = self.headers["Cookie"].split(";")[0].split("=")[1]
         if session.startswith("held"):
             self.server.released.wait(PATIENCE_S)
@@ -74,10 +75,12 @@ class Handler(BaseHTTPRequestHandler):
         params = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self.respond(params.get("status", 200), json.dumps({"cookie": self.headers["Cookie"]}))
 
-    def respond(self, status, body):
+    def respond(self, status, body, set_cookie=None):
         if status:
             self.send_response_only(status)
             self.send_header("Location", "/session")
+            if set_cookie:
+                self.send_header("Set-Cookie", set_cookie)
             self.end_headers()
             self.wfile.write(body.encode())
 
@@ -275,6 +278,49 @@ def test_open_connections_end_with_their_login(site, app, response, reason, visi
 
 
 @only("sqlite")
+def test_a_cookie_that_a_lookup_replaces_is_sent_again_only_by_the_browser(site, app):
+    start(app, site.url, ttl="2s")
+    app.expected_warnings.append("pages must reconnect")
+    site.sessions["ann"] = (*user(1), "sessionid=rotated; Path=/")
+    for count in [1, 2]:
+        with subscribe(app, ANN) as socket:
+            assert receive(socket, "hello")["login"] is True
+            assert ids(receive(socket, "snapshot")) == [1]
+            assert receive(socket, "reconnect")["reason"] == "login-changed"
+        assert len(site.calls) == count
+    assert app.log().count("pages must reconnect") == 1
+    with subscribe(app, cookie("unknown")) as socket:
+        assert "login" not in receive(socket, "hello")
+
+
+@only("sqlite")
+def test_lookups_are_marked_and_one_that_extends_the_session_is_reported(site, app):
+    site.sessions["bob"] = (*user(2), "csrf=1")
+    site.sessions["ann"] = (*user(1), "sessionid=ann; Max-Age=60")
+    start(app, site.url, ttl="2s")
+    assert claims(app, cookie("bob"))
+    assert site.last_headers["Tidings-Lookup"] == "true"
+    assert site.last_headers["X-Requested-With"] == "XMLHttpRequest"
+    assert "a lookup has set" not in app.log()
+    app.expected_warnings.append("keeps an idle session alive")
+    with subscribe(app, ANN) as socket:
+        wait_for(lambda: site.calls.count("sessionid=ann") >= 3)
+        app.sql("insert into tasks values (3, 1)")
+        receive(socket, "patch")
+    assert app.log().count("keeps an idle session alive") == 1
+
+
+@only("sqlite")
+def test_a_login_names_its_tenant(app, site):
+    site.sessions |= {"a": user(1, role="a"), "b": user(1, role="b")}
+    app.env["TIDINGS_AUTH_TENANT_CLAIM"] = "role"
+    start(app, site.url)
+    for session in "ab":
+        response = post(app, "act", cookie(session) | {"Idempotency-Key": "k"})
+        assert response.json()["result"] == {"cookie": f"sessionid={session}"}
+
+
+@only("sqlite")
 def test_lookups_are_shared_and_unknown_cookies_do_not_delay_refreshes(site, app):
     site.sessions["held0"] = user(2)
     start(app, site.url, ttl="2s")
@@ -340,7 +386,9 @@ def test_django_login(app, django_url):
         form = {"username": "ann", "password": "secret"}
         browser.post("/accounts/login/", data=form, headers=csrf)
         headers = cookie(browser.cookies["sessionid"])
+        expiry = app.select("select expire_date from django_session")
         assert claims(app, headers) == {"sub": 1, "staff": False}
+        assert app.select("select expire_date from django_session") == expiry
         assert post(app, "act", headers).json()["result"] == {"user": "ann"}
         with subscribe(app, headers) as socket:
             assert ids(receive(socket, "snapshot")) == [1]
