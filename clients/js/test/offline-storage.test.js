@@ -10,6 +10,7 @@ import { WebSocket } from "ws";
 import { Relay } from "./support/browser.js";
 import { until } from "./support/clock.js";
 import { startNotes, User } from "./support/offline.js";
+import { tokenOf } from "./support/tasks.js";
 import { skip } from "./support/tidings.js";
 
 // React Native lacks these.
@@ -122,6 +123,29 @@ describe("with a server", { skip }, () => {
     await watchNotes(last)("ready", "milk2");
     await until(async () => (await last.countPendingWrites()) === 0);
     assert.equal(await start(user.token).countPendingWrites(), 0);
+  });
+
+  test("a write that was stored without a tenant is kept, and belongs to one tenant", async (t) => {
+    const { user, network, start } = await setUp(t, "tess");
+    const tokenFor = (tenant) => tokenOf("tess", { tenant });
+    await network.cut();
+    // The name under which earlier releases stored this user's writes.
+    const released = start(tokenFor("a"), { userOf: () => '[null,"tess"]' });
+    vote(released, "tess");
+    assert.equal(await released.countPendingWrites(), 1);
+
+    const pending = async (store) => {
+      assert.equal(await store.countPendingWrites(), 1);
+      return store.queue().get().pending.length;
+    };
+    const store = start(tokenFor("a"));
+    assert.equal(await pending(store), 1);
+    store.setToken(tokenFor("b"));
+    assert.equal(await pending(store), 0);
+    assert.equal(await pending(start(tokenFor("b"))), 0);
+    start(tokenFor("a"));
+    await network.mend();
+    await until(async () => (await user.rows("notes"))[0].votes === 1);
   });
 
   test("another user gets neither, and a sign-out deletes both", async (t) => {

@@ -8,6 +8,10 @@ import "../dist/core/client.js";
 import { Link } from "../dist/core/link.js";
 import { Network, settle } from "./support/network.js";
 
+/** After a refusal, a link asks whether the browser has a login by now. */
+const fetch = async () => Response.json({ anonymous: true });
+const createLink = (options) => new Link({ ...options, fetch });
+
 const file = new URL("../../subscriber-scripts.json", import.meta.url);
 
 /** One subscription on a network that sends only what the script contains. */
@@ -19,7 +23,7 @@ class Run extends Network {
 
   constructor({ scope, since }, jitter) {
     super();
-    const link = this.connect({ random: () => jitter }, (options) => new Link(options));
+    const link = this.connect({ random: () => jitter }, createLink);
     link.join({
       scope,
       cursor: since ?? undefined,
@@ -82,7 +86,7 @@ for (const script of JSON.parse(await readFile(file, "utf8"))) {
 
 test("`reconnectAt` is the wall-clock time of the next attempt", async () => {
   const network = new Network();
-  const link = network.connect({ random: () => 0 }, (options) => new Link(options));
+  const link = network.connect({ random: () => 0 }, createLink);
   link.join({ scope: "doc:/a", minGapMs: 0, take: () => true });
   await settle();
   assert.equal(link.reconnectAt, undefined);

@@ -37,7 +37,7 @@ export function resumingLink(link: Link, usable: () => PreloadedQuery | false | 
       const preloaded = usable();
       current = follower;
       // The patches of a shared subscription continue from its cursor, not from ours.
-      if (preloaded && !link.isSubscribed(scope)) {
+      if (preloaded && !link.subscriptions.get(scope)) {
         const { cursor, rows } = preloaded;
         const cached = new Map(rows.map(({ key, row }) => [idOf(key), row]));
         const body = { ...preloaded, cached, live: true };

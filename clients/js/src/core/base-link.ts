@@ -24,6 +24,7 @@ import { errorOf, type Follower } from "./subscription.js";
 import * as page from "./page.js";
 import { KEEP_MS, REPEAT_MS } from "./timeouts.js";
 import type { Transport, TransportEvents, TransportKind } from "../transports/transport.js";
+import type { LoginCheck } from "./login-check.js";
 import type { Random } from "./backoff.js";
 import type { TokenSource } from "./token.js";
 import type { StreamTransport } from "../transports/sse-transport.js";
@@ -32,6 +33,8 @@ import type { StreamTransport } from "../transports/sse-transport.js";
 export interface LinkOptions extends EndpointOptions {
   /** A token, or a function that gets one: called at first, before it expires, and when refused. */
   token?: TokenSource | undefined;
+  /** For a store: the server's `auth.tenant_claim`. A token of another tenant is another user's. */
+  tenantClaim?: string | undefined;
   /** How long a scope stays subscribed after its last watch has gone. */
   keepMs?: number;
   /** The connection's phase has changed; with the error when it is `failed`. */
@@ -45,9 +48,6 @@ export interface LinkOptions extends EndpointOptions {
   /** Replaced in tests. */
   random?: Random;
 }
-
-/** Errors of the connection that a fresh token may mend. */
-const TOKEN_CODES = ["unauthorized", "token-expired", "token-invalid"];
 
 /** Errors of this library that no other token mends. */
 const FINAL_CODES = ["bad-request", "signed-out"];
@@ -73,11 +73,12 @@ export class BaseLink {
   readonly random: Random;
   readonly #options: LinkOptions;
   readonly #loadSse: SseLoader;
-  protected readonly endpoint: Endpoint;
+  readonly endpoint: Endpoint;
   readonly #connection: Connection;
-  protected readonly subscriptions: Subscriptions;
+  readonly subscriptions: Subscriptions;
   readonly #publishes = new Publishes();
-  protected readonly session: Session;
+  readonly session: Session;
+  protected login?: LoginCheck;
   #transport: Transport | undefined;
   /** The link whose frames and sends count; undefined while there is none. */
   #liveGeneration: number | undefined;
@@ -116,7 +117,7 @@ export class BaseLink {
     this.session = new Session(options.token, this.clock, this.random, {
       onRenewed: (token) => this.#handleRenewed(token),
       onSignedOut: () => this.#end(this.#signedOut()),
-      onUserChange: () => this.observer?.onUserChange(),
+      onToken: (token) => this.handleToken?.(token),
       onError: (error) => this.report(error),
     });
   }
@@ -173,11 +174,6 @@ export class BaseLink {
     return answer;
   }
 
-  async readJson(url: string, signal: AbortSignal): Promise<unknown> {
-    await this.session.obtain();
-    return this.endpoint.readJson(url, this.session.token, signal);
-  }
-
   reconnectNow(): void {
     this.#lastError = undefined;
     this.#act((now) => {
@@ -200,6 +196,9 @@ export class BaseLink {
     this.#unlisten?.();
     this.#act(() => this.#connection.release());
   }
+
+  /** Receives each token from the source, before it is used. */
+  protected handleToken?(token: string | undefined): void;
 
   /** Does something, then whatever follows from it. Every input of the client goes through here. */
   #act(input: (now: number) => void): void {
@@ -227,7 +226,9 @@ export class BaseLink {
 
   #wantOrRelease(): void {
     const isNeeded = !this.subscriptions.isEmpty || !this.#publishes.isEmpty;
-    if (isNeeded && !this.#isHidden && !this.isClosed) {
+    const isWanted = isNeeded && !this.#isHidden && !this.isClosed;
+    this.login?.enable(isWanted);
+    if (isWanted) {
       this.#unlisten ??= this.#listenToPage();
       this.#connection.want(this.clock.now());
     } else if (this.#connection.phase !== "idle") {
@@ -243,7 +244,7 @@ export class BaseLink {
       case "greet": {
         const { token } = this.session;
         const build = this.#options.build || undefined;
-        this.#transport?.send(known({ t: "hello", v: PROTOCOL_VERSION, build, token }));
+        this.#transport?.send({ t: "hello", v: PROTOCOL_VERSION, build, token });
         break;
       }
       case "beat":
@@ -301,6 +302,7 @@ export class BaseLink {
   }
 
   #handleFrame(generation: number, frame: ServerFrame, now: number): void {
+    this.login?.handleFrame(frame);
     switch (frame.t) {
       case "hello":
         this.#member = frame.session;
@@ -348,7 +350,7 @@ export class BaseLink {
     }
     if (frame.id !== undefined || frame.scope !== undefined) return;
     this.#lastError = errorOf(frame);
-    if (this.#connection.phase === "live" && TOKEN_CODES.includes(frame.code)) {
+    if (this.#connection.phase === "live" && frame.code === "unauthorized") {
       this.session.renew();
     }
     this.report(this.#lastError);
@@ -462,7 +464,11 @@ export class BaseLink {
 
   #listenToPage(): () => void {
     return page.listen(
-      () => this.#act((now) => this.#connection.probe(now)),
+      () => {
+        // It starts again, with its shortest delay.
+        this.login?.enable(false);
+        this.#act((now) => this.#connection.probe(now));
+      },
       (isCached) => {
         this.#isHidden = isCached;
         this.#act((now) => {

@@ -17,6 +17,7 @@ import type { Notice } from "./notice.js";
 import type { Params } from "./scope.js";
 import type { Store } from "../store.js";
 import type { TokenSource } from "./token.js";
+import { readJson } from "../channels/read-json.js";
 import { Roster } from "../channels/roster.js";
 import { lazy } from "./subscription.js";
 
@@ -54,7 +55,7 @@ export class Client {
         this.#checkOpen();
         return link.publish(...event);
       },
-      readJson: (url, signal) => link.readJson(url, signal),
+      readJson: (url, signal) => readJson(link, url, signal),
     };
   }
 

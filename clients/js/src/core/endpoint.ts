@@ -3,7 +3,7 @@
 import { fetchWithToken } from "./bearer.js";
 import type { Clock } from "./clock.js";
 import { withCookies } from "./cookies.js";
-import { badRequest, TidingsError } from "./errors.js";
+import { badRequest, type TidingsError } from "./errors.js";
 import type { StreamTransport } from "../transports/sse-transport.js";
 import type { Preference, Transport, TransportEvents, TransportKind } from "../transports/transport.js";
 import { openSocket, type SocketConstructor } from "../transports/ws.js";
@@ -27,9 +27,6 @@ export interface EndpointOptions {
 
 /** What is written as an address: one of a server, or a path on the page's own. */
 const ADDRESS = /^(https?:\/\/|wss?:\/\/|\/)/i;
-
-/** Catch-up paths that Tidings serves itself. */
-const SERVER_PATH = /^\/v1\/(queries\/|channels\/[^/]+\/records\b)/;
 
 /** See the module. Making one looks at nothing that only a page has. */
 export class Endpoint {
@@ -87,45 +84,21 @@ export class Endpoint {
     return openSocket(url, this.WebSocket as SocketConstructor, this.#clock, events);
   }
 
-  /**
-   * Reads a URL of the application as JSON. A path is on the origin that the page is from, since
-   * the server may be another one; without a page it is the server's.
-   */
-  async readJson(text: string, token: string | undefined, signal: AbortSignal): Promise<unknown> {
-    const { base } = this;
-    const isServerPath = SERVER_PATH.test(text);
-    // React Native resolves a path by appending it, so no URL here relies on `..` or on a base path.
-    const url = isServerPath
-      ? new URL(text.slice("/v1/".length), base)
-      : new URL(text, pageOrigin() ?? base.origin);
-    // The URL may lead anywhere; the token is for its own server only.
-    const isOwn = url.origin === base.origin && token !== undefined;
-    const authorization = isOwn && { Authorization: `Bearer ${token}` };
-    const headers = { Accept: "application/json", ...authorization };
-    const fetch = isServerPath ? this.fetchFor() : this.#fetch;
-    const answer = await fetch(url, { headers, signal, cache: "no-store" });
-    if (!answer.ok) {
-      const message = `${url.origin}${url.pathname} returned HTTP ${answer.status}`;
-      const fix = "correct the channel's `catch_up` setting, or pass a `catchUp` function";
-      throw new TidingsError("bad-answer", message, { fix });
-    }
-    return answer.json();
-  }
-
   /** The `fetch` for requests to the server. Those without a token carry the page's cookies. */
   fetchFor(token?: string): typeof fetch {
     // For `no-store`, React Native adds a query parameter, which the server would reject.
-    if (isReactNative()) return (url, init) => this.#fetch(url, { ...init, cache: "reload" });
+    if (isReactNative()) return (url, init) => this.fetch(url, { ...init, cache: "reload" });
     const { base } = this;
-    if (token || (pageOrigin() ?? base.origin) === base.origin) return this.#fetch;
-    return (this.#serverFetch ??= withCookies(this.#fetch, base));
+    if (token || (pageOrigin() ?? base.origin) === base.origin) return this.fetch;
+    return (this.#serverFetch ??= withCookies(this.fetch, base));
   }
 
   get WebSocket(): SocketConstructor | undefined {
     return this.#options.WebSocket ?? (globalThis as { WebSocket?: SocketConstructor }).WebSocket;
   }
 
-  get #fetch(): typeof fetch {
+  /** The `fetch` for requests to other hosts. */
+  get fetch(): typeof fetch {
     return this.#options.fetch ?? ((input, init) => fetch(input, init));
   }
 }
@@ -144,7 +117,7 @@ export function sendRequest(
   return sent;
 }
 
-function pageOrigin(): string | undefined {
+export function pageOrigin(): string | undefined {
   return globalThis.location?.origin;
 }
 

@@ -31,7 +31,7 @@ export interface SubscribeFrame {
 
 /** What a client sends. */
 export type ClientFrame =
-  | { t: "hello"; v: number; build?: string; token?: string }
+  | { t: "hello"; v: number; build?: string | undefined; token?: string | undefined }
   | SubscribeFrame
   | { t: "unsubscribe"; id: string; scope: string }
   | {
@@ -145,7 +145,7 @@ export interface RowsFrame {
 
 /** What a server sends, as far as this client knows it. */
 export type ServerFrame =
-  | { t: "hello"; v: number; session?: string; heartbeatMs?: number; build?: string }
+  | { t: "hello"; v: number; session?: string; heartbeatMs?: number; login?: boolean }
   | {
       t: "ack";
       id: string;
@@ -218,7 +218,7 @@ export const READERS: Record<string, Reader> = {
       v,
       session: string(fields["session"]),
       heartbeatMs: number(fields["heartbeat_ms"]) || undefined,
-      build: string(fields["build"]),
+      login: fields["login"] as boolean | undefined,
     });
   },
   ack(fields, scope, cursor) {

@@ -6,16 +6,35 @@
 import { BaseLink, type LinkOptions } from "./base-link.js";
 import { sendRequest } from "./endpoint.js";
 import { closedError } from "./errors.js";
+import { createLoginCheck } from "./login-check.js";
+import { principalOf, type TokenSource } from "./token.js";
 
 export { type LinkObserver, type LinkOptions, links } from "./base-link.js";
 
 export class Link extends BaseLink {
+  readonly #tenantClaim: string | undefined;
+  /** The user of the latest token. Undefined until the source has returned one. */
+  #principal: string | undefined;
+
   constructor(options: LinkOptions) {
     super(options, () => import("../chunks/sse.js"));
+    this.#tenantClaim = options.tenantClaim;
+    this.login = createLoginCheck(this);
   }
 
-  get token(): string | undefined {
-    return this.session.token;
+  override setToken(source: TokenSource | undefined): void {
+    super.setToken(source);
+    const isRenewal =
+      typeof source === "string" && principalOf(source, this.#tenantClaim) === this.#principal;
+    if (isRenewal) return;
+    this.#principal = undefined;
+    this.observer?.onUserChange();
+  }
+
+  protected override handleToken(token: string | undefined): void {
+    const previous = this.#principal;
+    this.#principal = principalOf(token, this.#tenantClaim);
+    if (previous !== undefined && previous !== this.#principal) this.observer?.onUserChange();
   }
 
   /** While the phase is `waiting`, the time of the next attempt in Unix milliseconds. */
@@ -29,12 +48,7 @@ export class Link extends BaseLink {
     if (this.isClosed) throw closedError("client");
     await this.session.obtain();
     if (init.signal?.aborted) throw init.signal.reason;
-    return sendRequest(this.endpoint, path, init, this.token);
-  }
-
-  /** True if `scope` is followed, or was until a moment ago. */
-  isSubscribed(scope: string): boolean {
-    return !!this.subscriptions.get(scope);
+    return sendRequest(this.endpoint, path, init, this.session.token);
   }
 
   /** Requests the position of a live query. */

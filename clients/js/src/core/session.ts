@@ -10,7 +10,7 @@
 import { delayAfter, type Random } from "./backoff.js";
 import type { Clock } from "./clock.js";
 import { renewalFailed, type TidingsError } from "./errors.js";
-import { principalOf, renewAfterMs, tokenGetter, type TokenGetter, type TokenSource } from "./token.js";
+import { renewAfterMs, tokenGetter, type TokenGetter, type TokenSource } from "./token.js";
 
 /** What a session calls. */
 export interface SessionHooks {
@@ -18,8 +18,8 @@ export interface SessionHooks {
   onRenewed(token: string | undefined): void;
   /** There is none any more, or it was refused for good. */
   onSignedOut(): void;
-  /** The token may now belong to another user. */
-  onUserChange(): void;
+  /** The source has returned `token`, which is not in use yet. */
+  onToken?(token: string | undefined): void;
   onError(error: TidingsError): void;
 }
 
@@ -32,7 +32,6 @@ export class Session {
   readonly #hooks: SessionHooks;
   #token: string | undefined;
   #hasToken = false;
-  #principal: string | undefined;
   /** The running call of the source, which concurrent requests share. */
   #request: Promise<string | undefined> | undefined;
   #obtainedAt = 0;
@@ -94,9 +93,6 @@ export class Session {
     this.#failures = 0;
     this.#request = undefined;
     void this.#fetch();
-    if (typeof source === "string" && principalOf(source) === this.#principal) return;
-    this.#principal = undefined;
-    this.#hooks.onUserChange();
   }
 
   /** Gets another token now. */
@@ -151,9 +147,7 @@ export class Session {
     this.#token = token;
     this.#hasToken = true;
     this.#obtainedAt = this.#clock.now();
-    const previous = this.#principal;
-    this.#principal = principalOf(token);
-    if (previous !== undefined && previous !== this.#principal) this.#hooks.onUserChange();
+    this.#hooks.onToken?.(token);
   }
 
   /** The time until the token is due for renewal. It is infinite if it cannot be renewed. */

@@ -82,6 +82,7 @@ export class Subscriptions {
     this.#flush(now);
   }
 
+  /** The subscription of a scope that is followed, or was until a moment ago. */
   get(scope: string): Subscription | undefined {
     return this.#byScope.get(scope);
   }

@@ -59,6 +59,8 @@ export const RENEW_AFTER_MIN_MS = 1_000;
 /** The longest delay a timer takes. */
 export const TIMER_MAX_MS = 0x7fff_ffff;
 
+/** The first wait for a renewed login cookie. It doubles, up to `DELAY_MAX_MS`. */
+export const LOGIN_CHECK_MS = 500;
 // HTTP requests.
 
 /** With the backoff, this covers an outage of 8 to 15 seconds. */

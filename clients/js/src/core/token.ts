@@ -2,7 +2,7 @@
 
 import type { Clock } from "./clock.js";
 import { withDeadline } from "./deadline.js";
-import { fieldsOf, type Fields } from "./frames.js";
+import { fieldsOf, parseJson } from "./frames.js";
 import { RENEW_AFTER_MIN_MS, RENEW_MARGIN_MS, RENEW_SHARE, TIMER_MAX_MS } from "./timeouts.js";
 import { TOKEN_TIMEOUT_MS } from "./timeouts.js";
 
@@ -17,6 +17,9 @@ export type TokenGetter = () => Promise<string | undefined>;
 
 /** HTML, JSON or a sentence: the body of an error response, and not a bearer token. */
 const ERROR_PAGE = /^[<{]|\s/;
+
+/** In JSON text. Strings are matched so that the digits in them are skipped. */
+const STRING_OR_NUMBER = /"((?:\\.|[^"])*)"|(-?\d[\w.+-]*)/g;
 
 /**
  * Returns the getter for `source`. It rejects if a function takes too long or returns an error
@@ -44,25 +47,27 @@ export function tokenGetter(source: TokenSource | undefined, clock: Clock): Toke
  * The difference of its two times is used, never the device's clock, which may be wrong by hours.
  */
 export function renewAfterMs(token = ""): number | undefined {
-  const claims = claimsOf(token);
+  const claims = fieldsOf(parseJson(payloadOf(token)));
   const lifeMs = (Number(claims["exp"]) - Number(claims["iat"])) * 1_000;
   if (!Number.isFinite(lifeMs) || lifeMs <= 0) return undefined;
   const after = lifeMs - Math.max(lifeMs * RENEW_SHARE, Math.min(RENEW_MARGIN_MS, lifeMs / 2));
   return Math.min(Math.max(after, RENEW_AFTER_MIN_MS), TIMER_MAX_MS);
 }
 
-/** Identifies a token's user: a JWT's issuer and subject, or else the token itself. */
-export function principalOf(token = ""): string {
-  const claims = claimsOf(token);
-  return claims["sub"] ? JSON.stringify([claims["iss"], claims["sub"]]) : token;
+/** Identifies a token's user: a JWT's issuer, subject and tenant, or else the token itself. */
+export function principalOf(token = "", tenantClaim = "tenant"): string {
+  // Numbers are quoted. As on the server, `1` and `"1"` are one ID, and a 64-bit one is exact.
+  const claims = fieldsOf(parseJson(payloadOf(token).replace(STRING_OR_NUMBER, '"$1$2"')));
+  const { iss, sub } = claims;
+  return sub ? JSON.stringify([iss, sub, claims[tenantClaim]]) : token;
 }
 
-/** Returns a JWT's claims. Any other token has none. */
-function claimsOf(token: string): Fields {
+/** Returns a JWT's claims as JSON text. Any other token has none. */
+export function payloadOf(token: string): string {
   const payload = token.split(".")[1] ?? "";
   try {
-    return fieldsOf(JSON.parse(atob(payload.replaceAll("-", "+").replaceAll("_", "/"))));
+    return atob(payload.replaceAll("-", "+").replaceAll("_", "/"));
   } catch {
-    return {};
+    return "";
   }
 }

@@ -68,7 +68,7 @@ export class LogHttp implements Requester {
   /** Only its cache is used, so it plans no renewal and there is nothing to close. */
   #newSession(): Session {
     const ignore = () => {};
-    const hooks = { onRenewed: ignore, onSignedOut: ignore, onUserChange: ignore, onError: ignore };
+    const hooks = { onRenewed: ignore, onSignedOut: ignore, onError: ignore };
     return new Session(this.options.token, this.clock, this.random, hooks);
   }
 }

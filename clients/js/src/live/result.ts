@@ -219,7 +219,7 @@ export class LiveResult implements Resource<QueryState> {
 
   /** A socket keeps the cookies that it opened with, and the user may have signed in since. */
   #reconnectOnce(): boolean {
-    if (this.#link.token || !this.#registry.untried.has(this)) return false;
+    if (this.#link.session.token || !this.#registry.untried.has(this)) return false;
     this.#registry.untried.clear();
     this.#link.reconnectNow();
     return true;

@@ -104,7 +104,7 @@ export class Page implements Timeline {
     this.#follower = {
       scope,
       // The patches of a shared subscription continue from its cursor, not from ours.
-      cursor: (!this.#link.isSubscribed(scope) && first?.cursor) || undefined,
+      cursor: (!this.#link.subscriptions.get(scope) && first?.cursor) || undefined,
       minGapMs: 0,
       take: (notices) => {
         for (const notice of notices) this.#handleNotice(notice);

@@ -152,7 +152,7 @@ export class Ranges {
 
   /** A socket keeps the cookies that it opened with, and the user may have signed in since. */
   #reconnectOnce({ source, error }: Page): void {
-    if (this.#hasReconnected || this.#link.token) return;
+    if (this.#hasReconnected || this.#link.session.token) return;
     if (!source?.live || error?.code !== "not-permitted") return;
     this.#hasReconnected = true;
     this.#link.reconnectNow();

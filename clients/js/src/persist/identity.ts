@@ -2,9 +2,17 @@
 
 import type { Clock } from "../core/clock.js";
 import { renewalFailed, userChanged } from "../core/errors.js";
+import { fieldsOf, parseJson } from "../core/frames.js";
 import type { Link } from "../core/link.js";
-import { principalOf, type TokenGetter, type TokenSource, tokenGetter } from "../core/token.js";
+import {
+  payloadOf,
+  principalOf,
+  type TokenGetter,
+  type TokenSource,
+  tokenGetter,
+} from "../core/token.js";
 import { TOKEN_WAIT_MS } from "./limits.js";
+import type { OfflineOptions } from "./link.js";
 import type { Storage } from "./storage.js";
 
 type Token = string | undefined;
@@ -13,11 +21,14 @@ export class Identity {
   readonly source: TokenSource | undefined;
   readonly #getToken: TokenGetter;
   readonly #userOf: (token: Token) => string;
+  readonly #hasDefaultNames: boolean;
   readonly #onChange: (identity: Identity) => void;
   /** Empty for an anonymous user, and otherwise a digest. It never changes once it is set. */
   #user: string | undefined;
   /** The first result of `userOf`. */
   #name: string | undefined;
+  /** The user under which a release without tenants has stored this one's writes. */
+  #formerUser: string | undefined;
   #latest: Promise<Token> | undefined;
   #hasToken: boolean;
 
@@ -26,12 +37,13 @@ export class Identity {
     source: TokenSource | undefined,
     clock: Clock,
     onChange: (identity: Identity) => void,
-    userOf: (token: Token) => string = principalOf,
+    { userOf, tenantClaim }: OfflineOptions,
   ) {
     this.source = source;
     this.#getToken = tokenGetter(source, clock);
     this.#hasToken = !!source;
-    this.#userOf = userOf;
+    this.#userOf = userOf ?? ((token) => nameOf(token, tenantClaim));
+    this.#hasDefaultNames = !userOf;
     this.#onChange = onChange;
   }
 
@@ -65,6 +77,16 @@ export class Identity {
     }
   }
 
+  /** Gives the user the writes that were stored without its tenant. */
+  async adoptWrites(storage: Storage): Promise<void> {
+    const user = this.#user;
+    if (!user || (this.#formerUser ?? user) === user) return;
+    for (const write of (await storage.readWrites()) ?? []) {
+      if (write.user !== this.#formerUser) continue;
+      await storage.saveWrite({ ...write, user, version: write.version + 1 });
+    }
+  }
+
   /** Takes a token from the source. Rejects if it is another user's. */
   renew(onRenewed?: () => void): Promise<Token> {
     const request = this.#getToken().then(async (token) => {
@@ -85,14 +107,31 @@ export class Identity {
     this.#name ??= name;
     // Another user's rows could arrive while a digest is computed, so names are compared first.
     if (name === this.#name) {
+      const formerName = this.#hasDefaultNames ? formerNameOf(token) : name;
       const user = await digest(name);
+      const formerUser = formerName === name ? user : await digest(formerName);
       this.#user ??= user;
+      if (user === this.#user) this.#formerUser ??= formerUser;
       // A cookie can change during the digest too.
       if (user === this.#user && this.#userOf(token) === name) return;
     }
     this.#onChange(this);
     throw userChanged();
   }
+}
+
+/** The default of `userOf`. A former name that identifies the user is kept, and with it the rows. */
+function nameOf(token = "", tenantClaim?: string): string {
+  const { iss, sub } = fieldsOf(parseJson(payloadOf(token)));
+  const principal = principalOf(token, tenantClaim);
+  const isExact = sub && principal === JSON.stringify([iss, `${sub}`, null]);
+  return isExact ? formerNameOf(token) : principal;
+}
+
+/** The name in releases up to `448cdbb`. It has no tenant, and rounds a 64-bit subject. */
+function formerNameOf(token = ""): string {
+  const { iss, sub } = fieldsOf(parseJson(payloadOf(token)));
+  return sub ? JSON.stringify([iss, sub]) : token;
 }
 
 /** A user's name can be an opaque token, which must not be stored. */

@@ -32,8 +32,8 @@ export interface OfflineOptions extends LinkOptions {
   /** Separates this store's data from that of others on the origin. The default is `url`. */
   name?: string | undefined;
   /**
-   * Names the user, or returns "" if there is none. The default is a JWT's issuer and subject, or
-   * else the token itself. Set it if you use cookies, or opaque tokens that are renewed.
+   * Names the user, or returns "" if there is none. The default is a JWT's issuer, subject and
+   * tenant, or else the token itself. Set it if you use cookies, or opaque tokens that are renewed.
    */
   userOf?: ((token: string | undefined) => string) | undefined;
   /** Replaces IndexedDB, for example with `keyValueStorage(AsyncStorage)`. */
@@ -66,7 +66,7 @@ export class OfflineLink extends Link {
       options.token,
       options.clock ?? systemClock,
       (old) => this.#handleUserChange(old),
-      options.userOf,
+      options,
     );
     const verified: OfflineOptions = {
       ...options,
@@ -154,14 +154,15 @@ export class OfflineLink extends Link {
   /** `isDetected` means that the application did not ask for this, so it is not a sign-out. */
   override setToken(source: TokenSource | undefined, isDetected?: boolean): void {
     const old = this.identity.source;
-    const { userOf } = this.options;
+    const { options } = this;
+    const { userOf, tenantClaim } = options;
     const isRenewal =
       typeof source === "string" &&
       typeof old === "string" &&
       !userOf &&
-      principalOf(source) === principalOf(old);
+      principalOf(source, tenantClaim) === principalOf(old, tenantClaim);
     if (this.#session.signal.aborted) return;
-    this.identity = new Identity(source, this.clock, (old) => this.#handleUserChange(old), userOf);
+    this.identity = new Identity(source, this.clock, (old) => this.#handleUserChange(old), options);
     this.#isTokenUntried = true;
     // This link's own session may not have seen the previous token, so it cannot compare users.
     const { observer } = this;
@@ -227,6 +228,8 @@ export class OfflineLink extends Link {
     // A followed change is not announced: if every token names a new user, that would never end.
     const channel = this.#isFollowing ? undefined : this.#channel;
     const user = await this.identity.resolve(this, signal, fallback);
+    await this.identity.adoptWrites(this.storage);
+    signal.throwIfAborted();
     // The relay listens before the outbox is read, so that no change to it is missed.
     const relay = new Relay(this, user, signal);
     await Promise.all([this.storage.setUser(user), this.outbox.open(relay)]);

@@ -275,6 +275,7 @@ export class Outbox extends Mutations {
     const { write } = entry;
     if (entry.stored && entry.stored.version >= stored.version) return false;
     entry.stored = stored;
+    entry.user = user;
     entry.view = { id, name, params: parseJson(body), queuedAt, error: error && fromPlain(error) };
     this.#entries.set(id, entry);
     this.#lastOrder = Math.max(this.#lastOrder, stored.order);

@@ -1,6 +1,7 @@
 /** A channel in the store: its records, members and events, with a catch-up read after each gap. */
 
 import { CatchUp } from "../channels/catch-up.js";
+import { readJson } from "../channels/read-json.js";
 import { type TidingsError, temporary } from "../core/errors.js";
 import { isFields, type Member, type RowsFrame } from "../core/frames.js";
 import type { EventNotice, GapNotice, Notice, WatchState } from "../core/notice.js";
@@ -162,7 +163,7 @@ export class Topic implements Resource<ChannelState> {
     const { link } = this.#host;
     this.#catchUp ??= new CatchUp({
       read: async (gap, signal) => {
-        const data = await link.readJson(gap.catchUp ?? "", signal);
+        const data = await readJson(link, gap.catchUp ?? "", signal);
         return [data, isFields(data) ? this.#parse(data) : []];
       },
       clock: link.clock,

@@ -46,9 +46,7 @@ export function openSocket(
   // `onerror` stays, because npm `ws` throws without it.
   const removeListeners = () => {
     isOpen = false;
-    socket.onopen = null;
-    socket.onmessage = null;
-    socket.onclose = null;
+    socket.onopen = socket.onmessage = socket.onclose = null;
   };
   socket.onopen = () => {
     isOpen = true;

@@ -1,0 +1,65 @@
+/**
+ * Reconnects an anonymous connection once the browser has a valid login cookie.
+ *
+ * A connection keeps the cookies that it opened with. If it is refused something, or follows one
+ * that had a login, this polls `whoami`, which does not interrupt the other subscriptions:
+ *
+ *     0 s    a laptop wakes and reconnects with an expired cookie; `hello` has no `login`
+ *     0.5 s  `whoami` is anonymous
+ *     1 s    the application renews the cookie
+ *     1.5 s  `whoami` has a user, so the link reconnects, and retries what was refused
+ */
+
+import { directedDelay } from "./backoff.js";
+import type { ServerFrame } from "./frames.js";
+import type { Link } from "./link.js";
+import { LOGIN_CHECK_MS } from "./timeouts.js";
+
+export interface LoginCheck {
+  handleFrame(frame: ServerFrame): void;
+  /** Starts or stops polling. Called after every input of the link, including each frame. */
+  enable(isConnectionWanted: boolean): void;
+}
+
+export function createLoginCheck(link: Link): LoginCheck {
+  /** True if a new connection would have no better cookie than this one. */
+  let hasLogin: boolean | undefined;
+  let hadLogin: boolean | undefined;
+  /** True from the reconnect for a cookie until its `hello`, which over SSE reports no login. */
+  let isReconnecting: boolean | undefined;
+  let isLoginMissed: boolean | undefined;
+  let cancelTimer: (() => void) | undefined;
+
+  const schedule = (delayMs: number) => {
+    cancelTimer = link.clock.schedule(directedDelay(delayMs, link.random), async () => {
+      schedule(2 * delayMs);
+      try {
+        const response = await link.request("whoami", {});
+        if ((await response.json()).anonymous !== false || !cancelTimer) return;
+        isLoginMissed = false;
+        isReconnecting = true;
+        link.reconnectNow();
+      } catch {
+        // The next poll is the retry.
+      }
+    });
+  };
+
+  return {
+    handleFrame(frame) {
+      if (frame.t === "hello") {
+        hasLogin = frame.login || isReconnecting;
+        hadLogin ||= frame.login;
+        isReconnecting = false;
+      }
+      const isRefused = frame.t === "error" && frame.code === "not-permitted";
+      isLoginMissed ||= !hasLogin && (hadLogin || isRefused);
+    },
+    enable(isConnectionWanted) {
+      if (!isConnectionWanted || !isLoginMissed || link.session.token) {
+        cancelTimer?.();
+        cancelTimer = undefined;
+      } else if (!cancelTimer) schedule(LOGIN_CHECK_MS);
+    },
+  };
+}
