@@ -247,6 +247,8 @@ test("live() checks its options, and tries each node with the token", async (t) 
   await assert.rejects(live(USERS, { fetch, user, url: "mark://a.test" }), /not an HTTP URL/);
   assert.equal((await live(USERS, { ...options, public: true })).handle, "b.test");
   assert.equal(fetch.mock.calls[1].arguments[1].headers.get("Authorization"), "Bearer secret");
+  await live(USERS, { ...options, user, tenant: 7n });
+  assert.equal(JSON.parse(fetch.mock.calls.at(-1).arguments[1].body).tenant, "7");
 });
 
 test("live() rethrows the error with which Next.js ends a prerender", async () => {
