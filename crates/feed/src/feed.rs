@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use wire::{Cursor, Epoch, GapReason, Seq};
 
@@ -42,6 +43,11 @@ pub(crate) struct State {
     /// What they cost, and what they may.
     bytes: usize,
     bytes_max: usize,
+    /// How many of the newest changes [`Feed::check_lag`] has not examined, and their cost.
+    unchecked: usize,
+    unchecked_bytes: usize,
+    /// Up to this turn, a change can be due to a subscription that its slot does not count.
+    uncounted: Turn,
     closed: bool,
     pub(crate) index: Index,
     pub(crate) stats: Stats,
@@ -91,6 +97,9 @@ impl<C: Change> Feed<C> {
             kept: 0,
             bytes: 0,
             bytes_max,
+            unchecked: 0,
+            unchecked_bytes: 0,
+            uncounted: Turn::ZERO,
             closed: false,
             index: Index::default(),
             stats: Stats::default(),
@@ -128,6 +137,30 @@ impl<C: Change> Feed<C> {
         drop(state);
         drop(evicted);
         Ok(())
+    }
+
+    /// True if a subscription has yet to read a change that now enters the oldest quarter of the
+    /// ring, by count or by bytes. A source that calls this before it publishes each `next` learns
+    /// of every unread change once, while [`slots`](Self::slots) still has it.
+    pub fn check_lag(&self, next: &C) -> bool {
+        let ring = &self.shared.ring;
+        let mut state = lock(&self.shared.state);
+        let bytes_max = (state.bytes_max / 4 * 3).saturating_sub(next.bytes());
+        let mut is_lagging = false;
+        while (state.unchecked >= ring.len() / 4 * 3 || state.unchecked_bytes > bytes_max)
+            && let Some(slot) = ring.last(state.turn, state.unchecked).next()
+        {
+            state.unchecked -= 1;
+            state.unchecked_bytes -= slot.change().bytes();
+            is_lagging = is_lagging || state.is_unread(&slot);
+        }
+        is_lagging
+    }
+
+    /// The changes in the ring, oldest first.
+    pub fn slots(&self) -> Vec<Arc<Slot<C>>> {
+        let state = lock(&self.shared.state);
+        self.shared.ring.last(state.turn, state.kept).collect()
     }
 
     /// Moves the head to `to` over changes that nobody can name: every watch is told a gap of
@@ -226,14 +259,16 @@ impl<C: Change> Feed<C> {
         if has_backlog {
             let first = self.shared.ring.first_above(since, state.turn, state.kept);
             registration.mark_backlog(first, state.turn, since);
+            state.uncounted = state.turn;
         }
         if state.closed {
             registration.mark_closed(&mut wakes);
         }
         state.index.insert(registration.clone());
         let epoch = state.epoch.clone();
+        let turn = state.turn;
         drop(state);
-        let subscription = Subscription::new(self.clone(), registration, epoch);
+        let subscription = Subscription::new(self.clone(), registration, epoch, turn);
         if has_backlog {
             subscription.seek_backlog(&mut wakes);
         }
@@ -264,8 +299,11 @@ impl State {
         // Asked for before anything moves, so that a name which panics changes nothing.
         let name = slot.change().name();
         let displaced = ring.put(slot.clone());
+        let bytes = slot.change().bytes();
         self.kept += 1;
-        self.bytes += slot.change().bytes();
+        self.bytes += bytes;
+        self.unchecked += 1;
+        self.unchecked_bytes += bytes;
         self.forget(displaced.as_deref());
         self.turn = turn;
         let mut heavy = Vec::new();
@@ -288,9 +326,25 @@ impl State {
         } else {
             self.index.visit_concerned(name, &mut mark);
         }
+        slot.unread.fetch_add(touched, Ordering::Relaxed);
         self.stats.published += 1;
         self.stats.touched += touched;
         (displaced, heavy)
+    }
+
+    /// The slot's count spares most calls the index. It stays too high if a subscription ends.
+    fn is_unread<C: Change>(&self, slot: &Slot<C>) -> bool {
+        if slot.unread.load(Ordering::Relaxed) == 0 && slot.turn() > self.uncounted {
+            return false;
+        }
+        let is_due = |reader: &Arc<Registration>| lock(&reader.due).includes(slot.turn());
+        if slot.change().is_broadcast() {
+            return self.index.iter().any(is_due);
+        }
+        let mut is_unread = false;
+        let visit = |reader: &Arc<Registration>| is_unread = is_unread || is_due(reader);
+        self.index.visit_concerned(slot.change().name(), visit);
+        is_unread
     }
 
     /// Takes note that the oldest change has left the ring.
@@ -299,6 +353,8 @@ impl State {
             self.floor = oldest.seq();
             self.kept -= 1;
             self.bytes -= oldest.change().bytes();
+            self.unchecked = self.unchecked.min(self.kept);
+            self.unchecked_bytes = self.unchecked_bytes.min(self.bytes);
         }
     }
 
@@ -310,6 +366,8 @@ impl State {
         ring.clear();
         self.kept = 0;
         self.bytes = 0;
+        self.unchecked = 0;
+        self.unchecked_bytes = 0;
         self.head = head;
         self.floor = head;
     }

@@ -80,6 +80,12 @@ impl<C: Change> Merged<C> {
             .unwrap_or_else(|| self.feed.head())
     }
 
+    /// After a gap of the reason `lapped`, the position that it had reached before.
+    pub fn lost_after(&self) -> Seq {
+        let positions = self.parts.iter().map(|part| part.subscription.lost_after);
+        positions.min().unwrap_or(Seq::ZERO)
+    }
+
     /// The next thing to tell, as of a [`Subscription`].
     // Not an iterator's `next`: that one's `None` means the end, and `Idle` doesn't.
     #[allow(clippy::should_implement_trait)]
@@ -87,7 +93,11 @@ impl<C: Change> Merged<C> {
         if let [part] = &mut self.parts[..] {
             return part.subscription.next();
         }
-        if let Some(reason) = self.look_ahead() {
+        if let Some((reason, reached)) = self.look_ahead() {
+            let lost_after = self.position().seq.min(reached);
+            for part in &mut self.parts {
+                part.subscription.lost_after = lost_after;
+            }
             let head = self.seek_head();
             return Next::Gap { reason, head };
         }
@@ -117,11 +127,12 @@ impl<C: Change> Merged<C> {
         state.head()
     }
 
-    /// Reads one change ahead in each scope that has one; gives the reason if one lost some.
+    /// Reads one change ahead in each scope that has one; gives the reason if one lost some, and
+    /// the position that it had reached.
     ///
     /// A scope that had none may have got one while another was read, with a smaller place than
     /// the other's. Changes are noted in their order, so a second look finds it.
-    fn look_ahead(&mut self) -> Option<GapReason> {
+    fn look_ahead(&mut self) -> Option<(GapReason, Seq)> {
         for _ in 0..2 {
             for part in &mut self.parts {
                 if part.ahead.is_some() {
@@ -131,7 +142,7 @@ impl<C: Change> Merged<C> {
                 match part.subscription.next() {
                     Next::Change(slot) => part.ahead = Some((slot, before)),
                     Next::Closed => part.is_closed = true,
-                    Next::Gap { reason, .. } => return Some(reason),
+                    Next::Gap { reason, .. } => return Some((reason, before.seq)),
                     Next::Idle => {}
                 }
             }

@@ -155,6 +155,11 @@ impl Due {
         self.last
     }
 
+    /// True if the reader has not passed `turn`.
+    pub(crate) fn includes(&self, turn: Turn) -> bool {
+        self.first.is_some_and(|first| first <= turn)
+    }
+
     /// The reader is past everything up to `before`, and `first` is the next in scope.
     pub(crate) const fn advance(&mut self, first: Option<Turn>, before: Seq) {
         self.first = first;

@@ -59,6 +59,15 @@ impl<C> Ring<C> {
         }
     }
 
+    pub(crate) const fn len(&self) -> usize {
+        self.places.len()
+    }
+
+    /// The last `kept` slots up to `newest`, oldest first. The caller holds the feed's lock.
+    pub(crate) fn last(&self, newest: Turn, kept: usize) -> impl Iterator<Item = Arc<Slot<C>>> {
+        (newest.first_of(kept as u64).0..=newest.0).filter_map(|turn| self.slot(Turn(turn)))
+    }
+
     /// The slot of `turn`, unless it was overwritten or cleared.
     pub(crate) fn slot(&self, turn: Turn) -> Option<Arc<Slot<C>>> {
         let slot = self.place(turn).read();

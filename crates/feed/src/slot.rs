@@ -1,6 +1,7 @@
 //! A change in its place, with the bytes that every face sends of it.
 
 use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use wire::{Cursor, Seq};
@@ -38,6 +39,8 @@ pub struct Slot<C> {
     cursor: Cursor,
     change: C,
     encodings: [OnceLock<Bytes>; Encoding::COUNT],
+    /// The subscriptions that it was published to, less those that have read it.
+    pub(crate) unread: AtomicU64,
 }
 
 impl<C> Slot<C> {
@@ -47,6 +50,7 @@ impl<C> Slot<C> {
             cursor,
             change,
             encodings: [const { OnceLock::new() }; Encoding::COUNT],
+            unread: AtomicU64::new(0),
         }
     }
 

@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use wire::{Cursor, Epoch, GapReason, Seq};
 
@@ -26,6 +27,10 @@ pub struct Subscription<C: Change> {
     epoch: Epoch,
     /// It was told of the end.
     ended: bool,
+    /// The slots after this turn count it among their readers.
+    opened_at: Turn,
+    /// Its position before the last gap.
+    pub(crate) lost_after: Seq,
 }
 
 /// What a subscription finds.
@@ -47,12 +52,19 @@ pub enum Next<C> {
 }
 
 impl<C: Change> Subscription<C> {
-    pub(crate) const fn new(feed: Feed<C>, registration: Arc<Registration>, epoch: Epoch) -> Self {
+    pub(crate) const fn new(
+        feed: Feed<C>,
+        registration: Arc<Registration>,
+        epoch: Epoch,
+        opened_at: Turn,
+    ) -> Self {
         Self {
             feed,
             registration,
             epoch,
             ended: false,
+            opened_at,
+            lost_after: Seq::ZERO,
         }
     }
 
@@ -78,6 +90,9 @@ impl<C: Change> Subscription<C> {
             Found::Change(turn) => match self.feed.shared.ring.slot(turn) {
                 Some(slot) => {
                     self.seek(turn, slot.seq());
+                    if turn > self.opened_at {
+                        slot.unread.fetch_sub(1, Ordering::Relaxed);
+                    }
                     Next::Change(slot)
                 }
                 None => self.resync(),
@@ -138,6 +153,7 @@ impl<C: Change> Subscription<C> {
     fn resync(&mut self) -> Next<C> {
         let shared = self.feed.shared.clone();
         let mut state = lock(&shared.state);
+        self.lost_after = lock(&self.registration.due).behind().unwrap_or(Seq::ZERO);
         let reason = self.restart(&state).unwrap_or(GapReason::Lapped);
         state.stats.count_gap(reason);
         Next::Gap {

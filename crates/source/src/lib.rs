@@ -21,7 +21,7 @@ pub use fault::{Code, ErrorBody, Fault, RETRY_SOON};
 pub use login::{Login, LoginEnd};
 pub use principal::{Access, Client, Credential, Principal};
 pub use reader::{Opened, ReadStatus, Reader, Since, Snapshot, Start, open_feed};
-pub use replay::{Entry, Replay, Step};
+pub use replay::{Entry, Page, Replay, Step};
 pub use share_key::{Scopes, ShareKey};
 pub use source::{
     Decision, Publication, Source, SourceStatus, Sources, SubscribeOptions, feed_gaps, ready,

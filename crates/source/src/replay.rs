@@ -1,6 +1,6 @@
 //! Replay a backlog, go live, and recover from history when the ring laps the reader.
 //!
-//! For sources that keep more history than their ring. Recovery is all or nothing.
+//! For sources that keep more history than their ring. Recovery never skips an entry.
 
 use std::collections::VecDeque;
 
@@ -29,6 +29,24 @@ pub enum Step<E> {
     Idle,
     /// The feed is closed and everything was read.
     Closed,
+}
+
+/// The first entries of a range of history.
+#[derive(Debug)]
+pub struct Page<E> {
+    /// At least one, unless it is the last page.
+    pub entries: VecDeque<E>,
+    /// True if the range has no more.
+    pub is_last: bool,
+}
+
+impl<E> From<VecDeque<E>> for Page<E> {
+    fn from(entries: VecDeque<E>) -> Self {
+        Self {
+            entries,
+            is_last: true,
+        }
+    }
 }
 
 /// A backlog followed by a live subscription.
@@ -65,9 +83,17 @@ impl<C: Change, E: Entry<C>> Replay<C, E> {
         &mut self,
         history: impl FnOnce(&Cursor, &Cursor) -> Option<VecDeque<E>>,
     ) -> Step<E> {
+        self.next_paged(|after, upto| history(after, upto).map(Page::from))
+    }
+
+    /// Like [`next`](Self::next), for a history that is too long for each reader to hold a copy.
+    pub fn next_paged(
+        &mut self,
+        history: impl FnOnce(&Cursor, &Cursor) -> Option<Page<E>>,
+    ) -> Step<E> {
         if let Some(entry) = self.backlog.pop_front() {
             // Scopes may have started at different cursors: only the end is valid for all of them.
-            self.delivered = match self.backlog.is_empty() {
+            self.delivered = match self.backlog.is_empty() && self.lapped.is_none() {
                 true => self.live.position(),
                 false => entry.position().clone(),
             };
@@ -83,7 +109,11 @@ impl<C: Change, E: Entry<C>> Replay<C, E> {
                     }
                     None => (GapReason::Lapped, slot.cursor(), true),
                 },
-                Next::Gap { reason, head } => (reason, head, false),
+                Next::Gap { reason, head } => {
+                    // An idle reader's position has moved with the head since its last step.
+                    self.delivered.seq = self.delivered.seq.max(self.live.lost_after());
+                    (reason, head, false)
+                }
                 Next::Idle => {
                     self.delivered = self.live.position();
                     return Step::Idle;
@@ -94,7 +124,8 @@ impl<C: Change, E: Entry<C>> Replay<C, E> {
         if reason == GapReason::Lapped
             && let Some(missed) = history(&self.delivered, &upto)
         {
-            self.backlog = missed;
+            self.backlog = missed.entries;
+            self.lapped = (!missed.is_last).then_some(upto);
             return Step::Recovered;
         }
         // The entries after an evicted one are probably evicted too: report one gap for all.
