@@ -12,6 +12,10 @@ pub const DEFLATE_ACCEPTED: &str =
 /// A sender ends each message with an empty stored block, and omits these bytes of it.
 const OMITTED_SUFFIX: [u8; 4] = [0, 0, 0xff, 0xff];
 
+/// Node's own `WebSocket` closes the connection if a message inflates to more than this. It accepts
+/// a larger one that is not compressed.
+const COMPRESSED_LEN_MAX: usize = 4 << 20;
+
 /// True if a client's `Sec-WebSocket-Extensions` has an offer that [`DEFLATE_ACCEPTED`] satisfies.
 /// One that limits our window does not, because all clients share the compressed bytes.
 pub fn offers_deflate(header: &str) -> bool {
@@ -28,9 +32,9 @@ pub fn offers_deflate(header: &str) -> bool {
     })
 }
 
-/// Like [`text`](super::text), but compresses a long message.
+/// Like [`text`](super::text), but compresses a message of 4 KiB to 4 MiB.
 pub fn compressed_text(json: &[u8], compressor: &Compressor, out: &mut Vec<u8>) {
-    if json.len() < COMPRESSED_LEN_MIN {
+    if !(COMPRESSED_LEN_MIN..=COMPRESSED_LEN_MAX).contains(&json.len()) {
         return super::text(json, out);
     }
     let mut payload = Vec::new();
@@ -111,6 +115,15 @@ mod tests {
         #[test]
         fn any_bytes_inflate_within_the_limit(bytes: Vec<u8>) {
             prop_assert!(inflate(bytes, 40).map_or(true, |text| text.len() <= 40));
+        }
+    }
+
+    #[test]
+    fn a_message_that_node_would_not_inflate_is_not_compressed() {
+        for (len, first_byte) in [(4 << 20, TEXT | COMPRESSED), ((4 << 20) + 1, TEXT)] {
+            let mut frame = Vec::new();
+            compressed_text(&vec![b'1'; len], &Compressor::default(), &mut frame);
+            assert_eq!(frame[0] & 0x7f, first_byte);
         }
     }
 

@@ -57,7 +57,7 @@ class Page(Client):
         host, port = self.app.url.removeprefix("http://").split(":")
         self.tcp = CountingSocket()
         self.tcp.connect((host, int(port)))
-        return connect(url, sock=self.tcp, compression=self.compression, legacy=True)
+        return connect(url, sock=self.tcp, compression=self.compression, max_size=None, legacy=True)
 
 
 def test_sockets_with_and_without_compression_share_a_result(app):
@@ -70,6 +70,12 @@ def test_sockets_with_and_without_compression_share_a_result(app):
     expected = app.select("select * from issues order by id")
     assert compressed.settle() == plain.settle() == [expected]
     assert compressed.tcp.received < plain.tcp.received / 5
+
+
+def test_a_result_too_large_to_compress_arrives_on_a_socket_with_compression(app):
+    start(app)
+    app.sql("update issues set title = hex(zeroblob(500000)) where id <= 15")
+    assert Page(app, "deflate").settle() == [app.select("select * from issues order by id")]
 
 
 def test_the_size_limit_applies_to_a_decompressed_message(app):
