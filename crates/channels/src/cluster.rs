@@ -2,6 +2,7 @@
 //!
 //! Messages are broadcast without persistence and numbered by their sender. Presence is soft state:
 //! a node that finds a number missing, or meets a new node, asks for a snapshot of its members.
+//! Messages with events are also counted on their own, so that only their loss causes a gap.
 //! Timeouts use only this node's monotonic clock.
 
 mod receive;
@@ -31,6 +32,9 @@ const ITEM_OVERHEAD_BYTES: usize = 512;
 /// Members sent per sweep, so that a snapshot does not make the other nodes slow consumers.
 const MEMBERS_PER_SWEEP: usize = 8_192;
 
+/// Event counts are kept for this many nodes, so that one that returns causes no needless gap.
+const EVENT_COUNTS_MAX: usize = 1_024;
+
 /// How long a request in the log waits for its first reply: longer than storing it can take.
 const LOGGED_REQUEST_TIMEOUT: Duration = broker::OUTAGE_GRACE.saturating_mul(3);
 
@@ -50,6 +54,12 @@ pub(crate) struct Cluster {
 #[derive(Default)]
 struct State {
     sent: u64,
+    /// The `events` messages that the transport has accepted.
+    events_sent: u64,
+    /// For each node, including this one, the `events_sent` that its next message should have.
+    event_counts: HashMap<NodeId, u64>,
+    /// The time of the first sweep.
+    started: Option<Duration>,
     /// The time of the last sweep.
     now: Duration,
     next_heartbeat: Duration,
@@ -168,6 +178,11 @@ impl Cluster {
     pub(crate) fn sweep(&self, hub: &Hub, now: Duration) {
         let state = &mut *self.lock();
         state.now = now;
+        state.started.get_or_insert(now);
+        if state.event_counts.len() > EVENT_COUNTS_MAX {
+            let is_alive = |node: &NodeId| *node == self.node || state.peers.contains_key(node);
+            state.event_counts.retain(|node, _| is_alive(node));
+        }
         let is_dead = |_: &NodeId, peer: &mut Peer| {
             peer.silent_since.get_or_insert(now);
             peer.silence(now) >= NODE_TIMEOUT
@@ -234,8 +249,10 @@ impl Cluster {
     /// A message that cannot be sent uses up its number, so that the peers notice the loss.
     fn send(&self, state: &mut State, message: &Broadcast) -> bool {
         state.sent += 1;
-        let bytes = format::encode(&self.node, state.sent, message);
-        !state.has_left && self.transport.broadcast(bytes)
+        let bytes = format::encode(&self.node, state.sent, Some(state.events_sent), message);
+        let is_sent = !state.has_left && self.transport.broadcast(bytes);
+        state.events_sent += u64::from(is_sent && matches!(message, Broadcast::Events { .. }));
+        is_sent
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -87,7 +87,7 @@ counters! {
     recovered,
     /// Gaps that were told.
     gaps,
-    /// Times that a watch of a topic without history lost events, which is not told.
+    /// Times that a watch of a topic without history lost events, and reported a gap.
     losses,
     /// Changes of rosters that were announced.
     deltas,

@@ -10,7 +10,8 @@ use wire::{Cursor, Seq};
 
 use crate::member::Delta;
 use crate::payload::Payload;
-use crate::topic::Topic;
+use crate::policy::Right;
+use crate::topic::{Topic, UNNAMED};
 
 /// A change of a topic, with its position and its encodings. Cloning shares it.
 ///
@@ -28,6 +29,9 @@ pub(crate) const DISCONNECT: &str = "$disconnect";
 
 /// The name of a message that takes the place of lost events. It is delivered as a gap.
 pub(crate) const GAP: &str = "$gap";
+
+/// The database position of an event that follows every commit before its publication.
+pub(crate) const UNKNOWN_POSITION: u64 = u64::MAX;
 
 /// One for each kind of face.
 const ENCODINGS: usize = 3;
@@ -99,6 +103,17 @@ pub struct NewEvent {
     pub(crate) topic: Topic,
     pub(crate) message: Message,
     pub(crate) sender: Sender,
+    /// The database position that its subscribers' policies must reach before it is delivered.
+    pub(crate) follows: Option<u64>,
+}
+
+impl NewEvent {
+    /// A backend may have just removed a member in its database, at a position that is not known.
+    pub(crate) fn follow_all_commits(&mut self) {
+        if self.topic.has_policy_query(Right::Join) {
+            self.follows.get_or_insert(UNKNOWN_POSITION);
+        }
+    }
 }
 
 impl Event {
@@ -141,6 +156,11 @@ impl Event {
     /// True if it is a message with this name.
     pub(crate) fn is_named(&self, name: &str) -> bool {
         self.message().is_some_and(|it| &*it.name == name)
+    }
+
+    /// True if it takes the place of lost broadcasts, whose topics are unknown.
+    pub(crate) fn is_general_gap(&self) -> bool {
+        self.is_named(GAP) && self.topic().as_str() == UNNAMED
     }
 
     /// The message, if it is one.
@@ -191,6 +211,10 @@ impl Message {
 impl Change for Event {
     fn name(&self) -> &str {
         self.0.topic.as_str()
+    }
+
+    fn is_broadcast(&self) -> bool {
+        self.is_general_gap()
     }
 
     fn bytes(&self) -> usize {

@@ -29,6 +29,9 @@ pub(crate) struct Envelope<T> {
     pub(crate) node: NodeId,
     /// For a message, how many it has sent. For an entry, the request that awaits replies, or 0.
     pub(crate) n: u64,
+    /// For a message, how many `events` messages preceded it. Earlier releases omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) events_sent: Option<u64>,
     pub(crate) body: T,
 }
 
@@ -138,6 +141,8 @@ pub(crate) struct EventJson {
     member: Option<Arc<str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     exclude: Option<Arc<str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    follows: Option<u64>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -162,11 +167,17 @@ struct MemberState {
 /// A payload that is embedded unchanged, and validated when it is decoded.
 struct Data(Payload);
 
-pub(crate) fn encode(node: &NodeId, n: u64, body: &impl Serialize) -> Bytes {
+pub(crate) fn encode(
+    node: &NodeId,
+    n: u64,
+    events_sent: Option<u64>,
+    body: &impl Serialize,
+) -> Bytes {
     let envelope = Envelope {
         v: VERSION,
         node: node.clone(),
         n,
+        events_sent,
         body,
     };
     let json = serde_json::to_vec(&envelope).expect("keys are strings and payloads are JSON");
@@ -175,11 +186,18 @@ pub(crate) fn encode(node: &NodeId, n: u64, body: &impl Serialize) -> Bytes {
 
 /// Returns `None` for an unreadable header or another version, and no body for an unknown kind.
 pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<Envelope<Option<T>>> {
-    let Envelope::<&RawValue> { v, node, n, body } = serde_json::from_slice(bytes).ok()?;
+    let Envelope::<&RawValue> {
+        v,
+        node,
+        n,
+        events_sent,
+        body,
+    } = serde_json::from_slice(bytes).ok()?;
     (v == VERSION).then(|| Envelope {
         v,
         node,
         n,
+        events_sent,
         body: serde_json::from_str(body.get()).ok(),
     })
 }
@@ -210,6 +228,7 @@ impl EventJson {
             actor: event.sender.actor,
             member: event.sender.member,
             exclude: event.sender.exclude,
+            follows: event.follows,
         }
     }
 
@@ -218,7 +237,7 @@ impl EventJson {
     pub(crate) fn into_event(self, declarations: &Declarations) -> Option<NewEvent> {
         let is_unsafe = |c: char| c.is_control() || matches!(c, '$' | '"' | '\\');
         let topic = topic(declarations, &self.topic).filter(|_| !self.event.contains(is_unsafe))?;
-        Some(NewEvent {
+        let mut event = NewEvent {
             topic,
             message: Message {
                 name: self.event,
@@ -231,7 +250,13 @@ impl EventJson {
                 origin: self.origin,
                 exclude: self.exclude,
             },
-        })
+            follows: self.follows,
+        };
+        // Earlier releases send no position.
+        if event.sender.origin == Origin::Backend {
+            event.follow_all_commits();
+        }
+        Some(event)
     }
 
     /// The bytes of its members that have no small limit.

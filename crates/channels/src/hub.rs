@@ -22,7 +22,7 @@ pub use self::reload::Reload;
 use crate::cluster::Cluster;
 use crate::counters::{Counters, Stats};
 use crate::declaration::Declarations;
-use crate::event::{Content, Event, Message, NewEvent, RECORDS, Sender};
+use crate::event::{Content, Event, Message, NewEvent, Origin, RECORDS, Sender};
 use crate::keys::Keys;
 use crate::limits::Limits;
 use crate::member::{Delta, Roster};
@@ -228,11 +228,16 @@ impl Hub {
             data,
             at_ms: now.unix_ms,
         };
-        Ok(NewEvent {
+        let mut event = NewEvent {
             topic,
             message,
             sender,
-        })
+            follows: None,
+        };
+        if event.sender.origin == Origin::Backend {
+            event.follow_all_commits();
+        }
+        Ok(event)
     }
 
     /// Publishes a `records` frame, given as a JSON object without `scope` and `cursor`.
@@ -271,6 +276,7 @@ impl Hub {
     /// [`SWEEP_INTERVAL`](crate::limits::SWEEP_INTERVAL).
     pub fn sweep(&self, now: Now) {
         self.sweep_backend(now);
+        self.timeline().expire_overflow(now.elapsed);
         let mut rooms = self.rooms();
         let expired = rooms.expire(now.elapsed, false, usize::MAX);
         self.counters().leases_expired.add(expired as u64);

@@ -16,6 +16,9 @@ pub(crate) struct Key {
     /// In a log entry, the position from which its publisher knew every key.
     #[serde(default)]
     pub(crate) known_from: u64,
+    /// The position before which it did. Earlier releases omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) known_to: Option<u64>,
 }
 
 /// Nodes that record the same keys at the same times agree on which are repeats.
@@ -24,6 +27,8 @@ pub(crate) struct Keys {
     recent: Deduplicator,
     /// Entries before this position may have been trimmed or lost before this node read them.
     pub(crate) known_from: u64,
+    /// The position after the last entry that this node has read.
+    pub(crate) known_to: u64,
 }
 
 impl Key {
@@ -39,6 +44,7 @@ impl Key {
             id,
             input,
             known_from: 0,
+            known_to: None,
         }
     }
 }
@@ -54,6 +60,13 @@ impl Keys {
             self.recent.replace(&key.input, seq, time);
         }
         is_new
+    }
+
+    /// True if `key` may have been used in an entry that neither its publisher nor this node has
+    /// read. Nodes that have read that entry discard this one.
+    pub(crate) fn may_be_repeat(&self, key: &Key) -> bool {
+        key.known_to
+            .is_some_and(|known_to| known_to < self.known_from)
     }
 
     /// Forgets the keys that are too old at `time`. Call it before a lookup or an insertion.

@@ -7,9 +7,10 @@
 //! goings of members are changes of one feed, so that faces follow them as they follow documents.
 //!
 //! Events of a topic come in the order in which they were published, each once per watch. With
-//! history they resume by cursor, all or nothing (P3); without, they are at most once and a lost
-//! one is counted, not told. A [`Backend`] keeps the histories in a broker, so that they survive a
-//! restart (P5), and can share channels with other nodes. Without one, each start is a new epoch.
+//! history they resume by cursor, all or nothing (P3); without, a watch begins at the head, and
+//! reports a gap if it loses any. A [`Backend`] keeps the histories in a broker, so that they
+//! survive a restart (P5), and can share channels with other nodes. Without one, each start is a
+//! new epoch.
 //!
 //! There is no runtime, clock or socket in here: [`Now`] is an argument, and a policy that has to
 //! be asked elsewhere is handed out as a [`Question`]. Everything may be called from any thread,

@@ -70,6 +70,12 @@ pub const HISTORY_BYTES_DEFAULT: usize = 128 * 1024 * 1024;
 /// the largest events would have most of a gigabyte.
 pub const RING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// Bytes of the events that are retained while a subscriber lags. They include those of the ring.
+pub const OVERFLOW_BYTES_DEFAULT: usize = 2 * RING_BYTES_MAX;
+
+/// How long events are retained at least for a subscriber that lags: several retransmissions.
+pub const OVERFLOW_TIME: Duration = Duration::from_secs(10);
+
 /// Events that are published together, counting each topic: a quarter of the default ring.
 pub const BATCH_EVENTS_MAX: usize = 1_024;
 
@@ -102,6 +108,8 @@ pub struct Limits {
     pub history_bytes: usize,
     /// Slots of the ring that all topics share; a power of two.
     pub ring_len: usize,
+    /// Bytes of the events that are retained while a subscriber lags.
+    pub overflow_bytes: usize,
 }
 
 impl Default for Limits {
@@ -112,6 +120,7 @@ impl Default for Limits {
             histories: NODE_TOPICS_DEFAULT,
             history_bytes: HISTORY_BYTES_DEFAULT,
             ring_len: feed::RING_LEN,
+            overflow_bytes: OVERFLOW_BYTES_DEFAULT,
         }
     }
 }

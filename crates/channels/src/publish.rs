@@ -27,6 +27,8 @@ pub struct Publisher {
     source: ChannelSource,
     topic: Topic,
     sender: Sender,
+    /// True if a token authorises it, rather than the policy.
+    is_backend: bool,
 }
 
 impl ChannelSource {
@@ -57,6 +59,7 @@ impl ChannelSource {
         if grant == Grant::Publish {
             return source::ready(publisher);
         }
+        publisher.is_backend = false;
         publisher.sender.origin = Origin::Unknown;
         let decision = self.hub.decide(Right::Publish, scope, &principal.claims)?;
         let outcome = self.resolve(decision, principal);
@@ -99,6 +102,7 @@ impl Publisher {
             source: source.clone(),
             topic,
             sender: Sender::default(),
+            is_backend: true,
         }
     }
 
@@ -139,7 +143,15 @@ impl Publisher {
     pub fn prepare(self, event: &str, data: Payload) -> Result<NewEvent, Fault> {
         self.check(event)?;
         let (hub, now) = (&self.source.hub, self.source.environment.now());
-        Ok(hub.prepare(self.topic, event, data, self.sender, now)?)
+        let mut event = hub.prepare(self.topic, event, data, self.sender, now)?;
+        let has_query = |right| event.topic.has_policy_query(right);
+        if self.is_backend {
+            event.follow_all_commits();
+        } else if has_query(Right::Publish) && has_query(Right::Join) {
+            // The decision has just taken every earlier commit into account.
+            event.follows = hub.policy_queries().map(|queries| queries.position());
+        }
+        Ok(event)
     }
 
     fn with(mut self, membership: Sender) -> Self {

@@ -28,8 +28,6 @@ pub(crate) struct Audience {
     pub(crate) client: Option<Arc<str>>,
     /// Observers bypass the policy, so they receive no database records.
     pub(crate) is_observer: bool,
-    /// It asked for a `min_gap`. That makes losses likely, so they are reported on any channel.
-    pub(crate) is_throttled: bool,
 }
 
 impl Audience {

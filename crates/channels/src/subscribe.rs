@@ -46,8 +46,15 @@ pub trait PolicyQueries: Send + Sync {
     /// The verdict after every commit that precedes this call.
     fn decide(&self, question: &Question, claims: &Claims) -> BoxFuture<Verdict>;
 
-    /// Completes when this node's subscriptions know of every commit that precedes this call.
-    fn sync(&self) -> BoxFuture<()>;
+    /// A database position after every commit that precedes this call, unless it is unavailable.
+    fn sync(&self) -> BoxFuture<Option<u64>>;
+
+    /// The database position that this node has reached.
+    fn position(&self) -> u64;
+
+    /// Holds back the events that enter the feed after this call, until the policies of their
+    /// subscribers include `position`, or else every commit that precedes this call. Never blocks.
+    fn require(&self, position: u64);
 }
 
 /// What a policy decided.
@@ -203,7 +210,6 @@ impl Source for ChannelSource {
             audience: Audience {
                 client: client_id,
                 is_observer: options.observe,
-                is_throttled: !min_gap.is_zero(),
             },
             last: options.last.try_into().unwrap_or(usize::MAX),
             min_gap,

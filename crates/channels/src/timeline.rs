@@ -3,7 +3,8 @@
 //! One lock covers publishing and joining. Within it a join sees the history exactly up to the
 //! position at which its subscription begins, so that what is replayed lies strictly before what
 //! comes live, and nothing lies between. The feed's own ring is for those who are a moment
-//! behind; whoever is further behind is recovered from the history of its topic.
+//! behind; whoever is further behind is recovered from the history of its topic, or from the
+//! [`overflow`].
 //!
 //! With a broker, each log entry begins a *block* of sequence numbers. The entry's events take the
 //! first numbers, which are the same on every node and after a restart. *Local* items (events that
@@ -12,15 +13,19 @@
 //! Publishing wakes tasks under this lock, so a waker must not publish.
 
 mod blocks;
+mod overflow;
 
 use std::collections::{HashMap, VecDeque};
 use std::slice;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use feed::{Feed, History, Merged, Outlet};
+use source::Page;
 use wire::{Cursor, Epoch, GapReason, Seq};
 
 use self::blocks::Block;
+use self::overflow::Overflow;
 use crate::event::{Content, DISCONNECT, Event, GAP, NewEvent, RECORDS, Sender};
 use crate::limits::{Limits, RING_BYTES_MAX};
 use crate::topic::Topic;
@@ -36,6 +41,8 @@ struct State {
     /// In a cluster, the retained local items. They are kept apart so that `history` is the same on
     /// every node, and serve only subscribers that have stayed connected.
     local: Option<History<Topic, Event>>,
+    /// `None` unless a reader has lagged recently.
+    overflow: Option<Overflow>,
     /// `None` without a broker.
     block: Option<Block>,
     /// For channels whose events were not always logged, the first position that can be resumed.
@@ -61,6 +68,7 @@ impl Timeline {
             state: Mutex::new(State {
                 history: History::new(limits.histories, limits.history_bytes, Seq::ZERO),
                 local: None,
+                overflow: None,
                 block: None,
                 floors: HashMap::new(),
             }),
@@ -121,9 +129,41 @@ impl Timeline {
         }
         state.record_unretained(&event);
         let forgotten = retain(state.local.as_mut().unwrap_or(&mut state.history), &event);
-        let seq = self.feed.publish(event);
-        debug_assert_eq!(seq, cursor.seq, "everything is published under the lock");
+        self.push(state, event);
         (cursor, forgotten)
+    }
+
+    /// Adds `event`, which is above the head, to the ring, and to the overflow if a reader lags.
+    fn push(&self, state: &mut State, event: Event) {
+        if self.feed.check_lag(&event) {
+            let overflow = state.overflow.get_or_insert_with(|| self.copy_ring());
+            overflow.is_needed = true;
+        }
+        if let Some(overflow) = &mut state.overflow {
+            overflow.push(&event);
+        }
+        let published = self.feed.publish_at(event.cursor().seq, event);
+        debug_assert!(published.is_ok(), "everything is published under the lock");
+    }
+
+    fn copy_ring(&self) -> Overflow {
+        let (floor, _) = self.feed.retained();
+        let mut overflow = Overflow::new(floor.seq, self.limits.overflow_bytes);
+        for slot in self.feed.slots() {
+            overflow.push(slot.change());
+        }
+        overflow
+    }
+
+    /// Frees the events that were retained for lagging readers long enough.
+    pub(crate) fn expire_overflow(&self, now: Duration) {
+        let mut state = self.lock();
+        let head = self.feed.head().seq;
+        let unused = state
+            .overflow
+            .take_if(|overflow| !overflow.expire(now, head));
+        drop(state);
+        drop(unused);
     }
 
     /// Follows `topics` from the head, with what came after `since` or else the `last` events of
@@ -204,16 +244,15 @@ impl Timeline {
         topics: &[Topic],
         after: &Cursor,
         upto: Seq,
-    ) -> Option<VecDeque<Event>> {
+    ) -> Option<Page<Event>> {
         let state = self.lock();
         if after.epoch != self.feed.head().epoch {
             return None;
         }
-        let mut events = state.between(topics, after.seq, upto)?;
-        if let Some(local) = &state.local {
-            events.extend(between(local, topics, after.seq, upto)?);
+        match state.recover_from_history(topics, after.seq, upto) {
+            Some(events) => Some(events.into()),
+            None => state.overflow.as_ref()?.page(topics, after.seq, upto),
         }
-        Some(in_order(events.into()))
     }
 
     /// The `last` retained events of `topic`, and the position at which they are the last.
@@ -242,6 +281,22 @@ impl Timeline {
 }
 
 impl State {
+    fn recover_from_history(
+        &self,
+        topics: &[Topic],
+        after: Seq,
+        upto: Seq,
+    ) -> Option<VecDeque<Event>> {
+        if !topics.iter().all(Topic::reports_gaps) {
+            return None;
+        }
+        let mut events = self.between(topics, after, upto)?;
+        if let Some(local) = &self.local {
+            events.extend(between(local, topics, after, upto)?);
+        }
+        Some(in_order(events.into()))
+    }
+
     fn between(&self, topics: &[Topic], since: Seq, upto: Seq) -> Option<VecDeque<Event>> {
         let floor = |topic: &Topic| self.floors.get(topic.declaration().name());
         let is_complete = topics.iter().filter_map(floor).all(|it| since >= *it);

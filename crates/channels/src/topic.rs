@@ -13,6 +13,9 @@ use crate::policy::Right;
 
 const PREFIX: &str = "channel:";
 
+/// The text of [`Topic::unnamed`].
+pub(crate) const UNNAMED: &str = "$internal";
+
 /// Most canonical texts fit without a reallocation.
 const TEXT_LEN_TYPICAL: usize = 64;
 
@@ -67,7 +70,7 @@ impl Topic {
     pub(crate) fn unnamed() -> Self {
         let declaration = Declaration::named("internal").policy("false").build();
         Self(Arc::new(Inner {
-            text: "$internal".into(),
+            text: UNNAMED.into(),
             declaration: Arc::new(declaration.expect("the declaration is valid")),
             params: Map::new().into(),
         }))

@@ -1,8 +1,7 @@
 //! Reads one topic, or several at one position.
 //!
-//! What the ring has lost is recovered from the topic's history, or reported as a gap if a
-//! channel is declared to report gaps. On a channel with presence, any loss is followed by the
-//! roster.
+//! What the ring has lost is recovered from the topic's history or the overflow, or else reported
+//! as a gap. On a channel with presence, the roster follows in either case.
 
 use std::sync::Arc;
 
@@ -143,21 +142,22 @@ impl Watch {
             }
             let history = |after: &Cursor, upto: &Cursor| {
                 // A disconnected member gets nothing from after its disconnect.
-                let is_member = !self.memberships.iter().any(|it| it.has_ended());
-                let is_complete =
-                    !self.audience.is_throttled || self.topics.iter().all(Topic::reports_gaps);
-                (is_member && is_complete && after.epoch == upto.epoch)
-                    .then(|| self.hub.timeline().recover(&self.topics, after, upto.seq))?
+                let disconnects = self.memberships.iter();
+                let disconnects = disconnects.filter_map(|state| state.disconnected_at.get());
+                let last = disconnects.fold(upto.seq, |last, at| last.min(at.seq));
+                (after.epoch == upto.epoch)
+                    .then(|| self.hub.timeline().recover(&self.topics, after, last))?
             };
-            match self.events.next(history) {
+            match self.events.next_paged(history) {
                 // The event may have been published after the reload.
                 Step::Entry(event) if self.is_retired() => {
                     let before = Seq::new(event.cursor().seq.get() - 1);
                     self.suspended_at = Some(Cursor::new(event.cursor().epoch.clone(), before));
                 }
                 Step::Entry(event) if event.is_named(DISCONNECT) => self.saw_disconnect = true,
+                Step::Entry(event) if event.is_general_gap() && self.is_logged() => {}
                 Step::Entry(event) if event.is_named(GAP) => {
-                    return (0, self.gap(GapReason::Hole, event.cursor().clone()));
+                    return (0, self.loss(GapReason::Hole, event.cursor().clone()));
                 }
                 Step::Entry(event) => {
                     let index = self
@@ -175,21 +175,12 @@ impl Watch {
                 }
                 Step::Idle => return (0, Next::Idle),
                 Step::Closed => return (0, Next::Closed),
-                // Transports order a cohort by sequence number, so every channel reports this.
                 Step::Gap(_, at) if at.epoch != self.epoch => {
-                    return (0, self.gap(GapReason::Epoch, at));
+                    return (0, self.loss(GapReason::Epoch, at));
                 }
-                Step::Gap(reason, at) if self.reports_gaps() => {
-                    return (0, self.gap(reason, at));
-                }
-                step @ (Step::Gap(..) | Step::Recovered) => {
-                    let counters = self.hub.counters();
-                    counters
-                        .recovered
-                        .add(matches!(step, Step::Recovered).into());
-                    counters
-                        .losses
-                        .add((!self.topics.iter().all(Topic::reports_gaps)).into());
+                Step::Gap(reason, at) => return (0, self.loss(reason, at)),
+                Step::Recovered => {
+                    self.hub.counters().recovered.add(1);
                     self.record_loss();
                 }
             }
@@ -200,8 +191,9 @@ impl Watch {
         self.topics.iter().any(Topic::is_retired)
     }
 
-    fn reports_gaps(&self) -> bool {
-        self.audience.is_throttled || self.topics.iter().any(Topic::reports_gaps)
+    /// True if none of its topics depends on broadcasts.
+    fn is_logged(&self) -> bool {
+        self.topics.iter().all(Topic::reports_gaps)
     }
 
     /// Delivers the rosters again before anything else.
@@ -237,6 +229,12 @@ impl Watch {
             Next::Idle => self.gap(GapReason::Revoked, self.events.position()),
             closed => closed,
         })
+    }
+
+    /// A gap that the subscriber's permission has not caused.
+    fn loss(&mut self, reason: GapReason, cursor: Cursor) -> Next {
+        self.hub.counters().losses.add((!self.is_logged()).into());
+        self.gap(reason, cursor)
     }
 
     fn gap(&mut self, reason: GapReason, cursor: Cursor) -> Next {

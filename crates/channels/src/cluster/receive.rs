@@ -3,15 +3,30 @@
 use super::{Cluster, Peer, Progress, State, chunks, remove_members};
 use crate::format::{self, Broadcast, Envelope, MemberJson, NodeId, Reply};
 use crate::hub::Hub;
+use crate::limits::NODE_REQUEST_TIMEOUT;
 
 impl Cluster {
     pub(crate) fn receive(&self, hub: &Hub, bytes: &[u8]) {
-        let Some(Envelope { node, n, body, .. }) = format::decode::<Broadcast>(bytes) else {
+        let Some(Envelope {
+            node,
+            n,
+            events_sent,
+            body,
+            ..
+        }) = format::decode::<Broadcast>(bytes)
+        else {
             return hub.counters().undecodable.add(1);
         };
         let is_own = node == self.node;
-        if !is_own && !self.accept(hub, &node, n) {
-            return;
+        let missed = match is_own {
+            true => Some(0),
+            false => self.accept(hub, &node, n),
+        };
+        let Some(missed) = missed else { return };
+        let has_events = matches!(body, Some(Broadcast::Events { .. }));
+        let is_loss = |sent| self.lock().count_events(&node, sent, has_events);
+        if events_sent.map_or(missed > 0, is_loss) {
+            hub.report_lost_broadcasts();
         }
         match body {
             Some(Broadcast::Events { events, request }) => {
@@ -55,23 +70,26 @@ impl Cluster {
         }
     }
 
-    /// Records the message `number` of a peer. Returns false if it is a repeat or out of order.
-    fn accept(&self, hub: &Hub, node: &NodeId, number: u64) -> bool {
+    /// Records the message `number` of a peer. Returns how many are missing before it, or `None`
+    /// if it is a repeat or out of order.
+    fn accept(&self, hub: &Hub, node: &NodeId, number: u64) -> Option<u64> {
         let mut state = self.lock();
         let is_new = !state.peers.contains_key(node);
         let peer = state.peers.entry(node.clone()).or_default();
         if number <= peer.received {
-            return false;
+            return None;
         }
         let missed = number - peer.received - 1;
         (peer.received, peer.silent_since) = (number, None);
         if is_new {
             self.send_heartbeat(&mut state);
-        } else if missed > 0 {
+            return Some(0);
+        }
+        if missed > 0 {
             peer.progress = Progress::NeedsSnapshot;
             hub.counters().messages_lost.add(missed);
         }
-        true
+        Some(missed)
     }
 
     /// Applies a message that changes only the cluster's state.
@@ -97,6 +115,7 @@ impl Cluster {
             Broadcast::Shutdown {} => {
                 remove_members(hub, &peer.members);
                 state.peers.remove(node);
+                state.event_counts.remove(node);
             }
             Broadcast::Members(members) => members.into_iter().for_each(|it| peer.apply(hub, it)),
             Broadcast::SnapshotStart {} if !matches!(peer.progress, Progress::Complete) => {
@@ -113,6 +132,19 @@ impl Cluster {
                 state.handle_reply(node, request, reply);
             }
             _ => {}
+        }
+    }
+}
+
+impl State {
+    /// Records a message that `node` sent after `sent` with events. Returns true if one is lost.
+    fn count_events(&mut self, node: &NodeId, sent: u64, has_events: bool) -> bool {
+        let next = sent.saturating_add(has_events.into());
+        // A node that has just started meets peers whose events preceded it.
+        let uptime = self.now.saturating_sub(self.started.unwrap_or(self.now));
+        match self.event_counts.insert(node.clone(), next) {
+            Some(expected) => sent > expected,
+            None => sent > 0 && uptime >= NODE_REQUEST_TIMEOUT,
         }
     }
 }

@@ -30,22 +30,28 @@ struct Losses {
 }
 
 impl Hub {
-    /// Gives up on `events`. Where their channels report gaps, subscribers receive one in their
-    /// place, on every node and when they resume, once a sweep can write the log.
+    /// Gives up on `events`. Subscribers receive a gap in their place, on every node and when they
+    /// resume, once a sweep can write the log.
     pub fn report_lost(&self, events: &[NewEvent]) {
-        let topics = events.iter().map(|it| &it.topic);
-        for topic in topics.filter(|it| it.reports_gaps()) {
+        for topic in events.iter().map(|event| &event.topic) {
             // A single node keeps its subscribers while its journal fails, perhaps for good.
             if !self.is_clustered() {
                 let marker = Content::Message(Message::internal(GAP));
                 self.timeline().publish(topic, marker);
             }
-            if let Some(mut gaps) = self.shared.log.as_ref().map(Log::gaps)
+            if (self.is_clustered() || topic.reports_gaps())
+                && let Some(mut gaps) = self.shared.log.as_ref().map(Log::gaps)
                 && gaps.waiting.topics.len() <= LOST_TOPICS_MAX
             {
                 gaps.waiting.topics.insert(topic.clone());
             }
         }
+    }
+
+    /// Gives a gap to this node's subscribers of every channel whose events are broadcast.
+    pub(crate) fn report_lost_broadcasts(&self) {
+        let marker = Content::Message(Message::internal(GAP));
+        self.timeline().publish(&Topic::unnamed(), marker);
     }
 
     /// Records that a node with another configuration published to `topic` without the log.
@@ -105,5 +111,6 @@ pub(super) fn marker(topic: Topic) -> NewEvent {
         topic,
         message: Message::internal(GAP),
         sender: Sender::default(),
+        follows: None,
     }
 }

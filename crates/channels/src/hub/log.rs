@@ -10,8 +10,9 @@ use super::gaps::{self, Gaps};
 use super::{Hub, Shared};
 use crate::cluster::{Cluster, Transport};
 use crate::declaration::Declarations;
-use crate::format::{self, Entry, Envelope, Reply};
-use crate::keys::Keys;
+use crate::event::NewEvent;
+use crate::format::{self, Entry, Envelope, EventJson, Reply};
+use crate::keys::{Key, Keys};
 use crate::limits::{BATCH_EVENTS_MAX, BLOCK_LEN, Limits};
 use crate::moment::Now;
 use crate::rooms::Rooms;
@@ -147,7 +148,7 @@ impl Hub {
         entry: &Entry,
     ) -> Pending<broker::Published> {
         let node = self.cluster().map(|it| it.node().clone());
-        let payload = format::encode(&node.unwrap_or_default(), request, entry);
+        let payload = format::encode(&node.unwrap_or_default(), request, None, entry);
         log.broker.publish(payload, None)
     }
 
@@ -182,7 +183,10 @@ impl Hub {
         if self.head().epoch != head.epoch {
             *log.keys() = Keys::default();
         }
-        log.keys().known_from = head.seq.next().get();
+        let mut keys = log.keys();
+        keys.known_from = head.seq.next().get();
+        keys.known_to = keys.known_from;
+        drop(keys);
         let mut rooms = self.rooms();
         rooms.reset_positions();
         self.timeline().reset(head);
@@ -208,17 +212,9 @@ impl Hub {
                 return lose_all();
             }
         };
-        let begin_block = |events| {
-            let evicted = self.timeline().append(start, len, events);
-            self.counters().history_evicted.add(evicted);
-        };
+        let begin_block = |events| self.begin_block(start, len, events);
         match entry {
-            Entry::Publish { events, key } => {
-                log.keys().expire(stored.time);
-                let is_new = key.is_none_or(|it| log.keys().insert(&it, start.seq, stored.time));
-                let events = events.into_iter().filter(|_| is_new);
-                begin_block(events.map(|it| it.into_event(declarations)).collect());
-            }
+            Entry::Publish { events, key } => self.apply_events(log, stored, events, key.as_ref()),
             Entry::Clear { topic } => {
                 begin_block(Vec::new());
                 if let Some(topic) = format::topic(declarations, &topic) {
@@ -247,6 +243,42 @@ impl Hub {
                 begin_block(topics.map(|it| it.map(gaps::marker)).collect());
             }
         }
+        log.keys().known_to = start.seq.get() + len;
+    }
+
+    fn apply_events(
+        &self,
+        log: &Log,
+        stored: &broker::Entry,
+        events: Vec<EventJson>,
+        key: Option<&Key>,
+    ) {
+        let start = &stored.cursor;
+        let len = log.broker.span_at(start.seq);
+        let mut keys = log.keys();
+        keys.expire(stored.time);
+        let is_new = key.is_none_or(|key| keys.insert(key, start.seq, stored.time));
+        let may_be_repeat = key.is_some_and(|key| keys.may_be_repeat(key));
+        drop(keys);
+        let declarations = self.declarations();
+        let events = events.into_iter().filter(|_| is_new);
+        let events = events.map(|event| event.into_event(&declarations));
+        if !may_be_repeat {
+            return self.begin_block(start, len, events.collect());
+        }
+        // Whatever the other nodes have decided, a history that begins after it agrees with theirs.
+        let topics: Vec<_> = events.map(|event| Some(event?.topic)).collect();
+        let markers = topics.iter().map(|topic| topic.clone().map(gaps::marker));
+        self.begin_block(start, len, markers.collect());
+        for topic in topics.iter().flatten() {
+            self.timeline().forget(topic);
+        }
+    }
+
+    fn begin_block(&self, start: &Cursor, len: u64, events: Vec<Option<NewEvent>>) {
+        self.require_policies(events.iter().flatten());
+        let evicted = self.timeline().append(start, len, events);
+        self.counters().history_evicted.add(evicted);
     }
 }
 

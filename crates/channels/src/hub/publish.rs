@@ -12,7 +12,6 @@ use crate::event::{Content, NewEvent};
 use crate::format::{Entry, EventJson};
 use crate::keys::Key;
 use crate::limits::BATCH_EVENTS_MAX;
-use crate::policy::Right;
 
 /// The result of a publication.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,19 +43,42 @@ impl Hub {
         })
     }
 
-    /// Call this before publishing `events` for a backend, which may have just removed a member in
-    /// its database. It returns at once unless one of their policies queries that. Cancel-safe.
-    pub async fn sync_policies(&self, events: &[NewEvent]) {
-        let has_query = |event: &NewEvent| event.topic.has_policy_query(Right::Join);
+    /// True if this node knows of a recent publication of `events` with `key`.
+    pub fn has_published(&self, events: &[NewEvent], key: &str) -> bool {
+        let key = Key::new(key, events);
+        let keys = self.shared.local_keys.lock();
+        let local = keys.unwrap_or_else(PoisonError::into_inner).first_use(&key);
+        matches!(local, Ok(Some(_))) || matches!(self.first_use(Some(&key)), Ok(Some(_)))
+    }
+
+    /// Call this before publishing `events` for a backend. It records the database position that
+    /// they follow, so that no node has to ask for it. It returns at once unless one of their
+    /// policies queries the database. Cancel-safe.
+    pub async fn sync_policies(&self, events: &mut [NewEvent]) {
+        events.iter_mut().for_each(NewEvent::follow_all_commits);
         if let Some(queries) = self.policy_queries()
-            && events.iter().any(has_query)
+            && events.iter().any(|event| event.follows.is_some())
+            && let Some(position) = queries.sync().await
         {
-            queries.sync().await;
+            for follows in events.iter_mut().filter_map(|event| event.follows.as_mut()) {
+                *follows = position;
+            }
+        }
+    }
+
+    /// Keeps `events` from subscribers whose removal they follow. Call it before they enter the
+    /// feed.
+    pub(super) fn require_policies<'a>(&self, events: impl IntoIterator<Item = &'a NewEvent>) {
+        if let Some(position) = events.into_iter().filter_map(|event| event.follows).max()
+            && let Some(queries) = self.policy_queries()
+        {
+            queries.require(position);
         }
     }
 
     /// Puts an event that is not in the log into this node's feed.
     pub(crate) fn publish_unlogged(&self, event: NewEvent) -> Cursor {
+        self.require_policies([&event]);
         if self.is_clustered() && event.topic.reports_gaps() {
             self.record_unlogged(&event.topic);
         }
@@ -105,6 +127,7 @@ impl Hub {
 
     fn publish_local(&self, events: Vec<NewEvent>, key: Option<&Key>) -> Result<Receipt, Fault> {
         let resumable: Vec<bool> = events.iter().map(has_history).collect();
+        self.require_policies(&events);
         let publish = |events| {
             let (first, evicted) = self.timeline().publish_consecutive(events);
             self.counters().history_evicted.add(evicted);
@@ -155,6 +178,7 @@ impl Hub {
         if let Some(key) = &mut key {
             let keys = log.keys();
             key.known_from = keys.known_from;
+            key.known_to = Some(keys.known_to);
             if !matches!(keys.first_use(key), Ok(None)) {
                 drop(keys);
                 return self.publish_repeat(log, events, key.clone());

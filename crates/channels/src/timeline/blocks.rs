@@ -58,6 +58,7 @@ impl Timeline {
             self.lose(state, &Cursor::new(start.epoch.clone(), before));
         }
         let (mut logged, mut evicted) = (None, 0);
+        let head = self.feed.head().seq;
         for (seq, event) in (start.seq.get()..).map(Seq::new).zip(events) {
             let Some(new) = event else { continue };
             let (cursor, content) = (
@@ -65,17 +66,18 @@ impl Timeline {
                 Content::Message(new.message),
             );
             let event = Event::new(new.topic, cursor, content, new.sender);
-            if self.feed.publish_at(seq, event.clone()).is_ok() {
+            if seq > head {
                 state.record_unretained(&event);
                 evicted += retain(&mut state.history, &event);
+                self.push(state, event);
                 logged = Some(seq);
             }
         }
-        if logged.is_none() {
+        if logged.is_none() && start.seq > head {
             // Only a change moves the feed's head without a gap.
             let content = Content::Message(Message::internal("$block"));
             let marker = Event::new(Topic::unnamed(), start.clone(), content, Sender::default());
-            let _ = self.feed.publish_at(start.seq, marker);
+            self.push(state, marker);
         }
         let block = state.block.get_or_insert_default();
         block.last = Seq::new(start.seq.get() + len - 1);
@@ -140,6 +142,7 @@ impl Timeline {
         let empty = |bytes_max| History::new(self.limits.histories, bytes_max, seq);
         state.history = empty(self.limits.history_bytes);
         state.local = state.local.take().map(|_| empty(RING_BYTES_MAX));
+        state.overflow = None;
         let block = state.block.get_or_insert_default();
         (block.logged, block.has_dropped) = (seq, false);
     }

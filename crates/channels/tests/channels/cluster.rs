@@ -155,7 +155,7 @@ fn version_1_is_decoded_and_anything_else_is_a_hole_or_ignored() {
     nodes.advance(250, &mut || false);
     assert_eq!(hub.stats().undecodable, 0);
     assert_eq!(read(&mut watches[0]), [r#"{"text":"logged"}"#, "gap hole"]);
-    assert_eq!(read(&mut watches[1]), ["null"]);
+    assert_eq!(read(&mut watches[1]), ["null", "1", "gap hole"]);
     assert_eq!(roster(&hub), ["7".to_owned()].into());
 
     let newer = r#"{"v":2,"node":"x","n":99,"body":{"shutdown":{}}}"#;

@@ -73,6 +73,57 @@ fn nodes_agree_on_a_retry_whose_first_use_was_trimmed() {
 }
 
 #[test]
+fn a_later_node_does_not_repeat_a_retry_that_raced_its_trimmed_first_use() {
+    let mut nodes = Nodes::default();
+    let old = nodes.start();
+    let retry = |nodes: &Nodes, hub: &Hub| send_keyed(nodes, hub, event(hub, "kept", 1, 0));
+    assert_eq!(retry(&nodes, &old), Ok(false));
+    let first_use = old.head();
+    nodes.log.trim();
+    // A retry that is sent before the first attempt is stored makes the same entry.
+    nodes.log.repeat_last();
+    send(&nodes, &old, "kept", 2).unwrap();
+    let new = nodes.start();
+    assert_eq!(resume(&old, "kept", &first_use).1, ["2"]);
+    let start = resume(&new, "kept", &first_use).0;
+    assert_eq!(start, Start::Gap(GapReason::TooOld));
+    let topic = new.topic(&scope("kept")).unwrap();
+    assert_eq!(new.history(&topic, 8).0.len(), 1);
+    assert_eq!(retry(&nodes, &new), Ok(true));
+}
+
+#[test]
+fn a_lost_broadcast_is_a_gap_only_if_it_had_events_and_only_without_the_log() {
+    let mut nodes = Nodes::default();
+    let a = nodes.start();
+    send(&nodes, &a, "plain", 0).unwrap();
+    let b = nodes.hub_before_its_peers();
+    let socket = b.open("member", ada());
+    let mut watches = ["plain", "kept"].map(|channel| join(&socket, channel).unwrap().watch);
+    let mut received = || watches.each_mut().map(|watch| read(watch).join(", "));
+    nodes.advance(2_000, &mut || false);
+    nodes.advance(2_000, &mut || true);
+    send(&nodes, &a, "plain", 1).unwrap();
+    assert_eq!(received(), ["1", ""]);
+
+    // The longer outage makes the nodes forget each other.
+    for outage_ms in [250, 20_000] {
+        drop(a.publish_all(vec![event(&a, "plain", 2, 0)], None));
+        nodes.advance(outage_ms, &mut || true);
+        nodes.advance(1_000, &mut || false);
+        send(&nodes, &a, "plain", 3).unwrap();
+        assert_eq!(received(), ["gap hole, 3", ""]);
+    }
+
+    // An earlier release does not say whether the missing message had events.
+    for number in [7, 8, 10] {
+        let body = r#"{"heartbeat":{"wants":[]}}"#;
+        b.receive(format!(r#"{{"v":1,"node":"x","n":{number},"body":{body}}}"#).as_bytes());
+    }
+    assert_eq!(received(), ["gap hole", ""]);
+}
+
+#[test]
 fn a_later_node_knows_that_an_event_bypassed_the_log() {
     let mut nodes = Nodes::default();
     let (old, new) = (nodes.start_with(false), nodes.start());
@@ -108,7 +159,7 @@ fn lost_events_become_a_gap_on_their_topics_once_the_log_works() {
     nodes.advance(1_000, &mut || false);
     let after = send(&nodes, &a, "kept", 3).unwrap().unwrap();
     let received = watches.each_mut().map(|it| read(it).join(", "));
-    assert_eq!(received, ["gap hole, 3", "gap hole", "", ""]);
+    assert_eq!(received, ["gap hole, 3", "gap hole", "gap hole", ""]);
     for hub in [a, b, nodes.start()] {
         assert_eq!(resume(&hub, "kept", &before).1, ["gap hole", "3"]);
         assert_eq!(resume(&hub, "kept", &after), (Start::Resumed, vec![]));

@@ -1,5 +1,6 @@
 //! Integration tests of the `channels` crate.
 
+mod bursts;
 mod cluster;
 mod keys_and_gaps;
 mod nodes;

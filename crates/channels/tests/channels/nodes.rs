@@ -41,6 +41,12 @@ impl SharedLog {
         self.trimmed.store(self.count(), Relaxed);
     }
 
+    /// Stores the last entry once more.
+    pub(crate) fn repeat_last(&self) {
+        let last = self.state.lock().unwrap().1.last().unwrap().payload.clone();
+        drop(self.publish(last, None));
+    }
+
     /// Drops the entries and begins another epoch.
     pub(crate) fn recreate(&self) {
         let mut state = self.state.lock().unwrap();
@@ -143,6 +149,14 @@ impl Nodes {
         self.hubs.push(hub.clone());
         hub.join_cluster();
         self.deliver(&mut || false);
+        hub
+    }
+
+    /// Starts a node that has not heard from the others yet.
+    pub(crate) fn hub_before_its_peers(&mut self) -> Hub {
+        let transport: Arc<dyn Transport> = self.network.clone();
+        let hub = self.hub(Some(("late".into(), transport)), true);
+        self.hubs.push(hub.clone());
         hub
     }
 

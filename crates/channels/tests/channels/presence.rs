@@ -270,6 +270,7 @@ fn a_drain_announces_every_leave_in_batches() {
 fn a_watch_that_lost_changes_is_given_the_whole_roster() {
     let limits = Limits {
         ring_len: 4,
+        overflow_bytes: 0,
         ..Limits::default()
     };
     let (hub, _) = hub(limits);

@@ -8,9 +8,11 @@ use channels::{Limits, Next, Start};
 use feed::{Encoding, Outlet};
 use wire::{Cursor, GapReason, Seq};
 
+/// Only the histories outlast its ring.
 fn small_ring() -> Limits {
     Limits {
         ring_len: 4,
+        overflow_bytes: 0,
         ..Limits::default()
     }
 }
@@ -171,7 +173,7 @@ fn the_position_amid_a_recovery_is_that_of_what_was_told() {
 }
 
 #[test]
-fn without_history_events_are_told_at_most_once_and_never_later() {
+fn without_history_nothing_is_replayed_and_a_loss_is_a_gap() {
     let (hub, _) = hub(small_ring());
     let socket = hub.open("1", ada());
     let before = hub.head();
@@ -183,11 +185,11 @@ fn without_history_events_are_told_at_most_once_and_never_later() {
     for number in 3..=12 {
         publish(&hub, "plain?id=1", number);
     }
-    assert!(told(&mut joined.watch).is_empty());
+    assert_eq!(told(&mut joined.watch), ["gap lapped"]);
     publish(&hub, "plain?id=1", 13);
     assert_eq!(told(&mut joined.watch), ["13"]);
     let stats = hub.stats();
-    assert_eq!((stats.losses, stats.gaps, stats.history_bytes), (1, 0, 0));
+    assert_eq!((stats.losses, stats.gaps, stats.history_bytes), (1, 1, 0));
 }
 
 // P3

@@ -10,27 +10,32 @@
 //!             her result is read: it has no row, so her subscription ends without the task
 //! ```
 //!
-//! During an outage every result is stale, so nothing is delivered.
+//! During an outage every result is stale, so nothing is delivered. An event that arrives before
+//! its commit first waits at the [`Barrier`].
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use auth::Claims;
 use channels::{PolicyQueries, Question, Refusal, Right, Topic, Verdict};
-use feed::{Outlet, Token};
+use feed::{Notifier, Outlet, Token};
 use matcher::{Caller, OutputGuard, OutputReader};
 use source::{Access, Batch, BoxFuture, Code, Fault, ReadStatus, Reader, ShareKey, Since};
 use wire::Cursor;
 
+use super::barrier::Barrier;
 use crate::service::Rows;
 use crate::shared::Shared;
 
 /// Decides single requests. The reference is weak, because a task of [`Shared`] owns the hub.
-pub(crate) struct Evaluator(pub(crate) Weak<Shared>);
+pub(crate) struct Evaluator {
+    pub(crate) shared: Weak<Shared>,
+    pub(crate) barrier: Arc<Barrier>,
+}
 
 impl PolicyQueries for Evaluator {
     fn decide(&self, question: &Question, claims: &Claims) -> BoxFuture<Verdict> {
-        let Some(shared) = self.0.upgrade() else {
+        let Some(shared) = self.shared.upgrade() else {
             return Box::pin(std::future::ready(Verdict::Undecided));
         };
         let acquired = acquire(&shared, question.right(), question.topic(), claims);
@@ -44,17 +49,24 @@ impl PolicyQueries for Evaluator {
         })
     }
 
-    fn sync(&self) -> BoxFuture<()> {
+    fn sync(&self) -> BoxFuture<Option<u64>> {
         // During an outage, readers hold back everything anyway. During a sleep there are none.
         let is_running = |shared: &Arc<Shared>| {
             shared.sleep.is_awake() && shared.status.borrow().error.is_none()
         };
-        let shared = self.0.upgrade().filter(is_running);
-        Box::pin(async move {
-            if let Some(shared) = shared {
-                drop(shared.sync_in_task().await);
-            }
-        })
+        let shared = self.shared.upgrade().filter(is_running);
+        Box::pin(async move { shared?.sync_in_task().await.ok() })
+    }
+
+    fn position(&self) -> u64 {
+        let shared = self.shared.upgrade();
+        shared.map_or(0, |shared| shared.head.load(Ordering::Acquire))
+    }
+
+    fn require(&self, position: u64) {
+        if self.position() < position {
+            self.barrier.raise();
+        }
     }
 }
 
@@ -91,6 +103,7 @@ pub(crate) async fn require(rows: &Rows, acquired: (OutputGuard, bool)) -> Resul
 #[derive(Clone, Debug)]
 pub(crate) struct Permissions {
     head: Arc<AtomicU64>,
+    barrier: Arc<Barrier>,
     /// Each with the index of its scope.
     outputs: Vec<(usize, OutputGuard)>,
 }
@@ -98,6 +111,7 @@ pub(crate) struct Permissions {
 impl Permissions {
     pub(crate) fn new(
         shared: &Shared,
+        barrier: &Arc<Barrier>,
         topics: &[(usize, Topic)],
         claims: &Claims,
     ) -> Result<Self, Fault> {
@@ -109,6 +123,7 @@ impl Permissions {
         }
         Ok(Self {
             head: shared.head.clone(),
+            barrier: barrier.clone(),
             outputs,
         })
     }
@@ -150,6 +165,7 @@ impl Permissions {
             inner,
             permissions: self.clone(),
             wakers: wakers.collect(),
+            notifier: Arc::new(Notifier::new(outlet)),
             held: None,
         })
     }
@@ -177,6 +193,8 @@ struct GuardedReader {
     permissions: Permissions,
     /// They are never read: they only wake this reader when a result changes.
     wakers: Vec<OutputReader>,
+    /// Wakes it when the barrier has passed.
+    notifier: Arc<Notifier>,
     held: Option<Box<Held>>,
 }
 
@@ -189,29 +207,42 @@ struct Held {
     before: Cursor,
     /// The database's position after it.
     seq: u64,
+    /// What it waits for at the barrier. `seq` is taken again afterwards.
+    ticket: Option<u64>,
 }
 
 impl Reader for GuardedReader {
     fn read(&mut self, access: &Access, batch: &mut Batch) -> ReadStatus {
-        let held = match self.held.take() {
+        let Permissions { head, barrier, .. } = &self.permissions;
+        let mut held = match self.held.take() {
             Some(held) => held,
             None => {
                 let before = self.inner.position();
                 let status = self.inner.read(access, batch);
-                let seq = self.permissions.head.load(Ordering::Acquire);
-                match self.permissions.check_at(seq) {
-                    Ok(is_granted) if is_granted || batch.span().is_none() => return status,
-                    _ => Box::new(Held {
-                        batch: std::mem::take(batch),
-                        status,
-                        before,
-                        seq,
-                    }),
+                let ticket = barrier.ticket().filter(|_| batch.span().is_some());
+                let seq = head.load(Ordering::Acquire);
+                if let Some(ticket) = ticket {
+                    barrier.wait(ticket, &self.notifier);
+                } else if let Ok(is_granted) = self.permissions.check_at(seq)
+                    && (is_granted || batch.span().is_none())
+                {
+                    return status;
                 }
+                Box::new(Held {
+                    batch: std::mem::take(batch),
+                    status,
+                    before,
+                    seq,
+                    ticket,
+                })
             }
         };
+        if held.ticket.is_some_and(|ticket| barrier.has_passed(ticket)) {
+            held.ticket = None;
+            held.seq = head.load(Ordering::Acquire);
+        }
         let verdict = self.permissions.check_at(held.seq);
-        if verdict != Ok(true) {
+        if verdict != Ok(true) || held.ticket.is_some() {
             // It is kept after an error too, so that a retry resumes before it.
             self.held = Some(held);
             return verdict.map_or_else(ReadStatus::Denied, |_| ReadStatus::Idle);
@@ -236,6 +267,7 @@ impl Reader for GuardedReader {
 
     fn tokens(&self) -> Vec<Token> {
         let wakers = self.wakers.iter().flat_map(Reader::tokens);
+        let wakers = wakers.chain([self.notifier.token()]);
         wakers.chain(self.inner.tokens()).collect()
     }
 }

@@ -25,6 +25,7 @@ use source::{
 use tokio::time::interval;
 use wire::{Cursor, GapReason};
 
+use super::barrier::Barrier;
 use super::policy::{self, Evaluator, Permissions};
 use crate::config::Config;
 use crate::fault;
@@ -36,6 +37,7 @@ use crate::service::Rows;
 pub struct RecordChannels {
     rows: Rows,
     channels: ChannelSource,
+    barrier: Arc<Barrier>,
     forwarders: Arc<Mutex<HashMap<ForwarderKey, Arc<Forwarder>>>>,
 }
 
@@ -66,7 +68,11 @@ impl RecordChannels {
     /// interrupted mutations. Needs a tokio runtime.
     pub fn new(rows: Rows, channels: ChannelSource) -> Self {
         let shared = Arc::downgrade(&rows.0);
-        channels.hub.set_policy_queries(Evaluator(shared.clone()));
+        let barrier = Barrier::new(shared.clone());
+        channels.hub.set_policy_queries(Evaluator {
+            shared: shared.clone(),
+            barrier: barrier.clone(),
+        });
         let mut config = rows.0.config.subscribe();
         let outbox = crate::mutations::outbox::run(shared, channels.clone());
         tokio::spawn(async move {
@@ -83,6 +89,7 @@ impl RecordChannels {
         Self {
             rows,
             channels,
+            barrier,
             forwarders: Arc::default(),
         }
     }
@@ -254,7 +261,7 @@ impl Source for RecordChannels {
         let claims = client.principal.claims.clone();
         Ok(Box::pin(async move {
             let inner = decision.await?;
-            let permissions = Permissions::new(&this.rows.0, &topics, &claims)?;
+            let permissions = Permissions::new(&this.rows.0, &this.barrier, &topics, &claims)?;
             let mut forwarders = Vec::new();
             for (index, topic) in &topics {
                 if this.has_records(topic) {
@@ -349,8 +356,9 @@ impl Subscription for Membership {
 
     fn change_principal(&self, principal: &Principal, access: &Access) -> Replacement {
         let inner = self.inner.change_principal(principal, access)?;
+        let RecordChannels { rows, barrier, .. } = &self.source;
         let next = Self {
-            permissions: Permissions::new(&self.source.rows.0, &self.topics, &principal.claims)?,
+            permissions: Permissions::new(&rows.0, barrier, &self.topics, &principal.claims)?,
             inner: inner.clone().unwrap_or_else(|| self.inner.clone()),
             ..self.clone()
         };

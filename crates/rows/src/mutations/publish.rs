@@ -63,11 +63,11 @@ pub(crate) async fn publish(
         return;
     }
     let hub = channels.hub.clone();
-    let prepared = prepare(channels, events);
+    let mut prepared = prepare(channels, events);
     let quota = quota.clone();
     let first_attempt = tokio::spawn(async move {
         let key = claim.as_ref().map(|claim| &*claim.key);
-        hub.sync_policies(&prepared).await;
+        hub.sync_policies(&mut prepared).await;
         let published = hub.publish_all(prepared.clone(), key).await;
         match (published, claim) {
             (Ok(_), None) => {}

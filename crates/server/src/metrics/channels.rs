@@ -28,12 +28,12 @@ impl Collector for ChannelMetrics {
             ("gaps", "Gaps reported to subscribers.", stats.gaps),
             (
                 "losses",
-                "Event losses on subscriptions without a history.",
+                "Gaps for lost events on channels without a history.",
                 stats.losses,
             ),
             (
                 "recovered",
-                "Subscribers that caught up from the history.",
+                "Subscribers that caught up from the history or the overflow.",
                 stats.recovered,
             ),
             (

@@ -20,7 +20,7 @@ use tidings_http::upload;
 
 use super::{NAME, parse_body, parse_scope, require, require_any, scope, source};
 use crate::app::{Call, Route};
-use crate::idempotency_key::{self, REPLAYED};
+use crate::idempotency_key::{self, REPLAYED, ScopedKey};
 use crate::schema;
 
 /// The largest data, and the names around it.
@@ -176,10 +176,10 @@ async fn publish(mut call: Call) -> Result<Answer, Fault> {
     }
     let publisher = publisher.excluding(request.exclude.as_deref(), Code::BadBody)?;
     let event = publisher.prepare(&request.event, payload(request.data.as_deref())?)?;
-    let key = idempotency_key::digest(&call)?.map(|it| it.to_string());
-    let events = vec![event];
+    let key = idempotency_key::read(&call)?;
+    let mut events = vec![event];
     if request.client.is_none() {
-        channels.hub.sync_policies(&events).await;
+        channels.hub.sync_policies(&mut events).await;
     }
     let receipt = publish_paced(&call.app.fanout, &channels.hub, events, key).await?;
     Ok(respond(&receipt, &results(&receipt).next()))
@@ -208,8 +208,8 @@ async fn publish_batch(mut call: Call) -> Result<Answer, Fault> {
         let publications = check(&call, &channels, event, &mut authorized);
         checked.extend(publications.map_err(|it| it.within(&format!("events[{index}]")))?);
     }
-    let key = idempotency_key::digest(&call)?.map(|it| it.to_string());
-    channels.hub.sync_policies(&checked).await;
+    let key = idempotency_key::read(&call)?;
+    channels.hub.sync_policies(&mut checked).await;
     let receipt = publish_paced(&call.app.fanout, &channels.hub, checked, key).await?;
     let results = results(&receipt).collect();
     Ok(respond(&receipt, &PublishedBatch { results }))
@@ -220,8 +220,14 @@ async fn publish_paced(
     fanout: &Fanout,
     hub: &Hub,
     events: Vec<NewEvent>,
-    key: Option<String>,
+    key: Option<ScopedKey>,
 ) -> Result<Receipt, Fault> {
+    let key = key.map(|key| {
+        let former = key.former_digest().map(|digest| digest.to_string());
+        former
+            .filter(|former| hub.has_published(&events, former))
+            .unwrap_or_else(|| key.digest().to_string())
+    });
     let reservation = fanout.reserve(events.len(), hub.limits().ring_len).await;
     let stored = hub.publish_all(events, key.as_deref());
     drop(reservation);

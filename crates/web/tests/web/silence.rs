@@ -319,6 +319,7 @@ fn room() -> Hub {
         Epoch::from_random([7; 6]),
         channels::Limits {
             ring_len: 256,
+            overflow_bytes: 0,
             ..channels::Limits::default()
         },
     )

@@ -24,9 +24,19 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "limits.channels",
+        "overflow_bytes",
+        Kind::Count(1, HISTORY_BYTES_MAX, |s| {
+            &mut s.channel_limits.overflow_bytes
+        }),
+        "Maximum total size of the events retained while a subscriber lags. The largest topics \
+         lose their oldest events first.",
+    ),
+    key(
+        "limits.channels",
         "ring_len",
         Kind::PowerOfTwo(16, 1 << 20, |s| &mut s.channel_limits.ring_len),
-        "Number of events that a subscriber can lag before it must catch up from the history.",
+        "Number of events that a subscriber can lag before it must catch up from the history or \
+         the overflow.",
     ),
     key(
         "limits.channels",

@@ -376,6 +376,41 @@ def test_concurrent_batches_do_not_overtake_delivery(server):
     subscriber.close()
 
 
+def test_a_burst_over_websockets_arrives_whole_on_every_topic(server, join):
+    busy = join("ticker")
+    quiet = join("room?id=quiet", user("reader"))
+    publishers = [Socket(server, "counter?id=1") for _ in range(25)]
+    for sender, publisher in enumerate(publishers):
+        for number in range(200):
+            topic = "ticker" if number else "room?id=quiet"
+            frame = {"t": "publish", "id": str(number), "channel": topic, "event": "message"}
+            publisher.socket.send(json.dumps(frame | {"data": [sender, number]}))
+    for publisher in publishers:
+        for _ in range(200):
+            while (frame := publisher.receive())["t"] == "beat":
+                pass
+            assert frame["t"] == "ack"
+        publisher.close()
+    for subscriber, numbers in [(busy, range(1, 200)), (quiet, [0])]:
+        server.publish(subscriber.topic, "end")
+        received = sorted(subscriber.until("end"), key=lambda data: data[0])
+        assert received == [[sender, number] for sender in range(25) for number in numbers]
+
+
+def test_a_subscriber_that_loses_events_without_history_gets_a_gap(server):
+    stalled = Stream(server, "ticker")
+    # It is more than the overflow and the socket's buffers hold.
+    event = {"channel": ["ticker"] * 16, "event": "message", "data": "x" * 60_000}
+    for _ in range(80):
+        server.call("POST", "channels", {"events": [event]}).raise_for_status()
+    while (item := stalled.read())[0] == "event":
+        pass
+    assert (item[0], item[1]["reason"]) == ("gap", "lapped")
+    server.publish("ticker", "end")
+    stalled.until("end")
+    stalled.close()
+
+
 def test_a_body_is_read_as_people_save_it(server):
     def post(text):
         return server.http.post("/v1/channels/room?id=1", content=text, headers=server.backend)

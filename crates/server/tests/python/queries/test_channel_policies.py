@@ -118,6 +118,24 @@ def test_an_event_that_is_published_after_a_revocation_reaches_only_the_other_me
         app.sql("insert into members values (1, 'bob', false)")
 
 
+def test_a_backends_event_over_a_websocket_does_not_overtake_a_revocation(app):
+    start(app)
+    backend_token = app.run("token", "add", "--publish", "/.channels/chat")[1].split()[0]
+    backend = Member(app, CHAT)
+    backend.send(t="token", token=backend_token)
+    ann = Member(app, CHAT, sub="ann")
+    assert ann.join() == "ack"
+    for number in range(25):
+        bob = Member(app, CHAT, sub="bob")
+        assert bob.join() == "ack"
+        app.sql("delete from members where user_id = 'bob' and org = 1")
+        backend.send(t="publish", id="2", channel=CHAT, event="note", data=number)
+        assert bob.next("error", "events").get("code") == "not-permitted"
+        assert ann.next("events")["events"][0]["data"] == number
+        bob.socket.close()
+        app.sql("insert into members values (1, 'bob', false)")
+
+
 def test_the_policy_follows_the_token_and_each_topic_of_a_stream(app):
     start(app)
     page = Member(app, CHAT, sub="ann")

@@ -254,6 +254,7 @@ fn hubs() -> StreamConfig {
     let declarations = Declarations::new([room.history(RETAINED as i64).build().unwrap()]).unwrap();
     let channels = channels::Limits {
         ring_len: RETAINED / 4,
+        overflow_bytes: 0,
         ..Default::default()
     };
     let holds = holds::Limits {
