@@ -3,6 +3,7 @@
 use std::process::Command;
 use std::sync::Arc;
 
+use async_nats::jetstream::context::{DeleteStreamError, DeleteStreamErrorKind};
 use bus::{Bus, LogConfig};
 use testkit::nats::Nats;
 use testkit::process::{ServerProcess, ask, wait_for};
@@ -118,11 +119,17 @@ async fn every_source_reports_a_full_storage_and_recovers(servers: usize) {
         "{output}"
     );
 
-    other
-        .jetstream()
-        .delete_stream("other_filler")
-        .await
-        .unwrap();
+    // A full NATS cluster can leave the request unanswered, so only its effect is awaited.
+    tokio::spawn(async move {
+        let is_unanswered =
+            |error: DeleteStreamError| error.kind() == DeleteStreamErrorKind::Request;
+        while other
+            .jetstream()
+            .delete_stream("other_filler")
+            .await
+            .is_err_and(is_unanswered)
+        {}
+    });
     wait_for("writes to resume", || nodes.iter().all(is_writable));
 }
 
