@@ -7,6 +7,12 @@ import type { Decoder } from "../live/mapping.js";
 import { MAPPING_VERSION } from "../live/mapping.js";
 import type { LiveQuery } from "../live/query.js";
 import type { Row } from "../store/rows.js";
+import {
+  type Inspection,
+  inspectPostgres,
+  inspectSqlite,
+  learnSettings,
+} from "./connection-state.js";
 import { mapOrigins } from "./origins.js";
 import { encodeParam, encodeSqliteValue } from "./params.js";
 import { type Column, type LiveOptions, type Posted, post, refusal } from "./post.js";
@@ -19,37 +25,54 @@ export interface Connection {
   run(sql: string, params?: readonly unknown[]): Promise<Row[]>;
 }
 
-const SETTINGS_SQL = {
-  postgres: `select current_database()::text as database, current_setting('TimeZone') as zone,
-    to_json(current_schemas(false))::text as path`,
-  sqlite: "select file as database from pragma_database_list where name = 'main'",
-};
-
 export async function postFrom(
   connection: Connection,
   sql: string,
   params: readonly unknown[],
   options: LiveOptions,
 ): Promise<Posted> {
-  const [settings = {}] = await connection.run(SETTINGS_SQL[connection.dialect]);
   const isSqlite = connection.dialect === "sqlite";
   const encoded = await (isSqlite ? sqliteParams : postgresParams)(connection, params);
-  const schema = options?.schema ?? (settings.path && JSON.parse(String(settings.path)));
-  const posted = await post(sql, encoded, { ...options, schema });
-  const database = isSqlite ? String(settings.database).split(/[/\\]/).at(-1) : settings.database;
+  const run = (text: string): Promise<Row[]> => connection.run(text);
+  for (;;) {
+    const inspection = await (isSqlite ? inspectSqlite(run, sql) : inspectPostgres(run));
+    let posted: Posted;
+    try {
+      posted = await post(sql, encoded, { ...options, connection: inspection.state });
+    } catch (error) {
+      if (learnSettings(error, inspection.state)) continue;
+      const otherDatabase = /(the connection is not to .*?); (.*)/.exec(String(error));
+      if (otherDatabase) {
+        const [, cause, fix = ""] = otherDatabase;
+        throw refusal(`it is for the database "${inspection.database}", but ${cause}`, fix);
+      }
+      // An older server takes only the search path.
+      if (!String(error).includes("unknown field `connection`")) throw error;
+      const schema = options.schema ?? inspection.state.search_path;
+      posted = await post(sql, encoded, { ...options, ...(schema && { schema }) });
+    }
+    checkDatabaseName(posted, inspection);
+    checkTimeZone(posted, inspection);
+    return posted;
+  }
+}
+
+function checkDatabaseName(posted: Posted, { database }: Inspection): void {
   if (posted.database !== undefined && posted.database !== database) {
     throw refusal(
       `it is for the database "${database}", but Tidings reads "${posted.database}"`,
       "pass the url of a server whose `database.url` names that database",
     );
   }
-  if (posted.timeZone && zoneName(posted.timeZone) !== zoneName(String(settings.zone))) {
+}
+
+function checkTimeZone(posted: Posted, { timeZone }: Inspection): void {
+  if (posted.timeZone && timeZone && zoneName(posted.timeZone) !== zoneName(timeZone)) {
     throw refusal(
-      `its connection is in the time zone ${settings.zone}, but Tidings in ${posted.timeZone}`,
-      `set database.time_zone = "${settings.zone}"`,
+      `its connection is in the time zone ${timeZone}, but Tidings in ${posted.timeZone}`,
+      `set database.time_zone = "${timeZone}"`,
     );
   }
-  return posted;
 }
 
 export function withMapping({ live }: Posted, row: Decoder): LiveQuery<never> {

@@ -25,8 +25,17 @@ interface Settings extends ServerOptions {
   /** The role and claims for Postgres row-level security. */
   role?: string;
   claims?: Readonly<Record<string, unknown>>;
+  /** The state of the application's connection. The ORM adapters read it themselves. */
+  connection?: ConnectionState | undefined;
   /** From `tidings token add --sql`. The default is `TIDINGS_TOKEN`. */
   token?: string | undefined;
+}
+
+export interface ConnectionState {
+  readonly id?: string | undefined;
+  readonly role?: string;
+  readonly search_path?: readonly string[];
+  readonly settings?: Readonly<Record<string, string | null>>;
 }
 
 export interface Column {
@@ -57,7 +66,8 @@ export async function post(sql: string, params: string[], options: LiveOptions):
     ...(isPublic ? { public: true } : { user: jsonId(user) }),
     tenant: jsonId(options.tenant),
   };
-  const members = JSON.stringify({ sql, ...audience, key, ttl_s, refresh, schema, role, claims });
+  const session = { connection: options.connection, schema, role, claims };
+  const members = JSON.stringify({ sql, ...audience, key, ttl_s, refresh, ...session });
   const init = {
     method: "POST",
     headers: { "Content-Type": "application/json" },

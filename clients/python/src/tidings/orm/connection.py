@@ -8,17 +8,32 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ..errors import UnsupportedQuery
+from ..errors import ApiError, UnsupportedQuery
 from ..live import LiveOptions
+from ..transport import Json
 
+# A standby does not know when its primary started.
 _POSTGRES_STATE = """
 SELECT current_database()::text, current_setting('TimeZone'), current_schemas(false)::text[],
-    nullif(current_user, session_user)::text, current_setting('request.jwt.claims', true),
-    txid_current_if_assigned() IS NOT NULL
+    current_user::text, current_user <> session_user, current_setting('request.jwt.claims', true),
+    txid_current_if_assigned() IS NOT NULL,
+    (SELECT concat(oid, '/', CASE WHEN NOT pg_is_in_recovery()
+        THEN extract(epoch FROM pg_postmaster_start_time()) END)
+     FROM pg_database WHERE datname = current_database())
 """
+_SQLITE_LOCAL_TIME = """
+SELECT datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'localtime')
+"""
+_MISSING_SETTINGS = re.compile(r"`connection\.settings` lacks: ([\w$., ]+)")
+# Postgres cannot list an application's own settings, so the server names those that it needs.
+_setting_names: set[str] = set()
 # Django replaces `sign`, and SQLAlchemy `floor`, with equivalents.
 _EQUIVALENT_FUNCTIONS = {"floor", "sign"}
 _SQLITE_CALL = re.compile(r"""'[^']*'|"[^"]*"|\b(\w+(?=\s*\()|(?:glob|like|regexp)\b)""")
+
+
+class IncompleteStateError(Exception):
+    """The server needs further settings, which the next inspection reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,8 +42,18 @@ class ConnectionState:
 
     database: str
     has_uncommitted_writes: bool
+    description: Json
+    """The member `connection` of a request."""
     time_zone: str | None = None
     options: LiveOptions = field(default_factory=LiveOptions)
+
+    def learn_settings(self, error: ApiError) -> None:
+        """Raises `IncompleteStateError` if `error` asks for settings that this state lacks."""
+        match = _MISSING_SETTINGS.fullmatch(error.members.get("detail") or "")
+        names = set(match[1].split(", ")) if match else set()
+        if names - self.description["settings"].keys():
+            _setting_names.update(names)
+            raise IncompleteStateError from error
 
 
 def inspect_connection(vendor: str, connection: Any, sql: str) -> ConnectionState:
@@ -41,7 +66,12 @@ def inspect_connection(vendor: str, connection: Any, sql: str) -> ConnectionStat
         _refuse_python_functions(cursor, sql)
         cursor.execute("PRAGMA database_list")
         _, _, path = cursor.fetchall()[0]
-    return ConnectionState(Path(path).name or ":memory:", _has_write_lock(connection))
+        cursor.execute(_SQLITE_LOCAL_TIME)
+        description: Json = {"settings": {"localtime": cursor.fetchall()[0][0]}}
+    if path:
+        status = Path(path).stat()
+        description["id"] = f"{status.st_dev}/{status.st_ino}"
+    return ConnectionState(Path(path).name or ":memory:", _has_write_lock(connection), description)
 
 
 def zone_name(zone: object) -> str:
@@ -51,15 +81,21 @@ def zone_name(zone: object) -> str:
 
 
 def _postgres_state(cursor: Any) -> ConnectionState:
-    cursor.execute(_POSTGRES_STATE)
-    database, time_zone, schemas, role, claims, has_written = cursor.fetchone()
+    names = sorted(_setting_names)
+    columns = [_POSTGRES_STATE, *(f"current_setting('{name}', true)" for name in names)]
+    cursor.execute(", ".join(columns))
+    database, time_zone, schemas, role, is_assumed, claims, has_written, database_id, *values = (
+        cursor.fetchone()
+    )
+    settings = dict(zip(names, values, strict=True))
+    description = {"id": database_id, "role": role, "search_path": schemas, "settings": settings}
     # An empty list would select the server's own search path.
     options = LiveOptions(schema=schemas or ["pg_catalog"])
-    if role:
+    if is_assumed:
         options["role"] = role
     if claims:
         options["claims"] = json.loads(claims)
-    return ConnectionState(database, has_written, time_zone, options)
+    return ConnectionState(database, has_written, description, time_zone, options)
 
 
 def _refuse_python_functions(cursor: Any, sql: str) -> None:

@@ -12,7 +12,7 @@ from typing import Any, Literal, cast
 from uuid import uuid4
 
 from ..client import AsyncClient, Client
-from ..errors import TidingsError, UnsupportedQuery
+from ..errors import ApiError, TidingsError, UnsupportedQuery
 from ..live import LiveOptions
 from ..runtime import run
 from ..transport import Json
@@ -65,7 +65,8 @@ class Statement:
     ) -> Json | None:
         """Returns the live query, or `None` if Tidings is down and the ORM can read the same rows.
 
-        It does not use the application's connection.
+        It does not use the application's connection. After `IncompleteStateError`, the caller
+        compiles the statement again.
         """
         if self.connection.has_uncommitted_writes and not allow_uncommitted:
             raise UnsupportedQuery(
@@ -85,7 +86,7 @@ class Statement:
         if options.get("key"):
             options["key"] = [self._index(column) for column in options["key"]]
         try:
-            query = await client.live(self._plain_sql, self.params, **options)
+            query = await self._send(client, options)
         except TidingsError as error:
             if overrides_connection or not error.is_transient:
                 raise
@@ -117,6 +118,22 @@ class Statement:
             "rows": [{"key": [str(at)], "row": {"value": row}} for at, row in enumerate(values)],
             "mapping": {"version": 1, "row": 0},
         }
+
+    async def _send(self, client: AsyncClient, options: LiveOptions) -> Json:
+        described = options | LiveOptions(connection=self.connection.description)
+        try:
+            return await client.live(self._plain_sql, self.params, **described)
+        except ApiError as error:
+            self.connection.learn_settings(error)
+            detail = error.members.get("detail") or ""
+            if detail.startswith("the connection is not to "):
+                raise UnsupportedQuery(
+                    f"the query is for the database {self.connection.database!r}, but {detail}"
+                ) from None
+            # An older server takes only the search path, the role and the claims.
+            if "unknown field `connection`" not in detail:
+                raise
+        return await client.live(self._plain_sql, self.params, **options)
 
     @property
     def _plain_sql(self) -> str:

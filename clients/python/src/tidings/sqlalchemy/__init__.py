@@ -1,6 +1,7 @@
 """Makes a SQLAlchemy `select` live."""
 
 import asyncio
+from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from enum import Enum
 from typing import Any, Unpack
@@ -11,6 +12,7 @@ from sqlalchemy.orm import Session, scoped_session
 from ..client import AsyncClient, Client
 from ..errors import UnsupportedQuery
 from ..live import LiveOptions, check_options
+from ..orm.connection import IncompleteStateError
 from ..orm.parameters import from_psycopg, postgres_value, sqlite_value
 from ..orm.statement import Statement
 from .capture import Execution, capture
@@ -36,8 +38,11 @@ def live(
     true. The default client reads `TIDINGS_URL` and `TIDINGS_TOKEN`.
     """
     check_options(options)
-    compiled = _compile(bind, statement)
-    query = compiled.post(client, allow_uncommitted, options)
+    while True:
+        compiled = _compile(bind, statement)
+        with suppress(IncompleteStateError):
+            query = compiled.post(client, allow_uncommitted, options)
+            break
     return query or compiled.stale(_read(bind, statement, compiled), _encode, options)
 
 
@@ -53,11 +58,14 @@ async def live_async(
     check_options(options)
     if not hasattr(bind, "run_sync"):
         raise TypeError(f"expected an AsyncSession or AsyncConnection, found {type(bind).__name__}")
-    compiled: Statement = await bind.run_sync(_compile, statement)
-    if isinstance(client, AsyncClient):
-        query = await compiled.post_async(client, allow_uncommitted, options)
-    else:
-        query = await asyncio.to_thread(compiled.post, client, allow_uncommitted, options)
+    while True:
+        compiled: Statement = await bind.run_sync(_compile, statement)
+        with suppress(IncompleteStateError):
+            if isinstance(client, AsyncClient):
+                query = await compiled.post_async(client, allow_uncommitted, options)
+            else:
+                query = await asyncio.to_thread(compiled.post, client, allow_uncommitted, options)
+            break
     return query or compiled.stale(
         await bind.run_sync(_read, statement, compiled), _encode, options
     )

@@ -1,0 +1,106 @@
+/** A statement means what it means on the ORM's connection, or it is refused. */
+
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { DatabaseSync } from "@photostructure/sqlite";
+import { live } from "@tidings/client/kysely";
+import { rowsOf } from "@tidings/client/live";
+import { Kysely, PostgresDialect, sql } from "kysely";
+import pg from "pg";
+import { hasPostgres, startDatabase } from "./orm/databases.js";
+import { kyselySuite } from "./orm/kysely.js";
+import { skipUnless } from "./support/skip.js";
+import { noBinary } from "./support/tidings.js";
+
+const user = "ada";
+
+function useDatabase(engine) {
+  let database;
+  before(async () => {
+    database = await startDatabase(engine);
+    process.env.TIDINGS_URL = database.server.url;
+  });
+  after(() => database?.stop());
+  return () => database;
+}
+
+async function assertSameRows(query, expected, options) {
+  assert.deepEqual(await query.execute(), expected);
+  assert.deepEqual(rowsOf(await live(query, { user, ...options })), expected);
+}
+
+describe("SQLite", { skip: noBinary }, () => {
+  const database = useDatabase("SQLite");
+
+  function connect(t, path = database().url.slice("file:".length)) {
+    const file = new DatabaseSync(path);
+    t.after(() => file.close());
+    const execute = (text, params = []) => file.prepare(text).all(...params);
+    const users = kyselySuite({ execute }).db.selectFrom("users").select("id");
+    return { file, users };
+  }
+
+  test("a replaced function is refused only where it is called", async (t) => {
+    const { file, users } = connect(t);
+    const matching = users.where("name", "like", "tea%");
+    file.function("upper", (text) => text.toUpperCase());
+    await assert.rejects(live(users.where(sql`upper(name)`, "=", "É"), { user }), /upper\(\)/);
+    await live(matching, { user });
+    file.exec("pragma case_sensitive_like = on");
+    await assert.rejects(live(matching, { user }), /like\(\)/);
+    file.exec("pragma case_sensitive_like = off");
+    await live(matching, { user });
+  });
+
+  test("a copy with the same name is refused", async (t) => {
+    const folder = mkdtempSync(join(tmpdir(), "tidings-copy-"));
+    t.after(() => rmSync(folder, { recursive: true }));
+    database().execute(`vacuum into '${folder}/app.db'`);
+    const { users } = connect(t, `${folder}/app.db`);
+    await assert.rejects(live(users, { user }), /not to the database/);
+  });
+});
+
+const noPostgres =
+  noBinary ||
+  skipUnless(hasPostgres, "ORM tests on Postgres: install the Debian package postgresql");
+
+describe("Postgres", { skip: noPostgres }, () => {
+  const database = useDatabase("Postgres");
+
+  function connect(t) {
+    const pool = new pg.Pool({ connectionString: database().url, max: 1, idleTimeoutMillis: 0 });
+    t.after(() => pool.end());
+    return { pool, db: new Kysely({ dialect: new PostgresDialect({ pool }) }) };
+  }
+
+  test("the connection's role, claims and settings apply", async (t) => {
+    const { pool, db } = connect(t);
+    await pool.query(`create role member; create table notes (id int primary key, org text, owner text);
+      insert into notes values (1, 'a', 'ada'), (2, 'b', 'ada'), (3, 'b', 'bob');
+      grant select on notes to member; alter table notes enable row level security;
+      create policy own on notes using (org = current_setting('app.org')
+        and owner = current_setting('request.jwt.claims')::json ->> 'sub')`);
+    const notes = db.selectFrom("notes").select("id").orderBy("id");
+    await assertSameRows(notes, [{ id: 1 }, { id: 2 }, { id: 3 }]);
+    await pool.query(`set role member; set app.org = b; set request.jwt.claims = '{"sub":"bob"}'`);
+    await assertSameRows(notes, [{ id: 3 }]);
+    const users = db.selectFrom("users").select("id");
+    await assert.rejects(live(users, { user }), /"member" cannot read users/);
+  });
+
+  test("a server that takes no description gets the search path", async (t) => {
+    const { pool, db } = connect(t);
+    await pool.query("set search_path = tenant");
+    const older = (url, init) => {
+      if (!JSON.parse(init.body).connection) return fetch(url, init);
+      const error = { code: "bad-body", message: "bad", detail: "unknown field `connection`" };
+      return Response.json({ error }, { status: 400 });
+    };
+    const names = db.selectFrom("users").select("name");
+    await assertSameRows(names, [{ name: "tenant" }], { fetch: older });
+  });
+});
