@@ -86,6 +86,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not store messages for held streams."
 
+      - alert: TidingsChannelEventsLost
+        expr: increase(tidings_channels_losses_total{job="tidings"}[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Subscribers of {{ $labels.instance }} keep losing events of channels without a history."
+          description: >-
+            If tidings_channels_messages_lost rises too, check the connection to NATS. Otherwise look for slow
+            clients, or raise `limits.channels.overflow_bytes`.
+
       - alert: TidingsFrequentGaps
         expr: >-
           sum by (job, reason) (rate(tidings_stream_gaps_total{job="tidings"}[5m])) > 1

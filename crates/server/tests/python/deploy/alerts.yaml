@@ -106,3 +106,14 @@ tests:
           - {labels: '{alertname="TidingsQueryCostly", query="board"}', value: 1}
           - {labels: '{alertname="TidingsQueryReadsAllResults", query="board"}', value: 1}
           - {labels: '{alertname="TidingsQueryFailing", query="board"}', value: 1}
+  # `a` keeps losing channel events, and `b` does so once.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidings"}', values: 1x15}
+      - {series: 'tidings_channels_losses_total{job="tidings", instance="a"}', values: 0+1x15}
+      - {series: 'tidings_channels_losses_total{job="tidings", instance="b"}', values: 0x12 1x2}
+    promql_expr_test:
+      - eval_time: 15m
+        expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidingsChannelEventsLost", instance="a"}', value: 1}
