@@ -73,6 +73,78 @@ fn every_node_has_the_same_events_order_and_cursors() {
 }
 
 #[test]
+fn concurrent_batches_reach_the_subscribers_of_another_node() {
+    let cluster = Cluster::new(CHANNELS);
+    let a = cluster.node("a");
+    let b = cluster.node("b");
+    // One channel is broadcast, and the other is logged.
+    for channel in ["live", "room"] {
+        let mut stream = Stream::open(&b, channel, "");
+        let event = json!({ "channel": vec![channel; 1_000], "event": "message", "data": 1 });
+        let batch = json!({ "events": [event] });
+        // The node finds the whole burst waiting.
+        b.signal("STOP");
+        thread::scope(|scope| {
+            for _ in 0..10 {
+                scope.spawn(|| call(&a, "POST", "/v1/channels", &batch));
+            }
+        });
+        b.signal("CONT");
+        publish(&a, channel, 2);
+        let received = (0..).take_while(|_| stream.event()["data"] == 1);
+        assert_eq!(received.count(), 10_000);
+    }
+}
+
+#[test]
+fn an_event_does_not_overtake_a_revocation_on_another_node() {
+    let database = postgres::Cluster::start();
+    database
+        .sql("create table members (name text primary key); insert into members values ('ada')");
+    let cluster = Cluster::new(&format!(
+        r#"
+        [auth]
+        jwt_secret = {SECRET:?}
+        [database]
+        url = {:?}
+        [channels.team]
+        policy = "claims.sub in (select name from members)"
+        events = ["message"]
+        [mutations.remove]
+        sql = "delete from members where name = :name"
+        policy = "true"
+        publish = [{{ channel = "team", event = "message" }}]"#,
+        database.url()
+    ));
+    let [ada, bob] =
+        ["ada", "bob"].map(|name| web_token(SECRET, &json!({ "sub": name, "exp": in_an_hour() })));
+    let a = cluster.node("a");
+    let b = cluster.node("b");
+    let mut member = Stream::open(&b, "team", &ada);
+    for round in 0..20 {
+        database.sql("insert into members values ('bob')");
+        let mut removed = Stream::open(&b, "team", &bob);
+        // The node finds the commit and the event waiting together.
+        b.signal("STOP");
+        if round % 2 == 0 {
+            database.sql("delete from members where name = 'bob'");
+            publish(&a, "team", round);
+        } else {
+            call(
+                &a,
+                "POST",
+                "/v1/mutations/remove",
+                &json!({ "name": "bob" }),
+            );
+        }
+        b.signal("CONT");
+        let last = removed.until(|record| record["op"] == "closing" || record["event"].is_string());
+        assert_eq!(last["reason"], "revoked", "{last}");
+        member.event();
+    }
+}
+
+#[test]
 fn members_senders_and_disconnects_span_the_nodes() {
     let cluster = Cluster::new(&format!("[auth]\njwt_secret = {SECRET:?}\n{CHANNELS}"));
     let [ada, bob] =
