@@ -26,9 +26,9 @@ test("T1, T11: a cursor is read in both spellings, split at the last separator",
 });
 
 test("cursors beyond 2^53 are compared exactly", () => {
-  assert.equal(cursor.compare("e:18446744073709551614", "e:18446744073709551615"), "before");
-  assert.equal(cursor.compare("e:10", "e:9"), "after");
-  assert.equal(cursor.compare("e:1", "f:1"), "unrelated");
+  assert.ok(cursor.isBefore("e:18446744073709551614", "e:18446744073709551615"));
+  assert.ok(cursor.isBefore("e:9", "e:10") && !cursor.isBefore("e:10", "e:9"));
+  assert.ok(!cursor.isCovered("e:1", "f:1") && !cursor.isCovered("f:1", "e:1"));
 });
 
 test("C63: parameters in any order name one scope, and texts that look alike stay apart", () => {

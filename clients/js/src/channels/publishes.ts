@@ -11,7 +11,7 @@
 import { FRAME_BYTES_MAX, PUBLISHES_MAX } from "../core/bounds.js";
 import type { Cursor } from "../core/cursor.js";
 import { badRequest, queueFull, TidingsError } from "../core/errors.js";
-import type { ClientFrame, ErrorFrame } from "../core/frames.js";
+import { type ClientFrame, type ErrorFrame, known } from "../core/frames.js";
 import { jsonOf } from "../core/limits.js";
 import { errorOf } from "../core/subscription.js";
 import { ANSWER_LIMIT_MS } from "../core/timeouts.js";
@@ -67,8 +67,7 @@ export class Publishes {
   }
 
   handleAck(id: string, cursor: Cursor | undefined): void {
-    const publish = this.#take(id);
-    publish?.resolve(cursor === undefined ? {} : { cursor });
+    this.#take(id)?.resolve(known({ cursor }));
   }
 
   /** False if the error is about no event of ours. */

@@ -15,7 +15,7 @@
  */
 
 import { delayAfter, directedDelay, type Random } from "./backoff.js";
-import { compare, epochOf, isBefore, isCovered, type Cursor } from "./cursor.js";
+import { epochOf, isBefore, isCovered, type Cursor } from "./cursor.js";
 import { TidingsError } from "./errors.js";
 import type {
   ErrorFrame,
@@ -426,11 +426,10 @@ export class Subscription {
   #settle(follower: Follower): void {
     const { cursor } = this;
     if (!cursor) return;
-    const isNew = follower.cursor === undefined;
-    if (follower.cursor && compare(follower.cursor, cursor) !== "unrelated") return;
-    const notice: Notice = isNew
-      ? { kind: "position", scope: this.scope, cursor }
-      : { kind: "gap", scope: this.scope, reason: "epoch", cursor };
+    if (follower.cursor && epochOf(follower.cursor) === epochOf(cursor)) return;
+    const notice: Notice = follower.cursor
+      ? { kind: "gap", scope: this.scope, reason: "epoch", cursor }
+      : { kind: "position", scope: this.scope, cursor };
     if (this.#tell(follower, [notice])) follower.cursor = cursor;
   }
 

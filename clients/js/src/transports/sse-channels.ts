@@ -9,7 +9,7 @@
  */
 
 import { SCOPES_LENGTH_MAX, SCOPES_MAX, STREAMS_MAX } from "../core/bounds.js";
-import { type Cursor, compare, isCovered, parse as parseCursor } from "../core/cursor.js";
+import { type Cursor, epochOf, isCovered, parse as parseCursor } from "../core/cursor.js";
 import type { Fields, ServerFrame, SubscribeFrame } from "../core/frames.js";
 import { known } from "../core/frames.js";
 import type { StreamEvent } from "./event-stream.js";
@@ -62,7 +62,7 @@ export class ChannelFeed extends Feed {
   /** Takes over the subscriptions of `other` and closes its stream. Returns false if it cannot. */
   absorb(other: ChannelFeed): boolean {
     const [own, theirs] = [this.#position, other.#position];
-    if (!own || !theirs || compare(own, theirs) === "unrelated") return false;
+    if (!own || !theirs || epochOf(own) !== epochOf(theirs)) return false;
     if (other.isAlone || !this.#fits(other.name, [...other.places.keys()])) return false;
     for (const [scope, place] of other.places) this.add(scope, place);
     other.places.clear();
