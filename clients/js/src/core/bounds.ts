@@ -33,6 +33,9 @@ export const SOCKET_TRIES = 2;
  */
 export const PROVEN_SOCKET_TRIES = 8;
 
+/** Connections in a row that can fail while a query awaits its snapshot. Then the query fails. */
+export const SNAPSHOT_TRIES = 5;
+
 // SSE streams that channels share.
 
 /** Above this, channel streams are merged. Two connections remain for publishing and reads. */

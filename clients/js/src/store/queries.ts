@@ -1,6 +1,7 @@
 /** Keeps lists in step with the server: live queries by their frames, one-off queries over HTTP. */
 
 import { createAbortController } from "../core/abort.js";
+import { SNAPSHOT_TRIES } from "../core/bounds.js";
 import type { Cursor } from "../core/cursor.js";
 import type { TidingsError } from "../core/errors.js";
 import type { RowsFrame } from "../core/frames.js";
@@ -88,6 +89,8 @@ export class Query implements Resource<QueryState> {
   /** True once the query is known to be incremental, or if it is live and `grouped`. */
   #isAwaited: boolean;
   #lastFrame: RowsFrame | undefined;
+  /** How often in a row the connection has failed between the subscription and its snapshot. */
+  #losses = 0;
   #stop: (() => void) | undefined;
 
   /** The rows of `placeholder` are shown until this query has its own. */
@@ -199,8 +202,17 @@ export class Query implements Resource<QueryState> {
     this.#error = notice.error;
     if (notice.state === "refused") this.#fail(notice.error);
     else if (this.#isSynced) this.#status = notice.state === "live" ? "ready" : "stale";
-    else if (this.#status === "failed") this.#status = "pending";
-    else if (this.#status === "ready" && notice.state !== "live") this.#status = "stale";
+    else if (
+      notice.state === "stale" &&
+      this.#host.link.lastError &&
+      ++this.#losses >= SNAPSHOT_TRIES
+    ) {
+      // Its snapshot may be too large for the socket. Later queries have only waited behind it.
+      for (const query of this.#group.queries) query.#losses = 0;
+      this.#stop?.();
+      this.#fail(this.#host.link.lastError);
+    } else if (this.#status === "failed") this.#status = "pending";
+    else if (notice.state !== "live") this.#awaitSnapshot(false);
   }
 
   #handleRows(frame: RowsFrame): void {
@@ -229,6 +241,7 @@ export class Query implements Resource<QueryState> {
     const type = String(body.type);
     this.list.type = isQuery(type) ? this.list.scope : type;
     this.#isSynced = true;
+    this.#losses = 0;
     // The rows that come with a handle are passed like stored ones, but are current.
     this.#status = body.cached && !body.live ? "stale" : "ready";
     this.#error = undefined;
