@@ -132,13 +132,8 @@ impl Broadcaster {
 
     /// Sends the current batch, which follows `before`, and detaches the members it did not reach.
     async fn send_batch(&mut self, key: Key, frame: &Bytes, before: &Cursor, tables: &mut Tables) {
-        if self.batch.is_grouped {
-            let has_several = |key: &Key| tables.connections.slab[*key].state().watches.len() > 1;
-            let connections = tables.watches.cohorts[key]
-                .members
-                .iter()
-                .map(|member| member.connection);
-            self.grouped.extend(connections.filter(has_several));
+        if self.batch.is_grouped || self.batch.stalled_at.is_some() {
+            self.schedule_positions(key, tables);
         }
         let Some((first, last)) = self.batch.span().map(|(first, last)| (first, last.seq)) else {
             return;
@@ -150,6 +145,23 @@ impl Broadcaster {
         let cohort = &tables.watches.cohorts[key];
         self.behind.extend(cohort.members.iter().filter(has_part));
         self.detach_behind(before, tables);
+    }
+
+    /// Finds the members that have received one part of a change, and wait for the others.
+    fn schedule_positions(&mut self, key: Key, tables: &mut Tables) {
+        let span = self.batch.span().filter(|_| self.batch.is_grouped);
+        let part = span.map(|(_, last)| last.seq);
+        for member in &tables.watches.cohorts[key].members {
+            let peer = tables.connections.slab[member.connection].state_mut();
+            peer.grouped_seq = part.unwrap_or(peer.grouped_seq);
+            let was_behind = self
+                .batch
+                .stalled_at
+                .is_some_and(|seq| seq < peer.grouped_seq);
+            if peer.watches.len() > 1 && (part.is_some() || was_behind) {
+                self.grouped.insert(member.connection);
+            }
+        }
     }
 
     /// Moves the members in `behind` to their own readers, which continue after `before`.

@@ -17,6 +17,8 @@ pub(crate) struct Peer {
     /// True for a WebSocket with `permessage-deflate`.
     pub(crate) is_compressed: bool,
     pub(crate) watches: Vec<Key>,
+    /// The position of the last [grouped](source::Batch::is_grouped) batch that it was sent.
+    pub(crate) grouped_seq: wire::Seq,
     /// Taken out while the session runs.
     pub(crate) websocket: Option<Box<WebSocket>>,
     pub(crate) credential: Option<Box<Credential>>,

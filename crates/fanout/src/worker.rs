@@ -194,6 +194,7 @@ impl Worker {
         let mut lifetime = Lifetime::new(&shared.context, deadline);
         lifetime.observe(&shared.context, shared.context.phase());
         let peer = Peer {
+            grouped_seq: wire::Seq::ZERO,
             transport,
             is_compressed: websocket
                 .as_ref()

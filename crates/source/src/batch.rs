@@ -50,6 +50,10 @@ pub struct Batch {
     /// True if an item is one part of a change to several scopes. A connection with several
     /// subscriptions then receives their positions, so that it can apply the parts together.
     pub is_grouped: bool,
+    /// Where the position had stopped for such a change, which has turned out to have no part here.
+    /// Only a connection that has received a later part gets the positions. Any other would learn
+    /// of a change that it may not be authorised to see.
+    pub stalled_at: Option<Seq>,
     /// True if some members of a cohort may have to [skip](crate::Subscription::skips) the batch.
     pub is_selective: bool,
     /// The ids of the clients that an item excludes.
@@ -75,6 +79,7 @@ impl Batch {
         self.items.clear();
         (self.bytes, self.withheld, self.is_grouped) = (0, 0, false);
         (self.superseded, self.is_selective) = (0, false);
+        self.stalled_at = None;
         self.excluded.clear();
     }
 

@@ -70,8 +70,8 @@ struct Slot {
     is_shared: bool,
     /// True if `queue` has every patch after `position`.
     is_following: bool,
-    /// True if a commit that affected other results too has turned out not to change this one.
-    is_position_due: bool,
+    /// Where it had stopped for a commit that affected other results too, but has not changed it.
+    stalled_at: Option<Seq>,
     queue: VecDeque<Queued>,
     queue_bytes: usize,
 }
@@ -211,8 +211,10 @@ impl Output {
         let patch = patch.filter(|patch| seq > before || patch.is_empty());
         state.query = loaded.query.clone();
         let is_unchanged = patch.as_ref().is_some_and(Patch::is_empty);
-        for slot in state.readers.values_mut() {
-            slot.is_position_due |= loaded.is_grouped && is_unchanged;
+        if loaded.is_grouped && is_unchanged {
+            for slot in state.readers.values_mut() {
+                slot.stalled_at.get_or_insert_with(|| Seq::new(before));
+            }
         }
         match patch {
             Some(patch) => state.enqueue(&patch, before, seq, loaded.is_grouped),
@@ -393,7 +395,7 @@ impl OutputGuard {
             notifier,
             position,
             is_shared,
-            is_position_due: false,
+            stalled_at: None,
             is_following,
             queue: VecDeque::new(),
             queue_bytes: 0,
@@ -497,7 +499,7 @@ impl State {
                 return ReadStatus::More;
             }
         }
-        batch.is_grouped |= std::mem::take(&mut slot.is_position_due);
+        batch.stalled_at = slot.stalled_at.take();
         if let Some(fault) = &self.failure {
             return ReadStatus::Denied(fault.code);
         }
