@@ -20,6 +20,15 @@ use crate::engine::{self, Checked};
 /// Creating a replication slot waits for all open transactions, which can take hours.
 const START_WAIT: Duration = Duration::from_secs(5);
 
+const KEY_FILE: &str = "live-secret";
+
+/// True if only version 0.1 has served queries from the data directory, since it wrote no key. It
+/// accepted declarations that are now refused, so its successor must not start without them.
+pub(super) fn is_upgrade_from_0_1(settings: &Settings) -> bool {
+    let directory = settings.private_dir();
+    directory.join(ResumeFile::NAME).exists() && !directory.join(KEY_FILE).exists()
+}
+
 /// Follows the database until the process ends. Fails if the first attempt does.
 pub(super) async fn start(
     checked: Option<Checked>,
@@ -84,7 +93,7 @@ pub(super) async fn start(
 
 /// The key of handles while `live.secret` is not set. Losing it only makes pages renew theirs.
 fn default_key(directory: &Path) -> anyhow::Result<HandleKey> {
-    let path = directory.join("live-secret");
+    let path = directory.join(KEY_FILE);
     let stored = std::fs::read_to_string(&path).unwrap_or_default();
     if wire::ContentHash::parse_hex(stored.trim()).is_ok() {
         return Ok(HandleKey::new(stored.trim()));
