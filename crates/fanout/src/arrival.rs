@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use gate::Seat;
-use source::{Credential, Since, Subscription};
+use source::{Credential, ForwardedCookies, Since, Subscription};
 use sync::Session;
 use tidings_http::admission::Admitted;
 use tidings_http::held::Place;
@@ -28,6 +28,8 @@ pub struct Stream {
     pub last_event_id: Option<Box<str>>,
     /// The stream ends when this is no longer valid.
     pub credential: Option<Credential>,
+    /// The client is asked to reconnect when an endpoint has replaced these.
+    pub cookies: Option<Arc<ForwardedCookies>>,
     /// The stream ends at this time at the latest.
     pub deadline: Option<Instant>,
     /// The application build that the client runs, if it wants to learn of others.
@@ -43,6 +45,7 @@ impl Stream {
             since,
             last_event_id: None,
             credential: None,
+            cookies: None,
             deadline: None,
             build: None,
         }

@@ -4,7 +4,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use gate::{Key, spread};
-use source::{Batch, Code, Fault, ReadStatus, Subscription};
+use source::{Batch, Code, Fault, LoginEnd, ReadStatus, Subscription};
 use sync::Session;
 use sync::frames::millis;
 
@@ -133,6 +133,14 @@ impl<'a> Client<'a> {
             self.0.shared.context.access(),
             self.0.connection.state_mut(),
         );
+        if revalidate && peer.cookies.iter().any(|cookies| cookies.is_replaced()) {
+            // Only a new connection has the browser's current cookies.
+            if !self.0.connection.is_closing() {
+                let delay = self.0.shared.context.reconnect_delay();
+                self.disconnect(Disconnect::new(LoginEnd::Changed.as_str(), Some(delay)));
+            }
+            return;
+        }
         let is_valid = peer.credential.iter().all(|it| it.is_valid(&access));
         if revalidate {
             peer.unvalidated_ms = 0;

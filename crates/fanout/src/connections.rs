@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gate::{Alarm, Key, Schedule, Slab, Wakes};
-use source::{BoxFuture, Credential, Login};
+use source::{BoxFuture, Credential, ForwardedCookies, Login};
 
 use crate::arrival::{Permits, WebSocket};
 use crate::connection::Connection;
@@ -22,6 +22,7 @@ pub(crate) struct Peer {
     /// Taken out while the session runs.
     pub(crate) websocket: Option<Box<WebSocket>>,
     pub(crate) credential: Option<Box<Credential>>,
+    pub(crate) cookies: Option<Arc<ForwardedCookies>>,
     /// The builds that a stream's client runs and was last notified of.
     pub(crate) builds: Option<Box<[Arc<str>; 2]>>,
     /// Permission checks in progress, by watch.

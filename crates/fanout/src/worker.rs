@@ -187,6 +187,10 @@ impl Worker {
             Protocol::Stream(stream) => (stream.format.name(), stream.deadline),
             Protocol::WebSocket(socket, _) => (socket.transport, None),
         };
+        let cookies = match &arrival.protocol {
+            Protocol::Stream(stream) => stream.cookies.clone(),
+            Protocol::WebSocket(socket, _) => socket.session.cookies(),
+        };
         let (credential, stream, websocket) = match arrival.protocol {
             Protocol::Stream(mut stream) => (stream.credential.take(), Some(stream), None),
             Protocol::WebSocket(socket, credential) => (credential, None, Some(socket)),
@@ -203,6 +207,7 @@ impl Worker {
             next_check: Instant::now(),
             websocket,
             credential: credential.map(Box::new),
+            cookies,
             builds: None,
             revalidations: Vec::new(),
             lifetime,

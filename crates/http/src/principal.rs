@@ -13,7 +13,7 @@ use gate::Sender;
 use hyper::Method;
 use hyper::header::{AUTHORIZATION, HeaderMap, ORIGIN};
 use hyper::http::request::Parts;
-use source::{Code, Fault, Principal, RETRY_SOON};
+use source::{Code, Fault, ForwardedCookies, Principal, RETRY_SOON};
 
 use crate::context::{Context, WebTokens};
 use crate::{cookie, origin, query};
@@ -246,11 +246,14 @@ fn in_cookie<'a>(
     Ok(token)
 }
 
-/// The application's cookies that any channel forwards, as a `Cookie` header value.
-fn forwarded_cookies(context: &Context, head: &Parts) -> Result<Option<Arc<String>>, Fault> {
+/// The application's cookies that any channel forwards.
+fn forwarded_cookies(
+    context: &Context,
+    head: &Parts,
+) -> Result<Option<Arc<ForwardedCookies>>, Fault> {
     let header = cookie::select(&head.headers, &context.tokens.forwarded_cookies);
     let is_accepted = !header.is_empty() && accepts_cookies(context, head, true)?;
-    Ok(is_accepted.then(|| header.into()))
+    Ok(is_accepted.then(|| ForwardedCookies::new(header).into()))
 }
 
 /// A write must name its origin, which browsers do, so that a forged form cannot pass.

@@ -19,7 +19,7 @@ mod subscription;
 pub use batch::{Batch, Item, Kind};
 pub use fault::{Code, ErrorBody, Fault, RETRY_SOON};
 pub use login::{Login, LoginEnd};
-pub use principal::{Access, Client, Credential, Principal};
+pub use principal::{Access, Client, Credential, ForwardedCookies, Principal};
 pub use reader::{Opened, ReadStatus, Reader, Since, Snapshot, Start, open_feed};
 pub use replay::{Entry, Page, Replay, Step};
 pub use share_key::{Scopes, ShareKey};

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use auth::{Caller, Claims, Grants};
@@ -30,9 +31,8 @@ pub struct Principal {
     pub token: Option<Arc<str>>,
     /// True if the token is the application's own, which only an authorisation endpoint can verify.
     pub is_unverified: bool,
-    /// The application's cookies that authorisation endpoints receive, as a `Cookie` header value.
-    /// A thin pointer, because every connection has the field.
-    pub cookies: Option<Arc<String>>,
+    /// The application's cookies that authorisation endpoints receive.
+    pub cookies: Option<Arc<ForwardedCookies>>,
     /// The application's login that the claims come from, if there is no token.
     pub login: Option<Arc<Login>>,
     /// The client's address, which limits count in place of an unknown user.
@@ -69,6 +69,39 @@ impl Principal {
 impl fmt::Debug for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Principal({:?})", self.caller)
+    }
+}
+
+/// The cookies that a connection opened with, for authorisation endpoints.
+pub struct ForwardedCookies {
+    /// The `Cookie` header value. Never logged.
+    pub header: String,
+    is_replaced: AtomicBool,
+}
+
+impl ForwardedCookies {
+    /// Cookies that the browser has just sent.
+    pub const fn new(header: String) -> Self {
+        Self {
+            header,
+            is_replaced: AtomicBool::new(false),
+        }
+    }
+
+    /// Records that an endpoint has set one of them to another value.
+    pub fn mark_replaced(&self) {
+        self.is_replaced.store(true, Ordering::Relaxed);
+    }
+
+    /// True if they may be spent, so that the connection must end instead of replaying them.
+    pub fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Ordering::Relaxed)
+    }
+}
+
+impl fmt::Debug for ForwardedCookies {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ForwardedCookies").finish_non_exhaustive()
     }
 }
 

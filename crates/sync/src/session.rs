@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use gate::{Bucket, Key, Rate};
 use source::{
-    BoxFuture, Client, Code, Fault, Principal, Publication, RETRY_SOON, Since, Sources,
-    SubscribeOptions, Subscription,
+    BoxFuture, Client, Code, Fault, ForwardedCookies, Principal, Publication, RETRY_SOON, Since,
+    Sources, SubscribeOptions, Subscription,
 };
 use wire::Cursor;
 use wire::sync::{
@@ -338,6 +338,11 @@ impl Session {
             }
             ClientFrame::Unsubscribe { id, scope } => self.unsubscribe(&id, &scope, io),
         }
+    }
+
+    /// The cookies that the connection opened with, for authorisation endpoints.
+    pub fn cookies(&self) -> Option<Arc<ForwardedCookies>> {
+        self.client.principal.cookies.clone()
     }
 
     fn publish(&mut self, id: &str, event: Publication<'_>, io: &mut impl Transport) {

@@ -28,12 +28,14 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde_json::{Value, json};
-use source::{BoxFuture, Principal};
+use source::{BoxFuture, ForwardedCookies, Principal};
 use thiserror::Error;
 use tidings_http::Context;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
+
+use crate::login::session_effect::{SessionEffect, mark_as_lookup};
 
 /// A back end that is slower than this leaves its clients waiting for no reason.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -84,12 +86,17 @@ impl Environment for ChannelEnvironment {
     fn ask(&self, question: Question, principal: Principal) -> BoxFuture<Outcome> {
         let revision =
             self.context.authority.revision() + self.invalidations.load(Ordering::SeqCst);
+        let cookies = principal.cookies.clone();
         let (client, credentials) = (
             self.client.clone(),
             Credentials::of(principal, question.topic().declaration()),
         );
         // A task, so that a cancelled request still counts against the back end's limit.
-        let task = tokio::spawn(async move { client.ask(&question, credentials, revision).await });
+        let task = tokio::spawn(async move {
+            client
+                .ask(&question, credentials, cookies.as_deref(), revision)
+                .await
+        });
         Box::pin(async { task.await.unwrap_or_else(|_| Verdict::Undecided.into()) })
     }
 
@@ -115,7 +122,10 @@ impl Credentials {
             let (name, _) = pair.split_once('=').unwrap_or_default();
             channel.forwarded_cookies().iter().any(|it| it == name)
         };
-        let pairs = principal.cookies.iter().flat_map(|it| it.split("; "));
+        let pairs = principal
+            .cookies
+            .iter()
+            .flat_map(|cookies| cookies.header.split("; "));
         let pairs: Vec<_> = pairs.filter(is_forwarded).collect();
         Self {
             authorization: token.map(|token| format!("Bearer {token}")),
@@ -215,7 +225,13 @@ impl Default for AuthClient {
 
 impl AuthClient {
     /// Asks, or remembers what was answered under the same revision of the grants. Cancel-safe.
-    async fn ask(&self, question: &Question, credentials: Credentials, revision: u64) -> Outcome {
+    async fn ask(
+        &self,
+        question: &Question,
+        credentials: Credentials,
+        cookies: Option<&ForwardedCookies>,
+        revision: u64,
+    ) -> Outcome {
         let asked = Asked {
             topic: question.topic().as_str().to_owned(),
             right: question.right(),
@@ -225,7 +241,11 @@ impl AuthClient {
         if let Some(outcome) = self.remembered(&asked) {
             return outcome;
         }
-        let answer = timeout(ANSWER_TIMEOUT, self.send(question, &asked.credentials)).await;
+        let answer = timeout(
+            ANSWER_TIMEOUT,
+            self.send(question, &asked.credentials, cookies),
+        )
+        .await;
         let answer = answer.unwrap_or(Err(Undecided::Late));
         self.note(question.url(), answer.as_ref().err());
         let Ok(outcome) = answer else {
@@ -264,6 +284,7 @@ impl AuthClient {
         &self,
         question: &Question,
         credentials: &Credentials,
+        cookies: Option<&ForwardedCookies>,
     ) -> Result<Outcome, Undecided> {
         let topic = question.topic();
         let body = json!({
@@ -285,6 +306,7 @@ impl AuthClient {
             value.set_sensitive(true);
             request.headers_mut().insert(name, value);
         }
+        mark_as_lookup(request.headers_mut());
         // Its own turn first: who waits for that holds none of the others'. Neither is ever closed.
         let own_turns = self.turns_of(request.uri());
         let _own_turn = own_turns.acquire().await.ok();
@@ -295,6 +317,16 @@ impl AuthClient {
             .request(request)
             .await?;
         self.log_first_response(question.url(), response.status());
+        // A denial often deletes the cookie, and ends the subscription anyway.
+        if let Some((sent, cookies)) = credentials.cookie.as_ref().zip(cookies)
+            && response.status().is_success()
+        {
+            let effect = SessionEffect::of(sent, response.headers());
+            effect.report(question.url());
+            if effect == SessionEffect::Replaced {
+                cookies.mark_replaced();
+            }
+        }
         match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::NOT_FOUND => {
                 Ok(Verdict::Denied.into())

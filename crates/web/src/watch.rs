@@ -133,6 +133,7 @@ async fn subscribe(call: &Call, format: Records) -> Result<Stream, Fault> {
     })?;
     let mut stream = Stream::new(subscription, Arc::new(format), since);
     stream.build = call.query.one("build")?.map(Arc::from);
+    stream.cookies.clone_from(&call.principal.cookies);
     if !stream.subscription.reader_authorizes() {
         stream.credential = call.principal.credential();
         // A stream cannot renew its token, so it asks the client to reconnect at the expiry.

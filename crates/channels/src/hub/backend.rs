@@ -126,7 +126,10 @@ impl Hub {
     pub(crate) fn fingerprint(&self, client: &str, principal: &Principal) -> String {
         match self.user(&principal.claims) {
             Some(user) => digest(&(client, user)),
-            None => digest(&(client, &principal.token, &principal.cookies)),
+            None => {
+                let cookies = principal.cookies.as_ref().map(|cookies| &cookies.header);
+                digest(&(client, &principal.token, cookies))
+            }
         }
     }
 

@@ -97,6 +97,7 @@ class Application(ThreadingHTTPServer):
     def __init__(self):
         self.logins, self.requests = {}, []
         self.before_responding = lambda: None
+        self.set_cookie = None
         super().__init__(("127.0.0.1", 0), Authorize)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -112,6 +113,8 @@ class Authorize(BaseHTTPRequestHandler):
         self.server.before_responding()
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
+        if self.server.set_cookie:
+            self.send_header("Set-Cookie", self.server.set_cookie)
         self.end_headers()
         self.wfile.write(body)
 

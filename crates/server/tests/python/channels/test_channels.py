@@ -483,3 +483,19 @@ def test_a_stream_of_several_topics_delivers_each_event_once_or_reports_a_gap(se
 
 def sequence(item):
     return int(item["cursor"].rpartition(":")[2])
+
+
+def test_a_cookie_that_the_endpoint_has_replaced_is_not_replayed(server):
+    server.application.logins |= {"sid=a": 1, "sid=b": 2}
+    server.application.set_cookie = "sid=rotated"
+    server.expected_warnings.append("pages must reconnect")
+    stream = Stream(server, "club", {"Cookie": "sid=a"})
+    socket = Socket(server, "club", {"Cookie": "sid=b"})
+    with closing(stream), closing(socket):
+        # A change of the tokens makes the server check every subscriber again.
+        server.add_token("--read", "/other/**")
+        assert stream.next("closing")["reason"] == "login-changed"
+        while (frame := socket.receive())["t"] != "reconnect":
+            pass
+        assert frame["reason"] == "login-changed"
+    assert server.application.requests == ["sid=a", "sid=b"]
