@@ -166,9 +166,7 @@ impl Rows {
         };
         let (response, is_repeated) = match written {
             Written::Applied(response) => (response, false),
-            Written::Repeated(receipt) if receipt.digest == fingerprint.request => {
-                (receipt.response, true)
-            }
+            Written::Repeated(first) if fingerprint.matches(&first) => (first.response, true),
             Written::Repeated(_) => return Err(Code::IdempotencyKeyReused.into()),
             Written::Denied => return Err(Code::NotPermitted.into()),
         };
@@ -179,15 +177,14 @@ impl Rows {
         }
         let (seq, stream) = (self.0.sync().await.ok(), self.0.stream()?);
         let cursor = seq.map(|seq| format!("{}:{seq}", stream.database));
-        let stored = if is_repeated {
-            fingerprint.replay(&request.name, &response)
-        } else {
-            serde_json::from_str(&response)
-        };
+        let mut stored = serde_json::from_str(&response).map_err(|_| Code::Internal)?;
+        if is_repeated {
+            fingerprint.redact(&request.name, &response, &mut stored);
+        }
         Ok(Mutated {
             cursor,
             is_repeated,
-            ..stored.map_err(|_| Code::Internal)?
+            ..stored
         })
     }
 }

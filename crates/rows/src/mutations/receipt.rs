@@ -3,7 +3,7 @@
 use std::sync::Once;
 use std::time::{Duration, SystemTime};
 
-use database::{Database, Error, Row};
+use database::{Database, Error, Receipt, Row};
 use matcher::key_parts;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -47,6 +47,10 @@ impl Fingerprint {
         }
     }
 
+    pub(super) fn matches(&self, receipt: &Receipt) -> bool {
+        receipt.digest == self.request
+    }
+
     /// The key of the request's receipt: its former key if an earlier release has stored this
     /// request there, and otherwise its own.
     pub(super) async fn find_key(
@@ -57,7 +61,7 @@ impl Fingerprint {
         let within_tenant = |key: &str| format!("{key} {}", json!(request.claims.tenant_claim()));
         if let Some(former) = request.former_key.as_deref().map(within_tenant)
             && let Some(receipt) = database.receipt(&former).await?
-            && receipt.digest == self.request
+            && self.matches(&receipt)
             && stored_inputs(&receipt.response).is_none()
         {
             return Ok(Some(former));
@@ -74,12 +78,11 @@ impl Fingerprint {
         serde_json::to_string(&stored).expect("a response is plain data")
     }
 
-    /// Decodes a stored response. If the write used other claims, this caller may belong to a
-    /// tenant that `auth.tenant_claim` does not reveal, and receives no records.
-    pub(super) fn replay(&self, name: &str, stored: &str) -> serde_json::Result<Mutated> {
+    /// Removes the records from a replayed `response` if the `stored` write used other claims.
+    /// This caller may then belong to a tenant that `auth.tenant_claim` does not reveal.
+    pub(super) fn redact(&self, name: &str, stored: &str, response: &mut Mutated) {
         static WARNING: Once = Once::new();
 
-        let mut response: Mutated = serde_json::from_str(stored)?;
         if stored_inputs(stored).is_some_and(|inputs| inputs != self.inputs) {
             WARNING.call_once(|| {
                 tracing::warn!(
@@ -91,7 +94,6 @@ impl Fingerprint {
             response.records_omitted |= !response.records.is_empty();
             response.records.clear();
         }
-        Ok(response)
     }
 }
 
