@@ -232,7 +232,7 @@ def test_limits_end_only_the_subscription_that_exceeds_them(app):
     start(app, "[limits.queries]\nresult_rows = 3\nper_user = 2\nper_tenant = 3\n")
     client = Client(app, TOP, "mine", sub="a", tenant=7)
     client.settle()
-    assert "per_user" in Client(app, TOP, sub="a").next("error")["detail"]
+    assert "per_user" in Client(app, TOP, sub="a", tenant=7).next("error")["detail"]
     assert "per_tenant" in Client(app, TOP, "mine", sub="b", tenant=7).next("error")["detail"]
     app.sql("insert into tasks values (5, 9, 'a', 0)")
     ended = client.next("error")
@@ -243,7 +243,7 @@ def test_limits_end_only_the_subscription_that_exceeds_them(app):
     )
     app.sql("delete from tasks where id = 1")
     assert client.next("patch")["drop"] == [["1"]]
-    assert Client(app, "mine", sub="a").next("snapshot")
+    assert Client(app, "mine", sub="a", tenant=7).next("snapshot")
 
 
 def test_a_migration_ends_only_the_queries_that_it_breaks(app):
