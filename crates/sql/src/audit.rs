@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Call, Reads, RoleReads, TableId, Type, Volatility};
+use database::{Call, Dialect, Reads, RoleReads, TableId, Type, Volatility};
 
 use crate::bind::{Op, Tree};
 use crate::clock::{self, TextSource};
@@ -234,6 +234,15 @@ impl Planner<'_> {
             if field.ty.origin.is_some() && ![field.ty.kind, Type::Any].contains(kind) {
                 differences.push(format!("the type of `{name}`"));
             }
+            let is_referred_to = |name| prepared.tree.output_references.contains(name);
+            let name_matters = match self.catalog.dialect {
+                Dialect::Postgres => is_referred_to(name) || is_referred_to(&field.name),
+                // Its ORDER BY sees only the names that the text spells out.
+                Dialect::Sqlite => false,
+            };
+            if name_matters && *name != field.name {
+                differences.push(format!("the name of the column `{name}`"));
+            }
         }
         if let Some(subject) = differences.first() {
             let reason = || format!("Tidings and the database disagree about {subject}");
@@ -287,6 +296,8 @@ impl Planner<'_> {
             return Err(reads_clock(&literal).into());
         }
         let mut conversions = clock::conversions(&prepared.tree, dialect);
+        let domains = clock::domain_conversions(self.database, &prepared.tree, dialect).await;
+        conversions.extend(domains.map_err(PlanError::Database)?);
         if prepared.tree.unresolved.is_some() {
             conversions.extend(clock::possible_conversions(&texts));
         }

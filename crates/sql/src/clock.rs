@@ -80,6 +80,35 @@ pub(crate) fn may_convert_now(text: &Text, tree: &Tree) -> bool {
         || conversions.any(|(_, sources)| sources.contains(&TextSource::RelativeLiteral))
 }
 
+/// Like [`conversions`], for the casts to domains over a time.
+pub(crate) async fn domain_conversions(
+    database: &dyn Database,
+    tree: &Tree,
+    dialect: Dialect,
+) -> Result<Vec<(String, BTreeSet<TextSource>)>, Error> {
+    let mut found = Vec::new();
+    match dialect {
+        Dialect::Postgres => {}
+        Dialect::Sqlite => return Ok(found),
+    }
+    let casts = tree.unknown_casts.iter();
+    let casts = Vec::from_iter(casts.filter(|(cast, _)| !cast.args[0].ty.text_sources.is_empty()));
+    let targets = BTreeSet::from_iter(casts.iter().map(|(_, target)| target));
+    for target in targets {
+        let is_time = match database.describe(&format!("SELECT NULL::{target}")).await {
+            Ok(description) => is_time_type(&description.column_base_types.concat()),
+            Err(Error::Sql(_)) => false,
+            Err(error) => return Err(error),
+        };
+        for (cast, other) in &casts {
+            if is_time && other == target {
+                found.push((cast.sql.clone(), cast.args[0].ty.text_sources.clone()));
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// Like [`conversions`], for a statement and its views that the binder does not understand. If they
 /// convert any text, it may be any literal or input.
 pub(crate) fn possible_conversions(texts: &[Text]) -> Vec<(String, BTreeSet<TextSource>)> {

@@ -190,7 +190,9 @@ impl<'a> Compiler<'a> {
         let json = match (&expr.op, kind) {
             (_, Type::Time) => return None,
             (Op::Input(index, _), _) => {
-                return (self.inputs.all[*index].kind == kind).then_some(Operand::Input(*index));
+                let is_exact = self.inputs.all[*index].kind == kind
+                    && self.prepared.compares_plainly(*index, kind);
+                return is_exact.then_some(Operand::Input(*index));
             }
             (Op::String(text), Type::Text | Type::Uuid | Type::Enum | Type::Any) => {
                 Json::String(text.clone())

@@ -239,10 +239,7 @@ impl Planner<'_> {
             } else {
                 right.input()
             }?;
-            let is_exact = shared.input_type(index).is_none_or(|name| {
-                definition.kind != Type::Text
-                    || ["text", "character varying"].contains(&name.as_str())
-            });
+            let is_exact = shared.compares_plainly(index, definition.kind);
             shared
                 .standalone(right)
                 .filter(|_| is_exact && self.inputs.all[index].kind == definition.kind)?
@@ -276,13 +273,7 @@ fn can_substitute(
             .stored_column(catalog)
             .filter(|_| arg.ty.collation.is_none());
         let is_plain = is_literal || stored.is_some_and(|stored| are_comparable(stored, stored));
-        // Postgres may read a text input as another type, such as `char`.
-        let has_plain_type = |index| {
-            kind != Type::Text
-                || restricted.input_type(index).is_none_or(|name| {
-                    name.starts_with("text") || name.starts_with("character varying")
-                })
-        };
+        let has_plain_type = |index| restricted.compares_plainly(index, kind);
         arg.input()
             .map_or(arg.ty.kind == kind && is_plain, has_plain_type)
     };
@@ -309,7 +300,7 @@ fn references(policy: &Text, alias: &str, column: &str) -> Vec<usize> {
     (0..policy.len()).filter(is_reference).collect()
 }
 
-fn is_name(text: &Text, index: usize, name: &str) -> bool {
+pub(crate) fn is_name(text: &Text, index: usize, name: &str) -> bool {
     match text.token(index) {
         Token::Word(word) => text
             .dialect

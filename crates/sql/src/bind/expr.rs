@@ -35,7 +35,14 @@ impl Binder<'_> {
             _ => {
                 let args = self.visit(expr, 1);
                 let (op, ty) = self.operation(expr, &args);
-                self.node(op, args, ty, sql)
+                let bound = self.node(op, args, ty, sql);
+                if let (Ast::Cast { data_type, .. }, Op::Cast(name)) = (expr, &bound.op)
+                    && ValueType::named(self.catalog, name).kind == Type::Any
+                {
+                    let cast = (bound.clone(), data_type.to_string());
+                    self.tree.unknown_casts.push(cast);
+                }
+                bound
             }
         }
     }
@@ -377,7 +384,7 @@ impl Binder<'_> {
 }
 
 /// A type's name without its schema, size, dimensions and further words.
-fn type_name(data_type: &DataType) -> String {
+pub(super) fn type_name(data_type: &DataType) -> String {
     let printed = data_type.to_string();
     let qualified = printed.split(['(', '[']).next().unwrap_or_default();
     let name = qualified.rsplit('.').next().unwrap_or_default();

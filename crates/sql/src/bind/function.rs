@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use database::{Dialect, Type};
 use sqlparser::ast::{
-    Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArguments, ObjectName,
-    WindowType,
+    Function, FunctionArg, FunctionArgExpr, FunctionArgOperator, FunctionArgumentClause,
+    FunctionArguments, ObjectName, WindowType,
 };
 
 use super::expr::strict;
@@ -46,7 +46,8 @@ impl Binder<'_> {
                 }
                 Some(WindowType::NamedWindow(_)) => false,
             };
-        match self.aggregate(&name, &args, has_rows) {
+        let known = self.aggregate(&name, &args, has_rows);
+        match known.or_else(|| has_aggregate_clause(function).then(|| self.scalar(&name, &args))) {
             Some(ty) if function.over.is_none() => {
                 self.record_aggregate(first_expr);
                 self.node(Op::Aggregate(name), args, ty, sql)
@@ -278,4 +279,17 @@ impl Binder<'_> {
             _ => value.ty.clone(),
         }
     }
+}
+
+/// True if the call has a clause that only an aggregate can have, as in
+/// `rank(5) WITHIN GROUP (ORDER BY score)`.
+fn has_aggregate_clause(function: &Function) -> bool {
+    let is_order = |clause| matches!(clause, &FunctionArgumentClause::OrderBy(_));
+    let has_inner_clause = match &function.args {
+        FunctionArguments::List(list) => {
+            list.duplicate_treatment.is_some() || list.clauses.iter().any(is_order)
+        }
+        _ => false,
+    };
+    has_inner_clause || function.filter.is_some() || !function.within_group.is_empty()
 }

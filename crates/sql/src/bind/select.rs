@@ -8,10 +8,11 @@ use sqlparser::ast::{
     SelectItemQualifiedWildcardKind,
 };
 
-use super::from::{last, lower};
+use super::from::last;
 use super::scope::{Grouping, Scope};
 use super::tree::SortTerm;
 use super::{Binder, ColumnRef, Expr, Field, Op, Query, Select};
+use crate::parse;
 use crate::value_type::ValueType;
 
 /// A select list or a RETURNING clause.
@@ -20,6 +21,8 @@ pub(super) struct Projection {
     pub(super) fields: Vec<Field>,
     pub(super) is_open: bool,
     exprs: Vec<Arc<Expr>>,
+    /// The positions of the items whose names ORDER BY does not see.
+    unreferable: Vec<usize>,
 }
 
 /// The clauses of a SELECT that its scope does not have.
@@ -104,7 +107,15 @@ impl Binder<'_> {
             match item {
                 SelectItem::UnnamedExpr(expr) => {
                     let bound = self.expr(expr);
-                    projection.push(self.default_name(expr, &bound), bound);
+                    // In SQLite, `select b.k … order by k` sorts by the FROM clause's `k`.
+                    let is_referable = match self.catalog.dialect {
+                        Dialect::Postgres => true,
+                        Dialect::Sqlite => matches!(expr, ast::Expr::Identifier(_)),
+                    };
+                    if !is_referable {
+                        projection.unreferable.push(projection.fields.len());
+                    }
+                    projection.push(self.output_name(expr, &bound), bound);
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
                     projection.push(self.spelling(alias), self.expr(expr));
@@ -129,6 +140,7 @@ impl Binder<'_> {
             _ => None,
         });
         self.scope().outputs = Vec::from_iter(aliases);
+        self.scope().row_aliases = self.row_aliases(&select.projection);
         self.from(&select.from);
     }
 
@@ -155,6 +167,7 @@ impl Binder<'_> {
             && !columns.any(|column| scope.occurrences.contains(&column.occurrence))
             && outputs.any(|expr| expr.has_unknown_call());
         let bound = Arc::new(Select {
+            position: parse::position(select.select_token.0.span),
             from: scope.occurrences,
             joins: scope.joins,
             merged: scope.merged,
@@ -173,6 +186,7 @@ impl Binder<'_> {
             order,
             exprs: std::mem::replace(&mut self.exprs, enclosing_exprs),
         });
+        self.accept_correlations(&bound);
         self.tree.selects.push(bound.clone());
         bound
     }
@@ -216,36 +230,6 @@ impl Binder<'_> {
         }
     }
 
-    /// The name that the database gives a column without an alias, in the usual cases.
-    fn default_name(&self, expr: &ast::Expr, bound: &Expr) -> String {
-        match (expr, &bound.op) {
-            (_, Op::Column(column)) => self.field(*column).name.clone(),
-            (ast::Expr::Identifier(name), _) => self.spelling(name),
-            (ast::Expr::CompoundIdentifier(parts), _) => self.spelling(&parts[parts.len() - 1]),
-            _ => match self.catalog.dialect {
-                Dialect::Postgres => self.postgres_name(expr, bound),
-                Dialect::Sqlite => expr.to_string(),
-            },
-        }
-    }
-
-    fn postgres_name(&self, expr: &ast::Expr, bound: &Expr) -> String {
-        match (expr, &bound.op) {
-            (ast::Expr::Nested(inner), _) => self.default_name(inner, bound),
-            (ast::Expr::Cast { expr, .. } | ast::Expr::Collate { expr, .. }, _) => {
-                self.default_name(expr, &bound.args[0])
-            }
-            (ast::Expr::Subquery(_), _)
-                if let Op::Rows(query) = &bound.args[0].op
-                    && let Some(first) = query.fields.first() =>
-            {
-                first.name.clone()
-            }
-            (ast::Expr::Function(function), _) => lower(&function.name),
-            _ => Field::UNNAMED.to_owned(),
-        }
-    }
-
     /// In GROUP BY, a column of the tables takes precedence over one of the result.
     fn group(&mut self, term: &ast::Expr, projection: &Projection) -> Arc<Expr> {
         let columns = self.scope().columns.clone();
@@ -276,17 +260,19 @@ impl Binder<'_> {
         let index = match term {
             ast::Expr::Nested(inner) => return self.output_or_expr(inner, projection),
             ast::Expr::Identifier(name) => {
-                let fields = projection.fields.iter();
+                let spelling = self.spelling(name);
+                self.tree.output_references.insert(spelling);
+                let is_named = |index: &usize| {
+                    self.is_name(name, &projection.fields[*index].name)
+                        && !projection.unreferable.contains(index)
+                };
+                let named = Vec::from_iter((0..projection.fields.len()).filter(is_named));
                 // SQLite has rules of its own for a name that several columns have.
-                if fields
-                    .filter(|field| self.is_name(name, &field.name))
-                    .count()
-                    > 1
-                {
+                if named.len() > 1 {
                     self.tree.has_opaque_names = true;
                     return self.node(Op::Name, Vec::new(), ValueType::UNKNOWN, term.to_string());
                 }
-                self.position(name, &projection.fields)
+                named.first().copied()
             }
             ast::Expr::Value(number) if !projection.is_open => number
                 .to_string()

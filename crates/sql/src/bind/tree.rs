@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use database::{Row, TableId, Value, quote};
@@ -36,6 +37,18 @@ pub(crate) struct Tree {
     pub(crate) unqualified_tables: BTreeMap<usize, String>,
     /// Those of its columns that a migration could move to another table of the same join.
     pub(crate) movable_columns: BTreeSet<String>,
+    /// What each unqualified name in the policy stands for.
+    pub(crate) policy_names: BTreeSet<String>,
+    /// True if the policy names a column or an alias without a table.
+    pub(crate) has_bare_policy_names: bool,
+    /// The forms in the policy that work, but have a safer spelling.
+    pub(crate) policy_warnings: BTreeSet<String>,
+    /// The columns that the statement itself names without their table.
+    pub(crate) unqualified_columns: Vec<Arc<Expr>>,
+    /// The names in ORDER BY, GROUP BY and DISTINCT ON, which can mean a column of the result.
+    pub(crate) output_references: BTreeSet<String>,
+    /// The casts to types that only the database knows, such as domains, with each type's SQL.
+    pub(crate) unknown_casts: Vec<(Arc<Expr>, String)>,
 }
 
 #[derive(Debug)]
@@ -54,6 +67,8 @@ pub(crate) struct Occurrence {
     pub(crate) table: Option<TableId>,
     /// Its SQL, if it exposes the rows and columns of `table` as they are.
     pub(crate) plain_sql: Option<String>,
+    /// In that case, the positions of its name and alias.
+    pub(crate) tokens: Option<Range<usize>>,
     pub(crate) fields: Vec<Field>,
     /// True if it has further columns that only the database knows, as a function does.
     pub(crate) is_open: bool,
@@ -174,6 +189,8 @@ pub(crate) struct Target {
 
 #[derive(Debug)]
 pub(crate) struct Select {
+    /// The position of the keyword.
+    pub(crate) position: usize,
     pub(crate) from: Vec<OccurrenceId>,
     pub(crate) joins: Vec<Join>,
     /// The pairs of columns that USING or NATURAL equates.
