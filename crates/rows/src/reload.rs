@@ -14,7 +14,7 @@ use crate::config::{Config, QuerySpec};
 use crate::fault::interrupted;
 use crate::live::tables;
 use crate::manifest::QueryInfo;
-use crate::schema::{Problem, Schema};
+use crate::schema::Problem;
 use crate::service::Rows;
 use crate::shared::{Shared, Stream};
 
@@ -115,7 +115,7 @@ async fn prepare(
 ) -> Result<Stream, ReloadError> {
     let running = shared.stream().map_err(|_| interrupted())?;
     guard.refresh().await?;
-    let schema = Schema::plan(&*shared.database, guard.catalog(), config, &shared.limits).await?;
+    let schema = shared.plan(guard.catalog(), config).await?;
     let mut problems = schema.problems.clone();
     problems.retain(|problem| !running.schema.problems.contains(problem));
     if !problems.is_empty() {

@@ -302,8 +302,7 @@ impl Rows {
             // With the same IDs, the plans of posted statements on unchanged tables stay valid.
             catalog = catalog.with_ids_of(&previous.catalog);
         }
-        let mut schema =
-            Schema::plan(&*shared.database, catalog.into(), config, &shared.limits).await?;
+        let mut schema = shared.plan(catalog.into(), config).await?;
         // In SQLite, a write to a table without triggers does not advance the position. A posted
         // result would then seem to include it while it waits for its new plan.
         if let Some(previous) = &*covered

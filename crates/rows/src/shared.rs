@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use auth::Claims;
-use database::{Capture, Database, Error, ResumeId, ResumeStore, Row};
+use database::{Capture, Catalog, Database, Error, ResumeId, ResumeStore, Row};
 use matcher::{Caller, Grant, Limits, Matcher, OutputGuard, Query, RESTART_WAIT, resume_id};
 use mutex::lock;
 use prometheus_client::registry::Registry;
@@ -24,7 +24,7 @@ use crate::mutations::full::FullDatabase;
 use crate::mutations::outbox::Outbox;
 use crate::plans::Plans;
 use crate::quota::{Permit, Quota};
-use crate::schema::Schema;
+use crate::schema::{Pins, Schema};
 use crate::sleep::Sleep;
 
 /// A running stream.
@@ -62,6 +62,7 @@ pub(crate) struct Status {
 pub(crate) struct Shared {
     pub(crate) database: Arc<dyn Database>,
     pub(crate) store: Arc<dyn ResumeStore>,
+    pub(crate) pins: Pins,
     pub(crate) config: watch::Sender<Config>,
     /// What the current or last stream covers. See [`crate::capture`].
     pub(crate) capture: tokio::sync::Mutex<Option<Capture>>,
@@ -102,6 +103,7 @@ impl Shared {
         let metrics = Arc::new(Metrics::register(registry));
         Self {
             database,
+            pins: Pins::new(store.clone()),
             store,
             config: watch::Sender::new(config),
             capture: tokio::sync::Mutex::default(),
@@ -123,6 +125,22 @@ impl Shared {
             matcher: Mutex::new((plans, matcher)),
             synced: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Plans the declarations, whose names must mean what they did in earlier plans.
+    pub(crate) async fn plan(
+        &self,
+        catalog: Arc<Catalog>,
+        config: &Config,
+    ) -> Result<Schema, Error> {
+        Schema::plan(
+            &*self.database,
+            catalog,
+            config,
+            &self.limits,
+            Some(&self.pins),
+        )
+        .await
     }
 
     /// Uses the matcher, and wakes the tasks that it has left work for.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use database::Dialect;
+use sqlparser::tokenizer::Token;
 
 use crate::error::PlanError;
 use crate::text::{Edit, Text};
@@ -54,6 +55,43 @@ pub(crate) fn restrict(text: &mut Text, condition: &Text) -> Result<(), String> 
     }
     text.apply(edits);
     Ok(())
+}
+
+/// For the SELECT at `select`, to which [`restrict`] has added a condition: the positions of the
+/// original WHERE condition, if it had one, and of the added one.
+pub(crate) fn restriction(text: &Text, select: usize) -> (Option<Range<usize>>, Range<usize>) {
+    let start = find(text, select, &["where"]) + 2;
+    let first = start..text.level_end(start);
+    if !text.is(first.end, ") and (") {
+        return (None, first);
+    }
+    let added = first.end + 3;
+    (Some(first), added..text.level_end(added))
+}
+
+/// Rewrites `LIMIT ALL`, and OFFSET before LIMIT, for SQLite. Returns a warning for each.
+pub(crate) fn translate_limits(text: &mut Text) -> Result<Vec<String>, String> {
+    let mut warnings = Vec::new();
+    for start in (0..text.len()).rev() {
+        // `offset` can also be a column, but no operand follows a column.
+        let has_operand = matches!(
+            text.token(start + 1),
+            Token::Number(..) | Token::Placeholder(_)
+        ) || text.is(start + 1, "(|cast");
+        if text.is_keyword(start, "limit all") && text.level_end(start) == start + 2 {
+            text.apply(vec![text.edit(start..start + 2, "")?]);
+            warnings.push("SQLite has no `LIMIT ALL`; remove it".to_owned());
+        } else if text.is_keyword(start, "offset") && has_operand {
+            let offset = start..find(text, start, &["limit"]);
+            let end = text.level_end(start);
+            if offset.end < end {
+                let moved = (at(end), text.slice(offset.clone()));
+                text.apply(vec![text.edit(offset, "")?, moved]);
+                warnings.push("SQLite has no OFFSET before LIMIT; write LIMIT first".to_owned());
+            }
+        }
+    }
+    Ok(warnings)
 }
 
 /// Adds to the select list and the order of a plain SELECT, and optionally removes its LIMIT.

@@ -24,6 +24,10 @@ pub struct MutationPlan {
     pub guard: Option<Template>,
     /// The statements.
     pub steps: Vec<Step>,
+    /// See [`QueryPlan::resolved_names`](crate::QueryPlan::resolved_names).
+    pub resolved_names: BTreeSet<String>,
+    /// The forms that work, but should be written differently.
+    pub warnings: BTreeSet<String>,
 }
 
 /// One statement of a mutation.
@@ -106,6 +110,8 @@ impl Planner<'_> {
             callers,
             guard,
             steps,
+            resolved_names: self.resolved_names,
+            warnings: self.warnings,
         })
     }
 

@@ -1,6 +1,7 @@
 //! Binds a FROM clause, which fills the current scope.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 use std::sync::Arc;
 
 use database::{Catalog, Dialect, TableId, Type};
@@ -61,10 +62,15 @@ impl Binder<'_> {
         };
         let is_qualified = name.0.len() > 1;
         let is_policy = self.is_policy(ident.span);
-        // A policy does not see the CTEs of the query.
+        // For a policy, a CTE of the query does not hide a table.
+        let sees_query = !is_policy || find_table(self.catalog, name).is_err();
         let cte = self.context.ctes.iter().rposition(|cte| {
-            !is_qualified && cte.is_policy == is_policy && self.is_name(ident, &cte.name)
+            let is_visible = if cte.is_policy { is_policy } else { sees_query };
+            !is_qualified && is_visible && self.is_name(ident, &cte.name)
         });
+        if is_policy && cte.is_none_or(|index| !self.context.ctes[index].is_policy) {
+            self.pin_table(ident, cte.is_some());
+        }
         let Some(index) = cte else {
             return self.stored_table(name);
         };
@@ -226,16 +232,9 @@ impl Binder<'_> {
             query,
             alias.as_ref().map(|alias| &alias.name).or(name),
         );
-        let is_plain = table.is_some()
-            && matches!(
-                factor,
-                TableFactor::Table {
-                    inheritance: None,
-                    ..
-                }
-            )
-            && alias.iter().all(|alias| alias.columns.is_empty());
-        self.tree.occurrences[id].plain_sql = is_plain.then(|| factor.to_string());
+        let tokens = plain_tokens(factor).filter(|_| table.is_some());
+        self.tree.occurrences[id].plain_sql = tokens.is_some().then(|| factor.to_string());
+        self.tree.occurrences[id].tokens = tokens;
     }
 
     fn table_function(&mut self, name: &ObjectName, args: &[FunctionArg]) -> Query {
@@ -410,6 +409,25 @@ impl Binder<'_> {
             column: scope.columns.len(),
         }
     }
+}
+
+/// The positions of a table's name and alias, unless it has `ONLY` or a column list.
+fn plain_tokens(factor: &TableFactor) -> Option<Range<usize>> {
+    let TableFactor::Table {
+        name,
+        alias,
+        inheritance: None,
+        ..
+    } = factor
+    else {
+        return None;
+    };
+    let start = name.0.first()?.as_ident()?;
+    let end = match alias {
+        Some(alias) => alias.columns.is_empty().then_some(&alias.name)?,
+        None => last(name)?,
+    };
+    Some(parse::position(start.span)..parse::position(end.span) + 1)
 }
 
 pub(crate) fn find_table(catalog: &Catalog, name: &ObjectName) -> Result<TableId, String> {

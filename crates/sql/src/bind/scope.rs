@@ -1,15 +1,4 @@
-//! Resolves the names of columns.
-//!
-//! SQL looks a name up in one scope after another, from the inside out. That is unsafe in a policy:
-//!
-//! ```sql
-//! select * from docs where team in (select team from members where login = claims.sub)
-//! ```
-//!
-//! If `members.team` is renamed, the inner `team` becomes `docs.team`, and every member of any team
-//! sees every row. In a policy, an unqualified name must therefore be a column of the nearest FROM
-//! clause. It is then qualified, so that the database cannot resolve it differently in the moment
-//! before we notice a migration.
+//! Resolves the names of columns, in one scope after another from the inside out.
 
 use std::sync::Arc;
 
@@ -35,6 +24,8 @@ pub(super) struct Scope {
     pub(super) has_aggregate: bool,
     /// The select list, whose aliases SQLite allows in the other clauses.
     pub(super) outputs: Vec<Field>,
+    /// The aliases of the items that read a column.
+    pub(super) row_aliases: Vec<String>,
     /// The columns that a condition keeps from being NULL.
     pub(super) required: Vec<ColumnRef>,
     pub(super) grouping: Grouping,
@@ -53,7 +44,7 @@ pub(super) enum Grouping {
 }
 
 /// What a name refers to.
-enum Found {
+pub(super) enum Found {
     Alias(ValueType),
     Column(Vec<ColumnRef>),
     /// A column that is not among the occurrence's fields.
@@ -78,12 +69,19 @@ impl Binder<'_> {
             self.not_found(name, self.unknown_column(name, &sql));
             return self.node(Op::Name, Vec::new(), ValueType::UNKNOWN, sql);
         };
-        if self.is_policy(name.span) {
-            self.pin(qualifier, name, level, &found);
-        }
+        let is_policy = self.is_policy(name.span);
+        let doubt = is_policy.then(|| self.pin(qualifier, name, level, &found));
         self.tree.has_opaque_names |= matches!(found, Found::Alias(_) | Found::Hidden(..));
         let ty = match found {
-            Found::Column(sources) => return self.merged_column(&sources, sql),
+            Found::Column(sources) => {
+                let column = self.merged_column(&sources, sql);
+                if let Some(message) = doubt.flatten() {
+                    self.context.uncorrelated.push((column.clone(), message));
+                } else if !is_policy && qualifier.is_none() && self.context.depth == 1 {
+                    self.tree.unqualified_columns.push(column.clone());
+                }
+                return column;
+            }
             Found::Alias(ty) => ty,
             Found::Hidden(id, ty) => {
                 // SQLite reports `rowid` as the column that is its alias.
@@ -225,7 +223,7 @@ impl Binder<'_> {
     }
 
     /// The occurrences of `scope` that a name with this qualifier can belong to.
-    fn candidates(&self, scope: &Scope, qualifier: Option<&Ident>) -> Vec<OccurrenceId> {
+    pub(super) fn candidates(&self, scope: &Scope, qualifier: Option<&Ident>) -> Vec<OccurrenceId> {
         let has_alias = |id: &OccurrenceId| {
             qualifier.is_none_or(|alias| self.is_name(alias, &self.tree.occurrences[*id].alias))
         };
@@ -255,54 +253,6 @@ impl Binder<'_> {
             .into_iter()
             .filter_map(find)
             .collect()
-    }
-
-    /// Applies the rules for a policy to a name that was found in the scope at `level`.
-    fn pin(&mut self, qualifier: Option<&Ident>, name: &Ident, level: usize, found: &Found) {
-        let scope = &self.context.scopes[level];
-        let (owner, needs_qualifier) = match found {
-            Found::Alias(_) if scope.is_policy && level + 1 == self.context.scopes.len() => return,
-            Found::Alias(_) => {
-                let message = format!("`{name}` is an alias in the select list; use the column");
-                return self.not_found(name, message);
-            }
-            Found::Column(sources) => (sources[0].occurrence, sources.len() == 1),
-            Found::Hidden(id, _) => (*id, true),
-            Found::Row(id) => (*id, false),
-        };
-        let alias = self.tree.occurrences[owner].alias.clone();
-        let open = scope
-            .occurrences
-            .iter()
-            .filter(|id| self.tree.occurrences[**id].is_open);
-        let is_owner_unknown = matches!(found, Found::Hidden(..)) && open.count() > 1;
-        // On SQLite, a read under another schema is discarded.
-        let lacks_alias = match self.catalog.dialect {
-            Dialect::Postgres => alias.is_empty() && scope.is_policy,
-            Dialect::Sqlite => false,
-        };
-        let mut skipped = self.context.scopes[level + 1..].iter();
-        if skipped.any(|scope| !self.candidates(scope, qualifier).is_empty()) {
-            let fix = match qualifier {
-                Some(_) => "give the subquery's table another alias".to_owned(),
-                None => format!("write `{alias}.{name}`"),
-            };
-            let message =
-                format!("the subquery's tables have no column `{name}`; for the outer row, {fix}");
-            self.not_found(name, message);
-        } else if qualifier.is_none() && (is_owner_unknown || lacks_alias) {
-            self.not_found(
-                name,
-                format!("qualify `{name}` with the alias of its subquery or function"),
-            );
-        } else if needs_qualifier && qualifier.is_none() && !alias.is_empty() {
-            if self.context.scopes[level].occurrences.len() > 1 {
-                self.tree.movable_columns.insert(format!("{alias}.{name}"));
-            }
-            self.tree
-                .qualifiers
-                .push((parse::position(name.span), alias));
-        }
     }
 
     pub(super) fn unknown_column(&self, name: &Ident, sql: &str) -> String {
@@ -361,8 +311,17 @@ pub(super) fn is_same_name(first: &str, second: &str, dialect: Dialect) -> bool 
 
 /// The name that an identifier stands for.
 pub(super) fn spelling(ident: &Ident, dialect: Dialect) -> String {
-    match (ident.quote_style, dialect) {
+    let mut name = match (ident.quote_style, dialect) {
         (None, Dialect::Postgres) => ident.value.to_ascii_lowercase(),
         (Some(_), Dialect::Postgres) | (_, Dialect::Sqlite) => ident.value.replace("\"\"", "\""),
+    };
+    let len_max = match dialect {
+        // Postgres cuts a name to `max_identifier_length`.
+        Dialect::Postgres => 63,
+        Dialect::Sqlite => usize::MAX,
+    };
+    while name.len() > len_max {
+        name.pop();
     }
+    name
 }

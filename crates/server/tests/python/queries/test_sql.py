@@ -79,19 +79,16 @@ def where(condition, **params):
 def test_a_policy_cannot_use_an_outer_column_or_an_alias_by_accident(app):
     policies = {
         "team in (select team from teams where boss = claims.sub)": "docs.team",
-        "exists (select 1 from teams where id = team and boss = claims.sub)": "docs.team",
+        "exists (select 1 from teams where team = docs.team and boss = claims.sub)": "docs.team",
+        "exists (select 1 from teams where id = docs.team and title = claims.sub)": "docs.title",
         "team in (select id from teams union select team from teams)": "docs.team",
         "exists (select 1 from members where exists "
-        "(select 1 from teams where boss = login))": "members.login",
+        "(select 1 from teams where login = claims.sub))": "members.login",
     }
     refusals = [(Case(IDS, policy=policy), name) for policy, name in policies.items()]
     refusals += [
         (Case("select id from docs d", policy="team in (select team from teams)"), "d.team"),
         (Case("select id, 'ann' as owner from docs", policy="owner = claims.sub"), "owner"),
-        (
-            Case(f"with mine as (select 2 as n) {IDS}", policy="team in (select n from mine)"),
-            "mine",
-        ),
     ]
     if app.is_postgres:
         beside_function = "team in (select team from teams, unnest(array[1]))"
@@ -201,12 +198,9 @@ def test_a_result_that_can_change_without_a_write_is_refused(app):
     refusals += [
         (Case(IDS, policy="due <= current_timestamp"), "`refresh`"),
         (Case("select random() as n", options='refresh = "1s"'), "without a write"),
-        (Case(f"{IDS} order by :sort", {"sort": "title"}), "case when"),
-        (Case(f"{IDS} order by team, :sort desc", {"sort": "title"}), "case when"),
     ]
     for case, _ in refusals:
-        if not case.params:
-            case.expected(app)
+        case.expected(app)
     assert_refused(app, refusals)
 
 
