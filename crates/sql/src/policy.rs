@@ -77,22 +77,30 @@ impl Node {
     }
 }
 
-/// Returns the caller policy, and the condition that rows must meet for an admitted caller.
+/// Returns the caller policy, and the condition that rows must meet for an admitted caller. A
+/// policy that `is_for_users` also has a [`sign_in_check`].
 pub(crate) fn compile(
     text: &str,
+    is_for_users: bool,
     catalog: &Catalog,
     inputs: &mut Inputs,
 ) -> Result<(CallerPolicy, Option<String>), PlanError> {
     parse::check_quotes(text, catalog)?;
     let parsed = parse::policy(text, catalog, inputs);
+    let mut nodes = Vec::new();
+    if is_for_users && let Some(check) = sign_in_check(parsed.as_ref().ok(), inputs) {
+        let check = Expression::parse(&check).expect("the check is a valid expression");
+        nodes.push(Node::Check(check));
+    }
     // Escapes and nested parameters exist only in the policy language.
     if (parsed.is_err() || text.contains('\\'))
         && let Ok(check) = Expression::parse(text)
     {
         check.params().for_each(|name| inputs.require(name));
-        return Ok((CallerPolicy(Node::Check(check)), None));
+        nodes.push(Node::Check(check));
+        return Ok((CallerPolicy(Node::All(nodes)), None));
     }
-    let (mut nodes, mut conditions) = (Vec::new(), Vec::new());
+    let mut conditions = Vec::new();
     for mut expr in conjuncts(&parsed.map_err(PlanError::malformed)?)
         .into_iter()
         .cloned()
@@ -105,6 +113,66 @@ pub(crate) fn compile(
         CallerPolicy(Node::All(nodes)),
         (!conditions.is_empty()).then(|| conditions.join(" AND ")),
     ))
+}
+
+/// What a caller must pass besides `policy`, so that a further restriction admits nobody new.
+///
+/// | policy | the caller also needs |
+/// |---|---|
+/// | `not archived`, `not claims.banned` | a `sub` claim |
+/// | `claims.role == 'service'`, which says whose token will do | a token |
+/// | `true`, `claims.sub == null or …`, which decide about anonymous callers | nothing |
+fn sign_in_check(policy: Option<&Expr>, inputs: &Inputs) -> Option<String> {
+    let user = Source::Claim(vec!["sub".to_owned()]);
+    let stop_at_test_of_user = |part: &Expr| match null_tested(part).and_then(index_of) {
+        Some(index) if inputs.all[index].source == user => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    match policy {
+        Some(policy) if conjuncts(policy) == [&Expr::value(Value::Boolean(true))] => None,
+        Some(policy) if visit_expressions(policy, stop_at_test_of_user).is_break() => None,
+        Some(policy) if requires_claim(policy, inputs) => {
+            Some(format!("not {UNKNOWN_IF_ANONYMOUS}"))
+        }
+        _ => Some("claims.sub != null".to_owned()),
+    }
+}
+
+/// The operand of a comparison with NULL.
+fn null_tested(expr: &Expr) -> Option<&Expr> {
+    let null = Expr::value(Value::Null);
+    match expr {
+        Expr::IsNull(operand) | Expr::IsNotNull(operand) => Some(operand),
+        Expr::BinaryOp { left, right, .. } if **right == null => Some(left),
+        Expr::BinaryOp { left, right, .. } if **left == null => Some(right),
+        _ => None,
+    }
+}
+
+/// True if `expr` is certain to fail for a token that has none of the claims that it names.
+fn requires_claim(expr: &Expr, inputs: &Inputs) -> bool {
+    let is_claim = |operand: &Expr| {
+        index_of(operand).is_some_and(|index| matches!(inputs.all[index].source, Source::Claim(_)))
+    };
+    match expr {
+        Expr::Nested(inner) => requires_claim(inner, inputs),
+        Expr::IsNotNull(operand)
+        | Expr::In {
+            expr: operand,
+            negated: false,
+            ..
+        } => is_claim(operand),
+        Expr::BinaryOp { left, op, right } => match (op, null_tested(expr)) {
+            (Op::And, _) => requires_claim(left, inputs) || requires_claim(right, inputs),
+            (Op::Or, _) => requires_claim(left, inputs) && requires_claim(right, inputs),
+            (Op::NotEq, Some(operand)) => is_claim(operand),
+            (Op::Eq | Op::Gt | Op::GtEq | Op::Lt | Op::LtEq | Op::Spaceship, None) => {
+                is_claim(left) || is_claim(right)
+            }
+            _ => false,
+        },
+        _ => is_claim(expr),
+    }
 }
 
 /// Replaces each check in `expr` with an input. `expr` grants access if it equals `grants_if`.
