@@ -13,6 +13,7 @@
 //!    only where the outcome is certain to equal the database's. If the binder and the database
 //!    disagree, they are skipped, and every change to a table counts.
 //! 6. `gate` separates the policy again, if callers can then share a result.
+//! 7. `query::policy_first` writes a statement that no row which the policy denies can fail.
 
 mod audit;
 mod bind;

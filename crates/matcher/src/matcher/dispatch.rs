@@ -160,7 +160,7 @@ impl Matcher {
             && self.is_wanted(id)
         {
             let instance = get(&mut self.instances, id);
-            if instance.role == Role::Direct && instance.tracing == Tracing::Off {
+            if instance.role == Role::Direct && instance.tracing != Tracing::On {
                 // Whatever made its trace fail may have passed.
                 instance.tracing = Tracing::On;
                 instance.unregister(&mut self.index);
@@ -271,11 +271,16 @@ impl Matcher {
         if !self.is_running() {
             return Err(fault::interrupted());
         }
-        let query = &mut get(&mut self.instances, id).query;
+        let instance = get(&mut self.instances, id);
+        let query = &mut instance.query;
         let Some(current) = current_plan(query)? else {
             return Ok(false);
         };
         let previous = std::mem::replace(query, current);
+        if !Arc::ptr_eq(&previous, query) && instance.contents.is_none() {
+            // Its statements may have failed only because of the migration.
+            instance.tracing = Tracing::On;
+        }
         Ok(Arc::ptr_eq(&previous, query)
             || previous.declaration == query.declaration
                 && previous.plan.inputs == query.plan.inputs)

@@ -10,7 +10,7 @@ use super::dispatch::Job;
 use super::instance::State;
 use super::{Matcher, get};
 use crate::fault;
-use crate::observer::Event;
+use crate::observer::{Event, Role};
 use crate::query::Query;
 use crate::routing::Id;
 use crate::scheduling::{Read, Tracing};
@@ -37,23 +37,40 @@ impl Matcher {
         now: Instant,
     ) {
         let id = read.id;
-        let is_avoidable = !is_outage(error) && read.is_avoidable(error);
+        let fallback = read.fallback(error).filter(|_| !is_outage(error));
         let template = read.select().0.clone();
         read.contents.read_set.unregister(id, &mut self.index);
-        if is_culprit && !is_avoidable {
+        if is_culprit && fallback.is_none() {
             return self.retry(id, error, Some(&template), now);
         }
         let instance = get(&mut self.instances, id);
-        if is_culprit {
+        if let Some(tracing) = fallback.filter(|_| is_culprit) {
             instance.output.observer.observe(Event::TraceFailed {
                 query: &instance.query,
                 error,
                 template: &template,
             });
-            instance.tracing = Tracing::Off;
+            if tracing == Tracing::PolicyFirst && instance.role == Role::Shared {
+                return self.stop_sharing(id);
+            }
+            instance.tracing = tracing;
         }
         instance.runs_alone = true;
         self.enqueue(id);
+    }
+
+    /// Has each follower read with its own policy, which the statement of `shared` lacks.
+    fn stop_sharing(&mut self, shared: Id) {
+        for id in Vec::from_iter(self.gates.followers(shared)) {
+            let follower = get(&mut self.instances, id);
+            // One whose gate is being read follows a new shared result, which then fails too.
+            if follower.state != State::Reading {
+                follower.unregister(&mut self.index);
+                follower.tracing = Tracing::PolicyFirst;
+                follower.runs_alone = true;
+            }
+        }
+        self.remove(shared);
     }
 
     /// Queues an instance again, unless its reads have failed for too long.
@@ -81,7 +98,10 @@ impl Matcher {
         } else {
             let instance = get(&mut self.instances, id);
             instance.runs_alone = true;
-            instance.tracing = Tracing::On;
+            // Otherwise its gate would be read again, and each such success would renew its grace.
+            if instance.tracing != Tracing::PolicyFirst {
+                instance.tracing = Tracing::On;
+            }
             self.enqueue_at(id, now + RETRY_PAUSE);
         }
         for id in affected {

@@ -131,7 +131,7 @@ impl Matcher {
         self.failing.remove(&read.id);
         let instance = get(&mut self.instances, read.id);
         let observer = &instance.output.observer;
-        if std::mem::take(&mut instance.runs_alone) && instance.tracing == Tracing::Off {
+        if std::mem::take(&mut instance.runs_alone) && instance.tracing != Tracing::On {
             observer.observe(Event::Untraced);
         }
         if read.has_overflowed {
