@@ -5,6 +5,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 
 use crate::dialect::Dialect;
+use crate::session::Session;
 use crate::value::Type;
 
 /// The index of a table in [`Catalog::tables`].
@@ -25,6 +26,10 @@ pub struct Catalog {
     /// The revisions of the application's functions, operators and types, by lower-case name.
     /// Further entries stand for the grants, row policies and roles behind [`crate::RoleReads`].
     pub definitions: BTreeMap<String, String>,
+    /// Tells this database from its copies. `docs/protocol/live.md` has its form.
+    pub database_id: String,
+    /// The state of our own connections.
+    pub session: Session,
 }
 
 impl PartialEq for Catalog {
@@ -35,12 +40,16 @@ impl PartialEq for Catalog {
             volatile_functions,
             enums,
             definitions,
+            database_id,
+            session,
         } = self;
         discriminant(dialect) == discriminant(&other.dialect)
             && *tables == other.tables
             && *volatile_functions == other.volatile_functions
             && *enums == other.enums
             && *definitions == other.definitions
+            && *database_id == other.database_id
+            && *session == other.session
     }
 }
 
@@ -48,13 +57,15 @@ impl Eq for Catalog {}
 
 impl Catalog {
     /// A schema of tables and views alone.
-    pub const fn new(dialect: Dialect, tables: Vec<Arc<Table>>) -> Self {
+    pub fn new(dialect: Dialect, tables: Vec<Arc<Table>>) -> Self {
         Self {
             dialect,
             tables,
             volatile_functions: BTreeSet::new(),
             enums: BTreeMap::new(),
             definitions: BTreeMap::new(),
+            database_id: String::new(),
+            session: Session::default(),
         }
     }
 
@@ -101,7 +112,7 @@ pub struct Table {
     /// Why its changes cannot be captured, and the fix. While a lock hides the definition of a
     /// view, it is the message of [`Error::Locked`](crate::Error::Locked).
     pub problem: Option<String>,
-    /// True if Postgres row-level security is enabled on it.
+    /// True if Postgres row-level security is enabled on it, or on a table that it is a part of.
     pub has_row_security: bool,
     /// Differs after any schema change that can affect results.
     pub revision: String,

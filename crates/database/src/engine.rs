@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use crate::catalog::{Catalog, Table};
 use crate::error::{Error, ScriptError};
 use crate::reads::{Reads, RoleReads};
+use crate::session::Session;
 use crate::stream::{Capture, Sink, Visibility};
 use crate::value::{Row, Type, Value};
 
@@ -48,14 +49,28 @@ pub trait Database: Debug + Send + Sync {
     /// Validates a statement without running it.
     async fn describe(&self, sql: &str) -> Result<Description, Error>;
 
-    /// What the described SELECT reads, or `None` if the database cannot say. Changes nothing.
-    async fn reads(&self, _sql: &str, _: &Description) -> Result<Option<Reads>, Error> {
+    /// Like [`describe`](Self::describe), with the search path and the settings of `session`.
+    async fn describe_in(&self, session: &Session, sql: &str) -> Result<Description, Error> {
+        if !session.search_path.is_empty() || !session.settings.is_empty() {
+            return Err(Error::Sql("only Postgres has a search path".into()));
+        }
+        self.describe(sql).await
+    }
+
+    /// What the described SELECT reads without row policies, or `None` if the database cannot say.
+    /// Fails with [`Error::Sql`] if the session's role may not run it. Changes nothing.
+    async fn reads(
+        &self,
+        _: &Session,
+        _sql: &str,
+        _: &Description,
+    ) -> Result<Option<Reads>, Error> {
         Ok(None)
     }
 
-    /// What the described SELECT reads when it [runs as](ReadTransaction::run_as) `role`. Fails
-    /// with [`Error::Sql`] if row-level security cannot be applied with that role.
-    async fn reads_as(&self, _role: &str, _sql: &str, _: &Description) -> Result<RoleReads, Error> {
+    /// What the described SELECT reads when it [runs as](ReadTransaction::run_as) the session's
+    /// role. Fails with [`Error::Sql`] if it cannot.
+    async fn reads_as(&self, _: &Session, _sql: &str, _: &Description) -> Result<RoleReads, Error> {
         Err(no_row_security())
     }
 
@@ -189,15 +204,6 @@ fn no_row_security() -> Error {
     Error::Sql("only Postgres has row-level security; remove the role, and filter in SQL".into())
 }
 
-/// The caller for whom Postgres evaluates row-level security.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Identity {
-    /// The database role.
-    pub role: String,
-    /// A JSON object, for the setting `request.jwt.claims`.
-    pub claims: String,
-}
-
 /// A read-only snapshot. It can be dropped at any time, but on Postgres, dropping one that is still
 /// open closes its connection.
 #[async_trait]
@@ -213,13 +219,13 @@ pub trait ReadTransaction: Send {
         bytes_max: usize,
     ) -> Result<Vec<Vec<Row>>, Error>;
 
-    /// Like [`run`](Self::run), but a statement with an identity sees only that caller's rows.
+    /// Like [`run`](Self::run), but a statement that has a session runs in it.
     async fn run_as(
         &mut self,
-        statements: Vec<(Option<Arc<Identity>>, Statement)>,
+        statements: Vec<(Option<Arc<Session>>, Statement)>,
         bytes_max: usize,
     ) -> Result<Vec<Vec<Row>>, Error> {
-        if statements.iter().any(|(identity, _)| identity.is_some()) {
+        if statements.iter().any(|(session, _)| session.is_some()) {
             return Err(no_row_security());
         }
         let statements = statements.into_iter().map(|(_, statement)| statement);

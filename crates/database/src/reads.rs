@@ -13,6 +13,22 @@ pub struct Reads {
     pub definitions: BTreeSet<String>,
     /// The application's IMMUTABLE functions that appear to read data nevertheless.
     pub immutable_readers: BTreeSet<String>,
+    /// The custom settings that `current_setting` reads, such as `app.tenant`, in lower case.
+    pub settings: BTreeMap<String, SettingUse>,
+    /// True if row policies would apply to the role of the session.
+    pub is_filtered: bool,
+}
+
+/// Where a custom setting is read, from the weakest dependency to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum SettingUse {
+    /// In the source text of a function, which can do without a caller's value: it only tests
+    /// whether the setting is on, or the database defines a value.
+    Optional,
+    /// Elsewhere in the source text of a function.
+    Source,
+    /// In SQL that the database has parsed.
+    Expression,
 }
 
 /// What a statement reads under row-level security. The caller's role and claims count as
@@ -25,6 +41,8 @@ pub struct RoleReads {
     pub policies: Reads,
     /// For some of the statement's tables, a condition in SQL that all their visible rows meet.
     pub conditions: BTreeMap<(String, String), String>,
+    /// If the role is exempt from the policies of one of the statement's tables, says why.
+    pub exemption: Option<String>,
 }
 
 /// A call of a function, which may be behind an operator, a cast or an aggregate.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use database::{
     Capture, Catalog, Database, Description, Error, Health, Options, ReadTransaction, Reads,
-    Receipt, RoleReads, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
+    Receipt, RoleReads, ScriptError, Session, Sink, Snapshot, Statement, Table, Write, Written,
 };
 use mutex::lock;
 use tokio::sync::watch;
@@ -316,24 +316,33 @@ impl Database for Postgres {
     }
 
     async fn describe(&self, sql: &str) -> Result<Description, Error> {
-        schema::describe(&self.reads, sql)
+        self.describe_in(&Session::default(), sql).await
+    }
+
+    async fn describe_in(&self, session: &Session, sql: &str) -> Result<Description, Error> {
+        schema::describe(&self.reads, session, sql)
             .await
             .map_err(Failure::into_read_error)
     }
 
-    async fn reads(&self, sql: &str, description: &Description) -> Result<Option<Reads>, Error> {
-        reads::probe(&self.reads, sql, description)
+    async fn reads(
+        &self,
+        session: &Session,
+        sql: &str,
+        description: &Description,
+    ) -> Result<Option<Reads>, Error> {
+        reads::probe(&self.reads, session, sql, description)
             .await
             .map_err(Failure::into_read_error)
     }
 
     async fn reads_as(
         &self,
-        role: &str,
+        session: &Session,
         sql: &str,
         description: &Description,
     ) -> Result<RoleReads, Error> {
-        role_reads::probe(&self.reads, role, sql, description)
+        role_reads::probe(&self.reads, session, sql, description)
             .await
             .map_err(Failure::into_read_error)
     }

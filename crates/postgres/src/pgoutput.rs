@@ -25,6 +25,8 @@ pub enum Event {
     Commit(Commit),
     /// Changes to a relation without targets follow. It may be a new partition.
     UnknownRelation,
+    /// Changes to a captured relation follow. Postgres describes one again after any DDL on it.
+    Described,
 }
 
 /// Assembles transactions from messages.
@@ -116,6 +118,7 @@ impl Decoder {
                 targets
                     .iter_mut()
                     .try_for_each(|it| it.describe(Reader(body.0)))?;
+                return Ok(Some(Event::Described));
             }
             tag @ (b'I' | b'U' | b'D') => {
                 let open = self.open.as_mut().ok_or(Malformed)?;

@@ -5,12 +5,15 @@
 //! its columns, types and operators. It omits built-in objects, so relations and functions are
 //! taken from the stored tree, where they appear as `:relid 1259` and `:funcid 1299`.
 
-use database::{Call, Description, Error, Reads, Row, Statement, Value, Volatility};
+use database::{
+    Call, Description, Error, Reads, Row, Session, SettingUse, Statement, Value, Volatility,
+};
 
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
 use crate::failure::Failure;
-use crate::text::Fields;
+use crate::text::{self, Fields};
+use crate::{role_reads, session};
 
 /// Every object that the function reaches, with the view that uses it. The body of an IMMUTABLE
 /// function is not followed. OIDs below 16384 are built in.
@@ -43,6 +46,8 @@ pub(crate) const USED: &str = r"
         and (catalog <> 'pg_policy'::regclass
             or refclassid in ('pg_type'::regclass, 'pg_operator'::regclass))";
 
+/// The names of the [definitions](crate::schema::definitions) in use. Postgres records no
+/// dependency on a cast, an operator class, or a text search configuration that is not a constant.
 const DEFINITIONS: &str = ", used_type (id) as (
     select id from object where class = 'pg_type'
     union
@@ -56,7 +61,27 @@ const DEFINITIONS: &str = ", used_type (id) as (
 )
 select proname from object join pg_proc p on class = 'pg_proc' and p.oid = id where id >= 16384
 union select oprname from object join pg_operator o on class = 'pg_operator' and o.oid = id
-union select typname from used_type join pg_type t on t.oid = id";
+union select typname from used_type join pg_type t on t.oid = id
+union select prefix || typname from used_type join pg_type t on t.oid = id,
+    unnest(array['type ', 'casts of ', 'order of ']) prefix where id >= 16384
+union select 'casts of ' || typname from object
+    join pg_cast c on class = 'pg_proc' and castfunc = id and c.oid >= 16384
+    join pg_type t on t.oid = castsource
+union select 'collation ' || collname
+    from object join pg_collation l on class = 'pg_collation' and l.oid = id
+union select 'text search' from object left join pg_proc p on class = 'pg_proc' and p.oid = id
+    where class in ('pg_ts_config', 'pg_ts_dict')
+        or concat_ws(' ', proname, prosrc,
+                case when provolatile = 'i' then pg_get_function_sqlbody(p.oid) end)
+            ~* 'to_ts(vector|query)|ts_(debug|headline|lexize|match_t[tq])|unaccent'";
+
+/// The catalogs of any objects whose changes we would not notice. The last six change no
+/// result by themselves: a primary key, for example, is part of its table's definition.
+const UNWATCHED: &str = "
+    select distinct class from object where not class ^@ 'setting ' and class not in (
+        'keyword', 'pg_class', 'pg_collation', 'pg_operator', 'pg_proc', 'pg_ts_config',
+        'pg_ts_dict', 'pg_type', 'pg_constraint', 'pg_extension', 'pg_language', 'pg_namespace',
+        'pg_opfamily', 'pg_transform')";
 
 const RELATIONS: &str = "
     select distinct nspname, relname, attname
@@ -105,6 +130,43 @@ where not is_immutable or tree ~ ':relid [1-9]' or prosrc ~* '\mexecute\M' or ex
     where relkind in ('r', 'p', 'v', 'm', 'f')
         and relnamespace <> 'information_schema'::regnamespace)"#;
 
+/// The custom settings that are read in source text, by the functions whose bodies were not
+/// followed and by those that they appear to call. It leaves out what they set themselves, and
+/// says whether a setting is [optional](SettingUse::Optional).
+const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
+    select id from object where class = 'pg_proc' and id >= 16384 and body is null
+        and id <> 'pg_temp._tidings_probe'::regproc::oid
+    union
+    select called.oid from callee join pg_proc caller using (oid),
+        regexp_matches(coalesce(pg_get_function_sqlbody(oid), caller.prosrc),
+            '(\w+)"?\s*\(', 'g') found
+    join pg_proc called on called.proname in (found[1]::name, lower(found[1])::name)
+    where called.oid >= 16384
+), source (code) as (
+    select concat(coalesce(pg_get_function_sqlbody(oid), prosrc), ' ', proconfig)
+    from callee join pg_proc p using (oid) where not exists (
+        select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
+)
+select lower(found[1]),
+    bool_and(found[2] is not null or coalesce(current_setting(found[1], true), '') <> '')
+from source, regexp_matches(code, 'current_setting\s*\(\s*''(\w+\.[\w.]+)''[^)]*\)(?:::\w+)?'
+    || '(\s*=\s*''(?:on|true|1)'')?', 'gi') found
+where not exists (select from source
+    where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[1] || '\M'))
+group by 1"#;
+
+/// The schemas in `$1` that could change what the statement's names mean, but that Postgres skips
+/// because we may not use them.
+const HIDDEN_SCHEMAS: &str = "
+    select quote_ident(nspname), quote_ident(current_user) from pg_namespace n
+    where nspname = any($1) and not has_schema_privilege(n.oid, 'usage') and exists (
+        select from object
+        join pg_attribute on class = 'pg_class' and attrelid = id and attnum = attribute
+        join pg_operator on oprleft = atttypid and oprnamespace = n.oid
+        union all
+        select from object join pg_proc used on class = 'pg_proc' and used.oid = id
+        join pg_proc other on other.proname = used.proname and other.pronamespace = n.oid)";
+
 /// Extensions whose STABLE functions depend on settings or fixed reference data, not on the
 /// application's tables.
 const TRUSTED_EXTENSIONS: &str = "btree_gin btree_gist citext cube earthdistance fuzzystrmatch \
@@ -113,10 +175,12 @@ const TRUSTED_EXTENSIONS: &str = "btree_gin btree_gist citext cube earthdistance
 /// Returns `None` if the function cannot be created, as without the TEMP privilege.
 pub(crate) async fn probe(
     pool: &Pool,
+    session: &Session,
     sql: &str,
     description: &Description,
 ) -> Result<Option<Reads>, Failure> {
     let mut connection = pool.begin("begin read write").await?;
+    session::adopt(&mut connection, session)?;
     connection.queue(&create_probe(sql, description))?;
     match connection
         .run(usize::MAX)
@@ -126,9 +190,35 @@ pub(crate) async fn probe(
         Err(Error::Sql(_) | Error::Setup(_)) => return Ok(None),
         created => created?,
     };
-    let reads = summarize(&mut connection, &OBJECTS.replace("USED", USED), &[]).await?;
+    let objects = OBJECTS.replace("USED", USED);
+    let mut reads = summarize(&mut connection, &objects, &[]).await?;
+    check_search_path(&mut connection, &objects, session).await?;
+    if session.role.is_some() {
+        role_reads::check_access(&mut connection, session, &mut reads).await?;
+    }
     connection.rollback().await?;
     Ok(Some(reads))
+}
+
+async fn check_search_path(
+    connection: &mut Connection,
+    objects: &str,
+    session: &Session,
+) -> Result<(), Failure> {
+    if session.search_path.is_empty() {
+        return Ok(());
+    }
+    let sql = format!("{objects} {HIDDEN_SCHEMAS}");
+    let path = text::array(&session.search_path);
+    let Some(row) = connection.query(&sql, &[path]).await?.pop() else {
+        return Ok(());
+    };
+    let [schema, role] = [row.text(0), row.text(1)];
+    Err(Error::Sql(format!(
+        "the schema {schema} of the search path has operators or functions for this statement, \
+         which Tidings may not use; run: GRANT USAGE ON SCHEMA {schema} TO {role};"
+    ))
+    .into())
 }
 
 pub(crate) fn create_probe(sql: &str, description: &Description) -> [Statement; 2] {
@@ -146,9 +236,21 @@ pub(crate) async fn summarize(
     objects: &str,
     params: &[Value],
 ) -> Result<Reads, Failure> {
-    let queries = [IMMUTABLE_READERS, DEFINITIONS, FUNCTIONS, RELATIONS];
+    let queries = [
+        SETTINGS_IN_SOURCE,
+        IMMUTABLE_READERS,
+        DEFINITIONS,
+        FUNCTIONS,
+        RELATIONS,
+        UNWATCHED,
+    ];
     connection.queue(&queries.map(|query| statement(&format!("{objects} {query}"), params)))?;
     let mut response = connection.run(usize::MAX).await?;
+    if let Some(row) = response.pop().first() {
+        let catalog = row.text(0);
+        let message = format!("changes to an object in `{catalog}` cannot be followed; avoid it");
+        return Err(Error::Sql(message).into());
+    }
     let mut reads = Reads::default();
     for row in response.pop() {
         let relation = (row.text(0).to_owned(), row.text(1).to_owned());
@@ -168,6 +270,14 @@ pub(crate) async fn summarize(
     }
     for row in response.pop() {
         reads.immutable_readers.insert(row.text(0).to_owned());
+    }
+    for row in response.pop() {
+        let usage = if row.flag(1) {
+            SettingUse::Optional
+        } else {
+            SettingUse::Source
+        };
+        reads.settings.insert(row.text(0).to_owned(), usage);
     }
     Ok(reads)
 }

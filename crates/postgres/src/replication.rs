@@ -197,7 +197,7 @@ impl Stream<'_> {
                             self.progress.record(xid);
                             self.update_targets(decoder);
                         }
-                        self.handle(event, monitor).await?;
+                        self.handle(event, decoder.xid(), monitor).await?;
                     }
                     Received::Keepalive { seq, wants_reply } => {
                         if !decoder.is_in_transaction() {
@@ -241,14 +241,19 @@ impl Stream<'_> {
         }
     }
 
-    /// Acts on what the decoder made of a message.
+    /// Acts on what the decoder made of a message of the transaction `xid`.
     pub(crate) async fn handle(
         &self,
         event: Result<Option<Event>, Error>,
+        xid: Option<u32>,
         monitor: &Monitor<'_>,
     ) -> Result<(), Error> {
         match event {
-            Ok(None) => Ok(()),
+            // No row is delivered under definitions that were replaced before it was written.
+            Ok(Some(Event::Described)) if self.sink.is_some() => {
+                self.progress.verify_after(monitor.pool, xid).await
+            }
+            Ok(None | Some(Event::Described)) => Ok(()),
             Ok(Some(Event::Commit(commit))) => Ok(self.deliver(commit)?),
             Ok(Some(Event::UnknownRelation)) => monitor.check().await,
             // The check also unpublishes a table that has lost its key.

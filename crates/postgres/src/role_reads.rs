@@ -15,16 +15,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Call, Description, Error, Reads, RoleReads, Statement, Value, Volatility, quote};
+use database::{
+    Call, Description, Error, Reads, RoleReads, Row, Session, SettingUse, Statement, Value,
+    Volatility, quote,
+};
 
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
 use crate::failure::Failure;
-use crate::reads;
 use crate::text::Fields;
+use crate::{reads, session};
 
 const ROLE: &str = "
-    select oid, current_setting('search_path'), rolsuper or rolbypassrls,
+    select oid, current_setting('search_path'),
         pg_has_role(session_user, oid, case
             when current_setting('server_version_num')::int < 160000 then 'member' else 'set' end),
         has_database_privilege(current_database(), 'temp'),
@@ -87,15 +90,23 @@ with recursive step (class, id, attribute, in_view, in_policy, caller, reader, p
             and exists (select from unnest(polroles) subject
                 where subject = 0 or pg_has_role(reader, subject, 'usage'))
     ) definition (catalog, oid, whole_tree, in_view, in_policy, caller, reader, path),
-    regexp_replace(whole_tree, 'IDENTITY', '', 'g') tree, lateral (USED) used
+    regexp_replace(whole_tree, 'IDENTITY', '', 'g') tree, lateral (
+        USED
+        union all
+        select 'setting ' || found[1] collate "default", 0, 0
+        from regexp_matches(whole_tree, 'IDENTITY', 'g') found where found[1] is not null
+    ) used
 )"#;
 
-/// Matches `current_user`, its synonyms, and `current_setting` of a constant that starts with
-/// `request.jwt.`. A tree lists the bytes of a string after four bytes of length.
+/// Matches `current_user`, its synonyms, and `current_setting` of a constant that has a dot. It
+/// captures the bytes of that name, which a tree lists after four bytes of length.
 const IDENTITY: &str = concat!(
     r"SQLVALUEFUNCTION :op (?:9|10|11) |:funcid (?:2077|3294) [^{]*\{CONST [^[{}]*",
-    r"\[ (?:-?\d+ ){4}114 101 113 117 101 115 116 46 106 119 116 46 "
+    r"\[ (?:-?\d+ ){4}((?:-?\d+ )+46 (?:-?\d+ )+)\]"
 );
+
+/// The bytes of each name that [`IDENTITY`] has captured.
+const SETTINGS: &str = "select substr(class, 9) from object where class ^@ 'setting '";
 
 /// The functions to copy. A copy has the original's name at first, since that can qualify a
 /// parameter. It would turn a literal such as 'today' into a constant.
@@ -126,13 +137,25 @@ const ACCESS: &str = "
         when 'pg_proc' then (select pronamespace from pg_proc where oid = id) end
     where nspname !~ '^pg_'";
 
-/// The statement's relations that the role cannot read, or whose policies it would bypass.
-const OBSTACLES: &str = "
-    select id::regclass::text, may_select
-    from step join pg_class on class = 'pg_class' and oid = id and relkind in ('r', 'p', 'v'),
-        has_any_column_privilege(reader, oid, 'select') may_select
-    where reader = $1 and attribute = 0 and not in_policy and (not may_select
-        or relrowsecurity and not relforcerowsecurity and pg_has_role(reader, relowner, 'usage'))";
+/// For each of the statement's relations and columns: whether the role `$1` lacks a privilege,
+/// whether row policies apply, and why the role is exempt from any that exist.
+const PERMISSIONS: &str = "
+    select concat(id::regclass, '.' || quote_ident(attname)),
+        reader = $1 and not case when attribute > 0
+            then has_column_privilege(reader, id, attnum, 'select')
+            else has_any_column_privilege(reader, id, 'select')
+                and (in_view is not null or has_schema_privilege(reader, relnamespace, 'usage')) end,
+        relrowsecurity and exemption is null,
+        case when reader = $1 and attribute = 0 and relrowsecurity
+            and exists (select from pg_policy where polrelid = id) then exemption end
+    from step join pg_class c on class = 'pg_class' and c.oid = id and relkind in ('r', 'p', 'v')
+    join pg_roles r on r.oid = reader
+    left join pg_attribute on attrelid = id and attnum = attribute, lateral (
+        select case when rolsuper or rolbypassrls then 'is a superuser or has BYPASSRLS'
+            when not relforcerowsecurity and pg_has_role(reader, relowner, 'usage')
+            then 'owns the table' end
+    ) reason (exemption)
+    where not in_policy order by attribute";
 
 /// The combined policies of each table that the statement reads only as the role. A policy counts
 /// as true unless both the role and Tidings can name all that it uses.
@@ -160,11 +183,13 @@ type Context = [Value; 2];
 
 pub(crate) async fn probe(
     pool: &Pool,
-    role: &str,
+    session: &Session,
     sql: &str,
     description: &Description,
 ) -> Result<RoleReads, Failure> {
-    let context = check_role(pool, role).await?;
+    let [rows] = pool.read([find_role(session)]).await?;
+    let context = context(session, &rows)?;
+    check_assumable(session, &rows[0])?;
     let mut opaque = BTreeSet::new();
     let mut connection = loop {
         let mut connection = pool.begin("begin read write").await?;
@@ -179,41 +204,68 @@ pub(crate) async fn probe(
             None => break connection,
         };
     };
-    let obstacle = connection
-        .query(&with_steps(OBSTACLES), &context)
-        .await?
-        .pop();
     let mut statement = summarize(&mut connection, &context, false).await?;
     let policies = summarize(&mut connection, &context, true).await?;
-    for row in connection.query(&with_steps(ACCESS), &context).await? {
-        statement
-            .definitions
-            .insert(row.text(0).to_ascii_lowercase());
-    }
+    let exemption = permissions(&mut connection, session, &context, &mut statement).await?;
     let mut conditions = BTreeMap::new();
     for row in connection.query(&with_steps(CONDITIONS), &context).await? {
         let table = (row.text(0).to_owned(), row.text(1).to_owned());
         conditions.insert(table, row.text(2).to_owned());
     }
     connection.rollback().await?;
-    let Some(obstacle) = obstacle else {
-        return Ok(RoleReads {
-            statement,
-            policies,
-            conditions,
-        });
-    };
-    let role = quote(role);
-    let table = obstacle.text(0);
-    let problem = if obstacle.flag(1) {
-        format!(
-            "the role {role} owns {table}, and so bypasses its row-level security; use another \
-             role, or run: ALTER TABLE {table} FORCE ROW LEVEL SECURITY;"
-        )
-    } else {
-        format!("the role {role} cannot read {table}; run: GRANT SELECT ON {table} TO {role};")
-    };
-    Err(Error::Sql(problem).into())
+    Ok(RoleReads {
+        statement,
+        policies,
+        conditions,
+        exemption,
+    })
+}
+
+/// Fails unless the session's role may run the probe that `connection` has created, and notes in
+/// `reads` whether row policies apply to it.
+pub(crate) async fn check_access(
+    connection: &mut Connection,
+    session: &Session,
+    reads: &mut Reads,
+) -> Result<(), Failure> {
+    connection.queue(&[find_role(session)])?;
+    let rows = connection.run(usize::MAX).await?.pop();
+    let context = context(session, &rows)?;
+    permissions(connection, session, &context, reads)
+        .await
+        .map(drop)
+}
+
+/// Adds to `reads` what the role's access depends on. Returns [`RoleReads::exemption`].
+async fn permissions(
+    connection: &mut Connection,
+    session: &Session,
+    context: &Context,
+    reads: &mut Reads,
+) -> Result<Option<String>, Failure> {
+    let role = quoted_role(session);
+    let queries = [ACCESS, PERMISSIONS].map(|query| statement(&with_steps(query), context));
+    connection.queue(&queries)?;
+    let mut response = connection.run(usize::MAX).await?;
+    let objects = response.pop();
+    if let Some(denied) = objects.iter().find(|object| object.flag(1)) {
+        let problem = format!(
+            "the role {role} cannot read {}; leave it out, or use a role that can",
+            denied.text(0)
+        );
+        return Err(Error::Sql(problem).into());
+    }
+    reads.is_filtered = objects.iter().any(|object| object.flag(2));
+    let names = response.pop();
+    let names = names.iter().map(|row| row.text(0).to_ascii_lowercase());
+    reads.definitions.extend(names);
+    Ok(objects.iter().find_map(|object| {
+        let reason = object.optional_text(3)?;
+        let table = object.text(0);
+        Some(format!(
+            "the row policies of {table} do not apply to the role {role}, which {reason}"
+        ))
+    }))
 }
 
 fn with_steps(query: &str) -> String {
@@ -223,31 +275,42 @@ fn with_steps(query: &str) -> String {
         .replace("USED", reads::USED)
 }
 
-async fn check_role(pool: &Pool, role: &str) -> Result<Context, Failure> {
-    let name = if role.contains('\0') { "" } else { role };
-    let [rows] = pool.read([statement(ROLE, &[name.into()])]).await?;
-    let row = rows.concat();
-    let role = quote(role);
-    let user = row.text(5);
-    let problem = if rows.is_empty() {
-        format!("the role {role} does not exist; use a role that the row policies apply to")
-    } else if row.flag(2) {
-        format!(
-            "the role {role} is a superuser or has BYPASSRLS; use a role that the row policies \
-             apply to"
-        )
-    } else if !row.flag(3) {
+fn quoted_role(session: &Session) -> String {
+    quote(session.role.as_deref().unwrap_or_default())
+}
+
+fn find_role(session: &Session) -> Statement {
+    let name = session.role.as_deref().filter(|name| !name.contains('\0'));
+    statement(ROLE, &[name.unwrap_or_default().into()])
+}
+
+/// Takes the result of [`find_role`].
+fn context(session: &Session, rows: &[Row]) -> Result<Context, Error> {
+    let Some(row) = rows.first() else {
+        let role = quoted_role(session);
+        return Err(Error::Sql(format!(
+            "the role {role} does not exist; use a role that the row policies apply to"
+        )));
+    };
+    let path = session::search_path(session);
+    Ok([row.text(0), path.as_deref().unwrap_or_else(|| row.text(1))].map(Value::from))
+}
+
+fn check_assumable(session: &Session, row: &Row) -> Result<(), Error> {
+    let role = quoted_role(session);
+    let user = row.text(4);
+    let problem = if !row.flag(2) {
         format!("Tidings cannot assume the role {role}; run: GRANT {role} TO {user};")
-    } else if !row.flag(4) {
+    } else if !row.flag(3) {
         format!(
             "Tidings needs temporary functions to learn what row policies read; run: GRANT TEMP \
              ON DATABASE {} TO {user};",
-            row.text(6)
+            row.text(5)
         )
     } else {
-        return Ok([row.text(0).into(), row.text(1).into()]);
+        return Ok(());
     };
-    Err(Error::Sql(problem).into())
+    Err(Error::Sql(problem))
 }
 
 /// Creates a function whose names are resolved as in `context`.
@@ -300,5 +363,13 @@ async fn summarize(
             view: None,
             volatility: Volatility::UnknownTables,
         }));
+    let settings = with_steps(&format!("{OBJECTS} {SETTINGS}"));
+    for row in connection.query(&settings, &params).await? {
+        let bytes = row.text(0).split_whitespace();
+        // The sign of a byte depends on the server's platform.
+        let bytes = Vec::from_iter(bytes.filter_map(|byte| Some(byte.parse::<i16>().ok()? as u8)));
+        let name = String::from_utf8_lossy(&bytes).to_ascii_lowercase();
+        reads.settings.insert(name, SettingUse::Expression);
+    }
     Ok(reads)
 }

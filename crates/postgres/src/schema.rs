@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{
-    Catalog, Column, Comparison, Description, Dialect, Error, Row, Statement, Table, Type, Value,
+    Catalog, Column, Comparison, Description, Dialect, Error, Row, Session, Statement, Table, Type,
+    Value,
 };
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use crate::client::connection::statement;
 use crate::client::pool::{Pool, READ};
 use crate::failure::Failure;
+use crate::session;
 use crate::text::{self, Fields};
 use crate::views::{self, Views};
 
@@ -98,7 +100,8 @@ const VOLATILE_FUNCTIONS: &str = "
 const ENUMS: &str = "select typname, enumlabel from pg_enum join pg_type t on t.oid = enumtypid
     order by t.oid, enumsortorder";
 
-/// The application's functions, operators and types.
+/// The application's functions, operators, types, collations, casts and operator classes. A name
+/// with a prefix cannot be mistaken for that of a function.
 const CODE_REVISIONS: &str = "
     select oid, proname, xmin::text from pg_proc
     union all select oid, oprname, xmin::text from pg_operator
@@ -106,7 +109,23 @@ const CODE_REVISIONS: &str = "
         array(select xmin from pg_enum where enumtypid = t.oid order by oid),
         array(select xmin from pg_attribute where attrelid = typrelid order by attnum))
     from pg_type t where typtype = 'e'
-        or (select relkind = 'c' from pg_class where oid = typrelid)";
+        or (select relkind = 'c' from pg_class where oid = typrelid)
+    union all select oid, 'type ' || typname, concat(oid, ' ', xmin,
+        array(select xmin from pg_constraint where contypid = t.oid order by oid))
+    from pg_type t where typtype in ('d', 'r')
+    union all select oid, 'collation ' || collname, oid::text from pg_collation
+    union all select c.oid, 'casts of ' || typname, c.xmin::text
+    from pg_cast c join pg_type t on t.oid in (castsource, casttarget)
+    union all select c.oid, 'order of ' || typname, c.xmin::text
+    from pg_opclass c join pg_type t on t.oid = opcintype where opcdefault";
+
+/// One revision for all configurations and dictionaries, because a row or a parameter can name any.
+const TEXT_SEARCH_REVISION: &str = "
+    select 0::oid, 'text search', concat(count(*), ' ', sum(xmin::text::int8)) from (
+        select xmin from pg_ts_config
+        union all select xmin from pg_ts_config_map
+        union all select xmin from pg_ts_dict
+    ) versions";
 
 /// What decides which rows another role can read. Only a query under row-level security uses
 /// these names, so a GRANT interrupts no other.
@@ -135,6 +154,9 @@ pub(crate) fn definitions(names: Value) -> Statement {
             union all
             select * from ({ACCESS_REVISIONS}) access
             where $1::text[] is null or $1::text like '%access %'
+            union all
+            select * from ({TEXT_SEARCH_REVISION}) text_search
+            where $1 is null or 'text search' = any($1)
         ) definition
         where $1 is null or lower(name collate \"C\") = any($1)
         group by 1"
@@ -161,7 +183,11 @@ pub(crate) fn relations(names: Value) -> Statement {
             array(select inhrelid from pg_inherits
                 where inhparent = c.oid and not inhdetachpending order by 1),
             has_schema_privilege(n.oid, 'usage') and has_any_column_privilege(c.oid, 'select'),
-            row_security_active(c.oid), quote_ident(current_user), relrowsecurity
+            row_security_active(c.oid), quote_ident(current_user), relrowsecurity or exists (
+                with recursive ancestor (id) as (
+                    select inhparent from pg_inherits where inhrelid = c.oid
+                    union select inhparent from ancestor join pg_inherits on inhrelid = id)
+                select from ancestor where (select relrowsecurity from pg_class where oid = id))
         from selected join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
         order by nspname, relname"
     );
@@ -246,7 +272,10 @@ impl Schema {
         let tables = fingerprint
             .iter()
             .map(|row| combine(&family(&relations, row.oid(0))));
+        let (database_id, session) = session::own(pool.read(session::own_queries()).await?);
         let catalog = Catalog {
+            database_id,
+            session,
             dialect: Dialect::Postgres,
             tables: tables.map(Arc::new).collect(),
             volatile_functions: functions.iter().map(|it| it.text(0).to_owned()).collect(),
@@ -335,18 +364,20 @@ fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
         "r" if !has_identity => Some(identity_problem(&table)),
         _ => None,
     };
-    let access_problem =
-        if may_select {
-            has_row_security.then(|| format!(
-                "{name} has row-level security, which replication ignores; restrict its rows with \
-                 a Tidings policy and run: ALTER ROLE {role} BYPASSRLS;"
-        ))
-        } else {
-            Some(format!(
-                "role {role} cannot read {name}; run: GRANT USAGE ON SCHEMA {schema} TO {role}; \
+    let access_problem = if may_select {
+        has_row_security.then(|| {
+            format!(
+                "{name} has row-level security, which replication ignores; give Tidings a role \
+                 with BYPASSRLS. If the application never connects as {role}, run: ALTER ROLE \
+                 {role} BYPASSRLS;"
+            )
+        })
+    } else {
+        Some(format!(
+            "role {role} cannot read {name}; run: GRANT USAGE ON SCHEMA {schema} TO {role}; \
              GRANT SELECT ON {name} TO {role};"
-            ))
-        };
+        ))
+    };
     Relation {
         oid: row.oid(0),
         table,
@@ -422,13 +453,18 @@ pub(crate) async fn indexes(pool: &Pool, table: &Table) -> Result<Vec<Vec<String
         .collect())
 }
 
-pub(crate) async fn describe(pool: &Pool, sql: &str) -> Result<Description, Failure> {
+pub(crate) async fn describe(
+    pool: &Pool,
+    session: &Session,
+    sql: &str,
+) -> Result<Description, Failure> {
     let types = format!(
         "select t.oid, proname, format_type(t.oid, -1), {BASE_TYPE}
         from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)"
     );
     let mut connection = pool.begin(READ).await?;
     connection.queue(&[statement("set local row_security = on", &[])])?;
+    session::adopt(&mut connection, session)?;
     connection.queue_describe(sql)?;
     let response = connection.run(usize::MAX).await?;
     let oids = text::array(

@@ -37,6 +37,9 @@ const FLUSH_DELAY: Duration = Duration::from_millis(3);
 
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(100);
 
+/// A commit becomes visible microseconds after it is streamed, unless it waits for a standby.
+const VISIBILITY_WAIT_MAX: Duration = Duration::from_millis(100);
+
 /// What readers know about a stream.
 pub(crate) struct Progress {
     pub(crate) slot: String,
@@ -117,6 +120,21 @@ impl Progress {
             self.schema_changed.notify_one();
         }
         outcome
+    }
+
+    /// Fails if the schema has changed, in the streamed transaction `xid` or before it.
+    pub(crate) async fn verify_after(&self, control: &Pool, xid: Option<u32>) -> Result<(), Error> {
+        let baseline = self.baseline.borrow().clone();
+        let deadline = Instant::now() + VISIBILITY_WAIT_MAX;
+        loop {
+            let queries = [statement(SNAPSHOT, &[]), baseline.revision.query.clone()];
+            let [snapshot, revision] = control.read(queries).await?;
+            let visibility = self.sample(&snapshot)?.visibility;
+            if xid.is_none_or(|xid| visibility.includes(0, xid)) || Instant::now() >= deadline {
+                return baseline.verify(control, revision).await;
+            }
+            sleep(FLUSH_DELAY).await;
+        }
     }
 
     /// Fixes the snapshot of a new transaction.

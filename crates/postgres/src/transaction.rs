@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use database::{Error, Identity, ReadTransaction, Row, Statement, Visibility};
+use database::{Error, ReadTransaction, Row, Session, Statement, Visibility};
 
 use crate::client::connection::statement;
 use crate::client::pool::{Lease, Pool};
-use crate::impersonate;
+use crate::session;
 use crate::snapshot::{Progress, not_running};
 
 pub(crate) struct Transaction<'a> {
@@ -48,14 +48,14 @@ impl ReadTransaction for Transaction<'_> {
 
     async fn run_as(
         &mut self,
-        statements: Vec<(Option<Arc<Identity>>, Statement)>,
+        statements: Vec<(Option<Arc<Session>>, Statement)>,
         bytes_max: usize,
     ) -> Result<Vec<Vec<Row>>, Error> {
         if statements.is_empty() {
             return Ok(Vec::new());
         }
         let mut connection = self.connection.take().ok_or_else(ended)?;
-        let results = impersonate::run(&mut connection, &statements, bytes_max).await?;
+        let results = session::run(&mut connection, &statements, bytes_max).await?;
         self.connection = Some(connection);
         self.has_read = true;
         Ok(results)

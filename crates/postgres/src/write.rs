@@ -5,7 +5,7 @@ use std::time::Duration;
 use database::{Error, ScriptError, ScriptPlace, Write, Written};
 
 use crate::client::connection::{Overflow, statement};
-use crate::client::pool::{PREAMBLE, Pool, literal};
+use crate::client::pool::{PREAMBLE, Pool, extend_search_path};
 use crate::failure::Failure;
 use crate::text::Fields;
 use crate::{receipts, setup};
@@ -79,11 +79,8 @@ async fn attempt(pool: &Pool, write: &Write) -> Result<Written, Failure> {
 pub(crate) async fn execute(pool: &Pool, script: &str) -> Result<u64, ScriptError> {
     let limit = pool.options.result_bytes;
     let mut connection = pool.connect().await.map_err(Error::from)?;
-    if let Some(path) = pool.address.search_path() {
-        let sql = format!(
-            "select set_config('search_path', {}, false)",
-            literal(&path)
-        );
+    if let Some(call) = extend_search_path(&pool.address, false) {
+        let sql = format!("select {call}");
         connection
             .script(&sql, usize::MAX)
             .await

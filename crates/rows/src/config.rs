@@ -32,6 +32,15 @@ pub struct Config {
     /// The tables that posted statements can read. Without any, none is accepted.
     #[serde(skip)]
     pub live_tables: Vec<String>,
+    /// True if a posted statement can come from a connection to another database.
+    #[serde(skip)]
+    pub accepts_other_databases: bool,
+    /// The claim that fills each Postgres setting, as `claims.NAME`, or nothing to leave it unset.
+    #[serde(skip)]
+    pub settings: BTreeMap<String, String>,
+    /// The tables whose row policies declarations are meant to bypass, as in `live_tables`.
+    #[serde(skip)]
+    pub bypass_row_security: Vec<String>,
     /// The keys that open handles. The first seals new ones.
     #[serde(skip)]
     pub handle_keys: Vec<HandleKey>,

@@ -1,6 +1,8 @@
 //! The declarations, planned against one version of the database's schema.
 
 mod load;
+mod names;
+mod pins;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,6 +14,9 @@ use sql::MutationPlan;
 use wire::ChannelScope;
 
 pub(crate) use self::load::definition_digest;
+pub(crate) use self::pins::Pins;
+use crate::config::Config;
+use crate::live::tables;
 use crate::shape::ShapeEntity;
 
 /// Every declaration that could be planned, and what is wrong with the others.
@@ -171,6 +176,28 @@ impl Schema {
         self.problems
             .iter()
             .any(|it| it.section == section && it.name == name)
+    }
+
+    /// Warns if a declaration reads or writes these tables without their row policies.
+    fn warn_of_bypass(
+        &mut self,
+        subject: &str,
+        ids: impl Iterator<Item = TableId>,
+        config: &Config,
+    ) {
+        let catalog = &self.capture.catalog;
+        let intended = tables::allowed(&config.bypass_row_security, catalog);
+        let mut tables = ids
+            .filter(|id| !intended.contains(id))
+            .map(|id| &catalog.tables[id]);
+        if let Some(table) = tables.find(|table| table.has_row_security) {
+            self.warnings.push(format!(
+                "{subject} bypasses the row-level security of `{}`, which applies only to a query \
+                 with `row_security`; if its own policy is enough, list the table in \
+                 `database.bypass_row_security`",
+                table.name
+            ));
+        }
     }
 
     fn declared(&self, entity: &str) -> Option<TableId> {

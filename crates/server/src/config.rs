@@ -21,6 +21,7 @@ mod location;
 mod queries;
 mod read;
 mod relay;
+mod row_security;
 mod secret;
 mod session;
 mod suggest;
@@ -107,6 +108,7 @@ pub(crate) struct Settings {
     pub(crate) split_claims: bool,
     pub(crate) tenant_claim: String,
     pub(crate) time_zone: String,
+    row_security: row_security::RowSecurity,
     pub(crate) database_values: rows::Values,
     pub(crate) key_secret: Option<Secret>,
     pub(crate) live: live::LiveSettings,
@@ -192,6 +194,7 @@ impl Default for Settings {
             split_claims: true,
             tenant_claim: "tenant".to_owned(),
             time_zone: "UTC".to_owned(),
+            row_security: row_security::RowSecurity::default(),
             database_values: rows::Values::default(),
             key_secret: None,
             live: live::LiveSettings::default(),
@@ -338,6 +341,9 @@ impl Settings {
                 .map(|secret| rows::KeySecret::new(secret.as_str())),
             values: self.database_values,
             live_tables: self.live.tables.clone(),
+            accepts_other_databases: self.live.accepts_other_databases,
+            settings: self.row_security.settings()?,
+            bypass_row_security: self.row_security.bypassed_tables.clone(),
             handle_keys: self.live.keys(self.bus.is_enabled())?,
             ..self.queries.config.clone()
         })

@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use auth::Claims;
 use auth::policy::Expression;
-use database::{Dialect, Identity, Row, Statement, Type, Value};
+use database::{Dialect, Row, Session, Statement, Type, Value};
 use serde_json::{Map, Value as Json};
 
 use crate::posted::{self, ParamClass};
+use crate::session::{Setting, Settings};
 use crate::text::Text;
 use crate::{clock, convert};
 
@@ -22,6 +23,8 @@ pub struct Inputs {
     pub(crate) all: Vec<Input>,
     /// The labels of the inputs that are enums, by index.
     pub(crate) labels: BTreeMap<usize, Vec<String>>,
+    /// The search path and the settings of a posted statement, where they differ from ours.
+    pub(crate) shared_session: Session,
 }
 
 /// Values that were bound for equal inputs stay valid. A further label does not affect them.
@@ -63,6 +66,7 @@ pub(crate) enum Source {
     Claim(Vec<String>),
     /// All claims as JSON, for the row-level security policies of this role.
     Identity(String),
+    Setting(Setting),
     /// A condition on claims and parameters alone, which is true, false or unknown.
     Check(Expression),
 }
@@ -206,6 +210,16 @@ impl Inputs {
 
     /// Returns the values of each input: one, or the elements of a list.
     pub fn bind(&self, claims: &Claims, params: &Params) -> Result<Vec<Row>, BindError> {
+        self.bind_with(claims, params, &Settings::new())
+    }
+
+    /// Like [`bind`](Self::bind), with the settings of the application's connection.
+    pub fn bind_with(
+        &self,
+        claims: &Claims,
+        params: &Params,
+        settings: &Settings,
+    ) -> Result<Vec<Row>, BindError> {
         let bind = |input: &Input| {
             let json = match &input.source {
                 _ if !input.is_bound => return Ok(Row::default()),
@@ -213,6 +227,7 @@ impl Inputs {
                 Source::ParamText(name) => Some(&params.get(name).map(convert::as_text).into()),
                 Source::Claim(path) => Some(&input.claim(claims, path)),
                 Source::Identity(_) => Some(&claims.members().clone().into()),
+                Source::Setting(setting) => Some(&setting.value(claims, settings)?),
                 Source::Check(check) => Some(&check.truth(claims, params).into()),
             };
             input.convert(json.unwrap_or(&Json::Null), self.dialect)
@@ -238,18 +253,6 @@ impl Inputs {
             Source::Identity(role) => Some(role),
             _ => None,
         }
-    }
-
-    /// Whom the database must read for, if the query is under row-level security.
-    pub fn identity(&self, bound: &[Row]) -> Option<Identity> {
-        let role = self.role()?.to_owned();
-        let [Value::Text(claims)] = &bound[0][..] else {
-            unreachable!("claims are bound as text")
-        };
-        Some(Identity {
-            role,
-            claims: claims.to_string(),
-        })
     }
 
     /// Names the parameter of `template` that the database rejected.
@@ -316,7 +319,7 @@ impl Inputs {
         let name = |index: usize, _| match &self.all[index].source {
             Source::Param(name) | Source::ParamText(name) => format!(":{name}"),
             Source::Claim(path) => format!("claims.{}", path.join(".")),
-            Source::Check(_) | Source::Identity(_) => "…".to_owned(),
+            Source::Check(_) | Source::Identity(_) | Source::Setting(_) => "…".to_owned(),
         };
         Text::new(sql, self.dialect).map_or_else(|_| sql.to_owned(), |text| text.render(name))
     }
@@ -328,7 +331,7 @@ impl Input {
         let (root, path) = match &self.source {
             Source::Param(name) | Source::ParamText(name) => ("params", std::slice::from_ref(name)),
             Source::Claim(path) => ("claims", &path[..]),
-            Source::Check(_) | Source::Identity(_) => return None,
+            Source::Check(_) | Source::Identity(_) | Source::Setting(_) => return None,
         };
         let step = |text, name: &String| format!("{text}[{}]", convert::quoted(name));
         Some(path.iter().fold(root.to_owned(), step))
@@ -396,7 +399,7 @@ impl Input {
             Source::Claim(path) => {
                 BindError::Claim(format!("`claims.{}` {problem}", path.join(".")))
             }
-            Source::Check(_) | Source::Identity(_) => {
+            Source::Check(_) | Source::Identity(_) | Source::Setting(_) => {
                 BindError::Claim(format!("a policy condition {problem}"))
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Catalog, Database, Description, Error, Type, quote};
+use database::{Catalog, Database, Description, Dialect, Error, Session, TableId, Type, quote};
 
 use crate::audit::Audit;
 use crate::bind::{Expr, Field, Select, Tree, bind};
@@ -25,6 +25,9 @@ pub struct Planner<'a> {
     pub(crate) options: Options<'a>,
     pub(crate) inputs: Inputs,
     pub(crate) movable_columns: BTreeSet<String>,
+    pub(crate) resolved_names: BTreeSet<String>,
+    pub(crate) warnings: BTreeSet<String>,
+    pub(crate) unqualified_tables: BTreeSet<TableId>,
     pub(crate) is_query: bool,
     limit_max: i64,
 }
@@ -46,6 +49,8 @@ pub struct Options<'a> {
     pub audit: Option<&'a Audit>,
     /// The Postgres role to read as, under row-level security.
     pub role: Option<&'a str>,
+    /// The claim that fills each setting, as `claims.NAME`, or nothing if it is to stay unset.
+    pub settings: Option<&'a BTreeMap<String, String>>,
     /// Set if a backend has posted the statement.
     pub posted: Option<Posted<'a>>,
 }
@@ -61,14 +66,26 @@ pub(crate) struct Prepared {
 impl Prepared {
     /// The SQL of `expr`, in which the inputs have the types that they have in the whole statement.
     pub(crate) fn standalone(&self, expr: &Expr) -> Option<String> {
-        Some(
-            self.text
-                .excerpt(&expr.sql)?
-                .render(|index, _| match self.input_type(index) {
-                    Some(type_name) => format!("(${index}::{type_name})"),
-                    None => format!("${index}"),
-                }),
-        )
+        Some(self.with_types(&self.text.excerpt(&expr.sql)?))
+    }
+
+    /// Prints a part of the text, with a cast on each input whose type is known.
+    pub(crate) fn with_types(&self, part: &Text) -> String {
+        part.render(|index, _| match self.input_type(index) {
+            Some(type_name) => format!("(${index}::{type_name})"),
+            None => format!("${index}"),
+        })
+    }
+
+    /// False if Postgres has given an input a type with rules of its own. Beside a `char(4)`
+    /// column, for example, it ignores trailing blanks in all its comparisons.
+    pub(crate) fn compares_plainly(&self, index: usize, kind: Type) -> bool {
+        let name = self.input_type(index);
+        name.is_none_or(|name| match (kind, name.trim_end_matches("[]")) {
+            (Type::Text, name) => ["text", "character varying"].contains(&name),
+            (Type::Float, name) => name == "double precision",
+            _ => true,
+        })
     }
 
     /// The type that Postgres has given an input.
@@ -100,8 +117,12 @@ impl<'a> Planner<'a> {
                 dialect: catalog.dialect,
                 all: Vec::new(),
                 labels: BTreeMap::new(),
+                shared_session: Session::default(),
             },
             movable_columns: BTreeSet::new(),
+            resolved_names: BTreeSet::new(),
+            warnings: BTreeSet::new(),
+            unqualified_tables: BTreeSet::new(),
             is_query: false,
             limit_max: limit_max.try_into().unwrap_or(i64::MAX),
         }
@@ -109,7 +130,13 @@ impl<'a> Planner<'a> {
 
     /// Replaces the default options.
     #[must_use]
-    pub fn with(self, options: Options<'a>) -> Self {
+    pub fn with(mut self, options: Options<'a>) -> Self {
+        if let Some(posted) = options.posted {
+            self.inputs.shared_session = Session {
+                role: None,
+                ..posted.session.clone()
+            };
+        }
         Self { options, ..self }
     }
 
@@ -120,6 +147,13 @@ impl<'a> Planner<'a> {
             None => placeholder::substitute(sql, self.catalog, &mut self.inputs),
         };
         let mut text = text.map_err(PlanError::malformed)?;
+        let lacks_limit_forms = match self.catalog.dialect {
+            Dialect::Postgres => false,
+            Dialect::Sqlite => self.options.posted.is_none(),
+        };
+        if lacks_limit_forms {
+            self.warnings.extend(clause::translate_limits(&mut text)?);
+        }
         placeholder::interpret(&mut text, &mut self.inputs, self.limit_max)?;
         Ok(text)
     }
@@ -159,7 +193,10 @@ impl<'a> Planner<'a> {
         policy: &str,
         select: &Text,
     ) -> Result<(CallerPolicy, Option<Prepared>), PlanError> {
-        let (callers, condition) = policy::compile(policy, self.catalog, &mut self.inputs)?;
+        // Row policies often trust a role to stand for any signed-in user.
+        let is_for_users = self.options.role.is_some_and(|role| role != "anon");
+        let (callers, condition) =
+            policy::compile(policy, is_for_users, self.catalog, &mut self.inputs)?;
         let Some(condition) = condition else {
             return Ok((callers, None));
         };
@@ -192,6 +229,8 @@ impl<'a> Planner<'a> {
             return Err("the policy cannot be added to this SQL; move the SQL into a view".into());
         }
         self.movable_columns = tree.movable_columns;
+        self.resolved_names.extend(tree.policy_names);
+        self.warnings.extend(tree.policy_warnings);
         let edits = tree.qualifiers.iter().map(|(position, qualifier)| {
             let name = &text.lexemes[*position].spelling;
             text.edit(
@@ -215,7 +254,7 @@ impl<'a> Planner<'a> {
         let required = Vec::from_iter(required.filter(|_| self.is_query));
         let tree = bind(&text, self.catalog, &required)?;
         let template = self.inputs.template(&text);
-        let description = match self.database.describe(&template.sql).await {
+        let description = match self.describe(&template.sql).await {
             Ok(description) => description,
             Err(Error::Sql(message) | Error::Setup(message)) => {
                 return Err(self.with_hint(&tree, &template, message).into());
@@ -272,7 +311,7 @@ impl<'a> Planner<'a> {
         original: &Prepared,
     ) -> Result<Prepared, PlanError> {
         let template = self.inputs.template(&text);
-        let description = self.database.describe(&template.sql).await;
+        let description = self.describe(&template.sql).await;
         let variant = Prepared {
             description: description.map_err(PlanError::from_database)?,
             tree: bind(&text, self.catalog, &[])?,

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use database::{Catalog, Dialect, TableId, Type, Value, quote};
+use database::{Catalog, Dialect, Session, TableId, Type, Value, quote};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sqlparser::tokenizer::Token;
@@ -25,6 +25,10 @@ pub struct Posted<'a> {
     pub params: &'a [ParamClass],
     /// The schemas in which the application finds its tables. If empty, they are ours.
     pub search_path: &'a [String],
+    /// How the application's connection differs from ours.
+    pub session: &'a Session,
+    /// The role of that connection, if it is known. It may be exempt from row policies.
+    pub stated_role: Option<&'a str>,
     /// The tables that the statement may read.
     pub allowed_tables: &'a BTreeSet<TableId>,
 }
@@ -138,47 +142,48 @@ impl Posted<'_> {
         Ok(text)
     }
 
-    /// Adds the schema to each table that the application's search path resolves differently.
-    pub(crate) fn qualify(&self, text: &mut Text, catalog: &Catalog) -> Result<(), String> {
-        let has_search_path = match catalog.dialect {
-            Dialect::Postgres => !self.search_path.is_empty(),
-            Dialect::Sqlite => false,
-        };
-        if !has_search_path {
-            return Ok(());
+    /// Adds the schema to each table that the application's search path resolves differently, so
+    /// that the binder finds the table which the database does. Returns the tables that the path
+    /// has resolved.
+    pub(crate) fn qualify(
+        &self,
+        text: &mut Text,
+        catalog: &Catalog,
+    ) -> Result<BTreeSet<TableId>, String> {
+        let mut resolved = BTreeSet::new();
+        match catalog.dialect {
+            Dialect::Postgres => {}
+            Dialect::Sqlite => return Ok(resolved),
         }
         let mut edits = Vec::new();
         for (position, name) in bind(text, catalog, &[])?.unqualified_tables {
-            let table = self.search_path.iter().find_map(|schema| {
-                let mut tables = catalog.tables.iter();
-                tables.find(|table| table.schema == *schema && table.name == name)
-            });
-            let table = table.ok_or_else(|| {
-                let schemas = Vec::from_iter(self.search_path.iter().map(|schema| quote(schema)));
-                format!(
-                    "unknown table `{name}` in the schemas {}",
-                    schemas.join(", ")
-                )
-            })?;
+            let Some(id) = self.find_table(&name, catalog)? else {
+                continue;
+            };
+            resolved.insert(id);
+            let table = &catalog.tables[id];
             if !table.is_visible {
                 edits.push(text.edit(position..position + 1, &table.sql_name())?);
             }
         }
-        let own_function = (0..text.len()).find_map(|position| {
-            let Token::Word(word) = text.token(position) else {
-                return None;
-            };
-            let is_call = text.is(position + 1, "(") && !text.follows(position, ".");
-            let name = word.value.to_ascii_lowercase();
-            (is_call && catalog.definitions.contains_key(&name)).then_some(name)
-        });
-        if let Some(name) = own_function.filter(|_| !edits.is_empty()) {
-            return Err(format!(
-                "`schema` applies only to tables; write `SCHEMA.{name}(…)`"
-            ));
-        }
         text.apply(edits);
-        Ok(())
+        Ok(resolved)
+    }
+
+    /// Returns `None` if our own search path applies and lacks it, which the binder reports.
+    fn find_table(&self, name: &str, catalog: &Catalog) -> Result<Option<TableId>, String> {
+        let tables = || catalog.tables.iter();
+        if self.search_path.is_empty() {
+            return Ok(tables().position(|table| table.is_visible && table.name == name));
+        }
+        let found = self.search_path.iter().find_map(|schema| {
+            tables().position(|table| table.schema == *schema && table.name == name)
+        });
+        found.map(Some).ok_or_else(|| {
+            let schemas = Vec::from_iter(self.search_path.iter().map(|schema| quote(schema)));
+            let schemas = schemas.join(", ");
+            format!("unknown table `{name}` in the schemas {schemas}")
+        })
     }
 }
 

@@ -1,5 +1,8 @@
 //! Plans a live query.
 
+mod policy_first;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use database::TableId;
@@ -41,6 +44,8 @@ pub struct QueryPlan {
     pub origins: Vec<Origin>,
     /// The tables that the SQL reads, without those that only the policy reads.
     pub source_tables: Vec<TableId>,
+    /// The tables and views that a posted statement names without their schema.
+    pub unqualified_tables: BTreeSet<TableId>,
     /// The incremental plan, or the reason why the query is re-executed.
     pub window: Result<WindowPlan, String>,
     /// The changes after which the result is read again.
@@ -49,8 +54,13 @@ pub struct QueryPlan {
     pub gate: Option<Gate>,
     /// What it reads.
     pub audit: Audit,
-    /// The columns of a join that the policy names without their table, in qualified form.
-    pub movable_columns: Vec<String>,
+    /// Returns the rows of `select` more slowly, but rows that the policy denies cannot fail it.
+    pub policy_first: Option<Template>,
+    /// What the unqualified names that decide about access stand for. If an entry is missing after
+    /// a migration, one of them has changed its meaning.
+    pub resolved_names: BTreeSet<String>,
+    /// The forms that work, but should be written differently.
+    pub warnings: BTreeSet<String>,
 }
 
 impl QueryPlan {
@@ -80,14 +90,11 @@ impl Planner<'_> {
         let audit = self
             .audit_with_policy(&declared, restricted.as_ref())
             .await?;
-        let is_source = |table: &TableId| {
-            let mut occurrences = declared.tree.occurrences.iter();
-            audit.fallback.is_some()
-                || occurrences.any(|occurrence| occurrence.table == Some(*table))
-        };
-        let source_tables = audit.tables.iter().copied().filter(is_source).collect();
+        let source_tables = source_tables(&declared.tree, &audit);
         let columns = self.output_columns(restricted.as_ref().unwrap_or(&declared))?;
         let origins = origin::find(&declared.tree, &columns, self.catalog);
+        // A shape's filter has no condition that can fail.
+        let can_deny_rows = restricted.is_some() && self.options.audit.is_none();
         let unrestricted = restricted.is_some().then(|| declared.text.clone());
         let input_count = self.inputs.all.len();
         let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
@@ -103,13 +110,20 @@ impl Planner<'_> {
             record_table: None,
             origins,
             source_tables,
+            unqualified_tables: std::mem::take(&mut self.unqualified_tables),
             window: Err(audit.fallback.clone().unwrap_or_default()),
             read: self.table_wide(&prepared, &audit).into(),
             gate: None,
             audit,
-            movable_columns: self.movable_columns.iter().cloned().collect(),
+            policy_first: None,
+            resolved_names: self.resolved_names.clone(),
+            warnings: self.query_warnings(),
         };
         let is_scan = self.optimize(&mut plan, &prepared, key).await?;
+        if can_deny_rows && plan.window.is_err() {
+            let policy_first = Box::pin(self.policy_first(&prepared, is_scan)).await;
+            plan.policy_first = optional(policy_first)?.flatten();
+        }
         if plan.audit.fallback.is_none() {
             let root = prepared.tree.root.select.as_ref();
             let windowed = root
@@ -118,7 +132,7 @@ impl Planner<'_> {
             let read = self.read_plan(&prepared, &plan.audit, windowed, is_scan);
             plan.read = read.await?.into();
             if let Some(text) =
-                unrestricted.filter(|_| windowed.is_none() && self.options.role.is_none())
+                unrestricted.filter(|_| windowed.is_none() && !self.inputs.has_caller_session())
             {
                 plan.gate =
                     optional(Box::pin(self.gate(text, &prepared, &plan.audit, is_scan)).await)?;
@@ -139,11 +153,12 @@ impl Planner<'_> {
         let mut text = self.text(sql)?;
         clause::check_select(&text)?;
         if let Some(posted) = &self.options.posted {
-            posted.qualify(&mut text, self.catalog)?;
+            self.unqualified_tables = posted.qualify(&mut text, self.catalog)?;
             return self.prepare(text).await;
         }
         let prepared = self.prepare(text).await?;
-        self.check_order(&prepared.tree)?;
+        self.check_order(&prepared.tree);
+        self.note_filter_names(&prepared);
         Ok(prepared)
     }
 
@@ -229,16 +244,58 @@ impl Planner<'_> {
     }
 
     /// A parameter is a value, so `ORDER BY :column` is valid SQL that sorts nothing.
-    fn check_order(&self, tree: &Tree) -> Result<(), String> {
+    fn check_order(&mut self, tree: &Tree) {
         let terms = tree.selects.iter().flat_map(|select| &select.order);
         for index in terms.filter_map(|term| term.expr.input()) {
             if let Source::Param(name) = &self.inputs.all[index].source {
-                return Err(format!(
+                self.warnings.insert(format!(
                     "`order by :{name}` sorts by a constant; declare a query for each order, or \
                      write `order by case when :{name} = 'title' then title end`"
                 ));
             }
         }
-        Ok(())
     }
+
+    /// SQL that reads a claim decides about access, as a policy does. Only the columns that it
+    /// returns or sorts by can follow a migration.
+    fn note_filter_names(&mut self, Prepared { tree, template, .. }: &Prepared) {
+        let is_claim = |index: &usize| matches!(self.inputs.all[*index].source, Source::Claim(_));
+        if !template.inputs.iter().any(is_claim) {
+            return;
+        }
+        let shown = tree.root.branches.iter().flat_map(|select| {
+            let order = select.order.iter().map(|term| &term.expr);
+            select.items.iter().chain(order)
+        });
+        let shown = Vec::from_iter(shown.flat_map(|expr| expr.parts()));
+        for expr in &tree.unqualified_columns {
+            let is_shown = shown.iter().any(|part| std::ptr::eq(*part, &**expr));
+            if let Some(column) = expr.column().filter(|_| !is_shown) {
+                let alias = &tree.occurrences[column.occurrence].alias;
+                self.resolved_names
+                    .insert(format!("`{alias}.{}`", expr.sql));
+            }
+        }
+    }
+
+    fn query_warnings(&self) -> BTreeSet<String> {
+        let mut warnings = self.warnings.clone();
+        if !self.movable_columns.is_empty() {
+            warnings.insert(format!(
+                "on a server with a new data directory, the policy would follow a column that a \
+                 migration moves to another table of the join; write `{}`",
+                Vec::from_iter(self.movable_columns.iter().map(String::as_str)).join("` and `")
+            ));
+        }
+        warnings
+    }
+}
+
+/// Those of the audited tables that the SQL reads without its policy.
+fn source_tables(declared: &Tree, audit: &Audit) -> Vec<TableId> {
+    let is_source = |table: &TableId| {
+        let mut occurrences = declared.occurrences.iter();
+        audit.fallback.is_some() || occurrences.any(|occurrence| occurrence.table == Some(*table))
+    };
+    audit.tables.iter().copied().filter(is_source).collect()
 }

@@ -177,7 +177,7 @@ impl Planner<'_> {
         column: &Column,
     ) -> Result<Template, PlanError> {
         let template = self.template(&format!("SELECT {sql}"))?;
-        let description = self.database.describe(&template.sql).await;
+        let description = self.describe(&template.sql).await;
         let description = description.map_err(PlanError::from_database)?;
         let base_type = description.column_base_types.concat();
         let has_same_type = match column.kind {

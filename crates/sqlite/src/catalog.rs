@@ -1,9 +1,10 @@
 //! Reading the schema. Callers hold a transaction.
 
 use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
-use database::{Catalog, Column, Comparison, Dialect, Error, Table, quote};
+use database::{Catalog, Column, Comparison, Dialect, Error, LOCAL_TIME_SETTING, Table, quote};
 use rusqlite::Connection;
 
 use crate::error::{Failure, Result};
@@ -41,7 +42,17 @@ pub(crate) fn read(db: &Connection) -> Result<Catalog> {
         };
         tables.push(Arc::new(table));
     }
-    Ok(Catalog::new(Dialect::Sqlite, tables))
+    let mut catalog = Catalog::new(Dialect::Sqlite, tables);
+    // Containers can see one file under different paths, and different files under one.
+    if let Some(file) = db.path().and_then(|path| std::fs::metadata(path).ok()) {
+        catalog.database_id = format!("{}/{}", file.dev(), file.ino());
+    }
+    let sql = "SELECT datetime('2026-01-01', 'localtime') || ' ' \
+        || datetime('2026-07-01', 'localtime')";
+    let local_time = db.query_row(sql, [], |row| row.get(0))?;
+    let settings = &mut catalog.session.settings;
+    settings.insert(LOCAL_TIME_SETTING.to_owned(), local_time);
+    Ok(catalog)
 }
 
 /// Fills in the columns and the key, and adds the unique indexes to the revision.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use database::{
     Capture, Catalog, Database, Description, Error, Health, Options, ReadTransaction, Reads,
-    Receipt, ScriptError, Sink, Snapshot, Statement, Table, Write, Written,
+    Receipt, ScriptError, Session, Sink, Snapshot, Statement, Table, Write, Written,
 };
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
@@ -103,7 +103,7 @@ impl Database for Sqlite {
         self.readers.run(describe).await
     }
 
-    async fn reads(&self, sql: &str, _: &Description) -> Result<Option<Reads>, Error> {
+    async fn reads(&self, _: &Session, sql: &str, _: &Description) -> Result<Option<Reads>, Error> {
         let sql = sql.to_owned();
         self.readers
             .run(move |db| reads::probe(db, &sql).map(Some))

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use database::{Error, Identity, Row, Statement};
+use database::{Error, Row, Session, Statement};
 use sql::{Partitioning, ReadPlan, Template, WindowPlan};
 
 use crate::limits::Limits;
@@ -48,6 +48,9 @@ pub(crate) enum Tracing {
     On,
     /// Only the author's statement runs, because a derived one has failed.
     Off,
+    /// That has failed too, perhaps on a row that the policy denies. Only the query's
+    /// [`policy_first`](sql::QueryPlan::policy_first) runs.
+    PolicyFirst,
 }
 
 /// Why a result is read.
@@ -135,12 +138,12 @@ impl Read {
         }
     }
 
-    /// Whom the current step reads for. A trace ignores row-level security, because a row that is
+    /// The session of the current step. A trace ignores row-level security, because a row that is
     /// hidden now can become visible.
-    pub(super) fn identity(&self) -> Option<Arc<Identity>> {
+    pub(super) fn session(&self) -> Option<Arc<Session>> {
         match self.step {
             Step::Trace(_) | Step::Done => None,
-            _ => self.query.plan.inputs.identity(&self.inputs).map(Arc::new),
+            _ => self.query.plan.inputs.session(&self.inputs).map(Arc::new),
         }
     }
 
@@ -208,20 +211,30 @@ impl Read {
             Step::Denied => &self.query.plan.read,
             _ => &self.contents.read_set.plan,
         };
-        self.partitioning()
-            .map_or((&plan.select, plan.width), |plan| {
-                (&plan.select, plan.width)
-            })
+        match (self.partitioning(), &self.query.plan.policy_first) {
+            (Some(partitioning), _) => (&partitioning.select, partitioning.width),
+            (_, Some(select)) if self.contents.tracing == Tracing::PolicyFirst => {
+                (select, plan.width)
+            }
+            _ => (&plan.select, plan.width),
+        }
     }
 
-    /// True if the author's own statement might not have given `error`.
-    pub(crate) fn is_avoidable(&self, error: &Error) -> bool {
+    /// The way of reading that might not give `error`, if there is one.
+    pub(crate) fn fallback(&self, error: &Error) -> Option<Tracing> {
+        let tracing = self.contents.tracing;
+        if matches!(error, Error::Sql(_))
+            && !matches!(self.step, Step::Trace(_))
+            && self.query.plan.policy_first.is_some()
+        {
+            return (tracing != Tracing::PolicyFirst).then_some(Tracing::PolicyFirst);
+        }
         let is_derived = match self.step {
             Step::Partitions(_) | Step::Trace(_) => true,
             _ if *error == Error::Timeout => false,
             _ => self.partitioning().is_some() || self.target == Target::Gate,
         };
-        is_derived && self.contents.tracing == Tracing::On
+        (is_derived && tracing == Tracing::On).then_some(Tracing::Off)
     }
 
     fn partitioning(&self) -> Option<&Partitioning> {

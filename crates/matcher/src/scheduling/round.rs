@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use database::{Change, Commit, Identity, ResumeId, Row, Statement, Visibility};
+use database::{Change, Commit, ResumeId, Row, Session, Statement, Visibility};
 
 use super::read::Read;
 use crate::limits::Limits;
@@ -85,13 +85,13 @@ impl Round {
     }
 
     /// The statements of the next round trip. There are none once every read is complete.
-    pub fn statements(&mut self, limits: &Limits) -> Vec<(Option<Arc<Identity>>, Statement)> {
+    pub fn statements(&mut self, limits: &Limits) -> Vec<(Option<Arc<Session>>, Statement)> {
         let mut all = Vec::new();
         self.counts.clear();
         for read in &self.reads {
             let statements = read.statements(read.query.limits(limits));
             self.counts.push(statements.len());
-            all.extend(std::iter::repeat(read.identity()).zip(statements));
+            all.extend(std::iter::repeat(read.session()).zip(statements));
         }
         all
     }

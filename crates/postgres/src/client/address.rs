@@ -153,8 +153,8 @@ impl Address {
         self.seconds("connect_timeout", CONNECT_SECONDS)
     }
 
-    /// The value for `search_path`, if the URL selects a schema. Extensions are in `public`.
-    pub(crate) fn search_path(&self) -> Option<String> {
+    /// The schemas that precede the role's search path, if the URL selects one.
+    pub(crate) fn first_schemas(&self) -> Option<String> {
         Some(format!("{}, public", database::quote(self.get("schema")?)))
     }
 

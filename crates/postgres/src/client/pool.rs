@@ -40,22 +40,25 @@ pub(crate) fn settings(address: &Address, is_local: bool, more: &[(&str, &str)])
         ("log_parameter_max_length_on_error", "0"),
         ("jit", "off"),
     ];
-    let search_path = address.search_path();
-    let search_path = search_path.as_deref().map(|path| ("search_path", path));
     let call = |(name, value): &(&str, &str)| {
         format!("set_config('{name}', {}, {is_local}), ", literal(value))
     };
-    let calls: String = fixed
-        .iter()
-        .chain(more)
-        .chain(&search_path)
-        .map(call)
-        .collect();
+    let mut calls: String = fixed.iter().chain(more).map(call).collect();
+    calls.extend(extend_search_path(address, is_local).map(|call| call + ", "));
     // The last one stops abandoned statements, on the systems that support it.
     format!(
         "select from (select {calls} case when version() ~ 'linux|darwin|bsd' then \
          set_config('client_connection_check_interval', '1s', {is_local}) end) settings"
     )
+}
+
+/// Returns a call that adds the URL's schema to the search path, if it has one.
+pub(crate) fn extend_search_path(address: &Address, is_local: bool) -> Option<String> {
+    let schemas = literal(&address.first_schemas()?);
+    let own = "nullif(current_setting('search_path'), '')";
+    Some(format!(
+        "set_config('search_path', concat_ws(', ', {schemas}, {own}), {is_local})"
+    ))
 }
 
 /// Quotes a string, whatever the value of `standard_conforming_strings`.

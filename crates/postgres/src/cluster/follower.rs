@@ -172,10 +172,12 @@ impl Follower {
         loop {
             let record = self.next().await?;
             stream.update_targets(&mut decoder);
+            let mut previous = None;
             for message in record.transactions.iter().flat_map(|it| &it.messages) {
-                if !decoder.is_repeated(message) {
+                let is_from_postgres = previous.replace(message) == Some(message);
+                if is_from_postgres || !decoder.is_repeated(message) {
                     let event = decoder.decode(message, false);
-                    stream.handle(event, monitor).await?;
+                    stream.handle(event, decoder.xid(), monitor).await?;
                 }
             }
             stream.advance(record.to)?;

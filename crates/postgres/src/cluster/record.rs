@@ -33,6 +33,7 @@ pub struct Transaction {
     /// The position after it.
     pub seq: u64,
     /// From Begin to Commit, with a Relation message before the first change to each relation.
+    /// It stands twice if Postgres sent it in this transaction, as it does after DDL.
     pub messages: Vec<Vec<u8>>,
 }
 
@@ -111,7 +112,8 @@ impl Assembler {
                 let oid = body.u32()?;
                 self.relations.insert(oid, message.to_vec());
                 open.described.insert(oid);
-                open.messages.push((None, message.to_vec()));
+                open.messages
+                    .extend(std::iter::repeat_n((None, message.to_vec()), 2));
             }
             (b'I' | b'U' | b'D', Some(open)) => {
                 let oid = body.u32()?;

@@ -89,7 +89,11 @@ async fn a_locked_table_does_not_keep_a_connection() {
         assert_eq!(select(&db, query).await, Err(Error::Locked));
     }
     assert_eq!(db.describe("table t").await, Err(Error::Locked));
-    assert_eq!(db.reads("table t", &description).await, Err(Error::Locked));
+    assert_eq!(
+        db.reads(&database::Session::default(), "table t", &description)
+            .await,
+        Err(Error::Locked)
+    );
     assert_eq!(select(&db, PID).await, Ok(pid));
 }
 

@@ -126,8 +126,8 @@ impl Rows {
             return Ok(Vec::new());
         };
         let query = &example.query;
-        let identity = query.plan.inputs.identity(&example.inputs).map(Arc::new);
-        let statements = vec![(identity, self.explain_statement(&example))];
+        let session = query.plan.inputs.session(&example.inputs).map(Arc::new);
+        let statements = vec![(session, self.explain_statement(&example))];
         let _turn = self.0.turn(&query.lane, Caller::default()).await?;
         let read = async {
             let mut transaction = self.0.database.begin_read().await?;

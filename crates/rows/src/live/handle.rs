@@ -13,8 +13,10 @@ use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 use matcher::KeySecret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
-use sql::ParamClass;
+use sql::{ParamClass, Settings};
 use wire::ContentHash;
+
+use super::connection::SharedState;
 
 /// A handle has the oldest format that expresses it, so that older nodes of a cluster accept it
 /// unless they would overlook one of its restrictions.
@@ -35,6 +37,9 @@ pub(crate) struct Statement {
     pub(crate) refresh_ms: Option<u64>,
     pub(crate) search_path: Vec<String>,
     pub(crate) role: Option<String>,
+    /// Since format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) connection: Option<SharedState>,
 }
 
 /// Which result of a statement a handle grants, to whom, and for how long.
@@ -44,6 +49,13 @@ pub(crate) struct Grant {
     /// What row-level security sees.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub(crate) claims: Map<String, Json>,
+    /// The connection's settings that the statement reads. It is `Some` whenever the statement
+    /// has a `connection`. Since format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) settings: Option<Settings>,
+    /// A [digest](super::plan::resolution) of the tables that the statement's names stood for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tables: Option<u64>,
     /// `None` if it is public.
     pub(crate) user: Option<String>,
     /// `None` if it is for every tenant. Since format 2.
@@ -65,7 +77,11 @@ impl Grant {
     }
 
     const fn format(&self) -> u8 {
-        if self.tenant.is_some() { 2 } else { 1 }
+        if self.tenant.is_some() || self.settings.is_some() {
+            2
+        } else {
+            1
+        }
     }
 }
 
@@ -170,6 +186,7 @@ fn to_json(value: &impl Serialize) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use database::identity::Digest;
     use proptest::sample::Index;
     use serde_json::json;
 
@@ -178,6 +195,7 @@ mod tests {
     const SECRET: &str = "the secret of the handle fixture";
     const FORMAT_1: &str = include_str!("../../testdata/handle-1.txt");
     const FORMAT_2: &str = include_str!("../../testdata/handle-2.txt");
+    const WITH_CONNECTION: &str = include_str!("../../testdata/handle-2-connection.txt");
 
     fn contents() -> (Statement, Grant) {
         let params = vec![
@@ -195,11 +213,14 @@ mod tests {
             refresh_ms: Some(60_000),
             search_path: vec!["app".into()],
             role: Some("authenticated".into()),
+            connection: None,
         };
         let grant = Grant {
             params,
             claims: Map::from_iter([("sub".into(), json!("7"))]),
             user: Some("7".into()),
+            settings: None,
+            tables: None,
             tenant: None,
             expires: 1_800_000_000,
             issuer: Some(ContentHash::of(b"token").hex()),
@@ -217,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_handle_with_a_tenant_has_the_second_format() {
+    fn a_handle_with_a_tenant_has_the_second_format() {
         let key = HandleKey::new(SECRET);
         let (statement, mut grant) = key.open(FORMAT_2.trim()).unwrap();
         assert_eq!(grant.audience().to_string(), "tenant 4 acme subject 7");
@@ -228,6 +249,20 @@ mod tests {
         assert_eq!(format(&grant), 2);
         grant.tenant = None;
         assert_eq!(format(&grant), 1);
+    }
+
+    #[test]
+    fn the_second_format_keeps_the_state_of_a_connection() {
+        let key = HandleKey::new(SECRET);
+        let (statement, grant) = key.open(WITH_CONNECTION.trim()).unwrap();
+        let settings = json!({ "default_text_search_config": "pg_catalog.simple" });
+        assert_eq!(
+            json!(statement.connection),
+            json!({ "role": "member", "search_path": ["public"], "settings": settings })
+        );
+        assert_eq!(json!(grant.settings), json!({ "app.tenant": "a" }));
+        let tables = Digest::new().string(r#""public"."notes""#).finish();
+        assert_eq!((grant.tables, grant.format()), (Some(tables), 2));
     }
 
     proptest::proptest! {

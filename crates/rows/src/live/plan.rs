@@ -4,10 +4,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use auth::Claims;
+use database::identity::Digest;
 use database::{Catalog, Error};
 use matcher::{Caller, ERROR_GRACE, OutputGuard, Query, QueryKind, RecordOrigin};
 use source::{Code, Fault, RETRY_SOON};
-use sql::{Options, PlanError, Planner, Posted, Values};
+use sql::{Options, PlanError, Planner, Posted, QueryPlan, Settings, Values};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
@@ -70,15 +71,36 @@ pub(super) fn acquire(
     query: &Arc<Query>,
     grant: &Grant,
 ) -> Result<(OutputGuard, bool), Fault> {
+    if grant
+        .tables
+        .is_some_and(|tables| Some(tables) != resolution(query))
+    {
+        return Err(Code::QueryFailed.into());
+    }
     let names = (1..).map(|number| format!("${number}"));
     let params = names.zip(grant.params.iter().cloned()).collect();
     let claims = Claims::new(grant.claims.clone(), None);
     let inputs = query
         .plan
         .inputs
-        .bind(&claims, &params)
+        .bind_with(
+            &claims,
+            &params,
+            grant.settings.as_ref().unwrap_or(&Settings::new()),
+        )
         .map_err(fault::unbound)?;
     shared.acquire(query, inputs, Caller::user(&grant.audience()))
+}
+
+/// A digest of the tables that the search path has found for a posted statement, if there are any.
+///
+/// The backend has authorised those tables. After `drop schema acme`, the name `users` can stand
+/// for `public.users`, which a handle for `acme.users` must not reach.
+pub(super) fn resolution(query: &Query) -> Option<u64> {
+    let ids = &query.plan.unqualified_tables;
+    let mut names = Vec::from_iter(ids.iter().map(|id| query.catalog.tables[*id].sql_name()));
+    names.sort();
+    (!names.is_empty()).then(|| Digest::new().string(&names.join(",")).finish())
 }
 
 /// Plans a statement that has results again, or ends their subscriptions.
@@ -130,7 +152,16 @@ async fn plan_in_turn(
         shared.plans(|plans, matcher| plans.make_room_for(matcher, name))?;
         let failure = match plan_and_cover(shared, statement, &mut guard).await {
             Ok(planned) => {
-                shared.plans(|plans, matcher| plans.add(matcher, planned.clone()));
+                shared.plans(|plans, matcher| {
+                    let last = plans.posted.last(name);
+                    if last
+                        .is_some_and(|last| resolution(&last.query) != resolution(&planned.query))
+                    {
+                        let fault = Code::QueryFailed.into();
+                        plans.retire(matcher, |query| query.name == name, &fault);
+                    }
+                    plans.add(matcher, planned.clone());
+                });
                 return Ok(planned);
             }
             Err(Failure::Database(_)) if !shared.matcher(|matcher| matcher.is_running()) => {
@@ -184,24 +215,14 @@ async fn plan(
     statement: &Statement,
     catalog: Arc<Catalog>,
 ) -> Result<Query, Failure> {
-    let allowed_tables = tables::allowed(&shared.config.borrow().live_tables, &catalog);
-    let options = Options {
-        values: Values::Json,
-        follows_clock: statement.refresh_ms.is_some(),
-        role: statement.role.as_deref(),
-        posted: Some(Posted {
-            params: &statement.params,
-            search_path: &statement.search_path,
-            allowed_tables: &allowed_tables,
-        }),
-        ..Options::default()
-    };
-    let planner = Planner::new(&*shared.database, &catalog, shared.limits.result_rows);
-    let mut plan = planner
-        .with(options)
-        .query(&statement.sql, "true", statement.key.as_deref())
+    let mut plan = plan_for_connection(shared, statement, &catalog)
         .await
         .map_err(|error| Failure::new(error, &catalog))?;
+    if statement.connection.is_none() {
+        for warning in &plan.warnings {
+            warn!("in a posted statement, {warning}");
+        }
+    }
     plan.record_table = None;
     let secret = shared
         .handle_keys()
@@ -220,6 +241,55 @@ async fn plan(
     })
 }
 
+/// Assumes the role of the application's connection only where that changes the rows, because
+/// a plan without a role can be incremental, and is shared among users.
+async fn plan_for_connection(
+    shared: &Shared,
+    statement: &Statement,
+    catalog: &Catalog,
+) -> Result<QueryPlan, PlanError> {
+    let allowed_tables = tables::allowed(&shared.config.borrow().live_tables, catalog);
+    let settings = shared.config.borrow().settings.clone();
+    let connection = statement.connection.clone().unwrap_or_default();
+    let session = connection.session(&statement.search_path, catalog);
+    let posted = Posted {
+        params: &statement.params,
+        search_path: if statement.search_path.is_empty() {
+            &connection.search_path
+        } else {
+            &statement.search_path
+        },
+        session: &session,
+        stated_role: connection.role.as_deref(),
+        allowed_tables: &allowed_tables,
+    };
+    let plan_as = |role| {
+        let options = Options {
+            values: Values::Json,
+            follows_clock: statement.refresh_ms.is_some(),
+            role,
+            settings: Some(&settings),
+            posted: Some(posted),
+            ..Options::default()
+        };
+        let planner = Planner::new(&*shared.database, catalog, shared.limits.result_rows);
+        Box::pin(
+            planner
+                .with(options)
+                .query(&statement.sql, "true", statement.key.as_deref()),
+        )
+    };
+    let outcome = plan_as(statement.role.as_deref()).await;
+    let role = session.role.as_deref();
+    match outcome {
+        _ if statement.role.is_some() || role.is_none() => outcome,
+        Ok(plan) if plan.audit.is_filtered => plan_as(role).await,
+        // Only under a role can a statement call functions such as `auth.uid()`.
+        Err(error @ PlanError::Invalid(..)) => plan_as(role).await.or(Err(error)),
+        outcome => outcome,
+    }
+}
+
 /// Refuses a statement unless all that it reads is known and allowed.
 fn check(shared: &Shared, statement: &Statement, query: &Query) -> Result<(), Fault> {
     let plan = &query.plan;
@@ -228,12 +298,16 @@ fn check(shared: &Shared, statement: &Statement, query: &Query) -> Result<(), Fa
         &plan.source_tables,
         &query.catalog,
     )?;
+    let stated_role = statement
+        .connection
+        .as_ref()
+        .and_then(|state| state.role.as_ref());
+    let has_role = statement.role.is_some() || stated_role.is_some();
     let mut tables = plan.tables().map(|id| &query.catalog.tables[id]);
-    let detail = if let Some(table) =
-        tables.find(|table| table.has_row_security && statement.role.is_none())
-    {
+    let detail = if let Some(table) = tables.find(|table| table.has_row_security && !has_role) {
         format!(
-            "`{}` has row-level security; pass the `role` and `claims` to read it with",
+            "`{}` has row-level security; pass the `role` and `claims` to read it with, or the \
+             application's own role as `connection.role`",
             table.name
         )
     } else if let Some(cause) = &plan.audit.fallback {

@@ -212,6 +212,11 @@ impl Rows {
         statement.connection = state;
         let (planned, warnings) =
             clock::planned(&self.0, statement, &mut grant.params, now).await?;
+        // Otherwise a backend that forgot the role would take every row for the user's.
+        if has_own_claims && !planned.query.plan.inputs.has_caller_session() {
+            let detail = "`claims` are for row-level security, and need a `role`";
+            return Err(Fault::detailed(Code::BadBody, detail));
+        }
         grant.tables = plan::resolution(&planned.query);
         if let Some(connection) = &connection {
             connection.check_local_time(&planned.query, &grant.params)?;
@@ -280,8 +285,6 @@ impl LiveRequest {
             .is_some_and(|ttl_s| !(1..=TTL_MAX_S).contains(&ttl_s))
         {
             Err(format!("`ttl_s` must be from 1 to {TTL_MAX_S}"))
-        } else if self.claims.is_some() && self.role.is_none() && self.connection.is_none() {
-            Err("`claims` are for row-level security, and need a `role`".into())
         } else {
             Ok(())
         }

@@ -12,7 +12,8 @@ use sql::{Encoding, Options, PlanError, Planner, QueryPlan};
 use tokio::time::{Instant, sleep};
 use wire::{ChannelScope, is_channel_name};
 
-use super::{Mutation, Problem, Schema, placeholder};
+use super::names::names;
+use super::{Mutation, Pins, Problem, Schema, placeholder};
 use crate::config::{ChannelSpec, Config, EntitySpec, MutationSpec, PublishSpec, QuerySpec};
 use crate::live::tables;
 use crate::shape::ShapeEntity;
@@ -44,7 +45,8 @@ impl Schema {
         config: &Config,
         limits: &Limits,
     ) -> Result<Self, Error> {
-        Self::plan(database, database.catalog().await?.into(), config, limits).await
+        let catalog = database.catalog().await?.into();
+        Self::plan(database, catalog, config, limits, None).await
     }
 
     /// Like [`load_unlocked`](Self::load_unlocked), with a catalog that was already read.
@@ -53,6 +55,7 @@ impl Schema {
         catalog: Arc<Catalog>,
         config: &Config,
         limits: &Limits,
+        pins: Option<&Pins>,
     ) -> Result<Self, Error> {
         let unusable = config
             .live_tables
@@ -86,6 +89,7 @@ impl Schema {
             database,
             config,
             limits,
+            pins,
         };
         for (name, spec) in &config.entities {
             let result = loader.entity(name, spec).await;
@@ -126,6 +130,7 @@ struct Loader<'a> {
     database: &'a dyn Database,
     config: &'a Config,
     limits: &'a Limits,
+    pins: Option<&'a Pins>,
 }
 
 impl Loader<'_> {
@@ -184,7 +189,10 @@ impl Loader<'_> {
             let planned =
                 ShapeEntity::plan(name, policy, table, catalog, self.database, self.limits);
             let shape = planned.await.map_err(|error| error.at("shape"))?;
-            self.follow(&format!("the shape `{name}`"), &shape.plan);
+            let subject = format!("the shape `{name}`");
+            let texts = [spec.table.as_deref().unwrap_or(name), policy.as_str()];
+            let followed = self.follow(&subject, &texts, &shape.plan).await;
+            followed.map_err(|error| error.at("shape"))?;
             self.schema.shapes.push(Arc::new(shape));
         }
         Ok(())
@@ -207,6 +215,7 @@ impl Loader<'_> {
             follows_clock: spec.refresh.is_some(),
             reads: spec.reads.as_deref(),
             types: spec.types.as_ref(),
+            settings: Some(&self.config.settings),
             role: spec.row_security.as_deref(),
             ..Options::default()
         };
@@ -225,12 +234,14 @@ impl Loader<'_> {
         let record_type = plan
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
-        self.follow(&format!("the query `{name}`"), &plan);
+        let subject = format!("the query `{name}`");
+        let texts = [&*spec.sql, spec.policy.as_deref().unwrap_or_default()];
+        self.follow(&subject, &texts, &plan).await?;
         let is_persistent = self.is_persistent(&plan);
         let is_key_hidden = plan.is_key_hidden();
         let key_secret = self.config.key_secret.clone().filter(|_| is_key_hidden);
         if is_key_hidden && !spec.is_ad_hoc {
-            self.warn_of_key(&format!("the query `{name}`"));
+            self.warn_of_key(&subject);
         }
         let definition = definition_digest(spec, &record_type, &plan, key_secret.as_ref());
         let meaning = QuerySpec {
@@ -253,22 +264,44 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Adds what `plan` reads to the change stream.
-    fn follow(&mut self, subject: &str, plan: &QueryPlan) {
+    /// Reports a plan's `warnings`, and checks its `names` against the pins of these `texts`.
+    async fn review(
+        &mut self,
+        subject: &str,
+        texts: &[&str],
+        names: &BTreeSet<String>,
+        warnings: &BTreeSet<String>,
+    ) -> Result<(), PlanError> {
+        if let Some(pins) = self.pins {
+            pins.check(subject, texts, names).await?;
+        }
+        let warnings = warnings
+            .iter()
+            .map(|warning| format!("{subject}: {warning}"));
+        self.schema.warnings.extend(warnings);
+        Ok(())
+    }
+
+    /// Reviews `plan`, and adds what it reads to the change stream.
+    async fn follow(
+        &mut self,
+        subject: &str,
+        texts: &[&str],
+        plan: &QueryPlan,
+    ) -> Result<(), PlanError> {
+        self.review(subject, texts, &plan.resolved_names, &plan.warnings)
+            .await?;
         self.schema.capture.tables.extend(plan.tables());
         self.schema
             .capture
             .names
             .extend(plan.audit.names.iter().cloned());
+        if plan.inputs.role().is_none() {
+            let ids = plan.source_tables.iter().copied();
+            self.schema.warn_of_bypass(subject, ids, self.config);
+        }
         if let Some(reason) = &plan.audit.fallback {
             tracing::info!("{subject} is read again after every change to its tables: {reason}");
-        }
-        if !plan.movable_columns.is_empty() {
-            self.schema.warnings.push(format!(
-                "the policy of {subject} would follow a column that a migration moves to another \
-                 table of the join; write `{}`",
-                plan.movable_columns.join("` and `")
-            ));
         }
         let unconfirmed = "Postgres cannot be asked what a query reads, so tables behind your own \
             operators and casts are not noticed; let the role create temporary functions (TEMP)"
@@ -276,6 +309,7 @@ impl Loader<'_> {
         if !plan.audit.is_confirmed && !self.schema.warnings.contains(&unconfirmed) {
             self.schema.warnings.push(unconfirmed);
         }
+        Ok(())
     }
 
     fn warn_of_key(&mut self, subject: &str) {
@@ -398,15 +432,7 @@ impl Loader<'_> {
                     .at("params"),
             );
         }
-        let action = spec.action.as_ref().map(|url| {
-            let url = url
-                .parse()
-                .ok()
-                .filter(|it: &http::Uri| matches!(it.scheme_str(), Some("http" | "https")));
-            url.ok_or_else(|| {
-                PlanError::malformed("expected an http:// or https:// URL").at("action")
-            })
-        });
+        let action = spec.action.as_deref().map(action_url);
         let planner = Planner::new(
             self.database,
             &self.schema.capture.catalog,
@@ -425,10 +451,17 @@ impl Loader<'_> {
                 &self.schema.exposed,
             )
             .await?;
+        let subject = format!("the mutation `{name}`");
+        let texts = Vec::from_iter(spec.policy.as_deref());
+        self.review(&subject, &texts, &plan.resolved_names, &plan.warnings)
+            .await?;
         let mut returned = plan.steps.iter().flat_map(|step| &step.returning);
         if returned.any(|returning| returning.is_key_hidden) {
-            self.warn_of_key(&format!("the mutation `{name}`"));
+            self.warn_of_key(&subject);
         }
+        let written = plan.steps.iter().flat_map(|step| &step.returning);
+        let ids = written.map(|returning| returning.table);
+        self.schema.warn_of_bypass(&subject, ids, self.config);
         let mut publish = Vec::new();
         for spec in &spec.publish {
             let scope = self
@@ -474,6 +507,12 @@ impl Loader<'_> {
             false => Err(format!("add \"{event}\" to `channels.{name}.events`")),
         }
     }
+}
+
+fn action_url(text: &str) -> Result<http::Uri, PlanError> {
+    let is_http = |url: &http::Uri| matches!(url.scheme_str(), Some("http" | "https"));
+    let url = text.parse().ok().filter(is_http);
+    url.ok_or_else(|| PlanError::malformed("expected an http:// or https:// URL").at("action"))
 }
 
 fn check_name(name: &str) -> Result<(), PlanError> {
@@ -529,46 +568,6 @@ fn policy(text: Option<&str>) -> Result<&str, PlanError> {
         || PlanError::malformed("a policy is required; `policy = \"true\"` allows everyone");
     text.filter(|it| !it.trim().is_empty())
         .ok_or_else(|| missing().at("policy"))
-}
-
-/// Every name in `config` that may be a table's.
-fn names(config: &Config, catalog: &Catalog) -> BTreeSet<String> {
-    let entities = config
-        .entities
-        .iter()
-        .map(|(name, it)| it.table.as_ref().unwrap_or(name));
-    let tables = entities.chain(config.channels.values().flat_map(|it| &it.records));
-    let tables = tables.chain(
-        config
-            .queries
-            .values()
-            .flat_map(|spec| spec.reads.iter().flatten()),
-    );
-    let queries = config
-        .queries
-        .values()
-        .flat_map(|it| it.policy.iter().chain([&it.sql]));
-    let mutations = config
-        .mutations
-        .values()
-        .flat_map(|it| it.sql.iter().flatten().chain(&it.policy));
-    let shapes = config.entities.values().flat_map(|it| &it.shape);
-    let channels = config
-        .channels
-        .values()
-        .flat_map(|spec| spec.policies.values());
-    let mut names = BTreeSet::new();
-    for text in tables
-        .clone()
-        .chain(queries)
-        .chain(mutations)
-        .chain(shapes)
-        .chain(channels)
-    {
-        sql::names(catalog, text, &mut names);
-    }
-    names.extend(tables.map(|it| it.to_ascii_lowercase()));
-    names
 }
 
 #[cfg(test)]

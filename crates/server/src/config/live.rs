@@ -16,6 +16,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "live",
+        "accept_other_databases",
+        Kind::Flag(|settings| &mut settings.live.accepts_other_databases),
+        "Accept statements from connections to another database, such as a logical replica of the \
+         one in `database.url`.",
+    ),
+    key(
+        "live",
         "secret",
         Kind::Secret(|settings| &mut settings.live.secret),
         "Encrypts handles. A cluster needs the same one on every node; a single server generates \
@@ -32,6 +39,7 @@ pub(super) const KEYS: &[Key] = &[
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LiveSettings {
     pub(super) tables: Vec<String>,
+    pub(super) accepts_other_databases: bool,
     secret: Option<Secret>,
     previous_secret: Option<Secret>,
 }

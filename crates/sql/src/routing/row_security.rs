@@ -73,10 +73,10 @@ impl Planner<'_> {
     /// Selects `sql`, if it has the type of `column` and depends on nothing but the caller.
     async fn claim(&mut self, sql: &str, column: &Column) -> Result<Template, PlanError> {
         let template = self.constant(sql, column).await?;
-        let role = self.options.role.unwrap_or_default();
+        let session = self.session_as(self.options.role);
         let reads = self
             .database
-            .reads_as(role, &template.sql, &Description::default())
+            .reads_as(&session, &template.sql, &Description::default())
             .await;
         let reads = reads.map_err(PlanError::from_database)?.statement;
         if !reads.relations.is_empty() || !reads.calls.is_empty() {

@@ -85,6 +85,20 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "database",
+        "settings",
+        Kind::Map(|settings| &mut settings.row_security.settings),
+        "Postgres: the claims that fill settings which row policies read, such as \
+         `{ \"app.tenant\" = \"claims.org\" }`. With `\"\"`, a setting stays unset.",
+    ),
+    key(
+        "database",
+        "bypass_row_security",
+        Kind::List(|settings| &mut settings.row_security.bypassed_tables),
+        "Postgres: the tables whose row policies declarations can bypass without a warning, written \
+         as in `live.tables`.",
+    ),
+    key(
+        "database",
         "values",
         Kind::Values(|s| &mut s.database_values),
         "With `json`, Postgres arrays are sent as JSON arrays, Postgres timestamps as RFC 3339, \

@@ -243,14 +243,15 @@ def test_init_selects_json_values(app):
 @only("postgres")
 def test_init_writes_no_query_for_a_table_with_row_security(app):
     app.sql("""create table open (id int primary key);
-        create table closed (id int primary key);
+        create table closed (id int primary key) partition by range (id);
+        create table closed_part partition of closed default;
         create view shown as select * from closed;
         alter table closed enable row level security""")
     code, output = app.run("init", "--database", app.database, "--json")
     assert code == 0, output
     report = json.loads(output)
     assert report["queries"] == ["open"]
-    assert any("row-level security: closed;" in warning for warning in report["warnings"])
+    assert any("row-level security: closed, closed_part;" in warning for warning in report["warnings"])
     assert "closed: has row-level security" in (app.folder / "tidings.toml").read_text()
 
 

@@ -163,7 +163,7 @@ def test_no_plan_or_setting_passes_to_the_next_caller(app, role):
         insert into notes values (1, 1, 'ann'), (2, 1, 'bob')""")
     sql = "select owner, team from notes order by id"
     everything = f'[queries.everything]\nsql = "{sql}"\npolicy = "true"\n'
-    app.expected_warnings.append(KEY_IS_SENT)
+    app.expected_warnings += [KEY_IS_SENT, "`everything` bypasses the row-level security"]
     start(app, declare("notes", sql, role) + "reads = []\n" + everything)
     clients = [Client(app, "notes", sub=user) for user in ("ann", "bob")]
     for team in range(8):
@@ -187,7 +187,7 @@ def test_what_would_bypass_the_policies_or_go_stale_is_refused(app, role):
         "generic(id)": "`generic()` may read tables",
         "mislabelled()": "`mislabelled()` may read tables",
         "now() > '2020-01-01'": "reads the clock",
-        "current_setting('app.tenant') = auth.uid()": "`current_setting()` can change",
+        "current_setting('app.tenant') = auth.uid()": "reads the setting `app.tenant`",
     }
     for index, policy in enumerate(causes):
         app.sql(f"""create table t{index} (id int primary key); grant select on t{index} to {role};
@@ -198,8 +198,8 @@ def test_what_would_bypass_the_policies_or_go_stale_is_refused(app, role):
         *((f"t{index}", role, cause) for index, cause in enumerate(causes.values())),
         ("tasks", "none", "does not exist"),
         ("tasks", "app", "BYPASSRLS"),
-        ("members", f"{role}_owner", "FORCE ROW LEVEL SECURITY"),
-        ("auth.bans", role, "GRANT SELECT ON auth.bans"),
+        ("members", f"{role}_owner", "which owns the table"),
+        ("auth.bans", role, "cannot read auth.bans"),
         ("teams where mislabelled()", None, "IMMUTABLE"),
     ]:
         response = backend.post(f"select id from {table}", role=caller)

@@ -226,8 +226,7 @@ def test_the_connections_schema_and_role_apply(app, session, live, rows_of):
     session.execute(sa.text("set local search_path = acme, public"))
     assert rows_of(live(people)) == [{"login": "of acme"}]
 
-    with pytest.raises(tidings.ApiError, match="row-level security"):
-        live(ids)
+    assert rows_of(live(ids)) == result(session, ids), "the connection's role is exempt"
     session.execute(sa.text(f"set local role {role}"))
     session.execute(sa.text(SET_CLAIMS))
     assert {row["project"] for row in rows_of(live(issues(Issue.project)))} == {2}

@@ -259,9 +259,7 @@ fn gated_joins_equal_the_database_through_revocations_resumes_and_the_loss_of_th
     }
 }
 
-#[test]
-fn a_handle_resumes_on_nodes_that_have_not_used_its_table() {
-    let (mut oracle, cluster) = start();
+fn add_sql_token(cluster: &Cluster) -> String {
     let tokens = cluster.directory.path().join("tokens.toml");
     let config = fs::read_to_string(cluster.config()).unwrap();
     fs::write(
@@ -269,9 +267,43 @@ fn a_handle_resumes_on_nodes_that_have_not_used_its_table() {
         format!("auth.tokens = {tokens:?}\n{config}"),
     )
     .unwrap();
-    let (succeeded, output) = run(&cluster, "token add --sql");
+    let (succeeded, output) = run(cluster, "token add --sql");
     assert!(succeeded, "{output}");
-    let token = output.lines().next().unwrap();
+    output.lines().next().unwrap().to_owned()
+}
+
+#[test]
+fn no_row_is_delivered_after_row_security_is_enabled() {
+    let (oracle, cluster) = start();
+    let token = add_sql_token(&cluster);
+    let _leader = start_leader(&cluster);
+    let node = cluster.node_with("follower", &[], &[]);
+    node.expect_warnings(&["a posted statement no longer fits"]);
+    let body = json!({ "sql": "select id from notes", "public": true }).to_string();
+    let (_, body) = node.web("POST", "/v1/live", &token, &body).unwrap();
+    let response: Value = serde_json::from_str(&body).unwrap();
+    let scope = format!("live:{}", response["handle"].as_str().unwrap());
+    let mut stream = Ndjson::open(node.http(), &scope, cursor_of(&response).as_ref()).unwrap();
+    let mut next_frame = || {
+        let mut frame = None;
+        wait_for("a frame", || {
+            frame = stream.poll().unwrap().filter(|frame| frame["op"] != "beat");
+            frame.is_some()
+        });
+        frame.unwrap().to_string()
+    };
+    oracle.postgres.sql("insert into notes values (1)");
+    assert!(next_frame().contains("patch"));
+    let migration = "alter table notes enable row level security; insert into notes values (2)";
+    oracle.postgres.sql(migration);
+    let frame = next_frame();
+    assert!(frame.contains("query-failed"), "{frame}");
+}
+
+#[test]
+fn a_handle_resumes_on_nodes_that_have_not_used_its_table() {
+    let (mut oracle, cluster) = start();
+    let token = &add_sql_token(&cluster);
     let mut leader = start_leader(&cluster);
     let [issuer, other] = ["issuer", "other"].map(|name| cluster.node_with(name, &[], &[]));
 

@@ -1,0 +1,229 @@
+//! The session in which a statement is planned and read.
+//!
+//! A policy or a function can read settings. Each of them becomes an input, so callers with other
+//! values get other results. With `"app.tenant" = "claims.org"` in `database.settings`:
+//!
+//! ```text
+//! the policy reads           its value
+//! request.jwt.claims         all claims, as JSON
+//! request.jwt.claim.plan     the claim `plan`
+//! app.tenant                 that on the backend's connection, or else the claim `org`
+//! app.region                 that on the backend's connection, or else the caller is refused
+//! ```
+//!
+//! A missing value is an error, because many policies take NULL to mean "every tenant".
+
+use std::collections::BTreeMap;
+
+use auth::Claims;
+use database::{Description, Error, Reads, Row, Session, SettingUse, Value};
+use serde_json::{Map, Value as Json};
+
+use crate::input::{BindError, Inputs, Source};
+use crate::planner::Planner;
+
+const CLAIMS_PREFIX: &str = "request.jwt.";
+const CLAIM_PREFIX: &str = "request.jwt.claim.";
+
+/// The settings of an application's connection by name, with `None` for one that is not set.
+pub type Settings = BTreeMap<String, Option<String>>;
+
+/// A setting that a statement reads.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Setting {
+    pub(crate) name: String,
+    fallback: Fallback,
+}
+
+/// What applies if the application's connection has no value.
+#[derive(Clone, Debug, PartialEq)]
+enum Fallback {
+    /// The claim at this path, which the caller must have.
+    Claim(String),
+    Unset,
+    Refuse,
+}
+
+impl Setting {
+    /// Returns text, or null to leave the setting as it is.
+    pub(crate) fn value(&self, claims: &Claims, settings: &Settings) -> Result<Json, BindError> {
+        let name = &self.name;
+        let stated = settings.get(name);
+        if let Some(Some(value)) = stated {
+            return Ok(value.as_str().into());
+        }
+        match &self.fallback {
+            Fallback::Claim(path) if let Some(value) = claim(claims.members(), path) => {
+                Ok(value.into())
+            }
+            _ if stated.is_some() => Ok(Json::Null),
+            Fallback::Unset => Ok(Json::Null),
+            Fallback::Claim(path) => Err(BindError::Claim(format!(
+                "`claims.{path}` is required, because it fills the setting `{name}`"
+            ))),
+            Fallback::Refuse => Err(BindError::Param(unfilled(name))),
+        }
+    }
+}
+
+impl Inputs {
+    /// The names of the settings that the statement reads.
+    pub fn settings(&self) -> impl Iterator<Item = &str> {
+        self.all.iter().filter_map(|input| match &input.source {
+            Source::Setting(setting) => Some(setting.name.as_str()),
+            _ => None,
+        })
+    }
+
+    /// True if callers read with a role or settings of their own, and so cannot share rows.
+    pub fn has_caller_session(&self) -> bool {
+        self.role().is_some() || self.settings().next().is_some()
+    }
+
+    /// The session in which the database must read, unless it is our own.
+    pub fn session(&self, bound: &[Row]) -> Option<Session> {
+        let mut session = self.shared_session.clone();
+        for (input, values) in self.all.iter().zip(bound) {
+            match (&input.source, &values[..]) {
+                (Source::Identity(role), [Value::Text(claims)]) => {
+                    session.role = Some(role.clone());
+                    session.caller_settings = claim_settings(role, claims);
+                }
+                (Source::Identity(_), _) => unreachable!("claims are bound as text"),
+                (Source::Setting(setting), [Value::Text(value)]) => {
+                    let settings = &mut session.caller_settings;
+                    settings.insert(setting.name.clone(), value.to_string());
+                }
+                _ => {}
+            }
+        }
+        (!session.is_empty()).then_some(session)
+    }
+}
+
+impl Planner<'_> {
+    /// The session that all callers share, with `role`.
+    pub(crate) fn session_as(&self, role: Option<&str>) -> Session {
+        Session {
+            role: role.map(str::to_owned),
+            ..self.inputs.shared_session.clone()
+        }
+    }
+
+    pub(crate) async fn describe(&self, sql: &str) -> Result<Description, Error> {
+        let session = &self.inputs.shared_session;
+        self.database.describe_in(session, sql).await
+    }
+
+    /// Adds an input for each setting that the statement or its row policies read.
+    pub(crate) fn add_settings(
+        &mut self,
+        statement: &Reads,
+        policies: &Reads,
+    ) -> Result<(), String> {
+        let mut settings = policies.settings.clone();
+        for (name, &usage) in &statement.settings {
+            // Its rows could disclose a secret that the database keeps in a setting.
+            if usage == SettingUse::Expression && !is_filled_by_claims(name) {
+                return Err(format!(
+                    "only a row policy can read the setting `{name}`; pass the value as a parameter"
+                ));
+            }
+            let strongest = settings.entry(name.clone()).or_insert(usage);
+            *strongest = usage.max(*strongest);
+        }
+        let is_posted = self.options.posted.is_some();
+        for (name, usage) in settings {
+            let mut configured = self.options.settings.into_iter().flatten();
+            let fallback = match configured.find(|(key, _)| key.eq_ignore_ascii_case(&name)) {
+                Some((_, source)) => match source.strip_prefix("claims.") {
+                    Some(path) => Fallback::Claim(path.to_owned()),
+                    None => Fallback::Unset,
+                },
+                None if is_filled_by_claims(&name) && self.options.role.is_some() => {
+                    if !is_posted {
+                        continue;
+                    }
+                    Fallback::Unset
+                }
+                None if usage == SettingUse::Optional => {
+                    self.warnings.insert(unfilled(&name));
+                    Fallback::Unset
+                }
+                None if is_posted => Fallback::Refuse,
+                None if self.options.settings.is_some() => return Err(unfilled(&name)),
+                None => {
+                    return Err(format!(
+                        "a function reads the setting `{name}`, which only a query can fill; use \
+                         a claim in its place"
+                    ));
+                }
+            };
+            let index = self.inputs.add(Source::Setting(Setting { name, fallback }));
+            self.inputs.all[index].is_bound = true;
+        }
+        Ok(())
+    }
+}
+
+fn unfilled(name: &str) -> String {
+    format!(
+        "a policy or a function reads the setting `{name}`, which has no value for the caller; in \
+         `database.settings`, write \"{name}\" = \"claims.NAME\", or \"{name}\" = \"\" to leave it \
+         unset"
+    )
+}
+
+/// True for the names that [`claim_settings`] can return.
+fn is_filled_by_claims(name: &str) -> bool {
+    let single = name.strip_prefix(CLAIM_PREFIX);
+    single.is_some_and(|claim| !claim.contains('.'))
+        || matches!(name.strip_prefix(CLAIMS_PREFIX), Some("claims" | "claim"))
+}
+
+/// The settings in which PostgREST passes claims, in its current and in its older form.
+fn claim_settings(role: &str, json: &str) -> BTreeMap<String, String> {
+    let defaults = [("sub", ""), ("email", ""), ("role", role)];
+    let defaults =
+        defaults.map(|(name, value)| (format!("{CLAIM_PREFIX}{name}"), value.to_owned()));
+    let mut settings = BTreeMap::from(defaults);
+    settings.extend(
+        ["claims", "claim"].map(|name| (format!("{CLAIMS_PREFIX}{name}"), json.to_owned())),
+    );
+    let claims: Map<String, Json> = serde_json::from_str(json).unwrap_or_default();
+    let mut members = Vec::from_iter(claims.iter().filter(|(name, _)| is_identifier(name)));
+    // Settings ignore case, and `Sub` must not replace `sub`.
+    members.sort_by_key(|(name, _)| !name.contains(|letter: char| letter.is_ascii_uppercase()));
+    settings.extend(members.into_iter().filter_map(|(name, value)| {
+        let name = format!("{CLAIM_PREFIX}{}", name.to_ascii_lowercase());
+        Some((name, setting_text(value)?))
+    }));
+    settings
+}
+
+/// Postgres refuses to set any other name.
+fn is_identifier(name: &str) -> bool {
+    let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_';
+    name.starts_with(is_letter)
+        && name
+            .chars()
+            .all(|next| is_letter(next) || next.is_ascii_digit())
+}
+
+/// The claim of this name, or else the member at this path. Policies take empty text for none.
+fn claim(claims: &Map<String, Json>, path: &str) -> Option<String> {
+    let nested = || {
+        let mut names = path.split('.');
+        let root = claims.get(names.next()?)?;
+        names.try_fold(root, |json, name| json.get(name))
+    };
+    setting_text(claims.get(path).or_else(nested)?).filter(|text| !text.is_empty())
+}
+
+fn setting_text(value: &Json) -> Option<String> {
+    match value {
+        Json::Null => None,
+        Json::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}
