@@ -15,6 +15,8 @@ pub struct Reads {
     pub immutable_readers: BTreeSet<String>,
     /// The custom settings that `current_setting` reads, such as `app.tenant`, in lower case.
     pub settings: BTreeMap<String, SettingUse>,
+    /// Those of them that are read in a way that can tell an unset setting from an empty one.
+    pub null_sensitive_settings: BTreeSet<String>,
     /// True if row policies would apply to the role of the session.
     pub is_filtered: bool,
 }

@@ -132,7 +132,7 @@ where not is_immutable or tree ~ ':relid [1-9]' or prosrc ~* '\mexecute\M' or ex
 
 /// The custom settings that are read in source text, by the functions whose bodies were not
 /// followed and by those that they appear to call. It leaves out what they set themselves, and
-/// says whether a setting is [optional](SettingUse::Optional).
+/// says whether a setting is [optional](SettingUse::Optional), and whether NULL can matter.
 const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
     select id from object where class = 'pg_proc' and id >= 16384 and body is null
         and id <> 'pg_temp._tidings_probe'::regproc::oid
@@ -147,12 +147,14 @@ const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
     from callee join pg_proc p using (oid) where not exists (
         select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
 )
-select lower(found[1]),
-    bool_and(found[2] is not null or coalesce(current_setting(found[1], true), '') <> '')
-from source, regexp_matches(code, 'current_setting\s*\(\s*''(\w+\.[\w.]+)''[^)]*\)(?:::\w+)?'
+select lower(found[2]),
+    bool_and(found[3] is not null or coalesce(current_setting(found[2], true), '') <> ''),
+    bool_or(found[1] is null and found[3] is null)
+from source, regexp_matches(code,
+    '(nullif\s*\(\s*)?current_setting\s*\(\s*''(\w+\.[\w.]+)''[^)]*\)(?:::\w+)?'
     || '(\s*=\s*''(?:on|true|1)'')?', 'gi') found
 where not exists (select from source
-    where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[1] || '\M'))
+    where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[2] || '\M'))
 group by 1"#;
 
 /// The schemas in `$1` that could change what the statement's names mean, but that Postgres skips
@@ -277,7 +279,11 @@ pub(crate) async fn summarize(
         } else {
             SettingUse::Source
         };
-        reads.settings.insert(row.text(0).to_owned(), usage);
+        let name = row.text(0).to_owned();
+        reads
+            .null_sensitive_settings
+            .extend(row.flag(2).then(|| name.clone()));
+        reads.settings.insert(name, usage);
     }
     Ok(reads)
 }

@@ -93,8 +93,9 @@ with recursive step (class, id, attribute, in_view, in_policy, caller, reader, p
     regexp_replace(whole_tree, 'IDENTITY', '', 'g') tree, lateral (
         USED
         union all
-        select 'setting ' || found[1] collate "default", 0, 0
-        from regexp_matches(whole_tree, 'IDENTITY', 'g') found where found[1] is not null
+        select 'setting ' || found[2] collate "default", (found[1] is null)::int::oid, 0
+        from regexp_matches(whole_tree, '(EQUALITY)?(?:IDENTITY)', 'g') found
+        where found[2] is not null
     ) used
 )"#;
 
@@ -105,8 +106,15 @@ const IDENTITY: &str = concat!(
     r"\[ (?:-?\d+ ){4}((?:-?\d+ )+46 (?:-?\d+ )+)\]"
 );
 
-/// The bytes of each name that [`IDENTITY`] has captured.
-const SETTINGS: &str = "select substr(class, 9) from object where class ^@ 'setting '";
+/// Matches the start of a text's `=`, `IS DISTINCT FROM` or `NULLIF`, up to an operand that is a
+/// call. A column or a constant can precede it.
+const EQUALITY: &str = concat!(
+    r"EXPR :opno 98 [^{]*(?:(?:\{RELABELTYPE :arg )?\{(?:VAR|CONST) [^{]*)?",
+    r"\{FUNCEXPR "
+);
+
+/// The bytes of each name that [`IDENTITY`] has captured, and whether it is outside an equality.
+const SETTINGS: &str = "select substr(class, 9), id = 1 from object where class ^@ 'setting '";
 
 /// The functions to copy. A copy has the original's name at first, since that can qualify a
 /// parameter. It would turn a literal such as 'today' into a constant.
@@ -272,6 +280,7 @@ fn with_steps(query: &str) -> String {
     format!("{STEPS} {query}")
         .replace("ROUTINE", ROUTINE)
         .replace("IDENTITY", IDENTITY)
+        .replace("EQUALITY", EQUALITY)
         .replace("USED", reads::USED)
 }
 
@@ -369,6 +378,9 @@ async fn summarize(
         // The sign of a byte depends on the server's platform.
         let bytes = Vec::from_iter(bytes.filter_map(|byte| Some(byte.parse::<i16>().ok()? as u8)));
         let name = String::from_utf8_lossy(&bytes).to_ascii_lowercase();
+        reads
+            .null_sensitive_settings
+            .extend(row.flag(1).then(|| name.clone()));
         reads.settings.insert(name, SettingUse::Expression);
     }
     Ok(reads)

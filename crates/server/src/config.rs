@@ -108,7 +108,7 @@ pub(crate) struct Settings {
     pub(crate) split_claims: bool,
     pub(crate) tenant_claim: String,
     pub(crate) time_zone: String,
-    row_security: row_security::RowSecurity,
+    pub(crate) row_security: row_security::RowSecurity,
     pub(crate) database_values: rows::Values,
     pub(crate) key_secret: Option<Secret>,
     pub(crate) live: live::LiveSettings,

@@ -11,7 +11,10 @@
 //! app.region                 that on the backend's connection, or else the caller is refused
 //! ```
 //!
-//! A missing value is an error, because many policies take NULL to mean "every tenant".
+//! A missing value is an error, because many policies take NULL to mean "every tenant". It is
+//! allowed if the backend's connection lacks the setting too, or for a claim's own setting. But
+//! once any caller has set it, Postgres returns `''` in place of NULL on that connection, so the
+//! statement must then treat the two alike.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +36,8 @@ pub type Settings = BTreeMap<String, Option<String>>;
 pub(crate) struct Setting {
     pub(crate) name: String,
     fallback: Fallback,
+    /// True if the statement can tell an unset setting from an empty one.
+    is_null_sensitive: bool,
 }
 
 /// What applies if the application's connection has no value.
@@ -49,15 +54,22 @@ impl Setting {
     pub(crate) fn value(&self, claims: &Claims, settings: &Settings) -> Result<Json, BindError> {
         let name = &self.name;
         let stated = settings.get(name);
-        if let Some(Some(value)) = stated {
+        if let Some(Some(value)) = stated
+            && !value.is_empty()
+        {
             return Ok(value.as_str().into());
         }
         match &self.fallback {
             Fallback::Claim(path) if let Some(value) = claim(claims.members(), path) => {
                 Ok(value.into())
             }
-            _ if stated.is_some() => Ok(Json::Null),
+            _ if let Some(Some(empty)) = stated => Ok(empty.as_str().into()),
             Fallback::Unset => Ok(Json::Null),
+            _ if stated.is_some() && self.is_null_sensitive => Err(BindError::Param(format!(
+                "the connection has not set `{name}`, and a policy or a function could take that \
+                 for an empty value; set it, or write nullif(current_setting('{name}', true), '')"
+            ))),
+            _ if stated.is_some() => Ok(Json::Null),
             Fallback::Claim(path) => Err(BindError::Claim(format!(
                 "`claims.{path}` is required, because it fills the setting `{name}`"
             ))),
@@ -134,6 +146,9 @@ impl Planner<'_> {
         }
         let is_posted = self.options.posted.is_some();
         for (name, usage) in settings {
+            let is_null_sensitive = [statement, policies]
+                .iter()
+                .any(|reads| reads.null_sensitive_settings.contains(&name));
             let mut configured = self.options.settings.into_iter().flatten();
             let fallback = match configured.find(|(key, _)| key.eq_ignore_ascii_case(&name)) {
                 Some((_, source)) => match source.strip_prefix("claims.") {
@@ -141,10 +156,13 @@ impl Planner<'_> {
                     None => Fallback::Unset,
                 },
                 None if is_filled_by_claims(&name) && self.options.role.is_some() => {
-                    if !is_posted {
-                        continue;
+                    match name.strip_prefix(CLAIM_PREFIX) {
+                        Some(claim) if is_null_sensitive && !is_always_set(claim) => {
+                            Fallback::Claim(claim.to_owned())
+                        }
+                        _ if is_posted => Fallback::Unset,
+                        _ => continue,
                     }
-                    Fallback::Unset
                 }
                 None if usage == SettingUse::Optional => {
                     self.warnings.insert(unfilled(&name));
@@ -159,7 +177,11 @@ impl Planner<'_> {
                     ));
                 }
             };
-            let index = self.inputs.add(Source::Setting(Setting { name, fallback }));
+            let index = self.inputs.add(Source::Setting(Setting {
+                name,
+                fallback,
+                is_null_sensitive,
+            }));
             self.inputs.all[index].is_bound = true;
         }
         Ok(())
@@ -179,6 +201,11 @@ fn is_filled_by_claims(name: &str) -> bool {
     let single = name.strip_prefix(CLAIM_PREFIX);
     single.is_some_and(|claim| !claim.contains('.'))
         || matches!(name.strip_prefix(CLAIMS_PREFIX), Some("claims" | "claim"))
+}
+
+/// The name is empty where a function appends it to the prefix.
+fn is_always_set(claim: &str) -> bool {
+    ["", "email", "role", "sub"].contains(&claim)
 }
 
 /// The settings in which PostgREST passes claims, in its current and in its older form.
@@ -217,7 +244,14 @@ fn claim(claims: &Map<String, Json>, path: &str) -> Option<String> {
         let root = claims.get(names.next()?)?;
         names.try_fold(root, |json, name| json.get(name))
     };
-    setting_text(claims.get(path).or_else(nested)?).filter(|text| !text.is_empty())
+    let in_other_case = || {
+        let found = claims
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(path));
+        found.map(|(_, value)| value)
+    };
+    setting_text(claims.get(path).or_else(nested).or_else(in_other_case)?)
+        .filter(|text| !text.is_empty())
 }
 
 fn setting_text(value: &Json) -> Option<String> {

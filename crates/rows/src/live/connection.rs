@@ -149,12 +149,9 @@ impl Connection {
             .role()
             .is_none_or(|role| self.role.as_deref() == Some(role));
         let settings = names().filter_map(|name| {
-            let value = self
-                .settings
-                .get(name)?
-                .clone()
-                .filter(|value| !value.is_empty());
-            (value.is_some() || has_same_role).then(|| (name.to_owned(), value))
+            let value = self.settings.get(name)?.clone();
+            let is_set = value.as_ref().is_some_and(|value| !value.is_empty());
+            (is_set || has_same_role).then(|| (name.to_owned(), value))
         });
         Ok(settings.collect())
     }

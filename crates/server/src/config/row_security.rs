@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::ConfigError;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct RowSecurity {
+pub(crate) struct RowSecurity {
     pub(super) settings: BTreeMap<String, String>,
     pub(super) bypassed_tables: Vec<String>,
 }

@@ -205,6 +205,29 @@ def test_every_claim_has_its_setting(app, role):
         assert_same_rows(backend, connection, IDS, [1])
 
 
+@only("postgres")
+@pytest.mark.parametrize("name", ["app.staff", "request.jwt.claim.staff"])
+def test_an_unset_setting_is_not_taken_for_the_empty_one_that_another_caller_left(app, role, name):
+    setting = f"current_setting('{name}', true)"
+    app.sql(f"""create table safe (like notes including all); insert into safe table notes;
+        grant select on safe to {role}; alter table safe enable row level security;
+        create policy staff on notes using ({setting} is not null);
+        create policy staff on safe using (nullif({setting}, '') is not null
+            or tenant = {setting} or tenant::varchar = {setting} or {setting} = 'on')""")
+    backend = start(app)
+    safe = "select id from safe order by id"
+    with connect(app.database) as connection:
+        connection.exec_driver_sql(f"set role {role}; set {name} = yes")
+        assert_same_rows(backend, connection, IDS, [1, 2])
+        assert_same_rows(backend, connection, safe, [1, 2])
+    with connect(app.database) as connection:
+        connection.exec_driver_sql(f"set role {role}")
+        assert_same_rows(backend, connection, safe, [])
+        with pytest.raises(tidings.ApiError, match="nullif"):
+            live(backend, connection, IDS)
+    assert name in refusal(backend.post(IDS, role=role, claims={"sub": "ann"}))
+
+
 TENANT_FUNCTIONS = {
     "expression": "language sql stable return nullif(current_setting('app.tenant', true), '')",
     "source": """language plpgsql immutable as
