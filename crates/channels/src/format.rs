@@ -49,6 +49,9 @@ pub(crate) enum Entry {
     },
     Disconnect {
         user: String,
+        /// Earlier releases ignore it, and so disconnect the user in every tenant.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        tenant: Option<String>,
         target: Target,
     },
     /// Begins a block of sequence numbers, and names the channels that the sender logs.

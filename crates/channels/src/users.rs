@@ -149,19 +149,27 @@ impl Users {
         since > recent.len() || recent.take(since).any(|it| &**it == user)
     }
 
-    /// Records a disconnect. Returns the topics of `user` in any tenant, once for each connection.
-    pub(crate) fn disconnect(&self, user: &str) -> Vec<(Topic, Arc<Connection>)> {
+    /// Records a disconnect. Returns the topics of `user` in `tenant`, or else in any tenant, once
+    /// for each connection.
+    pub(crate) fn disconnect(
+        &self,
+        user: &str,
+        tenant: Option<&str>,
+    ) -> Vec<(Topic, Arc<Connection>)> {
         let mut state = self.lock();
         if state.disconnected.len() == RECENT_DISCONNECTS {
             state.disconnected.pop_front();
         }
         state.disconnected.push_back(user.into());
         state.disconnects += 1;
-        let from_first = state
-            .subscriptions
-            .range((Owner::User(user.into(), None), None, 0)..);
+        let first = Owner::User(user.into(), tenant.map(Arc::from));
+        let is_named = |owner: &Owner| match tenant {
+            Some(_) => *owner == first,
+            None => matches!(owner, Owner::User(id, _) if &**id == user),
+        };
+        let from_first = state.subscriptions.range((first.clone(), None, 0)..);
         from_first
-            .take_while(|((owner, ..), _)| matches!(owner, Owner::User(id, _) if &**id == user))
+            .take_while(|((owner, ..), _)| is_named(owner))
             .filter_map(|((_, topic, _), connection)| topic.clone().zip(connection.upgrade()))
             .collect()
     }

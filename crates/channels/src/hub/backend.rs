@@ -74,13 +74,24 @@ impl Hub {
 
     /// Ends the subscriptions of `user` to `target` on every node, and returns their number. They
     /// receive the events published before this call, and none published after it has returned.
-    /// Cancelling it after the first poll does not stop it.
-    pub async fn disconnect(&self, user: &str, target: Target) -> Result<usize, Fault> {
+    /// Without `tenant`, it applies to that ID in every tenant. Cancelling it after the first poll
+    /// does not stop it.
+    pub async fn disconnect(
+        &self,
+        user: &str,
+        tenant: Option<&str>,
+        target: Target,
+    ) -> Result<usize, Fault> {
         let Some((log, cluster)) = self.shared.log.as_ref().zip(self.cluster()) else {
-            return Ok(self.disconnect_here(user, &target));
+            return Ok(self.disconnect_here(user, tenant, &target));
         };
-        let ((request, replies), user) = (cluster.expect_replies(true), user.to_owned());
-        let stored = self.append(log, request, &Entry::Disconnect { user, target });
+        let (request, replies) = cluster.expect_replies(true);
+        let entry = Entry::Disconnect {
+            user: user.to_owned(),
+            tenant: tenant.map(str::to_owned),
+            target,
+        };
+        let stored = self.append(log, request, &entry);
         stored.await.map_err(|it| self.fault(&it))?;
         let replies = self.collect(replies).await?;
         let counts = replies.iter().map(|reply| match reply {
@@ -90,12 +101,17 @@ impl Hub {
         Ok(counts.sum())
     }
 
-    pub(super) fn disconnect_here(&self, user: &str, target: &Target) -> usize {
+    pub(super) fn disconnect_here(
+        &self,
+        user: &str,
+        tenant: Option<&str>,
+        target: &Target,
+    ) -> usize {
         // Otherwise the user could subscribe again on a cached decision.
         if let Some(environment) = self.shared.environment.get() {
             environment.forget_outcomes();
         }
-        let mut ended = self.users().disconnect(user);
+        let mut ended = self.users().disconnect(user, tenant);
         ended.retain(|(topic, it)| target.contains(topic) && it.socket.disconnect(topic));
         #[expect(clippy::mutable_key_type, reason = "a topic is compared by its text")]
         let topics: BTreeSet<_> = ended.iter().map(|(topic, _)| topic).collect();

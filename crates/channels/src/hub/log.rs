@@ -221,9 +221,13 @@ impl Hub {
                     self.timeline().forget(&topic);
                 }
             }
-            Entry::Disconnect { user, target } => {
+            Entry::Disconnect {
+                user,
+                tenant,
+                target,
+            } => {
                 begin_block(Vec::new());
-                let count = self.disconnect_here(&user, &target);
+                let count = self.disconnect_here(&user, tenant.as_deref(), &target);
                 if let Some(cluster) = self.cluster() {
                     cluster.reply(&node, request, Reply::Count(count));
                 }

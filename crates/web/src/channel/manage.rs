@@ -106,18 +106,32 @@ struct Affected {
 #[serde(deny_unknown_fields)]
 struct Disconnect {
     /// The user id, as in `actor`.
-    user: UserId,
+    user: Id,
+    /// The user's tenant, as in the claim that `auth.tenant_claim` names. Defaults to every tenant.
+    tenant: Option<Id>,
     /// A channel such as `room`, or a topic such as `room?id=42`. Defaults to every channel that
     /// the token covers.
     channel: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
-#[serde(untagged, expecting = "`user` must be a string or an integer")]
+#[serde(
+    untagged,
+    expecting = "`user` must be a string or an integer, and so must `tenant`"
+)]
 #[schemars(inline)]
-enum UserId {
+enum Id {
     Text(String),
     Number(i64),
+}
+
+impl From<Id> for String {
+    fn from(id: Id) -> Self {
+        match id {
+            Id::Text(text) => text,
+            Id::Number(number) => number.to_string(),
+        }
+    }
 }
 
 async fn list(call: Call) -> Result<Answer, Fault> {
@@ -159,12 +173,17 @@ async fn disconnect(mut call: Call) -> Result<Answer, Fault> {
     let topic = scope
         .map(|it| channels.topic(it, Grant::Publish))
         .transpose()?;
-    let user = match request.user {
-        UserId::Text(text) => text,
-        UserId::Number(number) => number.to_string(),
-    };
+    let user = String::from(request.user);
+    let tenant = request.tenant.map(String::from);
+    if tenant.as_deref() == Some("") {
+        let detail = "`tenant` is empty; pass the ID of the user's tenant, or omit it";
+        return Err(Fault::detailed(Code::BadBody, detail));
+    }
     let target = topic.map_or(Target::Channels(names), |it| Target::Topic(it.to_string()));
-    let count = channels.hub.disconnect(&user, target).await?;
+    let count = channels
+        .hub
+        .disconnect(&user, tenant.as_deref(), target)
+        .await?;
     Ok(answer::json(StatusCode::OK, &Affected { count }).into())
 }
 

@@ -142,6 +142,19 @@ def test_a_denied_stream_asks_about_few_of_its_topics(server):
     assert len(server.application.requests) <= 4
 
 
+def test_a_disconnect_with_a_tenant_spares_that_user_id_in_the_others(server, join):
+    named = join("room?id=1", user(7, tenant=2))
+    others = [join("room?id=1", user(7, tenant=tenant)) for tenant in ["1", "20"]]
+    others += [join("room?id=1", user(7)), join("room?id=1", user(8, tenant=2))]
+    assert server.call("POST", "disconnect", {"user": 7, "tenant": ""}).status_code == 400
+    assert server.call("POST", "disconnect", {"user": 7, "tenant": "2"}).json() == {"count": 1}
+    assert named.next("ended")["code"] == "disconnected"
+    server.publish("room?id=1", "end")
+    assert [other.until("end") for other in others] == [[]] * 4
+    assert server.call("POST", "disconnect", {"user": 7, "tenant": 1}).json() == {"count": 1}
+    assert server.call("POST", "disconnect", {"user": 7}).json() == {"count": 2}
+
+
 def test_a_disconnect_ends_only_the_named_subscriptions_after_their_last_events(server, join):
     tabs = [join("room?id=1", user(7)), join("room?id=1", user("7"))]
     elsewhere, other = join("room?id=2", user(7)), join("room?id=1", user(70))

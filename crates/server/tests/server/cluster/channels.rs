@@ -182,6 +182,8 @@ fn members_senders_and_disconnects_span_the_nodes() {
         members.iter().any(|it| it["id"] == moved_id)
     });
 
+    let namesake = json!({ "user": "ada", "tenant": "other" });
+    assert_eq!(call(&c, "POST", "/v1/disconnect", &namesake)["count"], 0);
     let ended = call(&c, "POST", "/v1/disconnect", &json!({ "user": "ada" }));
     assert_eq!(ended["count"], 2);
     publish(&c, "room", 3);
