@@ -53,6 +53,8 @@ pub struct Postgres {
     pub(crate) progress: Mutex<Option<Arc<Progress>>>,
     health: Mutex<Health>,
     is_outdated: AtomicBool,
+    /// False if the configuration names the time zone, which may then differ from the database's.
+    has_default_time_zone: bool,
     views: Views,
     /// The slot of a stream that a schema change ended. A new one would wait for every open write
     /// transaction in the cluster.
@@ -82,13 +84,19 @@ impl Debug for Postgres {
 impl Postgres {
     /// Parses a libpq connection string. Connections are opened when they are needed.
     pub fn new(url: &str, options: Options) -> Result<Self, Error> {
-        Self::in_time_zone(url, options, "UTC")
+        Self::in_time_zone(url, options, None)
     }
 
-    /// Like [`new`](Self::new), but evaluates SQL in `time_zone`.
-    pub fn in_time_zone(url: &str, options: Options, time_zone: &str) -> Result<Self, Error> {
+    /// Like [`new`](Self::new), but evaluates SQL in `time_zone`, if there is one.
+    pub fn in_time_zone(
+        url: &str,
+        options: Options,
+        time_zone: Option<&str>,
+    ) -> Result<Self, Error> {
         let mut address = parse("database.url", url)?;
-        time_zone.clone_into(&mut address.time_zone);
+        time_zone
+            .unwrap_or("UTC")
+            .clone_into(&mut address.time_zone);
         let timeout = options.timeout.max(Options::default().timeout);
         let control = Options {
             connections: 2,
@@ -103,6 +111,7 @@ impl Postgres {
             progress: Mutex::default(),
             health: Mutex::default(),
             is_outdated: AtomicBool::default(),
+            has_default_time_zone: time_zone.is_none(),
             views: Views::default(),
             parked: Mutex::default(),
             member: None,
@@ -366,7 +375,9 @@ impl Database for Postgres {
 
     async fn warnings(&self) -> Result<Vec<String>, Error> {
         let mut warnings = setup::access_method_warnings(&self.control).await?;
-        warnings.extend(setup::time_zone_warning(&self.control).await?);
+        if self.has_default_time_zone {
+            warnings.extend(setup::time_zone_warning(&self.control).await?);
+        }
         warnings.extend(flush::privilege_warning(&self.control).await?);
         Ok(warnings)
     }

@@ -89,7 +89,8 @@ pub(crate) async fn time_zone_warning(pool: &Pool) -> Result<Option<String>, Err
         let [own, ours] = [row.text(0), row.text(1)];
         format!(
             "the database's time zone is {own}, but Tidings evaluates SQL in {ours}, so dates and \
-             defaults can differ from the application's; set `database.time_zone = \"{own}\"`"
+             defaults can differ from the application's; set `database.time_zone = \"{own}\"`, or \
+             \"{ours}\" if the application's connections use that"
         )
     }))
 }

@@ -54,8 +54,11 @@ pub(crate) fn open_postgres(settings: &Settings) -> anyhow::Result<Postgres> {
             read a file on this one; set `database.url` to Postgres, or remove [bus]";
         return Err(ConfigError::Problems(vec![problem.to_owned()]).into());
     };
-    let postgres =
-        Postgres::in_time_zone(url, settings.query_limits.database, &settings.time_zone)?;
+    let postgres = Postgres::in_time_zone(
+        url,
+        settings.query_limits.database,
+        settings.time_zone.as_deref(),
+    )?;
     Ok(match &settings.replication_url {
         Some(url) => postgres.with_replication_url(url.as_str())?,
         None => postgres,

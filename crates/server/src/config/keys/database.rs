@@ -80,8 +80,9 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "database",
         "time_zone",
-        Kind::Text(|s| &mut s.time_zone),
-        "Postgres: the time zone in which SQL is evaluated. Timestamps are always sent in UTC.",
+        Kind::OptionalText(|s| &mut s.time_zone),
+        "Postgres: the time zone in which SQL is evaluated. Timestamps are always sent in UTC. \
+         Default: UTC, with a warning if the database has another zone.",
     ),
     key(
         "database",
@@ -94,8 +95,8 @@ pub(super) const KEYS: &[Key] = &[
         "database",
         "bypass_row_security",
         Kind::List(|settings| &mut settings.row_security.bypassed_tables),
-        "Postgres: the tables whose row policies declarations can bypass without a warning, written \
-         as in `live.tables`.",
+        "Postgres: the tables whose row policies declarations can bypass without a warning, \
+         written as in `live.tables`.",
     ),
     key(
         "database",

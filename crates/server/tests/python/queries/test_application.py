@@ -253,6 +253,10 @@ policy = "true"
     assert 'database.time_zone = "Asia/Tokyo"' in app.log()
     assert app.rows("days")[0]["day"] == "2026-01-01"
     app.stop()
+    for chosen in ["UTC", "America/Chicago"]:
+        app.env["TIDINGS_DATABASE_TIME_ZONE"] = chosen
+        code, output = app.run("check")
+        assert code == 0 and "time zone" not in output, output
     app.env["TIDINGS_DATABASE_TIME_ZONE"] = "Asia/Tokyo"
     app.start()
     assert "time zone" not in app.log()
