@@ -171,7 +171,8 @@ pub trait Database: Debug + Send + Sync {
     /// Removes everything that Tidings installed, and returns a description of each object.
     async fn uninstall(&self) -> Result<Vec<String>, Error>;
 
-    /// The tables whose changes are recorded although `capture` does not need them.
+    /// The tables whose changes are recorded although `capture` does not list them. It can list
+    /// tables that have a problem.
     async fn unused_tables(&self, _capture: &Capture) -> Result<Vec<String>, Error> {
         Ok(Vec::new())
     }

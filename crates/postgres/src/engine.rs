@@ -471,7 +471,7 @@ impl Database for Postgres {
 
     async fn unused_tables(&self, capture: &Capture) -> Result<Vec<String>, Error> {
         let schema = Schema::load(&self.control, &self.views, Some(&capture.names)).await?;
-        publication::unused(&self.control, &Coverage::new(capture, &schema)?).await
+        publication::unused(&self.control, capture, &schema).await
     }
 
     async fn uninstall_table(&self, table: &str) -> Result<(), Error> {

@@ -184,17 +184,27 @@ pub(crate) fn unpublish_statements() -> Statement {
     statement(&sql, &[])
 }
 
-/// The entries of the publication that `coverage` does not need, as quoted names.
-pub(crate) async fn unused(pool: &Pool, coverage: &Coverage) -> Result<Vec<String>, Error> {
+/// The entries of the publication that the tables of `capture` do not need, as quoted names.
+pub(crate) async fn unused(
+    pool: &Pool,
+    capture: &Capture,
+    schema: &Schema,
+) -> Result<Vec<String>, Error> {
+    if !capture.is_current(&schema.catalog) {
+        return Err(Error::SchemaChanged);
+    }
+    let mut oids = Vec::new();
+    for &id in &capture.tables {
+        let family = schema.family(&capture.catalog.tables[id])?;
+        oids.extend(family.iter().map(|relation| relation.oid));
+    }
     let sql = "select prrelid::regclass::text from pg_publication_rel
         where prpubid = (select oid from pg_publication where pubname = 'tidings')
             and prrelid <> all($1::oid[])
             and prrelid not in
                 (select pg_partition_ancestors(leaf)::oid from unnest($1::oid[]) leaf)
         order by 1";
-    let rows = pool
-        .query(sql, &[text::array(coverage.targets.keys())])
-        .await?;
+    let rows = pool.query(sql, &[text::array(oids)]).await?;
     Ok(rows.iter().map(|row| row.text(0).to_owned()).collect())
 }
 

@@ -85,6 +85,26 @@ impl Schema {
         self.capture_with(&self.live_tables)
     }
 
+    /// The tables of `live.tables` that cannot be captured until their problem is fixed.
+    pub fn unusable_tables(&self) -> impl Iterator<Item = (TableId, &str)> {
+        self.live_tables.iter().filter_map(|&id| {
+            let table = &self.capture.catalog.tables[id];
+            let is_table = table.view.is_none() && !table.is_placeholder();
+            Some((id, table.problem.as_deref().filter(|_| is_table)?))
+        })
+    }
+
+    /// The captured tables that the configuration does not read, and would not after a `GRANT`.
+    pub async fn unused_tables(&self, database: &dyn Database) -> Result<Vec<String>, Error> {
+        let mut wanted = self.possible_capture();
+        for (id, _) in self.unusable_tables() {
+            let name = wanted.catalog.tables[id].name.to_ascii_lowercase();
+            wanted.tables.insert(id);
+            wanted.names.insert(name);
+        }
+        database.unused_tables(&wanted).await
+    }
+
     /// Its capture, and those of `tables` that posted statements can read.
     pub(crate) fn capture_with(&self, tables: &BTreeSet<TableId>) -> Capture {
         let mut capture = self.capture.clone();

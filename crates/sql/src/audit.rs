@@ -110,6 +110,26 @@ impl Planner<'_> {
         forbidden.map_or(Ok(()), |id| Err(PlanError::NotAllowed(id)))
     }
 
+    /// The problem of a query's table whose schema the database's error names. Without `USAGE`,
+    /// Postgres reports only "permission denied for schema acme", whereas the catalog has the fix.
+    pub(crate) fn schema_problem(&self, tree: &Tree, error: &str) -> Option<String> {
+        if !self.is_query {
+            return None;
+        }
+        let is_allowed = |id: &TableId| {
+            let posted = self.options.posted;
+            posted.is_none_or(|posted| posted.allowed_tables.contains(id))
+        };
+        let words = format!("{error} ").replace('\n', " ");
+        tree.occurrences
+            .iter()
+            .filter_map(|occurrence| occurrence.table)
+            .filter(is_allowed)
+            .map(|id| &self.catalog.tables[id])
+            .filter(|table| words.contains(&format!(" {} ", table.schema)))
+            .find_map(|table| table.problem.clone())
+    }
+
     /// What the statement reads, if the database can say, and what its row policies read.
     async fn ask_database(
         &self,

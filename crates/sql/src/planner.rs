@@ -257,6 +257,9 @@ impl<'a> Planner<'a> {
         let description = match self.describe(&template.sql).await {
             Ok(description) => description,
             Err(Error::Sql(message) | Error::Setup(message)) => {
+                if let Some(problem) = self.schema_problem(&tree, &message) {
+                    return Err(problem.into());
+                }
                 return Err(self.with_hint(&tree, &template, message).into());
             }
             Err(error) => return Err(PlanError::Database(error)),

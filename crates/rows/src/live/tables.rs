@@ -27,13 +27,29 @@ fn find(pattern: &str, catalog: &Catalog) -> Result<Vec<TableId>, String> {
     let pattern = pattern.trim();
     let (schema, name) = pattern.split_once('.').unwrap_or((pattern, pattern));
     if schema != "*" && name != "*" {
-        return Ok(vec![sql::find_table(catalog, pattern)?]);
+        let found = sql::find_table(catalog, pattern);
+        return Ok(vec![found.map_err(|error| {
+            outside_search_path(pattern, catalog).unwrap_or(error)
+        })?]);
     }
     let is_match = |id: &TableId| {
         let table = &catalog.tables[*id];
         ["*", &table.schema].contains(&schema) && ["*", &table.name].contains(&name)
     };
     Ok((0..catalog.tables.len()).filter(is_match).collect())
+}
+
+/// The error for an unknown `name`, if a schema outside the search path has such a table.
+fn outside_search_path(name: &str, catalog: &Catalog) -> Option<String> {
+    let mut tables = catalog
+        .tables
+        .iter()
+        .filter(|table| !table.is_placeholder());
+    let schema = &tables.find(|table| table.name == name)?.schema;
+    Some(format!(
+        "unknown table `{name}` in the search path; write \"*.{name}\" for that table in every \
+         schema, or \"{schema}.{name}\" for one"
+    ))
 }
 
 /// Fails unless `patterns` allow all of `tables`.

@@ -125,10 +125,9 @@ fn line_at(script: &str, offset: usize) -> usize {
 async fn uninstall_unused(settings: &Settings) -> anyhow::Result<Vec<String>> {
     let database = engine::open(settings)?;
     let checked = Checked::open(settings).await?;
-    let capture = checked.map(|checked| checked.schema.possible_capture());
-    let capture = capture.ok_or_else(|| Failure::usage("no database is configured"))?;
+    let checked = checked.ok_or_else(|| Failure::usage("no database is configured"))?;
     let mut removed = Vec::new();
-    for table in database.unused_tables(&capture).await? {
+    for table in checked.schema.unused_tables(&*database).await? {
         database.uninstall_table(&table).await?;
         removed.push(format!("capture of {table}"));
     }

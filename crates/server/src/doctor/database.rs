@@ -14,11 +14,26 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
     let outcome = engine::block_on(async {
         if let Some(checked) = Checked::open(settings).await? {
             checked.diagnose().await?;
-            let text = format!("{} is ready for live queries", settings.database()?);
+            let unusable = Vec::from_iter(checked.schema.unusable_tables());
+            let exception = match unusable.len() {
+                0 => String::new(),
+                count => format!(", except for {count} of the tables in `live.tables`"),
+            };
+            let text = format!(
+                "{} is ready for live queries{exception}",
+                settings.database()?
+            );
             found.push(Finding::ok(SUBJECT, text));
             let warnings = checked.warnings().await?;
             for warning in &warnings {
                 found.push(Finding::advice(SUBJECT, warning));
+            }
+            // The warnings include only the tables that are listed without a wildcard.
+            for (_, problem) in unusable {
+                let warning = format!("live.tables: {problem}");
+                if !warnings.contains(&warning) {
+                    found.push(Finding::advice(SUBJECT, &warning));
+                }
             }
             // The application's files may be elsewhere, so its driver cannot always be recognised.
             let is_sqlite = matches!(settings.database()?, DatabaseUrl::Sqlite(_));
@@ -33,7 +48,7 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
                     found.push(Finding::advice(SUBJECT, &format!("live.tables: {problem}")));
                 }
             }
-            let unused = checked.database.unused_tables(&possible).await?;
+            let unused = checked.schema.unused_tables(&*checked.database).await?;
             if !unused.is_empty() {
                 let text = format!(
                     "no query reads these captured tables: {}",

@@ -126,6 +126,38 @@ def test_a_schema_that_tidings_may_not_use_is_named(app):
     assert "GRANT USAGE ON SCHEMA extensions" in refusal(response)
 
 
+@only("postgres")
+@pytest.mark.parametrize("pattern", ["*.note", "*"])
+def test_a_table_in_a_schema_without_usage_gets_its_grant_and_stays_published(app, pattern):
+    login = f"login_{uuid.uuid4().hex}"
+    app.sql(f"""
+        create schema acme; create table acme.note (id int primary key);
+        create role {login} login replication; create publication tidings for table acme.note;
+        grant create on database {app.db.info.dbname} to {login}""")
+    app.database = app.database.replace("app@", f"{login}@")
+    app.configure(f'[live]\ntables = ["{pattern}"]\n')
+    backend = Backend(app)
+    app.start()
+    grant = 'GRANT USAGE ON SCHEMA "acme"'
+    assert grant in refusal(backend.post("select id from note", schema="acme"))
+    assert grant in refusal(backend.post("select id from acme.note"))
+    _, output = app.doctor()
+    assert output.count(grant) == 1 and "except for 1 of the tables" in output, output
+    assert "--unused" not in output
+    assert app.run("uninstall", "--unused") == (0, "Every captured table is in use.\n")
+
+    app.sql(f"grant usage on schema acme to {login}; grant select on acme.note to {login}")
+    assert rows(backend.live("select id from note", schema="acme")) == []
+    assert "except for" not in app.doctor()[1]
+
+
+@only("postgres")
+def test_a_table_outside_the_search_path_is_suggested_with_a_wildcard(app):
+    app.sql("create schema acme; create table acme.note (id int primary key)")
+    app.configure('[live]\ntables = ["note"]\n')
+    assert 'write "*.note"' in app.run("check")[1]
+
+
 def test_another_database_is_refused(app):
     app.sql(NOTES)
     backend = start(app)
