@@ -60,7 +60,7 @@ describe("SQLite", { skip: noBinary }, () => {
     t.after(() => rmSync(folder, { recursive: true }));
     database().execute(`vacuum into '${folder}/app.db'`);
     const { users } = connect(t, `${folder}/app.db`);
-    await assert.rejects(live(users, { user }), /not to the database/);
+    await assert.rejects(live(users, { user }), /both are named "app.db".*accept_other/s);
   });
 });
 

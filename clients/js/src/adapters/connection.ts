@@ -44,7 +44,13 @@ export async function postFrom(
       const otherDatabase = /(the connection is not to .*?); (.*)/.exec(String(error));
       if (otherDatabase) {
         const [, cause, fix = ""] = otherDatabase;
-        throw refusal(`it is for the database "${inspection.database}", but ${cause}`, fix);
+        const name = inspection.database;
+        throw refusal(
+          cause?.includes(`\`${name}\``)
+            ? `it is for another database than Tidings reads, although both are named "${name}"`
+            : `it is for the database "${name}", but ${cause}`,
+          fix,
+        );
       }
       // An older server takes only the search path.
       if (!String(error).includes("unknown field `connection`")) throw error;

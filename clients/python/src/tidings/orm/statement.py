@@ -121,19 +121,32 @@ class Statement:
 
     async def _send(self, client: AsyncClient, options: LiveOptions) -> Json:
         described = options | LiveOptions(connection=self.connection.description)
+        # As an option, the connection's own claims would replace its settings for single claims.
+        if all(
+            options.get(name) == self.connection.options.get(name) for name in ("role", "claims")
+        ):
+            described.pop("claims", None)
         try:
             return await client.live(self._plain_sql, self.params, **described)
         except ApiError as error:
             self.connection.learn_settings(error)
             detail = error.members.get("detail") or ""
             if detail.startswith("the connection is not to "):
-                raise UnsupportedQuery(
-                    f"the query is for the database {self.connection.database!r}, but {detail}"
-                ) from None
+                raise self._other_database(detail) from None
             # An older server takes only the search path, the role and the claims.
             if "unknown field `connection`" not in detail:
                 raise
         return await client.live(self._plain_sql, self.params, **options)
+
+    def _other_database(self, detail: str) -> UnsupportedQuery:
+        name = self.connection.database
+        _, is_same_name, fix = detail.partition(f"`{name}` that Tidings reads; ")
+        if not is_same_name:
+            return UnsupportedQuery(f"the query is for the database {name!r}, but {detail}")
+        return UnsupportedQuery(
+            "the query is for another database than Tidings reads, although both are named "
+            f"{name!r}; {fix}"
+        )
 
     @property
     def _plain_sql(self) -> str:

@@ -177,7 +177,7 @@ def test_another_database_is_refused(app):
     app.sql("pragma wal_checkpoint")
     shutil.copy(app.folder / "app.db", copy)
     with connect(f"sqlite:{copy}") as connection:
-        with pytest.raises(tidings.UnsupportedQuery, match="not to the database"):
+        with pytest.raises(tidings.UnsupportedQuery, match="both are named 'app.db'; use the"):
             live(backend, connection, IDS)
         backend.reload(LIVE + "accept_other_databases = true")
         assert ids(rows(live(backend, connection, IDS))) == [1, 2]
