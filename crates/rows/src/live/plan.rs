@@ -157,6 +157,11 @@ async fn plan_in_turn(
                     if last
                         .is_some_and(|last| resolution(&last.query) != resolution(&planned.query))
                     {
+                        warn!(
+                            name,
+                            "the search path of a posted statement now finds another table or \
+                             function, so its earlier handles have ended; pages must renew them"
+                        );
                         let fault = Code::QueryFailed.into();
                         plans.retire(matcher, |query| query.name == name, &fault);
                     }

@@ -334,10 +334,12 @@ def test_a_handle_does_not_move_to_another_table(app, migration):
     query = backend.live(IDS, schema=["acme", "public"])
     client = page(app, query, sub="ann")
     assert client.settle() == [[]]
+    app.expected_warnings.append("now finds another table")
     app.sql(migration)
     assert client.next("error", "patch", "snapshot").get("code") == "query-failed"
     assert ids(rows(backend.live(IDS, schema=["acme", "public"]))) == [1, 2]
     assert page(app, query, sub="ann").next("error", "ack").get("code") == "query-failed"
+    assert app.log().count("now finds another table") == 1
 
 
 @only("postgres")
