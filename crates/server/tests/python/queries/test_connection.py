@@ -224,6 +224,23 @@ def test_the_connections_role_decides_about_row_security(app, role):
 
 
 @only("postgres")
+def test_a_read_only_role_needs_no_membership_in_the_connections_role(app, role):
+    login = f"{role}_tidings"
+    writer = f"{role}_writer"
+    app.sql(f"""create role {login} login replication bypassrls in role {role};
+        create role {writer} login; grant all on notes to {writer};
+        create policy own on notes using (tenant = current_setting('app.tenant', true));
+        create publication tidings for table notes;
+        grant create on database {app.db.info.dbname} to {login}""")
+    url = app.database
+    app.database = url.replace("app@", f"{login}@")
+    backend = start(app)
+    with connect(url.replace("app@", f"{writer}@")) as connection:
+        connection.exec_driver_sql("set app.tenant = b")
+        assert ids(rows(live(backend, connection, IDS, role=role))) == [2]
+
+
+@only("postgres")
 def test_every_claim_has_its_setting(app, role):
     app.sql("""create policy guests on notes using (id = 1
         or current_setting('request.jwt.claim.is_guest', true) is distinct from 'true')""")
