@@ -13,6 +13,8 @@ pub struct Reads {
     pub definitions: BTreeSet<String>,
     /// The application's IMMUTABLE functions that appear to read data nevertheless.
     pub immutable_readers: BTreeSet<String>,
+    /// The schema and the name of each of the application's functions in use.
+    pub functions: BTreeSet<(String, String)>,
     /// The custom settings that `current_setting` reads, such as `app.tenant`, in lower case.
     pub settings: BTreeMap<String, SettingUse>,
     /// Those of them that are read in a way that can tell an unset setting from an empty one.
@@ -24,8 +26,9 @@ pub struct Reads {
 /// Where a custom setting is read, from the weakest dependency to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SettingUse {
-    /// In the source text of a function, which can do without a caller's value: it only tests
-    /// whether the setting is on, or the database defines a value.
+    /// In the source text of a function, which can probably do without a caller's value. The
+    /// database defines one, or the setting describes an HTTP request, or it is a test that a
+    /// missing value fails, as in `return current_setting('app.role', true) = 'admin'`.
     Optional,
     /// Elsewhere in the source text of a function.
     Source,

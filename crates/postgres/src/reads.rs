@@ -83,6 +83,10 @@ const UNWATCHED: &str = "
         'pg_ts_dict', 'pg_type', 'pg_constraint', 'pg_extension', 'pg_language', 'pg_namespace',
         'pg_opfamily', 'pg_transform')";
 
+const OWN_FUNCTIONS: &str = "
+    select nspname, proname from object join pg_proc p on class = 'pg_proc' and p.oid = id
+    join pg_namespace n on n.oid = pronamespace where id >= 16384 and n.oid <> pg_my_temp_schema()";
+
 const RELATIONS: &str = "
     select distinct nspname, relname, attname
     from object join pg_class c on class = 'pg_class' and c.oid = id and relkind <> 'c'
@@ -142,13 +146,16 @@ const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
             '(\w+)"?\s*\(', 'g') found
     join pg_proc called on called.proname in (found[1]::name, lower(found[1])::name)
     where called.oid >= 16384
-), source (code) as (
-    select concat(coalesce(pg_get_function_sqlbody(oid), prosrc), ' ', proconfig)
-    from callee join pg_proc p using (oid) where not exists (
+), source (code, is_test) as (
+    select code, prorettype = 'bool'::regtype and code !~* '\mis\s+(null|distinct)|<>|!='
+    from callee join pg_proc p using (oid),
+        concat(coalesce(pg_get_function_sqlbody(oid), prosrc), ' ', proconfig) code
+    where not exists (
         select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
 )
 select lower(found[2]),
-    bool_and(found[3] is not null or coalesce(current_setting(found[2], true), '') <> ''),
+    bool_and(is_test or found[3] is not null or found[2] ~* '^request\.(?!jwt\.)'
+        or coalesce(current_setting(found[2], true), '') <> ''),
     bool_or(found[1] is null and found[3] is null)
 from source, regexp_matches(code,
     '(nullif\s*\(\s*)?current_setting\s*\(\s*''(\w+\.[\w.]+)''[^)]*\)(?:::\w+)?'
@@ -239,6 +246,7 @@ pub(crate) async fn summarize(
     params: &[Value],
 ) -> Result<Reads, Failure> {
     let queries = [
+        OWN_FUNCTIONS,
         SETTINGS_IN_SOURCE,
         IMMUTABLE_READERS,
         DEFINITIONS,
@@ -284,6 +292,10 @@ pub(crate) async fn summarize(
             .null_sensitive_settings
             .extend(row.flag(2).then(|| name.clone()));
         reads.settings.insert(name, usage);
+    }
+    for row in response.pop() {
+        let function = (row.text(0).to_owned(), row.text(1).to_owned());
+        reads.functions.insert(function);
     }
     Ok(reads)
 }

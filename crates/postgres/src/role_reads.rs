@@ -109,7 +109,7 @@ const IDENTITY: &str = concat!(
 /// Matches the start of a text's `=`, `IS DISTINCT FROM` or `NULLIF`, up to an operand that is a
 /// call. A column or a constant can precede it.
 const EQUALITY: &str = concat!(
-    r"EXPR :opno 98 [^{]*(?:(?:\{RELABELTYPE :arg )?\{(?:VAR|CONST) [^{]*)?",
+    r"EXPR :opno 98 [^{]*(?:(?:\{RELABELTYPE :arg )*\{(?:VAR|CONST) [^{]*)?",
     r"\{FUNCEXPR "
 );
 

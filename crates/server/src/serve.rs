@@ -449,8 +449,10 @@ async fn open_sources(
 
 /// Checks the declarations first, so that an invalid query does not stop the running server.
 async fn prepare(settings: &Settings, take_over: bool) -> anyhow::Result<Option<Checked>> {
-    let replaces_server = take_over || queries::is_upgrade_from_0_1(settings);
-    let checked = Checked::plan(settings, |problem| replaces_server || problem.is_fatal).await?;
+    let checked = Checked::plan(settings, |problem| {
+        take_over || problem.is_fatal || queries::is_caused_by_upgrade(settings, problem)
+    });
+    let checked = checked.await?;
     ::documents::check_ancestors(&settings.data)?;
     crate::backup::check_no_restore(settings)?;
     settings.create_private_dir()?;

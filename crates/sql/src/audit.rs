@@ -74,6 +74,7 @@ impl Planner<'_> {
         audit.reads_clock = calls.any(|call| call.volatility == Volatility::Clock)
             || clock::may_convert_now(&prepared.text, tree);
         self.compare(prepared, &reads, &mut audit)?;
+        self.note_functions(&prepared.text, &reads);
         self.add_settings(&reads, &policies.policies)?;
         self.add_policies(policies, &mut audit)?;
         for name in self.options.reads.unwrap_or_default() {

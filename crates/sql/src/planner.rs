@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Catalog, Database, Description, Dialect, Error, Session, TableId, Type, quote};
+use database::{Catalog, Database, Description, Dialect, Error, Session, Type, quote};
 
 use crate::audit::Audit;
 use crate::bind::{Expr, Field, Select, Tree, bind};
@@ -27,7 +27,7 @@ pub struct Planner<'a> {
     pub(crate) movable_columns: BTreeSet<String>,
     pub(crate) resolved_names: BTreeSet<String>,
     pub(crate) warnings: BTreeSet<String>,
-    pub(crate) unqualified_tables: BTreeSet<TableId>,
+    pub(crate) resolved_objects: BTreeSet<String>,
     pub(crate) is_query: bool,
     limit_max: i64,
 }
@@ -122,7 +122,7 @@ impl<'a> Planner<'a> {
             movable_columns: BTreeSet::new(),
             resolved_names: BTreeSet::new(),
             warnings: BTreeSet::new(),
-            unqualified_tables: BTreeSet::new(),
+            resolved_objects: BTreeSet::new(),
             is_query: false,
             limit_max: limit_max.try_into().unwrap_or(i64::MAX),
         }

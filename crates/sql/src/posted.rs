@@ -8,14 +8,16 @@ use std::collections::BTreeSet;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use database::{Catalog, Dialect, Session, TableId, Type, Value, quote};
+use database::{Catalog, Dialect, Reads, Session, TableId, Type, Value, quote};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use sqlparser::tokenizer::Token;
 
 use crate::bind::bind;
 use crate::convert;
+use crate::gate::is_name;
 use crate::input::{Input, Inputs, Source};
+use crate::planner::Planner;
 use crate::text::Text;
 
 /// What planning needs to know about a posted statement, besides its SQL.
@@ -149,7 +151,7 @@ impl Posted<'_> {
         &self,
         text: &mut Text,
         catalog: &Catalog,
-    ) -> Result<BTreeSet<TableId>, String> {
+    ) -> Result<BTreeSet<String>, String> {
         let mut resolved = BTreeSet::new();
         match catalog.dialect {
             Dialect::Postgres => {}
@@ -160,8 +162,8 @@ impl Posted<'_> {
             let Some(id) = self.find_table(&name, catalog)? else {
                 continue;
             };
-            resolved.insert(id);
             let table = &catalog.tables[id];
+            resolved.insert(table.sql_name());
             if !table.is_visible {
                 edits.push(text.edit(position..position + 1, &table.sql_name())?);
             }
@@ -184,6 +186,19 @@ impl Posted<'_> {
             let schemas = schemas.join(", ");
             format!("unknown table `{name}` in the schemas {schemas}")
         })
+    }
+}
+
+impl Planner<'_> {
+    /// Notes the functions that a posted statement calls, like the tables that it names.
+    pub(crate) fn note_functions(&mut self, text: &Text, reads: &Reads) {
+        let is_called = |name: &str| {
+            (0..text.len())
+                .any(|position| is_name(text, position, name) && text.is(position + 1, "("))
+        };
+        let called = reads.functions.iter().filter(|(_, name)| is_called(name));
+        let names = called.map(|(schema, name)| format!("{}.{}()", quote(schema), quote(name)));
+        self.resolved_objects.extend(names);
     }
 }
 

@@ -44,8 +44,9 @@ pub struct QueryPlan {
     pub origins: Vec<Origin>,
     /// The tables that the SQL reads, without those that only the policy reads.
     pub source_tables: Vec<TableId>,
-    /// The tables and views that a posted statement names without their schema.
-    pub unqualified_tables: BTreeSet<TableId>,
+    /// The qualified names of the tables that a posted statement names without their schema, and of
+    /// the application's functions that it calls.
+    pub resolved_objects: BTreeSet<String>,
     /// The incremental plan, or the reason why the query is re-executed.
     pub window: Result<WindowPlan, String>,
     /// The changes after which the result is read again.
@@ -110,7 +111,7 @@ impl Planner<'_> {
             record_table: None,
             origins,
             source_tables,
-            unqualified_tables: std::mem::take(&mut self.unqualified_tables),
+            resolved_objects: std::mem::take(&mut self.resolved_objects),
             window: Err(audit.fallback.clone().unwrap_or_default()),
             read: self.table_wide(&prepared, &audit).into(),
             gate: None,
@@ -153,7 +154,7 @@ impl Planner<'_> {
         let mut text = self.text(sql)?;
         clause::check_select(&text)?;
         if let Some(posted) = &self.options.posted {
-            self.unqualified_tables = posted.qualify(&mut text, self.catalog)?;
+            self.resolved_objects = posted.qualify(&mut text, self.catalog)?;
             return self.prepare(text).await;
         }
         let prepared = self.prepare(text).await?;

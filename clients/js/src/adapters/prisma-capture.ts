@@ -72,6 +72,6 @@ export async function intercept(
   if (statements > 1) throw refusal("Prisma runs several statements for it", "use Prisma.sql");
   throw refusal(
     "its SQL did not reach the driver adapter",
-    "create the client with `adapter: capture(…)`, and pass a new query outside a transaction",
+    "create the client with `adapter: capture(…)`, and pass a new query outside a transaction; in place of the settings of one, pass `role` and `claims`",
   );
 }

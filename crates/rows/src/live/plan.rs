@@ -92,14 +92,12 @@ pub(super) fn acquire(
     shared.acquire(query, inputs, Caller::user(&grant.audience()))
 }
 
-/// A digest of the tables that the search path has found for a posted statement, if there are any.
+/// A digest of the tables and functions that the search path has found for a posted statement.
 ///
 /// The backend has authorised those tables. After `drop schema acme`, the name `users` can stand
 /// for `public.users`, which a handle for `acme.users` must not reach.
 pub(super) fn resolution(query: &Query) -> Option<u64> {
-    let ids = &query.plan.unqualified_tables;
-    let mut names = Vec::from_iter(ids.iter().map(|id| query.catalog.tables[*id].sql_name()));
-    names.sort();
+    let names = Vec::from_iter(query.plan.resolved_objects.iter().map(String::as_str));
     (!names.is_empty()).then(|| Digest::new().string(&names.join(",")).finish())
 }
 

@@ -11,7 +11,7 @@ use anyhow::Context;
 use bus::Bus;
 use database::{Database, Error};
 use prometheus_client::registry::Registry;
-use rows::{HandleKey, Rows};
+use rows::{HandleKey, Problem, Rows};
 use sqlite::ResumeFile;
 
 use crate::config::{ConfigError, DatabaseUrl, Settings};
@@ -22,11 +22,17 @@ const START_WAIT: Duration = Duration::from_secs(5);
 
 const KEY_FILE: &str = "live-secret";
 
-/// True if only version 0.1 has served queries from the data directory, since it wrote no key. It
-/// accepted declarations that are now refused, so its successor must not start without them.
-pub(super) fn is_upgrade_from_0_1(settings: &Settings) -> bool {
-    let directory = settings.private_dir();
-    directory.join(ResumeFile::NAME).exists() && !directory.join(KEY_FILE).exists()
+/// Its presence is its only content. Versions up to 0.2.0 did not write it.
+const SETTINGS_CHECKED_FILE: &str = "settings-checked";
+
+/// True if the release that last used the data directory may have served the refused declaration.
+/// Its successor must not start without it, or a rollout would take the outage for a success.
+pub(super) fn is_caused_by_upgrade(settings: &Settings, problem: &Problem) -> bool {
+    let has = |name: &str| settings.private_dir().join(name).exists();
+    // Version 0.1 wrote no key.
+    let is_new_refusal = !has(KEY_FILE)
+        || !has(SETTINGS_CHECKED_FILE) && problem.message.contains("`database.settings`");
+    has(ResumeFile::NAME) && is_new_refusal
 }
 
 /// Follows the database until the process ends. Fails if the first attempt does.
@@ -69,6 +75,10 @@ pub(super) async fn start(
         &mut mutex::lock(registry),
     );
     rows.set_default_key(default_key(&settings.private_dir())?);
+    // Without the file, the next start only repeats a check.
+    drop(File::create(
+        settings.private_dir().join(SETTINGS_CHECKED_FILE),
+    ));
     let follower = rows.clone();
     tokio::spawn(async move { follower.run().await });
     match tokio::time::timeout(START_WAIT, rows.started()).await {

@@ -252,6 +252,8 @@ def test_every_claim_has_its_setting(app, role):
     with connect(app.database) as connection:
         connection.exec_driver_sql(f"set role {role}; set request.jwt.claim.is_guest = 'true'")
         assert_same_rows(backend, connection, IDS, [1])
+        connection.exec_driver_sql("""set request.jwt.claims = '{"sub": "ann"}'""")
+        assert_same_rows(backend, connection, IDS, [1])
 
 
 @only("postgres")
@@ -318,15 +320,57 @@ def test_a_setting_of_the_application_has_the_callers_value_or_is_named(app, rol
     assert "claims.org.name" in refusal(backend.post(IDS, role=role))
 
 
+def declare_with_function(app, role, expression):
+    app.sql(f"""create function grants(tenant text) returns bool language plpgsql immutable as
+            $$ begin return {expression}; end $$;
+        create policy own on notes using (grants(tenant) or id = 1)""")
+    return f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n'
+
+
 @only("postgres")
-def test_a_function_that_only_tests_a_flag_keeps_working_with_a_warning(app, role):
-    app.sql("""create function is_admin() returns bool language plpgsql immutable as
-            $$ begin return current_setting('app.is_admin', true) = 'on'; end $$;
-        create policy own on notes using (is_admin() or id = 1)""")
-    app.expected_warnings.append("`app.is_admin`")
-    start(app, f'[queries.notes]\nsql = "{IDS}"\nrow_security = "{role}"\n')
+@pytest.mark.parametrize(
+    "expression",
+    [
+        "current_setting('app.admin', true) = 'on'",
+        "coalesce(current_setting('app.admin', true)::bool, false)",
+        "coalesce(current_setting('app.admin', true), '') = 'root'",
+    ],
+)
+def test_a_test_that_an_unset_setting_fails_keeps_working_with_a_warning(app, role, expression):
+    app.expected_warnings.append("`app.admin`")
+    start(app, declare_with_function(app, role, expression))
     assert ids(app.rows("notes", sub="ann")) == [1]
-    assert "`app.is_admin`" in app.log()
+    assert "`app.admin`" in app.log()
+
+
+@only("postgres")
+def test_the_first_start_after_an_upgrade_fails_if_a_setting_has_no_value(app, role):
+    expression = "current_setting('app.tenant', true) is null"
+    app.expected_warnings.append(DISABLED)
+    start(app, declare_with_function(app, role, expression))
+    app.stop()
+    app.start()
+    app.stop()
+    [marker] = app.folder.rglob("settings-checked")
+    marker.unlink()
+    code, output = app.run(
+        "serve", *(f"--{name}=127.0.0.1:0" for name in ["http", "mark", "admin"])
+    )
+    assert code != 0
+    assert "`app.tenant`" in output
+
+
+@only("postgres")
+def test_a_handle_does_not_move_to_another_function(app):
+    app.sql(f"""{NOTES} create schema acme;
+        create function acme.cap() returns int immutable return 1;
+        create function public.cap() returns int immutable return 2""")
+    app.expected_warnings.append("search path")
+    query = start(app).live("select id from notes where id <= cap()", schema=["acme", "public"])
+    client = page(app, query, sub="ann")
+    assert client.settle() == [[{"id": 1}]]
+    app.sql("drop schema acme cascade")
+    assert client.next("error", "patch", "snapshot").get("code") == "query-failed"
 
 
 @only("postgres")
