@@ -152,7 +152,8 @@ const PERMISSIONS: &str = "
         reader = $1 and not case when attribute > 0
             then has_column_privilege(reader, id, attnum, 'select')
             else has_any_column_privilege(reader, id, 'select')
-                and (in_view is not null or has_schema_privilege(reader, relnamespace, 'usage')) end,
+                and (in_view is not null or has_schema_privilege(reader, relnamespace, 'usage'))
+            end,
         relrowsecurity and exemption is null,
         case when reader = $1 and attribute = 0 and relrowsecurity
             and exists (select from pg_policy where polrelid = id) then exemption end

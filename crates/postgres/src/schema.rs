@@ -251,11 +251,6 @@ impl Schema {
                 results => break results?,
             }
         };
-        let mut enums = BTreeMap::<_, Vec<_>>::new();
-        for row in &labels {
-            let labels = enums.entry(row.text(0).to_owned()).or_default();
-            labels.push(row.text(1).to_owned());
-        }
         let columns = columns.chunk_by(|a, b| a.text(0) == b.text(0));
         let columns = BTreeMap::from_iter(columns.map(|it| (it[0].oid(0), it)));
         let views = known_views.resolve(&views, names == Value::Null);
@@ -279,7 +274,7 @@ impl Schema {
             dialect: Dialect::Postgres,
             tables: tables.map(Arc::new).collect(),
             volatile_functions: functions.iter().map(|it| it.text(0).to_owned()).collect(),
-            enums,
+            enums: enums(&labels),
             definitions: revisions(&definitions),
         };
         Ok(Self {
@@ -296,6 +291,16 @@ impl Schema {
         let oid = self.fingerprint[index.ok_or(Error::SchemaChanged)?].oid(0);
         Ok(family(&self.relations, oid))
     }
+}
+
+/// Groups the rows of [`ENUMS`].
+fn enums(labels: &[Row]) -> BTreeMap<String, Vec<String>> {
+    let mut enums = BTreeMap::<_, Vec<_>>::new();
+    for row in labels {
+        let labels = enums.entry(row.text(0).to_owned()).or_default();
+        labels.push(row.text(1).to_owned());
+    }
+    enums
 }
 
 fn family(relations: &BTreeMap<u32, Relation>, oid: u32) -> Vec<&Relation> {

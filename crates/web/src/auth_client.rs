@@ -35,7 +35,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::login::session_effect::{SessionEffect, mark_as_lookup};
+use crate::session_effect::{SessionEffect, mark_as_lookup};
 
 /// A back end that is slower than this leaves its clients waiting for no reason.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -24,6 +24,7 @@ mod queries;
 mod routes;
 mod schema;
 mod server;
+mod session_effect;
 mod shape;
 mod socket;
 mod status;

@@ -5,7 +5,7 @@
 //! | part | what happens |
 //! |---|---|
 //! | `id` | Another database is refused |
-//! | `search_path`, and settings such as `default_text_search_config` | Planning and reads adopt them |
+//! | `search_path`, and settings such as `lc_time` | Planning and reads adopt them |
 //! | `role` | Its privileges are checked. If row policies apply to it, reads assume it |
 //! | settings that policies and functions read | Reads adopt them, and they distinguish results |
 //! | SQLite's local time | Another one is refused, if the statement uses it |

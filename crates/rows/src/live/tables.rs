@@ -13,6 +13,16 @@ pub(crate) fn allowed(patterns: &[String], catalog: &Catalog) -> BTreeSet<TableI
         .collect()
 }
 
+/// A warning for each of `patterns` that names a table which cannot be read.
+pub(crate) fn warnings(patterns: &[String], catalog: &Catalog) -> Vec<String> {
+    let problems = patterns
+        .iter()
+        .filter_map(|pattern| problem(pattern, catalog));
+    problems
+        .map(|error| format!("live.tables: {error}"))
+        .collect()
+}
+
 /// Why the table that `pattern` names cannot be read. A wildcard may cover such tables.
 pub(crate) fn problem(pattern: &str, catalog: &Catalog) -> Option<String> {
     match find(pattern, catalog).as_deref() {

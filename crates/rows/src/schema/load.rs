@@ -57,13 +57,7 @@ impl Schema {
         limits: &Limits,
         pins: Option<&Pins>,
     ) -> Result<Self, Error> {
-        let unusable = config
-            .live_tables
-            .iter()
-            .filter_map(|pattern| tables::problem(pattern, &catalog));
-        let warnings = unusable
-            .map(|error| format!("live.tables: {error}"))
-            .collect();
+        let warnings = tables::warnings(&config.live_tables, &catalog);
         let capture = Capture {
             names: names(config, &catalog),
             catalog,

@@ -14,8 +14,8 @@ use tidings_http::answer::JSON;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::session_effect::{SessionEffect, mark_as_lookup};
 use crate::auth_client::{HttpClient, chain, http_client};
+use crate::session_effect::{SessionEffect, mark_as_lookup};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 

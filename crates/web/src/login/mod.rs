@@ -5,7 +5,6 @@
 
 mod cache;
 mod endpoint;
-pub(crate) mod session_effect;
 mod throttle;
 
 use std::collections::HashMap;
@@ -27,8 +26,9 @@ use wire::ContentHash;
 use cache::{Cache, Refusal};
 pub use endpoint::LoginConfig;
 use endpoint::{Endpoint, Outcome};
-use session_effect::SessionEffect;
 use throttle::Throttle;
+
+use crate::session_effect::SessionEffect;
 
 /// Short, because some applications keep a visitor's cookie when the visitor signs in.
 const SIGNED_OUT_TTL_MAX: Duration = Duration::from_secs(5);

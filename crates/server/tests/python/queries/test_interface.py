@@ -251,7 +251,9 @@ def test_init_writes_no_query_for_a_table_with_row_security(app):
     assert code == 0, output
     report = json.loads(output)
     assert report["queries"] == ["open"]
-    assert any("row-level security: closed, closed_part;" in warning for warning in report["warnings"])
+    assert any(
+        "row-level security: closed, closed_part;" in warning for warning in report["warnings"]
+    )
     assert "closed: has row-level security" in (app.folder / "tidings.toml").read_text()
 
 
