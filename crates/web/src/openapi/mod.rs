@@ -294,9 +294,9 @@ mod tests {
             "Affected AggregatePage Anything Appended AppendedAtomically AppendedBatch \
              AtomicAppend Change ChannelBatch ChannelHistory ColumnInfo Compacted Cursor \
              DatabasePosition Declaration Disconnect DocumentLinks Error Event EventBatch Hash \
-             History HoldEvent HoldPublished KeyedRow ListPage Listed Listing LiveColumn LiveConnection \
-             \
-             LiveRequest LiveResponse LogEntry LogPage LogStats Matches Mutated NewBatch NewEvent \
+             History HoldEvent HoldPublished KeyedRow ListPage Listed Listing LiveColumn \
+             LiveConnection LiveRequest LiveResponse LogEntry LogPage LogStats Matches Mutated \
+             NewBatch NewEvent \
              ParamInfo Parameters Published PublishedBatch Queries QueryInfo Reading RecordOrigin \
              Roster SearchResults ShardStats Snapshot StoredEvent StringOrInteger Subset \
              TopicPage TopicRecords WebTransport WhoAmI Written"
