@@ -98,6 +98,8 @@ impl Catalog {
 pub struct Table {
     /// Its schema, or `main` in SQLite.
     pub schema: String,
+    /// In Postgres, the OID of its schema, which a later schema of the same name does not share.
+    pub schema_id: u32,
     /// Its name.
     pub name: String,
     /// True if the name without a schema refers to this table.

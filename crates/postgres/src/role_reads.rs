@@ -310,7 +310,10 @@ fn check_assumable(session: &Session, row: &Row) -> Result<(), Error> {
     let role = quoted_role(session);
     let user = row.text(4);
     let problem = if !row.flag(2) {
-        format!("Tidings cannot assume the role {role}; run: GRANT {role} TO {user};")
+        format!(
+            "Tidings cannot assume the role {role}. If it can write, consider a role that only \
+             reads; otherwise run: GRANT {role} TO {user};"
+        )
     } else if !row.flag(3) {
         format!(
             "Tidings needs temporary functions to learn what row policies read; run: GRANT TEMP \

@@ -187,7 +187,8 @@ pub(crate) fn relations(names: Value) -> Statement {
                 with recursive ancestor (id) as (
                     select inhparent from pg_inherits where inhrelid = c.oid
                     union select inhparent from ancestor join pg_inherits on inhrelid = id)
-                select from ancestor where (select relrowsecurity from pg_class where oid = id))
+                select from ancestor where (select relrowsecurity from pg_class where oid = id)),
+            n.oid
         from selected join pg_class c using (oid) join pg_namespace n on n.oid = relnamespace
         order by nspname, relname"
     );
@@ -339,6 +340,7 @@ fn relation(row: &Row, columns: &[Row], view: Option<&str>) -> Relation {
     let key: Option<_> = row.numbers(8).into_iter().map(captured).collect();
     let mut table = Table {
         schema: row.text(1).to_owned(),
+        schema_id: row.oid(14),
         name: row.text(2).to_owned(),
         is_visible: row.flag(3),
         columns: columns.iter().map(column).collect(),

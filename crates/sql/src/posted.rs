@@ -163,8 +163,11 @@ impl Posted<'_> {
                 continue;
             };
             let table = &catalog.tables[id];
-            resolved.insert(table.sql_name());
-            if !table.is_visible {
+            if table.is_visible {
+                resolved.insert(table.sql_name());
+            } else {
+                // A new tenant can get the name of a dropped one's schema.
+                resolved.insert(format!("{} {}", table.sql_name(), table.schema_id));
                 edits.push(text.edit(position..position + 1, &table.sql_name())?);
             }
         }

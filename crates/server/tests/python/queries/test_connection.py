@@ -404,6 +404,20 @@ def test_a_handle_does_not_move_to_another_table(app, migration):
 
 
 @only("postgres")
+def test_a_handle_survives_a_rebuilt_table_but_not_a_new_schema_of_the_same_name(app):
+    create = "create table acme.notes (id int primary key); insert into acme.notes values ({})"
+    app.sql(f"{NOTES} create schema acme; {create.format(7)}")
+    query = start(app).live(IDS, schema="acme")
+    client = page(app, query, sub="ann")
+    app.migrate(f"drop table acme.notes; {create.format(8)}")
+    assert client.settle() == [[{"id": 8}]]
+    app.expected_warnings.append("now finds another table")
+    app.sql(f"drop schema acme cascade; create schema acme; {create.format(9)}")
+    assert client.next("error", "patch", "snapshot").get("code") == "query-failed"
+    assert page(app, query, sub="ann").next("error", "ack").get("code") == "query-failed"
+
+
+@only("postgres")
 def test_bypassing_row_security_is_reported_unless_it_is_intended(app, role):
     app.sql("""create table parts (id int primary key) partition by range (id);
         create table part partition of parts default;
