@@ -2,9 +2,8 @@
 //!
 //! One lock covers publishing and joining. Within it a join sees the history exactly up to the
 //! position at which its subscription begins, so that what is replayed lies strictly before what
-//! comes live, and nothing lies between. The feed's own ring is for those who are a moment
-//! behind; whoever is further behind is recovered from the history of its topic, or from the
-//! [`overflow`].
+//! comes live, and nothing lies between. A subscriber that lags briefly reads from the feed's ring.
+//! One that the ring has overtaken continues from its topic's history, or from the [`overflow`].
 //!
 //! With a broker, each log entry begins a *block* of sequence numbers. The entry's events take the
 //! first numbers, which are the same on every node and after a restart. *Local* items (events that

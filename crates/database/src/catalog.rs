@@ -26,7 +26,7 @@ pub struct Catalog {
     /// The revisions of the application's functions, operators and types, by lower-case name.
     /// Further entries stand for the grants, row policies and roles behind [`crate::RoleReads`].
     pub definitions: BTreeMap<String, String>,
-    /// Tells this database from its copies. `docs/protocol/live.md` has its form.
+    /// Distinguishes this database from its copies. `docs/protocol/live.md` has its form.
     pub database_id: String,
     /// The state of our own connections.
     pub session: Session,

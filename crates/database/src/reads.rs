@@ -46,7 +46,7 @@ pub struct RoleReads {
     pub policies: Reads,
     /// For some of the statement's tables, a condition in SQL that all their visible rows meet.
     pub conditions: BTreeMap<(String, String), String>,
-    /// If the role is exempt from the policies of one of the statement's tables, says why.
+    /// The reason, if the role is exempt from the policies of one of the statement's tables.
     pub exemption: Option<String>,
 }
 

@@ -13,7 +13,7 @@ use crate::client::connection::{Connection, statement};
 use crate::failure::Failure;
 use crate::text::{self, Fields};
 
-/// The start time tells a server from its clones, which share its system identifier.
+/// The start time distinguishes a server from its clones, which share its system identifier.
 const OWN: &str = "
     select concat(oid, '/', extract(epoch from pg_postmaster_start_time())), current_user
     from pg_database where datname = current_database()";

@@ -22,7 +22,7 @@ const START_WAIT: Duration = Duration::from_secs(5);
 
 const KEY_FILE: &str = "live-secret";
 
-/// Its presence is its only content. Versions up to 0.2.0 did not write it.
+/// An empty marker file, which releases up to `448cdbb` did not write.
 const SETTINGS_CHECKED_FILE: &str = "settings-checked";
 
 /// True if the release that last used the data directory may have served the refused declaration.
