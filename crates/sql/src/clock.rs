@@ -14,7 +14,8 @@ use crate::input::Inputs;
 use crate::text::Text;
 
 const POSTGRES_WORDS: [&str; 4] = ["now", "today", "tomorrow", "yesterday"];
-const SQLITE_FUNCTIONS: &str = "date|datetime|julianday|strftime|time|timediff|unixepoch";
+/// SQLite's date and time functions, separated by `|`.
+pub const SQLITE_TIME_FUNCTIONS: &str = "date|datetime|julianday|strftime|time|timediff|unixepoch";
 const POSTGRES_TYPES: &str = "date|time|timetz|timestamp|timestamptz|daterange|tsrange|tstzrange|\
     datemultirange|tsmultirange|tstzmultirange";
 
@@ -48,7 +49,7 @@ pub(crate) fn conversions(tree: &Tree, dialect: Dialect) -> Vec<(String, BTreeSe
     let mut found = Vec::new();
     for expr in &tree.exprs {
         let is_sqlite_function =
-            |name: &str| SQLITE_FUNCTIONS.split('|').any(|known| known == name);
+            |name: &str| SQLITE_TIME_FUNCTIONS.split('|').any(|known| known == name);
         let times = match (&expr.op, dialect) {
             (Op::Call(name), Dialect::Sqlite) if is_sqlite_function(name) => match &**name {
                 "strftime" => expr.args.get(1..2),
@@ -116,7 +117,7 @@ pub(crate) fn possible_conversions(texts: &[Text]) -> Vec<(String, BTreeSet<Text
     let mut conversion = None;
     for text in texts {
         let patterns = match text.dialect {
-            Dialect::Sqlite => vec![format!("{SQLITE_FUNCTIONS} (")],
+            Dialect::Sqlite => vec![format!("{SQLITE_TIME_FUNCTIONS} (")],
             Dialect::Postgres => vec![
                 format!("::|as {POSTGRES_TYPES}"),
                 format!("{POSTGRES_TYPES} ("),

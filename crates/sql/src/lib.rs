@@ -46,6 +46,7 @@ mod window;
 
 pub use audit::Audit;
 pub use bound_clock::{BoundClock, ClockCheck};
+pub use clock::SQLITE_TIME_FUNCTIONS;
 pub use error::PlanError;
 pub use gate::Gate;
 pub use input::{BindError, Inputs, Param, Params, Template};

@@ -19,19 +19,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 use source::{Code, Fault};
-use sql::Settings;
+use sql::{SQLITE_TIME_FUNCTIONS, Settings};
 
 use crate::shared::Shared;
 
 const CLAIMS_SETTING: &str = "request.jwt.claims";
-const SQLITE_TIME_FUNCTIONS: [&str; 6] = [
-    "date",
-    "datetime",
-    "julianday",
-    "strftime",
-    "time",
-    "unixepoch",
-];
 
 /// The state of the connection on which the application would have run the statement.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
@@ -180,7 +172,9 @@ impl Connection {
         );
         let mut has_call = false;
         for text in texts.map(str::to_lowercase) {
-            has_call |= SQLITE_TIME_FUNCTIONS.iter().any(|name| text.contains(name));
+            has_call |= SQLITE_TIME_FUNCTIONS
+                .split('|')
+                .any(|name| text.contains(name));
             strings.extend(text.split('\'').skip(1).step_by(2).map(str::to_owned));
         }
         if has_call && (strings.contains("localtime") || strings.contains("utc")) {
