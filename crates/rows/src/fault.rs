@@ -25,16 +25,23 @@ pub(crate) fn failed(
     templates: &[&Template],
 ) -> Fault {
     let fault = matcher::fault::failed(error, code, inputs, templates);
-    log(&fault, error, name, templates);
+    log(&fault, error, name, None, templates);
     fault
 }
 
 /// Logs `error` if its `fault` does not tell the client the cause.
-pub(crate) fn log(fault: &Fault, error: &Error, name: &str, templates: &[&Template]) {
+pub(crate) fn log(
+    fault: &Fault,
+    error: &Error,
+    name: &str,
+    title: Option<&str>,
+    templates: &[&Template],
+) {
     if matches!(fault.code, Code::QueryFailed | Code::MutationFailed) {
         let sql = Vec::from_iter(templates.iter().map(|template| &*template.sql));
         warn!(
             name,
+            title,
             error = redact(error, &sql),
             "{}",
             fault.code.message()

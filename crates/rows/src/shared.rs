@@ -18,6 +18,7 @@ use crate::config::Config;
 use crate::diagnosis::stats::Stats;
 use crate::fault;
 use crate::live::handle::HandleKey;
+use crate::live::turns::Turns;
 use crate::locks::Locks;
 use crate::metrics::Metrics;
 use crate::mutations::full::FullDatabase;
@@ -66,6 +67,9 @@ pub(crate) struct Shared {
     pub(crate) config: watch::Sender<Config>,
     /// What the current or last stream covers. See [`crate::capture`].
     pub(crate) capture: tokio::sync::Mutex<Option<Capture>>,
+    /// A copy of `capture`, while the holder of its lock only waits for the database.
+    pub(crate) lent_capture: watch::Sender<Option<Capture>>,
+    pub(crate) planning: Turns,
     /// Ends the stream, so that a new one reads every result again.
     pub(crate) restart: Notify,
     /// For handles, unless the configuration has a key.
@@ -107,6 +111,8 @@ impl Shared {
             store,
             config: watch::Sender::new(config),
             capture: tokio::sync::Mutex::default(),
+            lent_capture: watch::Sender::default(),
+            planning: Turns::new(limits.database.connections),
             restart: Notify::new(),
             default_key: OnceLock::new(),
             sleep: Sleep::new(limits.sleep_after),
@@ -171,8 +177,16 @@ impl Shared {
     ) -> Result<(OutputGuard, bool), Fault> {
         let _awake = self.sleep.start_waking();
         let resume_id = resume_id(&query.name, &inputs);
-        let observer = || self.stats.recorder(query) as _;
-        self.matcher(|matcher| matcher.acquire(query, inputs, resume_id, caller, observer))
+        self.plans(|plans, matcher| {
+            let observer = || {
+                let recorder = self.stats.recorder(query);
+                if let Some(planned) = plans.posted.last(&query.name) {
+                    recorder.set_normalized_sql(&planned.statement.sql);
+                }
+                recorder as _
+            };
+            matcher.acquire(query, inputs, resume_id, caller, observer)
+        })
     }
 
     /// Waits until `output` includes every commit up to `seq`, but not for long in the queue.

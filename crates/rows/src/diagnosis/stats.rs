@@ -5,7 +5,7 @@
 //! | declared | its own, such as `board` |
 //! | a channel's records or policy | `CHANNEL/ENTITY` or `CHANNEL#POLICY` |
 //! | the shapes of an entity, whose filters clients choose | `shape:ENTITY` |
-//! | a posted statement | `live:` and 12 hex digits of its hash |
+//! | a posted statement | `live:` and 12 hex digits of its hash; people see its [title] |
 //! | a posted statement beyond [`UNDECLARED_MAX`] | `live:other` |
 //!
 //! Each result refers to the [`Recorder`] of its query, so recording needs no lookup, and a change
@@ -17,6 +17,7 @@ mod collector;
 mod history;
 mod observer;
 mod recorder;
+mod title;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -30,6 +31,7 @@ use sql::QueryPlan;
 
 use self::collector::StatsCollector;
 use self::history::{INTERVAL, INTERVALS_KEPT};
+use self::recorder::title_by_tables;
 pub(crate) use self::recorder::{Details, Example, Recorder};
 pub use self::recorder::{QueryActivity, QueryStats};
 use crate::metrics::Metrics;
@@ -42,6 +44,7 @@ const UNDECLARED_MAX: usize = 100;
 const UNDECLARED_RETENTION: Duration = Duration::from_secs(15 * 60);
 
 const OTHER: &str = "live:other";
+const OTHER_TITLE: &str = "other posted queries";
 const POSTED_NAME_LEN: usize = "live:".len() + 12;
 
 /// The recorders of all queries. Clones share them.
@@ -129,7 +132,15 @@ impl Stats {
     pub(crate) fn recorder(&self, query: &Query) -> Arc<Recorder> {
         let name = name_of(query);
         let recorders = &mut *lock(&self.recorders);
-        let create = |name: &str| Recorder::new(name, &query.plan, &query.catalog, self);
+        let create = |name: &str| {
+            let recorder = Recorder::new(name, &query.plan, &query.catalog, self);
+            if name == OTHER {
+                recorder.set_title(OTHER_TITLE.into());
+            } else if matches!(query.kind, QueryKind::Posted) {
+                recorder.set_title(title_by_tables(query));
+            }
+            recorder
+        };
         if let Some((_, recorder)) = recorders.declared.get(&name) {
             recorder.clone()
         } else if recorders.undeclared.len() < UNDECLARED_MAX
@@ -140,6 +151,11 @@ impl Stats {
         } else {
             recorders.other.get_or_insert_with(|| create(OTHER)).clone()
         }
+    }
+
+    /// Adds the `name` that a backend has given a posted statement to its title.
+    pub(crate) fn label(&self, query: &Query, name: &str) {
+        self.recorder(query).add_name(name);
     }
 
     /// The recorder for the shapes of `entity`, while it declares them.

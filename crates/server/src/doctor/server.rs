@@ -80,7 +80,10 @@ fn judge(report: &Value) -> Vec<Finding> {
 
 /// The worst that has happened to a query in the last five minutes.
 fn judge_query(stats: &Value) -> Option<Finding> {
-    let name = stats["name"].as_str()?;
+    let id = stats["name"].as_str()?;
+    // A backend chooses the title, so it is quoted and escaped.
+    let title = stats["title"].as_str();
+    let name = title.map_or_else(|| id.to_owned(), |title| format!("{title:?} ({id})"));
     let recent = |key: &str| stats["recent"][key].as_u64().filter(|count| *count > 0);
     let text = if let Some(count) = recent("failures") {
         let cause = stats["last_error"]["message"].as_str()?;
@@ -96,6 +99,6 @@ fn judge_query(stats: &Value) -> Option<Finding> {
         let count = recent("slow_reads")?;
         format!("{name} is slow: {count} reads in five minutes exceeded `database.slow_read_ms`")
     };
-    let fix = format!("open {name} in the console, at /console/queries");
+    let fix = format!("open {id} in the console, at /console/queries");
     Some(Finding::warn("queries", text, fix))
 }

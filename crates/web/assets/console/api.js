@@ -19,6 +19,8 @@
 /**
  * @typedef {object} QueryActivity
  * @property {string} name
+ * @property {string | null} title What a posted statement is shown as, since its name is a hash.
+ * @property {string | null} excerpt The end of its normalised SQL.
  * @property {number} subscribers
  * @property {number} results
  * @property {string[]} tables
@@ -41,6 +43,8 @@
  * @property {number} reads
  * @property {number} failures
  * @property {string} sql
+ * @property {string | null} title
+ * @property {string | null} normalized_sql
  * @property {Record<string, { reads: number, wide_commits: number }>} tables
  * @property {{ time: string } | null} last_error
  */

@@ -24,8 +24,8 @@ function showList() {
   let queries = [];
   const render = () => {
     const wanted = filter.value.trim().toLowerCase();
-    const matching = queries.filter(({ name, tables }) =>
-      [name, ...tables].some((text) => text.toLowerCase().includes(wanted)),
+    const matching = queries.filter(({ name, title, tables }) =>
+      [name, title ?? "", ...tables].some((text) => text.toLowerCase().includes(wanted)),
     );
     update(rows, queries.length ? queryTable(matching) : prose(EMPTY, "empty"));
   };

@@ -53,7 +53,7 @@ function ranked(queries) {
  * @param {import("./api.js").QueryActivity[]} queries
  */
 export function queryNotices(queries) {
-  const notices = ranked(queries).flatMap(({ name, recent }) => {
+  const notices = ranked(queries).flatMap(({ name, title, recent }) => {
     const findings = findingsOf(recent, missingIndexes[name]);
     const hasMissingIndex = findings.some(({ kind }) => kind === "index");
     const isNoticeable =
@@ -62,8 +62,8 @@ export function queryNotices(queries) {
     const [finding] = findings;
     if (!finding || !isNoticeable) return [];
     const page = link(urlOf("console/queries", { name }), "See the cause and the fix");
-    const title = `${name}: ${finding.title}`;
-    return [notice(finding.tone, title, prose(finding.evidence), element("p", "", page))];
+    const heading = `${title ?? name}: ${finding.title}`;
+    return [notice(finding.tone, heading, prose(finding.evidence), element("p", "", page))];
   });
   return notices.slice(0, NOTICES_MAX);
 }
@@ -97,17 +97,17 @@ export function queryTable(queries, limit = Infinity) {
  * @param {import("./api.js").QueryActivity} query
  * @param {number} top The scale that all trends share.
  */
-function cellsOf({ name, tables, subscribers, recent, trend }, top) {
+function cellsOf({ name, title, excerpt, tables, subscribers, recent, trend }, top) {
   const badges = findingsOf(recent, missingIndexes[name]).map(({ tone, title }) =>
     badge(tone, title),
   );
-  const title = link(urlOf("console/queries", { name }), name);
+  const page = link(urlOf("console/queries", { name }), title ?? name);
   return [
     element(
       "div",
       "",
-      element("div", "title", title, ...badges),
-      element("small", "soft", tables.join(", ")),
+      element("div", "title", page, title && badge("plain", "posted"), ...badges),
+      element("small", "soft excerpt", excerpt ?? tables.join(", ")),
     ),
     duration(recent.database_seconds),
     plot([trend], top),

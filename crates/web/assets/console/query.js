@@ -60,8 +60,8 @@ const CHARTS = [
 
 /** @param {string} name */
 export function showQuery(name) {
-  document.title = `${name} · Tidings`;
-  open(link(urlOf("console/queries"), "Queries"), element("span", "soft", " / "), name);
+  const heading = element("span", "", name);
+  open(link(urlOf("console/queries"), "Queries"), element("span", "soft", " / "), heading);
   const summary = element("div", "stack");
   const details = element("div", "stack");
   const charts = CHARTS.map(([title, format, series]) => ({
@@ -72,6 +72,8 @@ export function showQuery(name) {
   const grid = element("div", "grid", ...charts.map(({ chart }) => chart.element));
   poll(async () => {
     const query = await report("query", { name });
+    update(heading, query.totals.title ?? name);
+    document.title = `${heading.textContent} · Tidings`;
     if (!summary.isConnected) view.replaceChildren(summary, grid, plan.element, details);
     plan.onChange = () => {
       update(summary, about(name, query), ...notices(query, plan.missingIndexes), tiles(query));
@@ -132,13 +134,14 @@ class DatabasePlan {
  * @param {string} name
  * @param {QueryReport} query
  */
-function about(name, { declared_sql, description, explanation }) {
+function about(name, { declared_sql, description, explanation, totals }) {
   const run = `${urlOf("queries")}#query-${encodeURIComponent(name)}`;
   return element(
     "div",
     "title",
     explanation && badge("plain", explanation.plan),
-    name.startsWith("live:") && badge("plain", "posted by a backend"),
+    totals.title && badge("plain", "posted by a backend"),
+    totals.title && element("code", "soft", name),
     description && element("span", "soft", description),
     declared_sql && link(run, "Run as a user"),
   );
@@ -151,7 +154,8 @@ function about(name, { declared_sql, description, explanation }) {
 function notices(query, missingIndexes) {
   const { totals, explanation } = query;
   const warnings = (explanation?.warnings ?? []).map((warning) => prose(sentence(warning)));
-  const sql = query.declared_sql && sqlBlock(query.declared_sql);
+  const source = query.declared_sql ?? totals.normalized_sql;
+  const sql = source && sqlBlock(source);
   const advice = [prose(ADVICE.routing), sql && prose("The query as it is now:", "soft"), sql];
   const routing = warnings.length ? [...warnings, ...advice] : undefined;
   const remedies = {
@@ -249,6 +253,8 @@ function definition(query) {
   return [
     error && card("Last error", `${plural(totals.failures, "failure")} in all`, error),
     declared_sql && card("SQL", "as declared", sqlBlock(declared_sql)),
+    totals.normalized_sql &&
+      card("SQL", "normalised: one plan serves all its values", sqlBlock(totals.normalized_sql)),
     (policy || role) &&
       card(
         "Policy",

@@ -59,7 +59,8 @@ impl Observer for Recorder {
             Event::Checked => _ = metrics.checks.inc(),
             Event::Repaired(query) => {
                 metrics.repairs.inc();
-                warn!(name = query.name, "{REPAIRED}");
+                let title = self.title_of(query);
+                warn!(name = query.name, title = title.as_deref(), "{REPAIRED}");
             }
             Event::Overflowed => _ = metrics.overflows.inc(),
             Event::TraceFailed {
@@ -70,7 +71,9 @@ impl Observer for Recorder {
                 let error = redact(error, &[&template.sql]);
                 debug!(
                     name = query.name,
-                    error, "reading a result again without a trace"
+                    title = self.title_of(query).as_deref(),
+                    error,
+                    "reading a result again without a trace"
                 );
             }
             Event::Untraced => _ = metrics.untraced.inc(),
@@ -98,7 +101,8 @@ impl Recorder {
             let templates = template.as_slice();
             let fault =
                 matcher::fault::failed(error, Code::QueryFailed, &query.plan.inputs, templates);
-            fault::log(&fault, error, &query.name, templates);
+            let title = self.title_of(query);
+            fault::log(&fault, error, &query.name, title.as_deref(), templates);
         }
     }
 }

@@ -12,8 +12,9 @@ use serde::Serialize;
 use sql::QueryPlan;
 use tracing::warn;
 
-use super::Stats;
 use super::history::{History, Interval};
+use super::title::{self, Names};
+use super::{OTHER, Stats};
 use crate::metrics::Metrics;
 
 /// A commit is *wide* for a query if it makes at least [`WIDE_RESULTS_MIN`] of its results stale,
@@ -36,6 +37,8 @@ pub(super) const LAG_BOUNDS: [f64; 7] = [0.01, 0.05, 0.25, 1.0, 5.0, 30.0, f64::
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct QueryStats {
     pub(super) name: Arc<str>,
+    /// Only a posted statement has one.
+    title: Option<Arc<str>>,
     pub(super) database_seconds: f64,
     pub(super) subscribers: usize,
     pub(super) results: usize,
@@ -51,6 +54,8 @@ pub struct QueryStats {
     recent: Interval,
     /// The statement of the slowest read, since several can share a name.
     sql: Arc<str>,
+    /// The SQL of a posted statement, as all its texts share it.
+    normalized_sql: Option<Arc<str>>,
 }
 
 /// The time from the arrival of a commit to the end of the read that it caused.
@@ -83,6 +88,9 @@ struct LastError {
 #[derive(Clone, Debug, Serialize)]
 pub struct QueryActivity {
     name: Arc<str>,
+    title: Option<Arc<str>>,
+    /// The end of a posted statement's normalised SQL.
+    excerpt: Option<String>,
     subscribers: usize,
     results: usize,
     tables: Vec<String>,
@@ -140,6 +148,7 @@ pub(crate) struct Recorder {
 struct State {
     stats: QueryStats,
     history: History,
+    names: Names,
     example: Option<Example>,
     database_message: Option<String>,
     /// The results that callers share behind a gate. They are not among `stats.results`.
@@ -153,13 +162,11 @@ struct State {
 impl Recorder {
     pub(super) fn new(name: &str, plan: &QueryPlan, catalog: &Catalog, all: &Stats) -> Arc<Self> {
         let name: Arc<str> = name.into();
-        let tables = plan.tables().map(|id| &catalog.tables[id]);
         let stats = QueryStats {
             name: name.clone(),
             sql: plan.select.sql.clone(),
-            tables: tables
-                .filter(|table| table.view.is_none())
-                .map(|table| (table_name(table), TableStats::default()))
+            tables: table_names(plan, catalog)
+                .map(|table| (table, TableStats::default()))
                 .collect(),
             ..QueryStats::default()
         };
@@ -173,6 +180,45 @@ impl Recorder {
             slow_read: all.slow_read,
             state,
         })
+    }
+
+    pub(super) fn set_title(&self, title: Arc<str>) {
+        lock(&self.state).stats.title = Some(title);
+    }
+
+    /// Adds one of a posted statement's names to its title.
+    pub(super) fn add_name(&self, name: &str) {
+        let State { stats, names, .. } = &mut *lock(&self.state);
+        if !self.is_shared()
+            && let Some(title) = names.add(name)
+        {
+            stats.title = Some(title);
+        }
+    }
+
+    pub(crate) fn set_normalized_sql(&self, sql: &str) {
+        if !self.is_shared() {
+            let stats = &mut lock(&self.state).stats;
+            stats.normalized_sql.get_or_insert_with(|| sql.into());
+        }
+    }
+
+    /// The title of `query`, which is recorded here, if it is a posted statement.
+    pub(super) fn title_of(&self, query: &Query) -> Option<Arc<str>> {
+        if self.is_shared() {
+            Some(title_by_tables(query))
+        } else {
+            self.title()
+        }
+    }
+
+    fn title(&self) -> Option<Arc<str>> {
+        lock(&self.state).stats.title.clone()
+    }
+
+    /// True if it counts all the statements that have no statistics of their own.
+    fn is_shared(&self) -> bool {
+        *self.name == *OTHER
     }
 
     pub(super) fn add_subscriber(&self) {
@@ -225,6 +271,7 @@ impl Recorder {
         drop(state);
         warn!(
             query = &*self.name,
+            title = self.title().as_deref(),
             duration_ms = duration.as_millis() as u64,
             results,
             "slow query: a read exceeded `database.slow_read_ms`; to find a missing index, {}",
@@ -273,6 +320,7 @@ impl Recorder {
         if recent == WIDE_COMMITS_MIN {
             warn!(
                 query = &*self.name,
+                title = self.title().as_deref(),
                 table = table_name(table),
                 results = stale,
                 "costly query: commits to one table keep causing a read of all its results; to see \
@@ -334,6 +382,8 @@ impl Recorder {
         let intervals = state.history.recent();
         QueryActivity {
             name: self.name.clone(),
+            title: state.stats.title.clone(),
+            excerpt: state.stats.normalized_sql.as_deref().map(title::excerpt),
             subscribers: state.stats.subscribers,
             results: state.stats.results,
             tables: state.stats.tables.keys().cloned().collect(),
@@ -412,6 +462,15 @@ impl TableStats {
         *count += 1;
         *count
     }
+}
+
+pub(super) fn title_by_tables(query: &Query) -> Arc<str> {
+    title::by_tables(table_names(&query.plan, &query.catalog))
+}
+
+fn table_names(plan: &QueryPlan, catalog: &Catalog) -> impl Iterator<Item = String> {
+    let tables = plan.tables().map(|id| &*catalog.tables[id]);
+    tables.filter(|table| table.view.is_none()).map(table_name)
 }
 
 fn table_name(table: &Table) -> String {
