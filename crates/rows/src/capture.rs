@@ -1,13 +1,16 @@
 //! Adds tables to the running change stream.
 //!
-//! Table IDs must mean the same to the stream and to every plan. One lock therefore covers planning
-//! against the stream's catalog, widening the stream, and starting a new one.
+//! Table IDs must mean the same to the stream and to every plan. One lock therefore covers
+//! accepting a plan for the stream's catalog, widening the stream, and starting a new one.
+//!
+//! Widening can wait seconds for a table. Nothing else changes the stream meanwhile, so the holder
+//! lends a copy of the capture to the plans that need no further table.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use database::{Capture, Catalog, Error};
-use tokio::sync::{MappedMutexGuard, MutexGuard};
+use tokio::sync::{MappedMutexGuard, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::fault::interrupted;
@@ -21,7 +24,36 @@ pub(crate) struct CaptureGuard<'a> {
     capture: MappedMutexGuard<'a, Capture>,
 }
 
+/// Withdraws [`Shared::lent_capture`] when it is dropped.
+struct Loan<'a>(&'a watch::Sender<Option<Capture>>);
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        self.0.send_replace(None);
+    }
+}
+
 impl Shared {
+    /// Waits for a running stream, and calls `read` with what it covers. No new stream and no
+    /// reload takes effect during the call.
+    pub(crate) async fn with_capture<T>(
+        &self,
+        deadline: Instant,
+        read: impl FnOnce(&Capture) -> T,
+    ) -> Result<T, Error> {
+        let mut lent = self.lent_capture.subscribe();
+        let is_usable = |capture: &Option<Capture>| {
+            capture.is_some() && self.matcher(|matcher| matcher.is_running())
+        };
+        tokio::select! {
+            biased;
+            guard = self.lock_capture(deadline) => guard.map(|guard| read(&guard.capture)),
+            Ok(capture) = lent.wait_for(is_usable) => {
+                capture.as_ref().map(read).ok_or_else(interrupted)
+            }
+        }
+    }
+
     /// Waits for a running stream, and for the turn to change it.
     pub(crate) async fn lock_capture(&self, deadline: Instant) -> Result<CaptureGuard<'_>, Error> {
         while Instant::now() < deadline
@@ -50,7 +82,8 @@ impl CaptureGuard<'_> {
     /// Reads the catalog again. [`Error::SchemaChanged`] means that the stream is about to restart.
     pub(crate) async fn refresh(&mut self) -> Result<(), Error> {
         let known = &self.capture.catalog;
-        let catalog = self.shared.database.catalog().await?.with_ids_of(known);
+        let catalog = self.lend_during(self.shared.database.catalog()).await?;
+        let catalog = catalog.with_ids_of(known);
         if !self.capture.is_unchanged(&catalog) {
             sleep(5 * RESTART_POLL).await;
             return Err(Error::SchemaChanged);
@@ -64,19 +97,31 @@ impl CaptureGuard<'_> {
     /// Has the stream cover `needed` too. Not cancel-safe.
     pub(crate) async fn cover(&mut self, needed: &Capture) -> Result<(), Error> {
         let current = &*self.capture;
+        if covers(current, needed) {
+            return Ok(());
+        }
         let wider = Capture {
             catalog: current.catalog.clone(),
             tables: &current.tables | &needed.tables,
             names: &current.names | &needed.names,
             needs_receipts: current.needs_receipts || needed.needs_receipts,
         };
-        if wider.tables != current.tables
-            || wider.names != current.names
-            || wider.needs_receipts != current.needs_receipts
-        {
-            self.shared.database.extend(wider.clone()).await?;
-            *self.capture = wider;
-        }
+        self.lend_during(self.shared.database.extend(wider.clone()))
+            .await?;
+        *self.capture = wider;
         Ok(())
     }
+
+    async fn lend_during<T>(&self, wait: impl Future<Output = T>) -> T {
+        let loan = Loan(&self.shared.lent_capture);
+        loan.0.send_replace(Some(self.capture.clone()));
+        wait.await
+    }
+}
+
+/// True if a stream for `current` delivers all that is `needed`.
+pub(crate) fn covers(current: &Capture, needed: &Capture) -> bool {
+    current.tables.is_superset(&needed.tables)
+        && current.names.is_superset(&needed.names)
+        && (current.needs_receipts || !needed.needs_receipts)
 }

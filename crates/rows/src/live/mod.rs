@@ -18,3 +18,4 @@ pub(crate) mod plan;
 pub(crate) mod post;
 pub(crate) mod subscribe;
 pub(crate) mod tables;
+pub(crate) mod turns;

@@ -1,21 +1,25 @@
 //! Plans a posted statement on its first use, and again after the stream has restarted.
+//!
+//! Several statements are analysed at once, without the [capture lock](crate::capture). A plan is
+//! then accepted only if it fits the catalog and the configuration that are current by then.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use auth::Claims;
 use database::identity::Digest;
-use database::{Catalog, Error};
+use database::{Capture, Catalog, Error};
 use matcher::{Caller, ERROR_GRACE, OutputGuard, Query, QueryKind, RecordOrigin};
 use source::{Code, Fault, RETRY_SOON};
 use sql::{Options, PlanError, Planner, Posted, QueryPlan, Settings, Values};
-use tokio::time::{Instant, sleep};
+use tokio::sync::SemaphorePermit;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::cache::Planned;
 use super::handle::{Grant, Statement};
 use super::tables;
-use crate::capture::CaptureGuard;
+use crate::capture::covers;
 use crate::config::QuerySpec;
 use crate::fault;
 use crate::schema::definition_digest;
@@ -61,7 +65,10 @@ pub(super) async fn planned(
         return Ok(planned);
     }
     let shared = shared.clone();
-    let task = tokio::spawn(async move { plan_in_turn(&shared, &statement, &name).await });
+    let task = tokio::spawn(async move {
+        let attempt = Box::pin(plan_in_turn(&shared, &statement, &name));
+        shared.planning.in_turn(&name, attempt).await
+    });
     task.await.map_err(|_| Code::Internal)?
 }
 
@@ -138,35 +145,33 @@ async fn plan_in_turn(
     name: &str,
 ) -> Result<Planned, Fault> {
     let _awake = shared.sleep.wake().await?;
-    let deadline = Instant::now() + shared.limits.request_timeout;
+    let mut deadline = Instant::now() + shared.limits.request_timeout;
     loop {
-        let mut guard = shared
-            .lock_capture(deadline)
-            .await
-            .map_err(|_| fault::unavailable())?;
+        let config = shared.config.subscribe();
+        let catalog = shared.with_capture(deadline, |capture| capture.catalog.clone());
+        let tried = catalog.await.map_err(|_| fault::unavailable())?;
         if let Some(planned) = shared.plans(|plans, _| plans.posted.current(name).cloned()) {
             return Ok(planned);
         }
         shared.plans(|plans, matcher| plans.make_room_for(matcher, name))?;
-        let failure = match plan_and_cover(shared, statement, &mut guard).await {
-            Ok(planned) => {
-                shared.plans(|plans, matcher| {
-                    let last = plans.posted.last(name);
-                    if last
-                        .is_some_and(|last| resolution(&last.query) != resolution(&planned.query))
-                    {
-                        warn!(
-                            name,
-                            "the search path of a posted statement now finds another table or \
-                             function, so its earlier handles have ended; pages must renew them"
-                        );
-                        let fault = Code::QueryFailed.into();
-                        plans.retire(matcher, |query| query.name == name, &fault);
-                    }
-                    plans.add(matcher, planned.clone());
-                });
-                return Ok(planned);
+        let last = shared.plans(|plans, _| plans.posted.last(name).cloned());
+        let query = match last {
+            Some(last) if last.query.fits(&tried) => Ok(Query::clone(&last.query)),
+            last => {
+                let asked = Instant::now();
+                let _turn = turn_to_analyse(shared, last.is_some()).await?;
+                deadline += asked.elapsed();
+                Box::pin(plan(shared, statement, tried.clone())).await
             }
+        };
+        let is_reloaded = || config.has_changed().unwrap_or(true);
+        let outcome = match query {
+            Ok(query) => accept(shared, statement, query, is_reloaded, deadline).await,
+            Err(failure) => Err(failure),
+        };
+        let failure = match outcome {
+            Ok(Some(planned)) => return Ok(planned),
+            Ok(None) => continue,
             Err(Failure::Database(_)) if !shared.matcher(|matcher| matcher.is_running()) => {
                 continue;
             }
@@ -174,7 +179,8 @@ async fn plan_in_turn(
             Err(failure) => Some(failure),
         };
         // The statement may be written for a migration that our catalog lacks.
-        let tried = guard.catalog();
+        let guard = shared.lock_capture(deadline).await;
+        let mut guard = guard.map_err(|_| fault::unavailable())?;
         match (guard.refresh().await, failure) {
             (Ok(()), Some(failure)) if Arc::ptr_eq(&tried, &guard.catalog()) => {
                 return Err(failure.into());
@@ -185,32 +191,86 @@ async fn plan_in_turn(
     }
 }
 
-async fn plan_and_cover(
+/// A statement that was planned before can have subscribers, so it waits as long as it takes. There
+/// are at most `limits.queries.statements` of those.
+async fn turn_to_analyse(shared: &Shared, was_planned: bool) -> Result<SemaphorePermit<'_>, Fault> {
+    let limit = if was_planned {
+        Duration::MAX
+    } else {
+        shared.limits.request_timeout
+    };
+    let turn = timeout(limit, shared.planning.analyses.acquire()).await;
+    turn.ok()
+        .and_then(Result::ok)
+        .ok_or_else(|| shared.refuse())
+}
+
+/// Has the stream cover `query`, and adds it to the plans. Returns `None` if it was planned for a
+/// catalog or a configuration that has been replaced.
+async fn accept(
     shared: &Shared,
     statement: &Arc<Statement>,
-    guard: &mut CaptureGuard<'_>,
-) -> Result<Planned, Failure> {
-    let catalog = guard.catalog();
-    let last = shared.plans(|plans, _| plans.posted.last(&statement.name()).cloned());
-    let query = match last.filter(|last| last.query.fits(&catalog)) {
-        Some(last) => Query {
-            catalog,
-            generation: OnceLock::new(),
-            ..Query::clone(&last.query)
-        },
-        None => Box::pin(plan(shared, statement, catalog)).await?,
-    };
+    query: Query,
+    is_reloaded: impl Fn() -> bool + Send + Sync,
+    deadline: Instant,
+) -> Result<Option<Planned>, Failure> {
     check(shared, statement, &query).map_err(Failure::Invalid)?;
-    guard
-        .cover(&query.capture())
-        .await
-        .map_err(Failure::Database)?;
+    let needed = query.capture();
+    let is_valid = |catalog: &Arc<Catalog>| query.fits(catalog) && !is_reloaded();
+    let add_if_covered = |capture: &Capture| {
+        (is_valid(&capture.catalog) && covers(capture, &needed))
+            .then(|| add(shared, statement, &query, capture.catalog.clone()))
+    };
+    let added = shared.with_capture(deadline, add_if_covered).await;
+    if let Some(added) = added.map_err(Failure::Database)? {
+        return added.map(Some);
+    }
+    let guard = shared.lock_capture(deadline).await;
+    let mut guard = guard.map_err(Failure::Database)?;
+    if !is_valid(&guard.catalog()) {
+        return Ok(None);
+    }
+    guard.cover(&needed).await.map_err(Failure::Database)?;
+    add(shared, statement, &query, guard.catalog()).map(Some)
+}
+
+/// The stream must cover `query`, and have `catalog`.
+fn add(
+    shared: &Shared,
+    statement: &Arc<Statement>,
+    query: &Query,
+    catalog: Arc<Catalog>,
+) -> Result<Planned, Failure> {
+    let query = Query {
+        catalog,
+        generation: OnceLock::new(),
+        ..query.clone()
+    };
     query.learn_generation(&*shared.database);
-    Ok(Planned {
+    let planned = Planned {
         statement: statement.clone(),
         compressed: statement.compress().into(),
         query: query.into(),
-    })
+    };
+    let name = planned.query.name.as_str();
+    shared.plans(|plans, matcher| -> Result<(), Failure> {
+        // Other statements may have taken the room during the analysis.
+        let room = plans.make_room_for(matcher, name);
+        room.map_err(Failure::Invalid)?;
+        let last = plans.posted.last(name);
+        if last.is_some_and(|last| resolution(&last.query) != resolution(&planned.query)) {
+            warn!(
+                name,
+                "the search path of a posted statement now finds another table or function, so \
+                 its earlier handles have ended; pages must renew them"
+            );
+            let fault = Code::QueryFailed.into();
+            plans.retire(matcher, |query| query.name == name, &fault);
+        }
+        plans.add(matcher, planned.clone());
+        Ok(())
+    })?;
+    Ok(planned)
 }
 
 async fn plan(
