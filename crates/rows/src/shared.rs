@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use auth::Claims;
-use database::{Capture, Catalog, Database, Error, ResumeId, ResumeStore, Row};
+use database::{Capture, Catalog, Database, Dialect, Error, ResumeId, ResumeStore, Row};
 use matcher::{Caller, Grant, Limits, Matcher, OutputGuard, Query, RESTART_WAIT, resume_id};
 use mutex::lock;
 use prometheus_client::registry::Registry;
@@ -235,6 +235,10 @@ impl Shared {
             .stream
             .clone()
             .ok_or_else(fault::unavailable)
+    }
+
+    pub(crate) fn dialect(&self) -> Result<Dialect, Fault> {
+        Ok(self.stream()?.schema.capture.catalog.dialect)
     }
 
     /// Waits up to `limit` for the stream to run.

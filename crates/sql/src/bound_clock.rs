@@ -12,6 +12,7 @@
 //! Any other statement keeps its values, because `created > $1` can mean "since this request".
 //! Each case gives a warning, as does a time such as a week ago that `refresh` leaves fixed.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use database::Dialect;
@@ -19,10 +20,10 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use serde_json::Value as Json;
-use sqlparser::tokenizer::Token;
 
 use crate::clock;
 use crate::input::Source;
+use crate::posted::placeholders;
 use crate::query::QueryPlan;
 use crate::text::Text;
 
@@ -42,7 +43,9 @@ pub struct ClockCheck<'a> {
     pub sql: &'a str,
     /// The values of its parameters.
     pub params: &'a [Json],
-    /// Its plan.
+    /// See [`Form::numbers`](crate::Form::numbers).
+    pub numbers: &'a [Option<usize>],
+    /// The plan of its form.
     pub plan: &'a QueryPlan,
     /// True if it has `refresh`.
     pub has_refresh: bool,
@@ -81,14 +84,14 @@ impl ClockCheck<'_> {
         if !times.iter().flatten().any(matters) {
             return outcome;
         }
-        let Ok(text) = Text::statement(self.sql, self.plan.inputs.dialect) else {
+        let Ok(text) = Text::unlimited(self.sql, self.plan.inputs.dialect) else {
             return outcome;
         };
-        let placeholders = placeholders(&text);
+        let placeholders = placeholders(&text, times.len()).unwrap_or_default();
         let mut clocks = vec![None; times.len()];
         for (index, time) in times.iter().enumerate() {
-            let mut uses = placeholders.iter().filter(|(_, used)| *used == index);
-            if uses.all(|(position, _)| is_in_equality(&text, *position)) {
+            let mut uses = placeholders.iter().filter(|(_, used)| **used == index);
+            if time.is_none() || uses.all(|(position, _)| is_in_equality(&text, *position)) {
                 continue;
             }
             let finding = match time {
@@ -119,11 +122,11 @@ impl ClockCheck<'_> {
     fn replace(
         &self,
         mut text: Text,
-        placeholders: &[(usize, usize)],
+        placeholders: &BTreeMap<usize, usize>,
         clocks: &[Option<&str>],
     ) -> Option<(String, Vec<Json>)> {
         let mut edits = Vec::new();
-        for &(position, index) in placeholders {
+        for (&position, &index) in placeholders {
             let sql = clocks.get(index)?.map_or_else(
                 || {
                     format!(
@@ -151,6 +154,8 @@ impl ClockCheck<'_> {
     }
 
     fn time(&self, index: usize) -> Option<Time> {
+        // The items of a list identify rows.
+        self.numbers[index]?;
         let value = &self.params[index];
         let value = value.get("$int").unwrap_or(value);
         match value.as_str() {
@@ -220,7 +225,7 @@ impl ClockCheck<'_> {
 
     /// The type that Postgres gives to a parameter that it parses itself.
     fn type_name(&self, index: usize) -> Option<&str> {
-        let source = Source::Param(format!("${}", index + 1));
+        let source = Source::Param(format!("${}", self.numbers[index]?));
         let mut inputs = self.plan.inputs.all.iter();
         inputs
             .find(|input| input.source == source)?
@@ -236,20 +241,6 @@ impl ClockCheck<'_> {
     fn age_s(&self, unix_s: f64) -> f64 {
         self.now.as_duration().as_secs_f64() - unix_s
     }
-}
-
-/// The position of each placeholder, and the index of its parameter.
-fn placeholders(text: &Text) -> Vec<(usize, usize)> {
-    let mut found = Vec::new();
-    let mut count = 0_usize;
-    for position in 0..text.len() {
-        if let Token::Placeholder(name) = text.token(position) {
-            let number: usize = name[1..].parse().unwrap_or(count + 1);
-            count = number.max(count);
-            found.push((position, number.saturating_sub(1)));
-        }
-    }
-    found
 }
 
 /// True if the placeholder identifies a row, as in `created = $1` or `created in ($1, $2)`.

@@ -87,6 +87,11 @@ impl<'a> Compiler<'a> {
                 let is_above = self.compare(operand, Ordering::Greater, high)?;
                 Node::Any(vec![is_below, is_above]).negated(!is_negated)
             }
+            (Op::In(is_negated), [operand, item])
+                if matches!(item.op, Op::Row) && self.is_list_item(item) =>
+            {
+                self.row_list(operand, item)?.negated(*is_negated)
+            }
             (Op::In(is_negated), [operand, items @ ..]) => {
                 let nodes = items
                     .iter()
@@ -161,6 +166,29 @@ impl<'a> Compiler<'a> {
         }
     }
 
+    /// True if `expr` stands for all items of a list that a posted statement has written out.
+    fn is_list_item(&self, expr: &Expr) -> bool {
+        let is_list = |index: &usize| self.inputs.substitution(*index).is_list();
+        expr.contains(&|op| matches!(op, Op::Input(index, _) if is_list(index)))
+    }
+
+    /// Compiles `(a, b) IN (($1, $2))`, where each input has one field of all items.
+    fn row_list(&mut self, row: &Expr, item: &Expr) -> Option<Node> {
+        if !matches!(row.op, Op::Row) || row.args.len() != item.args.len() {
+            return None;
+        }
+        let field = |(column, value): (&Arc<Expr>, &Arc<Expr>)| match self.compare(
+            column,
+            Ordering::Equal,
+            value,
+        )? {
+            Node::Compare(column, _, collation, operand) => Some((column, collation, operand)),
+            _ => None,
+        };
+        let fields = row.args.iter().zip(&item.args).map(field);
+        fields.collect::<Option<_>>().map(Node::InRows)
+    }
+
     fn subject(&self, expr: &Expr, needed: Comparison) -> Option<Subject<'a>> {
         if matches!(&expr.op, Op::Cast(name) if name == "text")
             && expr.args[0].ty.kind == Type::Enum
@@ -189,6 +217,13 @@ impl<'a> Compiler<'a> {
     fn value(&self, expr: &Expr, kind: Type) -> Option<Operand> {
         let json = match (&expr.op, kind) {
             (_, Type::Time) => return None,
+            (Op::Input(index, _), _) if self.is_former_literal(expr) => {
+                let is_exact = self.inputs.all[*index].kind == kind;
+                return is_exact.then_some(Operand::FormerLiteral(*index));
+            }
+            (Op::Cast(_), _) if self.is_typed_param(expr, kind) => {
+                return self.value(&expr.args[0], kind);
+            }
             (Op::Input(index, _), _) => {
                 let is_exact = self.inputs.all[*index].kind == kind
                     && self.prepared.compares_plainly(*index, kind);
@@ -205,6 +240,24 @@ impl<'a> Compiler<'a> {
         convert::to_value(&json, kind, self.catalog.dialect)
             .ok()
             .map(Operand::Literal)
+    }
+
+    fn is_former_literal(&self, expr: &Expr) -> bool {
+        let index = expr.input();
+        index.is_some_and(|index| self.inputs.substitution(index).literal.is_some())
+    }
+
+    /// True for `$1::integer`, which drivers write to state a type, and which changes no value.
+    fn is_typed_param(&self, cast: &Expr, kind: Type) -> bool {
+        const TYPES: [&str; 7] = [
+            "SMALLINT", "INTEGER", "BIGINT", "BOOLEAN", "UUID", "TEXT", "VARCHAR",
+        ];
+        let operand = &cast.args[0];
+        let type_name = cast.sql.rsplit_once("::").map(|(_, name)| name);
+        type_name.is_some_and(|name| TYPES.contains(&name))
+            && cast.ty.kind == kind
+            && operand.input().is_some()
+            && !self.is_former_literal(operand)
     }
 
     fn constant(&mut self, expr: &Expr, subject: Subject<'a>) -> Option<Operand> {

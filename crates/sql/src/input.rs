@@ -8,6 +8,7 @@ use auth::policy::Expression;
 use database::{Dialect, Row, Session, Statement, Type, Value};
 use serde_json::{Map, Value as Json};
 
+use crate::form::{Literal, Original, Substitution};
 use crate::posted::{self, ParamClass};
 use crate::session::{Setting, Settings};
 use crate::text::Text;
@@ -56,6 +57,9 @@ pub(crate) struct Input {
     pub(crate) is_fixed_time: bool,
     /// Set for a parameter of a posted statement.
     pub(crate) class: Option<ParamClass>,
+    /// What the author of a posted statement wrote in its place. A list that is written out has a
+    /// value for each item, but does not set `is_list`, because each is a parameter of its own.
+    pub(crate) substitution: Substitution,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -100,19 +104,37 @@ pub enum BindError {
 /// SQL whose numbered parameters are inputs.
 #[derive(Clone, Debug)]
 pub struct Template {
-    /// The statement.
+    /// The statement. For a [`Form`](crate::Form), it can be analysed, but not run.
     pub sql: Arc<str>,
     pub(crate) inputs: Vec<usize>,
+    /// The number of those that were literals.
+    literal_count: usize,
+    /// What runs instead of `sql`, if that has lost literals or the items of lists.
+    original: Option<Arc<Original>>,
 }
 
 impl Template {
-    /// False if it is the same for all callers.
+    /// False if its author's text is the same for all callers.
     pub const fn has_inputs(&self) -> bool {
-        !self.inputs.is_empty()
+        self.inputs.len() > self.literal_count
+    }
+
+    /// True if it has inputs, but only in place of its author's literals.
+    pub const fn has_only_literals(&self) -> bool {
+        self.literal_count > 0 && !self.has_inputs()
     }
 }
 
 impl Inputs {
+    pub(crate) fn new(dialect: Dialect) -> Self {
+        Self {
+            dialect,
+            all: Vec::new(),
+            labels: BTreeMap::new(),
+            shared_session: Session::default(),
+        }
+    }
+
     /// The parameters, in the order of their first use.
     pub fn params(&self) -> impl Iterator<Item = Param<'_>> {
         self.all
@@ -235,16 +257,50 @@ impl Inputs {
         self.all.iter().map(bind).collect()
     }
 
+    /// True if [`bind`](Self::bind) accepts these parameters.
+    pub fn accepts(&self, params: &Params) -> bool {
+        self.all.iter().all(|input| match &input.source {
+            Source::Param(name) if input.is_bound => {
+                let json = params.get(name).unwrap_or(&Json::Null);
+                input.convert(json, self.dialect).is_ok()
+            }
+            _ => true,
+        })
+    }
+
     /// Fills `template` with the result of [`bind`](Self::bind).
     pub fn statement(&self, template: &Template, bound: &[Row]) -> Statement {
-        let value = |&index: &usize| match self.is_list(index) {
-            true => convert::list(&bound[index], self.dialect),
-            false => bound[index][0].clone(),
-        };
+        if let Some(original) = &template.original {
+            return original.statement(self, bound);
+        }
+        let value = |index: &usize| self.value(bound, *index, 0);
         Statement {
             sql: template.sql.clone(),
             params: template.inputs.iter().map(value).collect(),
         }
+    }
+
+    /// What the database receives for an input, or for one `element` of a list that is written out.
+    pub(crate) fn value(&self, bound: &[Row], index: usize, element: usize) -> Value {
+        if self.is_list(index) {
+            convert::list(&bound[index], self.dialect)
+        } else {
+            bound[index][element].clone()
+        }
+    }
+
+    /// The database's spelling of the parameter with this number.
+    pub(crate) fn placeholder(&self, number: usize) -> String {
+        match self.dialect {
+            Dialect::Postgres => format!("${number}"),
+            Dialect::Sqlite => format!("?{number}"),
+        }
+    }
+
+    /// What the author wrote in place of an input.
+    pub(crate) fn substitution(&self, index: usize) -> Substitution {
+        let input = self.all.get(index);
+        input.map(|input| input.substitution).unwrap_or_default()
     }
 
     /// The role to read as, if the query is under row-level security.
@@ -257,7 +313,14 @@ impl Inputs {
 
     /// Names the parameter of `template` that the database rejected.
     pub fn rejected(&self, template: &Template, index: usize, reason: &str) -> Option<BindError> {
-        let input = &self.all[*template.inputs.get(index)?];
+        // A list changes the numbers of the author's parameters.
+        if self.all.iter().any(|input| input.substitution.is_list()) {
+            return None;
+        }
+        let is_param = |input: &&usize| self.substitution(**input).literal.is_none();
+        let input = self
+            .all
+            .get(*template.inputs.iter().filter(is_param).nth(index)?)?;
         Some(input.error(&format!("is invalid: {reason}")))
     }
 
@@ -279,6 +342,7 @@ impl Inputs {
                 collation: None,
                 is_fixed_time: false,
                 class: None,
+                substitution: Substitution::default(),
             });
             self.all.len() - 1
         })
@@ -295,16 +359,26 @@ impl Inputs {
             if let Some(input) = self.all.get_mut(index) {
                 input.is_bound = true;
             }
+            let placeholder = self.placeholder(number);
+            let literal = self.substitution(index).literal;
             match self.dialect {
-                Dialect::Postgres => format!("${number}"),
-                Dialect::Sqlite if self.is_list(index) && text.follows(position, "in (") => {
-                    format!("SELECT value FROM json_each(?{number})")
+                Dialect::Postgres if let Some(name) = literal.and_then(Literal::postgres_type) => {
+                    format!("({placeholder}::{name})")
                 }
-                Dialect::Sqlite => format!("?{number}"),
+                Dialect::Sqlite if self.is_list(index) && text.follows(position, "in (") => {
+                    format!("SELECT value FROM json_each({placeholder})")
+                }
+                Dialect::Postgres | Dialect::Sqlite => placeholder,
             }
         });
+        let substitutions = inputs.iter().map(|index| self.substitution(*index));
+        let literals = substitutions.clone().filter_map(|written| written.literal);
+        let literal_count = literals.count();
+        let is_form = literal_count > 0 || substitutions.clone().any(Substitution::is_list);
         Template {
             sql: sql.into(),
+            literal_count,
+            original: is_form.then(|| Original::of(text, self).into()),
             inputs,
         }
     }
@@ -379,7 +453,7 @@ impl Input {
             }
         };
         match json {
-            _ if !self.is_list => Ok([one(json)?].into()),
+            _ if !self.is_list && !self.substitution.is_list() => Ok([one(json)?].into()),
             Json::Null if self.class.is_none() => Ok(Row::default()),
             // An element of another type is like NULL: it grants nothing, even under `not`.
             Json::Array(items) if matches!(self.source, Source::Claim(_)) => Ok(items

@@ -5,7 +5,8 @@
 //!
 //! A query passes through these modules:
 //!
-//! 1. `placeholder` or `posted` replaces its parameters and claims with inputs.
+//! 1. `placeholder` or `posted` replaces its parameters and claims with inputs. Before that,
+//!    `form` turns the lists and literals of a posted statement into parameters.
 //! 2. `bind` resolves its names and types. Every later step reads that tree.
 //! 3. `policy` and `clause` add the policy to the author's text.
 //! 4. `audit` asks the database what the statement reads, and refuses what could go stale.
@@ -23,6 +24,7 @@ mod clock;
 mod compile;
 mod convert;
 mod error;
+mod form;
 mod gate;
 mod infer;
 mod input;
@@ -48,6 +50,7 @@ pub use audit::Audit;
 pub use bound_clock::{BoundClock, ClockCheck};
 pub use clock::SQLITE_TIME_FUNCTIONS;
 pub use error::PlanError;
+pub use form::{Form, Substitution};
 pub use gate::Gate;
 pub use input::{BindError, Inputs, Param, Params, Template};
 pub use mutation::{MutationPlan, Returning, Step};
@@ -56,7 +59,7 @@ pub use output::{Encoding, OutputColumn, Values};
 pub use parse::{find_table, names, statement_line};
 pub use planner::{Options, Planner};
 pub use policy::CallerPolicy;
-pub use posted::{ParamClass, Posted};
+pub use posted::{ParamClass, Posted, by_name};
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
 pub use routing::{Link, Partitioning, Path, Reach, ReadPlan, Trace, can_look_up};

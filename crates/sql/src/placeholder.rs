@@ -12,7 +12,7 @@ use crate::input::{Inputs, Source};
 use crate::text::Text;
 
 /// The tokens that a whole expression follows, rather than an operand of a tighter operator.
-const BEFORE_EXPRESSION: &str =
+pub(crate) const BEFORE_EXPRESSION: &str =
     "(|[|,|and|by|case|distinct|else|having|not|on|or|select|then|when|where";
 
 /// Tokenizes declared SQL or a policy, and adds its inputs to `inputs`.

@@ -8,6 +8,7 @@ use crate::audit::Audit;
 use crate::bind::{Expr, Field, Select, Tree, bind};
 use crate::convert::is_parsed_by_postgres;
 use crate::error::PlanError;
+use crate::form::Literal;
 use crate::infer::infer;
 use crate::input::{Input, Inputs, Source, Template};
 use crate::output::Values;
@@ -113,12 +114,7 @@ impl<'a> Planner<'a> {
             database,
             catalog,
             options: Options::default(),
-            inputs: Inputs {
-                dialect: catalog.dialect,
-                all: Vec::new(),
-                labels: BTreeMap::new(),
-                shared_session: Session::default(),
-            },
+            inputs: Inputs::new(catalog.dialect),
             movable_columns: BTreeSet::new(),
             resolved_names: BTreeSet::new(),
             warnings: BTreeSet::new(),
@@ -248,7 +244,9 @@ impl<'a> Planner<'a> {
         // A mutation's JSON body can give null for any parameter, but a URL cannot.
         let is_required = |index: &usize| {
             let input = &self.inputs.all[*index];
-            matches!(input.source, Source::Param(_)) && !input.is_optional && !input.is_list
+            let written = input.substitution;
+            let may_have_null = input.is_list || written.is_list() && written.literal.is_none();
+            matches!(input.source, Source::Param(_)) && !input.is_optional && !may_have_null
         };
         let required = (0..self.inputs.all.len()).filter(is_required);
         let required = Vec::from_iter(required.filter(|_| self.is_query));
@@ -265,6 +263,17 @@ impl<'a> Planner<'a> {
             Err(error) => return Err(PlanError::Database(error)),
         };
         infer(&tree, &mut self.inputs);
+        self.adopt_types(&template, &description);
+        Ok(Prepared {
+            text,
+            tree,
+            template,
+            description,
+        })
+    }
+
+    /// Corrects the inferred types of the inputs by what the database will receive.
+    fn adopt_types(&mut self, template: &Template, description: &Description) {
         for (number, (index, kind)) in template.inputs.iter().zip(&description.params).enumerate() {
             let input = &mut self.inputs.all[*index];
             if input.parsed_as.is_none() {
@@ -279,6 +288,10 @@ impl<'a> Planner<'a> {
             let base = ValueType::named(self.catalog, base_type);
             match (*kind, input.is_list) {
                 (Type::Any, _) => {}
+                // Such a literal is exact as a float, so it can be compared with one.
+                (Type::Int, _)
+                    if input.kind == Type::Float
+                        && input.substitution.literal == Some(Literal::Integer) => {}
                 (_, true) if matches!(base.kind, Type::Any | Type::Json) => {}
                 (_, true) => input.kind = base.kind,
                 (kind, false) => input.kind = kind,
@@ -294,17 +307,14 @@ impl<'a> Planner<'a> {
                 .iter_mut()
                 .filter(|input| input.max.is_none())
             {
-                input.kind = input
-                    .class
-                    .map_or(input.kind, |class| class.sqlite_type(input.kind));
+                input.kind = match (input.substitution.literal, input.class) {
+                    // Only the database knows how it rounds.
+                    (Some(Literal::Decimal), _) => Type::Other,
+                    (_, Some(class)) => class.sqlite_type(input.kind),
+                    (_, None) => input.kind,
+                };
             }
         }
-        Ok(Prepared {
-            text,
-            tree,
-            template,
-            description,
-        })
     }
 
     /// Prepares a statement that was derived from `original`, and must read its inputs alike.

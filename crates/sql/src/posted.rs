@@ -4,7 +4,7 @@
 //! are therefore positional, and reach the database as a driver would send them. It is not trusted
 //! like a declared query: everything that it reads must be known.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,8 +15,9 @@ use sqlparser::tokenizer::Token;
 
 use crate::bind::bind;
 use crate::convert;
+use crate::form::Substitution;
 use crate::gate::is_name;
-use crate::input::{Input, Inputs, Source};
+use crate::input::{Input, Inputs, Params, Source};
 use crate::planner::Planner;
 use crate::text::Text;
 
@@ -25,6 +26,8 @@ use crate::text::Text;
 pub struct Posted<'a> {
     /// The class of each parameter.
     pub params: &'a [ParamClass],
+    /// See [`Form::substitutions`](crate::Form::substitutions).
+    pub substitutions: &'a [Substitution],
     /// The schemas in which the application finds its tables. If empty, they are ours.
     pub search_path: &'a [String],
     /// How the application's connection differs from ours.
@@ -94,36 +97,15 @@ impl Posted<'_> {
         inputs: &mut Inputs,
     ) -> Result<Text, String> {
         let mut text = Text::statement(sql.trim_start_matches('\u{feff}'), dialect)?;
-        let count = self.params.len();
         let mut edits = Vec::new();
-        let mut highest = 0;
-        for position in 0..text.len() {
-            let name = match text.token(position) {
-                Token::Placeholder(name) => name,
-                Token::Colon | Token::AtSign => match dialect {
-                    Dialect::Postgres => continue,
-                    Dialect::Sqlite => {
-                        return Err("parameters are positional; write `?` for each".to_owned());
-                    }
-                },
-                _ => continue,
-            };
-            let number = if name == "?" {
-                Ok(highest + 1)
-            } else {
-                name[1..].parse()
-            };
-            let Some(number) = number.ok().filter(|number| (1..=count).contains(number)) else {
-                return Err(format!(
-                    "`{name}` has no value among the {count} in `params`"
-                ));
-            };
-            highest = highest.max(number);
-            let class = self.params[number - 1];
+        for (position, param) in placeholders(&text, self.params.len())? {
+            let class = self.params[param];
             let replacement = if class == ParamClass::Zero && text.follows(position, "offset") {
                 "0".to_owned()
             } else {
-                let index = inputs.add(Source::Param(format!("${number}")));
+                let index = inputs.add(Source::Param(format!("${}", param + 1)));
+                let substitution = self.substitutions.get(param).copied();
+                inputs.all[index].substitution = substitution.unwrap_or_default();
                 inputs.all[index].class = Some(class);
                 inputs.all[index].is_optional = class == ParamClass::Null;
                 format!("${index}")
@@ -133,12 +115,6 @@ impl Posted<'_> {
                 position..position + if has_cast { 3 } else { 1 },
                 &replacement,
             )?);
-        }
-        if highest < count {
-            return Err(format!(
-                "`params` has {count} values, but the statement uses {highest}; placeholders are \
-                 `$1` on Postgres and `?` on SQLite"
-            ));
         }
         text.apply(edits);
         Ok(text)
@@ -203,6 +179,49 @@ impl Planner<'_> {
         let names = called.map(|(schema, name)| format!("{}.{}()", quote(schema), quote(name)));
         self.resolved_objects.extend(names);
     }
+}
+
+/// The index of the parameter at each position that has one, of a statement that has `count`.
+pub(crate) fn placeholders(text: &Text, count: usize) -> Result<BTreeMap<usize, usize>, String> {
+    let mut found = BTreeMap::new();
+    let mut highest = 0;
+    for position in 0..text.len() {
+        let name = match text.token(position) {
+            Token::Placeholder(name) => name,
+            Token::Colon | Token::AtSign => match text.dialect {
+                Dialect::Postgres => continue,
+                Dialect::Sqlite => {
+                    return Err("parameters are positional; write `?` for each".to_owned());
+                }
+            },
+            _ => continue,
+        };
+        let number = if name == "?" {
+            Ok(highest + 1)
+        } else {
+            name[1..].parse()
+        };
+        let Some(number) = number.ok().filter(|number| (1..=count).contains(number)) else {
+            return Err(format!(
+                "`{name}` has no value among the {count} in `params`"
+            ));
+        };
+        highest = highest.max(number);
+        found.insert(position, number - 1);
+    }
+    if highest < count {
+        return Err(format!(
+            "`params` has {count} values, but the statement uses {highest}; placeholders are \
+             `$1` on Postgres and `?` on SQLite"
+        ));
+    }
+    Ok(found)
+}
+
+/// The values of a posted statement, under the names of its inputs.
+pub fn by_name(params: &[Json]) -> Params {
+    let names = (1..).map(|number| format!("${number}"));
+    names.zip(params.iter().cloned()).collect()
 }
 
 /// Converts a parameter, or returns what was expected.

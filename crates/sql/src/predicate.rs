@@ -20,6 +20,8 @@ pub(crate) enum Node {
     Constant(Operand),
     /// The column compares in this way to one of the operand's values.
     Compare(usize, Ordering, Collation, Operand),
+    /// `(a, b) IN ((1, 2), (3, 4))`. Each column has an operand with its field of every item.
+    InRows(Vec<(usize, Collation, Operand)>),
 }
 
 /// How the database compares a column with a value.
@@ -38,6 +40,8 @@ pub(crate) enum Collation {
 pub(crate) enum Operand {
     Literal(Value),
     Input(usize),
+    /// An input in place of a literal. Like that literal, it does not count as selective.
+    FormerLiteral(usize),
     Subquery(usize),
 }
 
@@ -92,6 +96,7 @@ impl Predicate {
             match node {
                 Node::All(nodes) | Node::Any(nodes) => pending.extend(nodes),
                 Node::Compare(column, Ordering::Equal, ..) => columns.push(*column),
+                Node::InRows(fields) => columns.extend(fields.iter().map(|(column, ..)| column)),
                 _ => {}
             }
         }
@@ -116,15 +121,20 @@ impl Node {
             Self::IsNull(column) => Ok(Some(row[*column] == Value::Null)),
             Self::IsSet(column) => is_set(&row[*column]),
             Self::Constant(operand) => is_set(&operand.values(bindings)[0]),
-            Self::Compare(column, wanted, collation, operand) => any(operand
-                .values(bindings)
-                .iter()
-                .map(|other| match (&row[*column], other) {
-                    (Value::Null, _) | (_, Value::Null) => Ok(None),
-                    (Value::Unchanged, _) => Err(Undecidable),
-                    (_, other) if !collation.can_compare(other) => Err(Undecidable),
-                    (value, other) => Ok(Some(collation.compare(value, other) == *wanted)),
-                })),
+            Self::Compare(column, wanted, collation, operand) => {
+                let others = operand.values(bindings).iter();
+                any(others.map(|other| collation.truth(&row[*column], *wanted, other)))
+            }
+            Self::InRows(fields) => {
+                let is_item = |item: usize| {
+                    let differs = |(column, collation, operand): &(usize, Collation, Operand)| {
+                        let other = operand.values(bindings).get(item).ok_or(Undecidable)?;
+                        not(collation.truth(&row[*column], Ordering::Equal, other))
+                    };
+                    not(any(fields.iter().map(differs)))
+                };
+                any((0..item_count(fields, bindings)).map(is_item))
+            }
         }
     }
 
@@ -134,11 +144,13 @@ impl Node {
         cost: &dyn Fn(&Term<'_>) -> usize,
     ) -> Option<Vec<Term<'a>>> {
         let terms = |node: &'a Self| node.terms(bindings, cost);
+        let total_cost = |terms: &Vec<Term<'a>>| terms.iter().map(cost).sum::<usize>();
+        let equalities = |column: usize, collation: Collation, operand: &'a Operand| {
+            let term = |value| collation.can_compare(value).then_some((column, value));
+            operand.values(bindings).iter().map(term).collect()
+        };
         match self {
-            Self::All(nodes) => nodes
-                .iter()
-                .filter_map(terms)
-                .min_by_key(|it| it.iter().map(cost).sum::<usize>()),
+            Self::All(nodes) => nodes.iter().filter_map(terms).min_by_key(total_cost),
             Self::Any(nodes) => Some(
                 nodes
                     .iter()
@@ -147,9 +159,12 @@ impl Node {
                     .concat(),
             ),
             Self::Compare(column, Ordering::Equal, collation, operand) => {
-                let term = |value| collation.can_compare(value).then_some((*column, value));
-                operand.values(bindings).iter().map(term).collect()
+                equalities(*column, *collation, operand)
             }
+            Self::InRows(fields) => fields
+                .iter()
+                .filter_map(|(column, collation, operand)| equalities(*column, *collation, operand))
+                .min_by_key(total_cost),
             Self::Constant(_) => (self.truth(&[], bindings).ok()? != Some(true)).then(Vec::new),
             _ => None,
         }
@@ -168,6 +183,12 @@ impl Node {
             Self::Compare(_, wanted, collation, operand) => {
                 Self::Compare(column, *wanted, *collation, operand.clone())
             }
+            Self::InRows(fields) => {
+                let moved = |(_, collation, operand): &(usize, Collation, Operand)| {
+                    (column, *collation, operand.clone())
+                };
+                Self::InRows(fields.iter().map(moved).collect())
+            }
         }
     }
 
@@ -184,8 +205,12 @@ impl Node {
                     .min_by_key(Vec::len)
                     .unwrap_or_default()
             }
-            Self::Compare(column, Ordering::Equal, _, Operand::Input(_) | Operand::Subquery(_)) => {
+            Self::Compare(column, Ordering::Equal, _, operand) if operand.is_input() => {
                 vec![*column]
+            }
+            Self::InRows(fields) => {
+                let inputs = fields.iter().filter(|(.., operand)| operand.is_input());
+                inputs.map(|(column, ..)| *column).collect()
             }
             _ => Vec::new(),
         }
@@ -208,6 +233,14 @@ impl Node {
     }
 }
 
+/// The length of the list in a [`Node::InRows`].
+pub(crate) fn item_count(fields: &[(usize, Collation, Operand)], bindings: Bindings<'_>) -> usize {
+    let counts = fields
+        .iter()
+        .map(|(.., operand)| operand.values(bindings).len());
+    counts.max().unwrap_or(0)
+}
+
 fn any(truths: impl Iterator<Item = Truth>) -> Truth {
     let mut result = Ok(Some(false));
     for truth in truths {
@@ -221,10 +254,14 @@ fn any(truths: impl Iterator<Item = Truth>) -> Truth {
 }
 
 impl Operand {
+    const fn is_input(&self) -> bool {
+        matches!(self, Self::Input(_) | Self::Subquery(_))
+    }
+
     pub(crate) fn values<'a>(&'a self, bindings: Bindings<'a>) -> &'a [Value] {
         match self {
             Self::Literal(value) => std::slice::from_ref(value),
-            Self::Input(index) => &bindings.inputs[*index],
+            Self::Input(index) | Self::FormerLiteral(index) => &bindings.inputs[*index],
             Self::Subquery(index) => &bindings.subqueries[*index],
         }
     }
@@ -237,6 +274,15 @@ impl Collation {
                 instant(first).cmp(&instant(second))
             }
             _ => first.cmp(second),
+        }
+    }
+
+    fn truth(self, value: &Value, wanted: Ordering, operand: &Value) -> Truth {
+        match (value, operand) {
+            (Value::Null, _) | (_, Value::Null) => Ok(None),
+            (Value::Unchanged, _) => Err(Undecidable),
+            _ if !self.can_compare(operand) => Err(Undecidable),
+            _ => Ok(Some(self.compare(value, operand) == wanted)),
         }
     }
 

@@ -5,7 +5,7 @@ mod policy_first;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use database::TableId;
+use database::{Dialect, TableId};
 
 use crate::audit::Audit;
 use crate::bind::Tree;
@@ -155,7 +155,18 @@ impl Planner<'_> {
         clause::check_select(&text)?;
         if let Some(posted) = &self.options.posted {
             self.resolved_objects = posted.qualify(&mut text, self.catalog)?;
-            return self.prepare(text).await;
+            let is_form = !posted.substitutions.is_empty();
+            let prepared = self.prepare(text).await?;
+            let mut names = prepared.description.columns.iter().map(|(name, _)| name);
+            let may_rename_column = match self.catalog.dialect {
+                Dialect::Postgres => false,
+                // It names a column without an alias by its text, which the form can have changed.
+                Dialect::Sqlite => is_form && names.any(|name| name.contains('?')),
+            };
+            if may_rename_column {
+                return Err("give each column that has a value in its SQL a name with AS".into());
+            }
+            return Ok(prepared);
         }
         let prepared = self.prepare(text).await?;
         self.check_order(&prepared.tree);

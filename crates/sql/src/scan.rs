@@ -176,7 +176,8 @@ impl Planner<'_> {
         sql: &str,
         column: &Column,
     ) -> Result<Template, PlanError> {
-        let template = self.template(&format!("SELECT {sql}"))?;
+        // For the item of a list, this has a row for each value.
+        let template = self.template(&format!("VALUES ({sql})"))?;
         let description = self.describe(&template.sql).await;
         let description = description.map_err(PlanError::from_database)?;
         let base_type = description.column_base_types.concat();

@@ -33,6 +33,17 @@ pub(crate) type Edit = (Range<usize>, Text);
 
 impl Text {
     pub(crate) fn new(sql: &str, dialect: Dialect) -> Result<Self, String> {
+        let text = Self::unlimited(sql, dialect)?;
+        if text.len() > TOKENS_MAX || sql.contains('\0') {
+            return Err(format!(
+                "SQL must have at most {TOKENS_MAX} tokens and no NUL character"
+            ));
+        }
+        Ok(text)
+    }
+
+    /// Like [`new`](Self::new), for a text that is not parsed, and can have long lists.
+    pub(crate) fn unlimited(sql: &str, dialect: Dialect) -> Result<Self, String> {
         let mut tokenizer = Tokenizer::new(grammar(dialect), sql).with_unescape(false);
         let tokens = tokenizer
             .tokenize_with_location()
@@ -77,11 +88,6 @@ impl Text {
                 separator,
                 is_policy: false,
             });
-        }
-        if lexemes.len() > TOKENS_MAX || sql.contains('\0') {
-            return Err(format!(
-                "SQL must have at most {TOKENS_MAX} tokens and no NUL character"
-            ));
         }
         lexemes.pop_if(|last| last.token == Token::SemiColon);
         Ok(Self { dialect, lexemes })
@@ -190,7 +196,11 @@ impl Text {
     pub(crate) fn level_end(&self, start: usize) -> usize {
         let mut depth = 0;
         let end = (start..self.len()).find(|index| {
-            depth += i32::from(self.is(*index, "(|[")) - i32::from(self.is(*index, ")|]"));
+            match self.token(*index) {
+                Token::LParen | Token::LBracket => depth += 1,
+                Token::RParen | Token::RBracket => depth -= 1,
+                _ => {}
+            }
             depth < 0
         });
         end.unwrap_or_else(|| self.len())

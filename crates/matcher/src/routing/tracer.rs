@@ -237,7 +237,8 @@ impl Tracer {
         let is_narrowed = paths
             .iter()
             .any(|path| path.is_selective || path.link.is_some());
-        let is_only_result = set.inputs.iter().all(|values| values.is_empty());
+        let is_only_result = set.inputs.iter().all(|values| values.is_empty())
+            || set.plan.select.has_only_literals();
         let base = if is_narrowed || is_only_result {
             ENTRIES_MAX
         } else {

@@ -11,8 +11,6 @@ use super::handle::Statement;
 #[derive(Clone, Debug)]
 pub(crate) struct Planned {
     pub(crate) statement: Arc<Statement>,
-    /// The statement as handles contain it.
-    pub(crate) compressed: Arc<[u8]>,
     pub(crate) query: Arc<Query>,
 }
 

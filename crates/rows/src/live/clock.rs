@@ -7,38 +7,35 @@ use serde_json::Value as Json;
 use source::Fault;
 use sql::{ClockCheck, ParamClass};
 
-use super::cache::Planned;
+use super::form::{self, Filled};
 use super::handle::Statement;
-use super::plan;
 use crate::shared::Shared;
 
-/// Plans `statement`, with the database's clock in place of the `params` that should advance, which
-/// it removes. Also returns the warnings for the backend. Cancel-safe.
+/// Plans `statement`, after putting the database's clock in place of the `params` that should
+/// advance, which it removes. Also returns the warnings for the backend. Cancel-safe.
 pub(super) async fn planned(
     shared: &Arc<Shared>,
-    statement: Statement,
+    statement: &mut Statement,
     params: &mut Vec<Json>,
     now: Timestamp,
-) -> Result<(Planned, Vec<String>), Fault> {
-    let planned = plan::planned(shared, Arc::new(statement)).await?;
+) -> Result<(Filled, Vec<String>), Fault> {
+    let filled = form::planned(shared, statement, params).await?;
     let check = ClockCheck {
-        sql: &planned.statement.sql,
+        sql: &statement.sql,
         params,
-        plan: &planned.query.plan,
-        has_refresh: planned.statement.refresh_ms.is_some(),
+        numbers: &filled.numbers,
+        plan: &filled.planned.query.plan,
+        has_refresh: statement.refresh_ms.is_some(),
         time_zone: shared.database.time_zone(),
         now,
     };
     let outcome = check.run();
     let Some((sql, kept)) = outcome.replacement else {
-        return Ok((planned, outcome.warnings));
+        return Ok((filled, outcome.warnings));
     };
-    let statement = Statement {
-        sql,
-        params: kept.iter().map(ParamClass::of).collect(),
-        ..Statement::clone(&planned.statement)
-    };
+    statement.sql = sql;
+    statement.params = kept.iter().map(ParamClass::of).collect();
     *params = kept;
-    let planned = plan::planned(shared, Arc::new(statement)).await?;
-    Ok((planned, outcome.warnings))
+    let filled = form::planned(shared, statement, params).await?;
+    Ok((filled, outcome.warnings))
 }

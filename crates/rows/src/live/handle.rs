@@ -1,26 +1,24 @@
 //! Seals and opens handles. `docs/formats.md` has their layout.
 
 use std::fmt;
-use std::io::Read;
 use std::sync::Arc;
 
 use auth::Identity;
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use flate2::Compression;
-use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 use matcher::KeySecret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
-use sql::{ParamClass, Settings};
+use sql::{ParamClass, Settings, Substitution};
 use wire::ContentHash;
 
 use super::connection::SharedState;
+use super::packing::{PackedList, deflate, inflate, to_json};
 
 /// A handle has the oldest format that expresses it, so that older nodes of a cluster accept it
 /// unless they would overlook one of its restrictions.
-const FORMAT_MAX: u8 = 2;
+const FORMAT_MAX: u8 = 3;
 
 /// With its prefix, a handle fits the longest scope that a WebSocket accepts.
 pub(crate) const HANDLE_LEN_MAX: usize = 16_000;
@@ -40,6 +38,9 @@ pub(crate) struct Statement {
     /// Since format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) connection: Option<SharedState>,
+    /// Not empty if it is a [form](sql::Form) with lists or former literals. Since format 3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) substitutions: Vec<Substitution>,
 }
 
 /// Which result of a statement a handle grants, to whom, and for how long.
@@ -65,6 +66,9 @@ pub(crate) struct Grant {
     pub(crate) expires: i64,
     /// The hash of the token that asked for it, or `None` in development mode.
     pub(crate) issuer: Option<String>,
+    /// What the console calls the statement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
 }
 
 impl Grant {
@@ -91,15 +95,9 @@ impl Statement {
         format!("live:{}", &ContentHash::of(&to_json(self)).hex()[..32])
     }
 
-    /// The statement is compressed apart from the grant, so that a handle's length does not show
-    /// whether a parameter that a user chose resembles a secret one.
-    pub(crate) fn compress(&self) -> Vec<u8> {
-        let json = to_json(self);
-        let mut compressed = Vec::new();
-        DeflateEncoder::new(&json[..], Compression::best())
-            .read_to_end(&mut compressed)
-            .expect("it reads from memory");
-        compressed
+    /// The indexes of the parameters that are lists.
+    fn lists(&self) -> impl Iterator<Item = usize> {
+        (0..self.substitutions.len()).filter(|index| self.substitutions[*index].is_list())
     }
 }
 
@@ -122,9 +120,16 @@ impl HandleKey {
         }
     }
 
-    pub(crate) fn seal(&self, compressed_statement: &[u8], grant: &Grant) -> String {
-        let contents = [compressed_statement, &to_json(grant)].concat();
-        self.encrypt(grant.format(), contents)
+    pub(crate) fn seal(&self, statement: &Statement, grant: &Grant) -> String {
+        let mut grant = grant.clone();
+        let mut contents = Vec::new();
+        deflate(statement, &mut contents);
+        for index in statement.lists() {
+            deflate(&PackedList::from(grant.params[index].take()), &mut contents);
+        }
+        contents.extend(to_json(&grant));
+        let is_form = !statement.substitutions.is_empty();
+        self.encrypt(if is_form { 3 } else { grant.format() }, contents)
     }
 
     /// Returns `None` unless this key has sealed exactly this text.
@@ -140,13 +145,14 @@ impl HandleKey {
             .cipher
             .open_in_place(nonce, Aad::from([format]), sealed)
             .ok()?;
-        let mut statement = Vec::new();
-        DeflateDecoder::new(&mut contents)
-            .take(2 * LIVE_REQUEST_BYTES_MAX as u64)
-            .read_to_end(&mut statement)
-            .ok()?;
-        let grant = serde_json::from_slice(contents).ok()?;
-        Some((serde_json::from_slice(&statement).ok()?, grant))
+        let statement: Statement = inflate(&mut contents)?;
+        let lists = statement.lists().map(|_| inflate(&mut contents));
+        let lists: Vec<PackedList> = lists.collect::<Option<_>>()?;
+        let mut grant: Grant = serde_json::from_slice(contents).ok()?;
+        for (index, list) in statement.lists().zip(lists) {
+            *grant.params.get_mut(index)? = list.into();
+        }
+        Some((statement, grant))
     }
 
     fn encrypt(&self, format: u8, mut contents: Vec<u8>) -> String {
@@ -168,7 +174,7 @@ impl HandleKey {
         assert_eq!(self.open(&String::from_utf8_lossy(input)), None);
         assert_eq!(self.open(&URL_SAFE_NO_PAD.encode(input)), None);
         if let Some((statement, grant)) = self.open(&self.encrypt(FORMAT_MAX, input.to_vec())) {
-            let reopened = self.open(&self.seal(&statement.compress(), &grant));
+            let reopened = self.open(&self.seal(&statement, &grant));
             assert_eq!(reopened.map(|(statement, _)| statement), Some(statement));
         }
     }
@@ -180,15 +186,11 @@ impl fmt::Debug for HandleKey {
     }
 }
 
-fn to_json(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("it is plain data")
-}
-
 #[cfg(test)]
 mod tests {
     use database::identity::Digest;
     use proptest::sample::Index;
-    use serde_json::json;
+    use serde_json::{from_value, json};
 
     use super::*;
 
@@ -214,6 +216,7 @@ mod tests {
             search_path: vec!["app".into()],
             role: Some("authenticated".into()),
             connection: None,
+            substitutions: Vec::new(),
         };
         let grant = Grant {
             params,
@@ -224,6 +227,7 @@ mod tests {
             tenant: None,
             expires: 1_800_000_000,
             issuer: Some(ContentHash::of(b"token").hex()),
+            name: None,
         };
         (statement, grant)
     }
@@ -243,7 +247,7 @@ mod tests {
         let (statement, mut grant) = key.open(FORMAT_2.trim()).unwrap();
         assert_eq!(grant.audience().to_string(), "tenant 4 acme subject 7");
         let format = |grant: &Grant| {
-            let handle = key.seal(&statement.compress(), grant);
+            let handle = key.seal(&statement, grant);
             URL_SAFE_NO_PAD.decode(handle).unwrap()[0]
         };
         assert_eq!(format(&grant), 2);
@@ -267,16 +271,30 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn only_an_intact_handle_opens(place: Index, byte: u8, real in -1e30..1e30) {
+        fn only_an_intact_handle_opens(
+            place: Index,
+            byte: u8,
+            real in -1e30..1e30,
+            list: Vec<i64>,
+            has_list: bool,
+        ) {
             let key = HandleKey::new(SECRET);
-            let (statement, mut grant) = contents();
+            let (mut statement, mut grant) = contents();
             grant.params.push(json!(real));
-            let compressed = statement.compress();
-            let mut plain = [&compressed[..], &to_json(&grant)].concat();
+            if has_list {
+                statement.substitutions = vec![from_value(json!({ "list": "comma" })).unwrap()];
+                grant.params[0] = json!(list);
+            }
+            let mut plain = Vec::new();
+            deflate(&statement, &mut plain);
+            if has_list {
+                deflate(&PackedList::from(json!(list)), &mut plain);
+            }
+            plain.extend(to_json(&grant));
             *place.get_mut(&mut plain) = byte;
             key.fuzz(&plain);
 
-            let handle = key.seal(&compressed, &grant);
+            let handle = key.seal(&statement, &grant);
             assert_eq!(key.open(&handle), Some((statement, grant)));
             assert_eq!(key.open(&handle[..place.index(handle.len())]), None);
             let mut altered = handle.clone().into_bytes();

@@ -13,7 +13,9 @@
 pub(crate) mod cache;
 mod clock;
 mod connection;
+mod form;
 pub(crate) mod handle;
+mod packing;
 pub(crate) mod plan;
 pub(crate) mod post;
 pub(crate) mod subscribe;

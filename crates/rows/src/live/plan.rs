@@ -6,18 +6,17 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use auth::Claims;
 use database::identity::Digest;
 use database::{Capture, Catalog, Error};
-use matcher::{Caller, ERROR_GRACE, OutputGuard, Query, QueryKind, RecordOrigin};
+use matcher::{ERROR_GRACE, Query, QueryKind, RecordOrigin};
 use source::{Code, Fault, RETRY_SOON};
-use sql::{Options, PlanError, Planner, Posted, QueryPlan, Settings, Values};
+use sql::{Options, PlanError, Planner, Posted, QueryPlan, Values};
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::cache::Planned;
-use super::handle::{Grant, Statement};
+use super::handle::Statement;
 use super::tables;
 use crate::capture::covers;
 use crate::config::QuerySpec;
@@ -70,33 +69,6 @@ pub(super) async fn planned(
         shared.planning.in_turn(&name, attempt).await
     });
     task.await.map_err(|_| Code::Internal)?
-}
-
-/// Returns the result that `grant` stands for, and true if it is new.
-pub(super) fn acquire(
-    shared: &Shared,
-    query: &Arc<Query>,
-    grant: &Grant,
-) -> Result<(OutputGuard, bool), Fault> {
-    if grant
-        .tables
-        .is_some_and(|tables| Some(tables) != resolution(query))
-    {
-        return Err(Code::QueryFailed.into());
-    }
-    let names = (1..).map(|number| format!("${number}"));
-    let params = names.zip(grant.params.iter().cloned()).collect();
-    let claims = Claims::new(grant.claims.clone(), None);
-    let inputs = query
-        .plan
-        .inputs
-        .bind_with(
-            &claims,
-            &params,
-            grant.settings.as_ref().unwrap_or(&Settings::new()),
-        )
-        .map_err(fault::unbound)?;
-    shared.acquire(query, inputs, Caller::user(&grant.audience()))
 }
 
 /// A digest of the tables and functions that the search path has found for a posted statement.
@@ -249,7 +221,6 @@ fn add(
     query.learn_generation(&*shared.database);
     let planned = Planned {
         statement: statement.clone(),
-        compressed: statement.compress().into(),
         query: query.into(),
     };
     let name = planned.query.name.as_str();
@@ -317,6 +288,7 @@ async fn plan_for_connection(
     let session = connection.session(&statement.search_path, catalog);
     let posted = Posted {
         params: &statement.params,
+        substitutions: &statement.substitutions,
         search_path: if statement.search_path.is_empty() {
             &connection.search_path
         } else {

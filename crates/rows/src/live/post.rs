@@ -10,11 +10,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 use source::{Access, Code, Fault};
-use sql::ParamClass;
+use sql::{Form, ParamClass};
 
-use super::cache::Planned;
 use super::connection::Connection;
-use super::handle::{Grant, HANDLE_LEN_MAX, Statement};
+use super::form::Filled;
+use super::handle::{Grant, HANDLE_LEN_MAX, HandleKey, Statement};
 use super::{clock, plan};
 use crate::config::{interval, one_or_many};
 use crate::manifest::type_name;
@@ -22,6 +22,7 @@ use crate::service::{QueryResult, Rows};
 
 const TTL_DEFAULT_S: u32 = 3_600;
 const TTL_MAX_S: u32 = 86_400;
+const NAME_LEN_MAX: usize = 200;
 
 /// A statement that a backend has authorised for a user.
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -32,6 +33,8 @@ pub struct LiveRequest {
     /// Their values.
     #[serde(default)]
     params: Vec<Json>,
+    /// What the console calls the statement, such as the route that posts it.
+    name: Option<String>,
     /// The `claims.sub` of the only user who can subscribe.
     user: Option<StringOrInteger>,
     /// In place of `user`: anyone who has the handle can subscribe.
@@ -145,25 +148,19 @@ impl Rows {
         // Rounded up, so that it lasts for at least `ttl_s`.
         let expires = access.now.as_second() + 1 + i64::from(ttl_s);
         let issuer = issuer.map(|hash| hash.hex());
-        let (planned, grant, warnings) = self
+        let (statement, grant, filled, warnings) = self
             .plan_request(request, expires, issuer, access.now)
             .await?;
         let key = &self.0.handle_keys()?[0];
-        let handle = key.seal(&planned.compressed, &grant);
-        if handle.len() > HANDLE_LEN_MAX {
-            let detail = format!(
-                "the handle would have {} characters, and the limit is {HANDLE_LEN_MAX}; replace \
-                 long lists of values with a join or a subquery",
-                handle.len()
-            );
-            return Err(Fault::detailed(Code::TooLarge, detail));
-        }
-        let acquired = plan::acquire(&self.0, &planned.query, &grant)?;
+        let handle = seal(key, &statement, &grant, &filled)?;
+        let acquired = filled.acquire(&self.0, &grant)?;
         let output = match self.current(acquired).await {
             Ok(output) => output,
-            // If a migration has outdated the plan, planning again gives the reason.
+            // If a literal is invalid, or a migration has outdated the plan, this gives the reason.
             Err(fault) if fault.code == Code::QueryFailed => {
-                plan::planned(&self.0, planned.statement).await?;
+                let is_too_long = Form::is_too_long(&statement.sql, self.0.dialect()?);
+                let own = (!is_too_long).then(|| statement.into());
+                plan::planned(&self.0, own.unwrap_or(filled.planned.statement)).await?;
                 return Err(fault);
             }
             Err(fault) => return Err(fault),
@@ -178,7 +175,9 @@ impl Rows {
         });
         let handle = LiveHandle {
             handle,
-            id: key.digests.digest(&query.name, &id_parts(&grant)),
+            id: key
+                .digests
+                .digest(&query.name, &id_parts(&filled.params, &grant)),
             expires_at: Timestamp::from_second(grant.expires)
                 .unwrap_or(Timestamp::MAX)
                 .to_string(),
@@ -191,14 +190,14 @@ impl Rows {
         Ok((handle, QueryResult(output)))
     }
 
-    /// Returns the plan of the request's statement, what its handle grants, and any warnings.
+    /// Returns the request's statement, what its handle grants, its plan, and any warnings.
     async fn plan_request(
         &self,
         mut request: LiveRequest,
         expires: i64,
         issuer: Option<String>,
         now: Timestamp,
-    ) -> Result<(Planned, Grant, Vec<String>), Fault> {
+    ) -> Result<(Statement, Grant, Filled, Vec<String>), Fault> {
         let has_own_claims = request.claims.is_some();
         let connection = request.connection.take();
         let mut state = None;
@@ -210,8 +209,9 @@ impl Rows {
         }
         let (mut statement, mut grant) = request.split(expires, issuer);
         statement.connection = state;
-        let (planned, warnings) =
-            clock::planned(&self.0, statement, &mut grant.params, now).await?;
+        let (filled, warnings) =
+            clock::planned(&self.0, &mut statement, &mut grant.params, now).await?;
+        let planned = &filled.planned;
         // Otherwise a backend that forgot the role would take every row for the user's.
         if has_own_claims && !planned.query.plan.inputs.has_caller_session() {
             let detail = "`claims` are for row-level security, and need a `role`";
@@ -224,13 +224,40 @@ impl Rows {
                 grant.settings = Some(connection.caller_settings(&planned.query, has_own_claims)?);
             }
         }
-        Ok((planned, grant, warnings))
+        Ok((statement, grant, filled, warnings))
     }
 }
 
-/// What distinguishes the IDs of one statement's handles.
-fn id_parts(grant: &Grant) -> Vec<String> {
-    let mut parts = vec![json!([grant.params, grant.claims, grant.user]).to_string()];
+/// Seals the author's statement, which older nodes of a cluster understand too. If that is too
+/// long, seals its form, whose lists are compressed.
+fn seal(
+    key: &HandleKey,
+    statement: &Statement,
+    grant: &Grant,
+    filled: &Filled,
+) -> Result<String, Fault> {
+    let mut handle = key.seal(statement, grant);
+    if handle.len() > HANDLE_LEN_MAX {
+        let grant = Grant {
+            params: filled.params.clone(),
+            ..grant.clone()
+        };
+        handle = key.seal(&filled.planned.statement, &grant);
+    }
+    if handle.len() > HANDLE_LEN_MAX {
+        let detail = format!(
+            "the handle would have {} characters, and the limit is {HANDLE_LEN_MAX}; replace long \
+             lists of values with a join or a subquery",
+            handle.len()
+        );
+        return Err(Fault::detailed(Code::TooLarge, detail));
+    }
+    Ok(handle)
+}
+
+/// What distinguishes the IDs of one form's handles.
+fn id_parts(params: &[Json], grant: &Grant) -> Vec<String> {
+    let mut parts = vec![json!([params, grant.claims, grant.user]).to_string()];
     parts.extend(grant.tenant.clone());
     parts.extend(
         grant
@@ -260,6 +287,7 @@ impl LiveRequest {
             search_path: self.schema.unwrap_or_default(),
             role: self.role,
             connection: None,
+            substitutions: Vec::new(),
         };
         let grant = Grant {
             params: self.params,
@@ -270,12 +298,16 @@ impl LiveRequest {
             tenant: self.tenant.map(String::from),
             expires,
             issuer,
+            name: self.name,
         };
         (statement, grant)
     }
 
     fn validate(&self) -> Result<(), String> {
         let is_blank = matches!(&self.user, Some(StringOrInteger::String(user)) if user.is_empty());
+        let is_bad_name = |name: &str| {
+            !(1..=NAME_LEN_MAX).contains(&name.chars().count()) || name.contains(char::is_control)
+        };
         if self.user.is_some() == self.public || is_blank {
             Err("pass either `user`, the ID of the signed-in user, or `\"public\": true`".into())
         } else if matches!(&self.tenant, Some(StringOrInteger::String(name)) if name.is_empty()) {
@@ -285,6 +317,10 @@ impl LiveRequest {
             .is_some_and(|ttl_s| !(1..=TTL_MAX_S).contains(&ttl_s))
         {
             Err(format!("`ttl_s` must be from 1 to {TTL_MAX_S}"))
+        } else if self.name.as_deref().is_some_and(is_bad_name) {
+            Err(format!(
+                "`name` must be one line of 1 to {NAME_LEN_MAX} characters"
+            ))
         } else {
             Ok(())
         }

@@ -10,8 +10,8 @@ use source::{
 };
 use wire::{ContentHash, Cursor};
 
+use super::form;
 use super::handle::{Grant, HANDLE_LEN_MAX, Statement};
-use super::plan;
 use crate::service::Rows;
 use crate::subscribe::{QuerySubscription, permits};
 
@@ -68,9 +68,8 @@ pub(crate) fn authorize(
     let scope = scope.into();
     Ok(Box::pin(async move {
         let result = async {
-            let planned = plan::planned(&rows.0, statement.into()).await?;
-            rows.current(plan::acquire(&rows.0, &planned.query, &grant)?)
-                .await
+            let filled = form::planned(&rows.0, &statement, &grant.params).await?;
+            rows.current(filled.acquire(&rows.0, &grant)?).await
         };
         let output = result.await.map_err(for_page)?;
         let inner = QuerySubscription::new(rows, scope, output, permits);

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::{Reach, ReadPlan};
 use crate::convert;
-use crate::predicate::{Bindings, Collation, Node, Predicate};
+use crate::predicate::{Bindings, Collation, Node, Operand, Predicate, item_count};
 
 /// Postgres omits values of about this size from a change that leaves them as they are.
 const POSTGRES_VALUE_BYTES_MAX: usize = 2_000;
@@ -158,6 +158,7 @@ impl Trace<'_> {
         match node {
             Node::All(nodes) => join(nodes, " AND ", "1 = 1"),
             Node::Any(nodes) => join(nodes, " OR ", "1 = 0"),
+            Node::InRows(fields) => self.condition(&alternatives(fields, bindings), bindings),
             Node::Not(node) => format!("NOT ({})", self.condition(node, bindings)),
             Node::IsNull(column) => format!("{} IS NULL", self.name(*column)),
             Node::IsSet(column) => self.name(*column),
@@ -219,6 +220,23 @@ impl Trace<'_> {
     fn name(&self, column: usize) -> String {
         quote(&self.column(column).name)
     }
+}
+
+/// Writes out a [`Node::InRows`], in groups, because SQLite refuses a chain of 1,000 ORs.
+fn alternatives(fields: &[(usize, Collation, Operand)], bindings: Bindings<'_>) -> Node {
+    const GROUP_LEN: usize = 100;
+    let item = |index: usize| {
+        let equality = |(column, collation, operand): &(usize, Collation, Operand)| {
+            let value = Operand::Literal(operand.values(bindings)[index].clone());
+            Node::Compare(*column, Ordering::Equal, *collation, value)
+        };
+        Node::All(fields.iter().map(equality).collect())
+    };
+    let items = Vec::from_iter((0..item_count(fields, bindings)).map(item));
+    let groups = items
+        .chunks(GROUP_LEN)
+        .map(|group| Node::Any(group.to_vec()));
+    Node::Any(groups.collect())
 }
 
 /// JSON has no blobs, so an array with the hex digits stands for one.
