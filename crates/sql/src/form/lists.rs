@@ -21,6 +21,9 @@ use crate::text::Text;
 /// Drivers cast each integer to the narrowest of these. Postgres converts a list to its widest.
 const INTEGER_TYPES: [&str; 3] = ["smallint", "integer", "bigint"];
 
+/// A whole real below this has at most 15 digits, which every parser reads exactly.
+const WHOLE_REAL_MAX: f64 = 1e15;
+
 pub(super) struct List {
     /// The tokens of all items.
     pub(super) range: Range<usize>,
@@ -234,9 +237,12 @@ fn common_type(reader: &Reader<'_>, values: &[Value]) -> Option<(ParamClass, Opt
         let Value::Param(index) = value else {
             return None;
         };
+        let is_whole = |real: f64| real.fract() == 0.0 && real.abs() < WHOLE_REAL_MAX;
+        let is_exact = reader.params[*index].as_f64().is_some_and(is_whole);
         match (common, reader.class(*index)) {
-            // A trace has a list as JSON, whose numbers SQLite may round differently.
-            (_, ParamClass::Real) if has_dynamic_types => None,
+            // A trace has a list as JSON, whose fractions SQLite may round differently. Some
+            // drivers bind every number as a real, even an ID.
+            (_, ParamClass::Real) if has_dynamic_types && !is_exact => None,
             (ParamClass::Null, class) | (class, ParamClass::Null) => Some(class),
             (_, class) if class == common => Some(class),
             _ => (!has_dynamic_types).then_some(ParamClass::Text),
