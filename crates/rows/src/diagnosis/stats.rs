@@ -158,6 +158,13 @@ impl Stats {
         self.recorder(query).add_name(name);
     }
 
+    /// What the log calls a posted statement.
+    pub(crate) fn title(&self, query: &Query) -> Arc<str> {
+        let recorder = self.find(&name_of(query));
+        let title = recorder.and_then(|recorder| recorder.title_of(query));
+        title.unwrap_or_else(|| title_by_tables(query))
+    }
+
     /// The recorder for the shapes of `entity`, while it declares them.
     pub(crate) fn shape_recorder(&self, entity: &str) -> Option<Arc<Recorder>> {
         let recorders = lock(&self.recorders);

@@ -94,8 +94,11 @@ pub(crate) async fn replan(shared: Arc<Shared>, statement: Arc<Statement>) {
     }
     match outcome {
         Err(fault) if fault.retry_after.is_none() => {
+            let last = shared.plans(|plans, _| plans.posted.last(&name).cloned());
+            let title = last.map(|last| shared.stats.title(&last.query));
             warn!(
                 name,
+                title = title.as_deref(),
                 detail = fault.detail.as_deref(),
                 "a posted statement no longer fits the database schema"
             );
@@ -232,6 +235,7 @@ fn add(
         if last.is_some_and(|last| resolution(&last.query) != resolution(&planned.query)) {
             warn!(
                 name,
+                title = &*shared.stats.title(&planned.query),
                 "the search path of a posted statement now finds another table or function, so \
                  its earlier handles have ended; pages must renew them"
             );
@@ -252,11 +256,6 @@ async fn plan(
     let mut plan = plan_for_connection(shared, statement, &catalog)
         .await
         .map_err(|error| Failure::new(error, &catalog))?;
-    if statement.connection.is_none() {
-        for warning in &plan.warnings {
-            warn!("in a posted statement, {warning}");
-        }
-    }
     plan.record_table = None;
     let secret = shared
         .handle_keys()
@@ -266,13 +265,20 @@ async fn plan(
     let name = statement.name();
     let kind = format!("live:{}", secret.digest(&name, &[]));
     let key_secret = plan.is_key_hidden().then_some(secret);
-    Ok(Query {
+    let query = Query {
         definition: definition_digest(&QuerySpec::default(), &kind, &plan, key_secret.as_ref()),
         refresh: statement.refresh_ms.map(Duration::from_millis),
         key_secret,
         origins: RecordOrigin::all(&plan, &catalog, |id| catalog.tables[id].name.clone()),
         ..Query::new(name, QueryKind::Posted, kind, plan, catalog)
-    })
+    };
+    if statement.connection.is_none() {
+        for warning in &query.plan.warnings {
+            let title = shared.stats.title(&query);
+            warn!(title = &*title, "in a posted statement, {warning}");
+        }
+    }
+    Ok(query)
 }
 
 /// Assumes the role of the application's connection only where that changes the rows, because
