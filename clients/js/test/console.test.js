@@ -23,6 +23,8 @@ const CONFIG = `
 url = "sqlite:app.db"
 [auth]
 jwt_secret = "a secret of at least thirty-two bytes"
+[live]
+tables = ["tasks"]
 [limits.web]
 rate_per_second = 0
 [queries.board]
@@ -42,7 +44,7 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   const server = Object.assign(new Tidings(CONFIG), { isDev: false });
   const [browser] = await Promise.all([launch(), server.start(SCHEMA)]);
   t.after(() => Promise.all([browser.close(), server.stop()]));
-  const add = ["token", "--data", server.data, "add", "--console", "--publish", "/**"];
+  const add = ["token", "--data", server.data, "add", "--console", "--sql", "--publish", "/**"];
   const { stdout } = await promisify(execFile)(resolve(process.env.TIDINGS_BIN), add);
   const token = stdout.trim();
   const call = async (path, body) => {
@@ -118,6 +120,16 @@ test("an operator diagnoses two queries, and acts as a user", { skip }, async (t
   await press("Explain again");
   await shown(".plan", "notes_task_idx");
   assert.equal(await page.locator(".notice").count(), 0);
+
+  const name = "<i>`Titles`</i>";
+  await call("/v1/live", { sql: "select title from tasks where id in (1, 2)", public: true, name });
+  await call("/v1/live", { sql: "select owner from tasks where id = 1", public: true });
+  await follow("Queries");
+  await shown("table", "query on tasks");
+  await shown("table", "select owner from tasks");
+  await follow(name);
+  await shown("h1", name);
+  await shown(".sql", /select title from tasks where id in \([$?]1?\)/);
 
   await call("/v1/channels/room?id=7", { event: "message", data: "Earlier" });
   await follow("Channels");

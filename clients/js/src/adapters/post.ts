@@ -12,6 +12,8 @@ type Audience = { user: string | number | bigint; public?: false } | { public: t
 export type LiveOptions = Audience & Settings;
 
 interface Settings extends ServerOptions {
+  /** What the console and the log call the query, such as its route's pattern. */
+  name?: string | undefined;
   /** Only callers of this tenant may subscribe. `auth.tenant_claim` names their claim. */
   tenant?: string | number | bigint | undefined;
   /** The SQL names or zero-based positions of the columns that identify a row. */
@@ -67,7 +69,8 @@ export async function post(sql: string, params: string[], options: LiveOptions):
     tenant: jsonId(options.tenant),
   };
   const session = { connection: options.connection, schema, role, claims };
-  const members = JSON.stringify({ sql, ...audience, key, ttl_s, refresh, ...session });
+  const name = options.name ?? undefined;
+  const members = JSON.stringify({ sql, name, ...audience, key, ttl_s, refresh, ...session });
   const init = {
     method: "POST",
     headers: { "Content-Type": "application/json" },

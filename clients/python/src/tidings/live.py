@@ -19,6 +19,8 @@ class LiveOptions(TypedDict, total=False):
     """True if anyone who has the handle can subscribe."""
     tenant: str | int | UUID | None
     """Only callers of this tenant can subscribe. `auth.tenant_claim` names their claim."""
+    name: str | None
+    """What the console and the log call the query, such as its route's pattern."""
     key: Sequence[str | int]
     """The columns that identify a row, by name or index. By default they are inferred."""
     ttl_s: int
@@ -67,6 +69,8 @@ def request_body(sql: str, params: Sequence[object], options: LiveOptions) -> Js
         body["user"] = str(body["user"])
     if (tenant := body.pop("tenant", None)) is not None:
         body["tenant"] = str(tenant)
+    if body.get("name") is None:
+        body.pop("name", None)
     return body
 
 

@@ -164,6 +164,37 @@ def test_a_read_that_times_out_counts_as_database_time(app):
 
 
 @only("sqlite")
+def test_a_posted_query_is_shown_by_its_names_or_its_tables(app):
+    app.configure(CONFIG.replace('tables = ["tasks"]', 'tables = ["*"]'))
+    backend = Backend(app)
+    start(app, None, slow_read_ms=1)
+    app.sql("""with recursive n(id) as (select 1 union all select id + 1 from n where id < 400)
+        insert into notes select a.id * 400 + b.id, 1 from n a, n b""")
+    slow = "select count(*) from notes n join tasks t on t.id = n.task where t.team in ({})"
+
+    def posted():
+        [query] = [query for name, query in stats(app).items() if name.startswith("live:")]
+        return query
+
+    backend.live(slow.format("1, 987654"))
+    assert posted()["title"] == "query on notes, tasks"
+    assert re.fullmatch(r"[$?]1?", posted()["normalized_sql"].split(" in ")[1].strip("()"))
+    assert warnings(app, 'slow query.*query="live:.* title="query on notes, tasks"')
+    assert stats(app)["board"]["title"] is None
+
+    for name in ["board", "board", 'a "b" \u202e']:
+        backend.live(slow.format("1, 2, 3"), name=name)
+    assert posted()["title"] == 'board, a "b" \u202e'
+    _, output = app.run("doctor", "--admin", app.admin.removeprefix("http://"))
+    assert rf'"board, a \"b\" \u{{202e}}" ({posted()["name"]}) is slow' in " ".join(output.split())
+
+    for team in TEAMS:
+        backend.live(slow.format("1, 2"), name=f"team {team}")
+    assert posted()["title"] == 'board, a "b" \u202e, team 1, …'
+    assert "team 1" not in app.metrics()
+
+
+@only("sqlite")
 def test_names_are_bounded_and_a_reload_resets_only_changed_queries(app):
     app.configure(CONFIG)
     backend = Backend(app)
