@@ -130,18 +130,20 @@ async function postgresParams(
   connection: Connection,
   params: readonly unknown[],
 ): Promise<string[]> {
-  const encoded: string[] = [];
-  for (const value of params) {
-    if (Array.isArray(value)) {
-      encoded.push(`[${await postgresParams(connection, value)}]`);
-    } else if (value instanceof Date || "toPostgres" in Object(value)) {
-      const [row] = await connection.run("select $1::text as printed", [value]);
-      encoded.push(encodeParam(row?.printed));
-    } else {
-      encoded.push(encodeParam(value));
-    }
-  }
-  return encoded;
+  const needsDriver = (value: unknown): boolean =>
+    value instanceof Date || "toPostgres" in Object(value);
+  const leavesOf = (value: unknown): unknown[] =>
+    Array.isArray(value) ? value.flatMap(leavesOf) : [value];
+  const values = leavesOf(params).filter(needsDriver);
+  // One statement prints them all, since a list can have thousands.
+  const list = values.map((_, index) => `($${index + 1}::text)`);
+  const sql = `select column1 as printed from (values ${list}) as list`;
+  const rows = (values.length > 0 ? await connection.run(sql, values) : []).values();
+  const encode = (value: unknown): string =>
+    Array.isArray(value)
+      ? `[${value.map(encode)}]`
+      : encodeParam(needsDriver(value) ? rows.next().value?.printed : value);
+  return params.map(encode);
 }
 
 function zoneName(zone: string): string {
