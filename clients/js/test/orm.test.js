@@ -155,6 +155,41 @@ async function checkPrediction(database, suite, store, lists) {
   await converge();
 }
 
+/** The lists end with the issue 1, so a list that is cut short misses its writes. */
+async function checkLists(t, database, suite) {
+  const plans = async () => {
+    const metrics = await (await fetch(`http://${database.server.admin}/metrics`)).text();
+    return Number(/^tidings_queries_statements (\d+)/m.exec(metrics)[1]);
+  };
+  const store = openStore(t);
+  const pages = [];
+  const descending = (length) => Array.from({ length }, (_, index) => length - index);
+  const { idsMax = 5_000, keysMax = 1_000 } = suite.lists;
+  for (const [lengths, queryOf] of [
+    [[2, 1, 101, idsMax], (ids) => suite.lists.byIds(ids)],
+    [[2, 3, keysMax], (ids) => suite.lists.byKeys(ids.map((id) => [id, 3]))],
+  ]) {
+    const counts = new Set();
+    for (const length of lengths) {
+      const build = () => queryOf(descending(length));
+      pages.push([observe(store.query(await suite.live(build(), { user }))), build, length]);
+      counts.add(await plans());
+    }
+    assert.equal(counts.size, 1, `the lengths ${lengths} share a plan`);
+  }
+  for (const write of [
+    "delete from issues where id = 1",
+    "insert into issues (id, title, votes) values (1, 'first', 3), (1000, 'last', 3)",
+    "update issues set votes = 4, title = 'moved' where id = 1",
+    "delete from issues where id = 1000",
+  ]) {
+    await database.execute(write);
+    for (const [list, build, length] of pages) {
+      await assertConverges(list, await suite.run(build()), `${length} items, ${write}`);
+    }
+  }
+}
+
 /** Declares the tests that both databases run, and returns a getter of the database. */
 function testAdapters(engine) {
   let database;
@@ -166,6 +201,10 @@ function testAdapters(engine) {
   for (const [name, create] of Object.entries(SUITES)) {
     test(`${name}: the page has the ORM's rows under random writes`, (t) =>
       checkSuite(t, database, create(database)));
+  }
+  for (const name of ["Drizzle", "Kysely", "Prisma"]) {
+    test(`${name}: long lists stay live, and all lengths share a plan`, (t) =>
+      checkLists(t, database, SUITES[name](database)));
   }
   return () => database;
 }
@@ -212,6 +251,18 @@ const noPostgres =
 describe("Postgres", { skip: noPostgres }, () => {
   const database = testAdapters("Postgres");
 
+  test("the driver prints a list of dates in one statement", async (t) => {
+    const { db } = kyselySuite(database());
+    await database().execute("update issues set due = '2026-01-01 00:00:01'");
+    const dates = Array.from({ length: 200 }, (_, second) => new Date(2026, 0, 1, 0, 0, second));
+    const query = db.selectFrom("issues").select("title").where("due", "in", dates).orderBy("id");
+    const expected = await query.execute();
+    assert.notDeepEqual(expected, []);
+    const connect = t.mock.method(database().pool, "connect");
+    assert.deepEqual(rowsOf(await liveKysely(query, { user })), expected);
+    assert.ok(connect.mock.callCount() <= 3, `${connect.mock.callCount()} statements`);
+  });
+
   test("each call uses the connection's type parsers, schema, zone and database", async (t) => {
     const connect = (connectionString) => {
       const types = { getTypeParser: (oid) => (oid === 20 ? BigInt : pg.types.getTypeParser(oid)) };
@@ -249,6 +300,10 @@ test("live() checks its options, and tries each node with the token", async (t) 
   assert.equal(fetch.mock.calls[1].arguments[1].headers.get("Authorization"), "Bearer secret");
   await live(USERS, { ...options, user, tenant: 7n });
   assert.equal(JSON.parse(fetch.mock.calls.at(-1).arguments[1].body).tenant, "7");
+  for (const name of ["board", undefined]) {
+    await live(USERS, { ...options, user, name });
+    assert.equal(JSON.parse(fetch.mock.calls.at(-1).arguments[1].body).name, name);
+  }
 });
 
 test("live() rethrows the error with which Next.js ends a prerender", async () => {

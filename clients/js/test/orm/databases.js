@@ -48,6 +48,7 @@ export async function startDatabase(engine) {
   const server = new Tidings(`[auth]\njwt_secret = "${SECRET}"\n[live]\ntables = ["*"]
     [limits.web]\nrate_per_second = 0
     [database]\nurl = "${database.url.replace("file:", "sqlite:")}"`);
+  server.admin = `127.0.0.1:${await freePort()}`;
   cleanups.push(() => server.stop());
   await server.start();
   const stop = async () => {

@@ -201,5 +201,15 @@ export function drizzleSuite({ isPostgres, url, pool, cleanups }) {
     [db.delete(users), /not a Drizzle/],
     [[], /without await/],
   ];
-  return { db, schema, live, queries, refused, run: async (query) => [(await query) ?? []].flat() };
+  const titles = (where) =>
+    db.select({ id: issues.id, title: issues.title }).from(issues).where(where).orderBy(issues.id);
+  const isKey = ([id, votes]) => orm.and(eq(issues.id, id), eq(issues.votes, votes));
+  const lists = {
+    // SQLite itself refuses a chain of 1,000 ORs.
+    keysMax: isPostgres ? 1_000 : 900,
+    byIds: (ids) => titles(orm.inArray(issues.id, ids)),
+    byKeys: (keys) => titles(orm.or(...keys.map(isKey))),
+  };
+  const run = async (query) => [(await query) ?? []].flat();
+  return { db, schema, live, queries, lists, refused, run };
 }

@@ -110,5 +110,17 @@ export function kyselySuite({ isPostgres, pool, execute }) {
     [db.deleteFrom("users"), /not a select builder/],
   ];
   const queries = combine(shapes(db, isPostgres ? postgres : sqlite), filters);
-  return { db, live, queries, refused, run: (query) => query.execute() };
+  const titles = db.selectFrom("issues").select(["id", "title"]).orderBy("id");
+  const lists = {
+    byIds: (ids) => titles.where("id", "in", ids),
+    byKeys: (keys) =>
+      titles.where(({ eb, refTuple, tuple }) =>
+        eb(
+          refTuple("id", "votes"),
+          "in",
+          keys.map((key) => tuple(...key)),
+        ),
+      ),
+  };
+  return { db, live, queries, lists, refused, run: (query) => query.execute() };
 }

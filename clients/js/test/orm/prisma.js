@@ -91,8 +91,16 @@ export function prismaSuite(database) {
   const db = connect(database);
   database.cleanups.push(() => db.$disconnect());
   const findMany = async ({ args, query }) => [...(await query(args)), {}];
+  const titles = (where) =>
+    db.issue.findMany({ where, select: { id: true, title: true }, orderBy: { id: "asc" } });
   return {
     db,
+    lists: {
+      // On SQLite, Prisma itself refuses more than 999 parameters.
+      ...(!database.isPostgres && { idsMax: 990, keysMax: 490 }),
+      byIds: (ids) => titles({ id: { in: ids } }),
+      byKeys: (keys) => titles({ OR: keys.map(([id, votes]) => ({ id, votes })) }),
+    },
     live: (query, options) => live(query, { db, ...options }),
     queries: [...modelQueries(db), ...rawQueries(database.isPostgres)],
     refused: [

@@ -136,6 +136,28 @@ def assert_stays_equal(app, queries, expected, rows_of, rounds=ROUNDS):
     assert always_empty == {name for name in queries if name.startswith("empty")}
 
 
+def assert_lists_share_a_plan(app, live, by_ids, by_keys, expected, rows_of):
+    """`by_ids` builds a query from a list of IDs. `by_keys` maps each function that builds one from
+    a list of `(id, project)` to the length of its longest list."""
+    statements = {}
+    queries = {}
+
+    def post(build, item, lengths):
+        plans = set()
+        for length in lengths:
+            name = f"{build.__name__}: {length}"
+            # The IDs that exist come last, so a list that is cut short misses their writes.
+            statements[name] = build([item(id) for id in range(length, 0, -1)])
+            queries[name] = live(statements[name])
+            plans.add(app.metric("queries_statements"))
+        assert len(plans) == 1, build.__name__
+
+    post(by_ids, int, [20, 21, 101, 5000])
+    for build, longest in by_keys.items():
+        post(build, lambda id: (id, 1 + id % 2), [20, 21, longest])
+    assert_stays_equal(app, queries, lambda name: expected(statements[name]), rows_of, rounds=2)
+
+
 def await_rows(app, query, expected):
     """Subscribes, and reads until the server's rows are `expected`."""
     page = Client(app, sub=USER)

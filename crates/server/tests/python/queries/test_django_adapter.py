@@ -17,7 +17,8 @@ from django import test
 from django.apps import apps
 from django.core.paginator import Paginator
 from django.db import connection, connections, models, transaction
-from django.db.models import Count, F, Value
+from django.db.models import Count, F, Q, Value
+from django.db.models.fields.tuple_lookups import Tuple, TupleIn
 from django.db.models.functions import Cast, Now, TruncDay
 from django.http import JsonResponse
 from django.utils import timezone
@@ -32,6 +33,7 @@ from orm_oracle import (
     USER,
     Writer,
     as_javascript,
+    assert_lists_share_a_plan,
     assert_stays_equal,
     await_rows,
     row_mapper,
@@ -108,6 +110,26 @@ def test_querysets_stay_equal_under_random_writes(app, live, rows_of):
         live(ids, role="reader")
     app.start()
     assert app.http.get("/v1/watch", params={"scope": f"live:{query['handle']}"}).status_code == 410
+
+
+def test_long_lists_stay_equal_and_all_lengths_share_a_plan(app, live, rows_of):
+    titles = issues.values("id", "title")
+
+    def by_ids(ids):
+        return titles.filter(id__in=ids)
+
+    def by_tuples(keys):
+        # The lookup of `pk__in` for a composite primary key.
+        columns = [Issue._meta.get_field(name).cached_col for name in ("id", "project")]
+        return titles.filter(TupleIn(Tuple(*columns), keys))
+
+    def by_conditions(keys):
+        conditions = [Q(id=id, project=project) for id, project in keys]
+        return titles.filter(Q(*conditions, _connector=Q.OR))
+
+    # For SQLite, Django writes both as a chain of ORs, and SQLite itself refuses one of 1,000.
+    by_keys = {by_tuples: 1000, by_conditions: 1000} if app.is_postgres else {by_tuples: 900}
+    assert_lists_share_a_plan(app, live, by_ids, by_keys, response, rows_of)
 
 
 def test_instances_become_the_values_that_they_would_hold(app, live, rows_of):

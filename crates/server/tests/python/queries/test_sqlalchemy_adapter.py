@@ -18,6 +18,7 @@ from orm_oracle import (
     USER,
     Writer,
     as_javascript,
+    assert_lists_share_a_plan,
     assert_stays_equal,
     await_rows,
     row_mapper,
@@ -93,6 +94,22 @@ def result(bind, statement):
         row[0] if isinstance(row[0], Base) else row._asdict() for row in bind.execute(statement)
     ]
     return json.loads(json.dumps(rows, default=encode))
+
+
+def test_long_lists_stay_equal_and_all_lengths_share_a_plan(app, session, live, rows_of):
+    titles = issues(Issue.id, Issue.title)
+
+    def by_ids(ids):
+        return titles.where(Issue.id.in_(ids))
+
+    def by_keys(keys):
+        return titles.where(sa.tuple_(Issue.id, Issue.project).in_(keys))
+
+    def expected(statement):
+        with session:
+            return result(session, statement)
+
+    assert_lists_share_a_plan(app, live, by_ids, {by_keys: 1000}, expected, rows_of)
 
 
 def test_statements_stay_equal_under_random_writes(app, session, live, rows_of):
