@@ -17,6 +17,7 @@ mod locks;
 mod monitor;
 pub mod notify;
 pub mod pgoutput;
+mod probe;
 mod publication;
 mod reader;
 mod reads;

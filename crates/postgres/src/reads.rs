@@ -4,6 +4,9 @@
 //! Postgres stores such a body with every name resolved, as it does a view. `pg_depend` then lists
 //! its columns, types and operators. It omits built-in objects, so relations and functions are
 //! taken from the stored tree, where they appear as `:relid 1259` and `:funcid 1299`.
+//!
+//! One query walks these dependencies, and returns the [`Objects`] that it reaches. The others take
+//! that list as a parameter, so they are cheap to plan, and a session keeps their plans.
 
 use database::{
     Call, Description, Error, Reads, Row, Session, SettingUse, Statement, Value, Volatility,
@@ -12,14 +15,15 @@ use database::{
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
 use crate::failure::Failure;
+use crate::reader::Malformed;
 use crate::text::{self, Fields};
-use crate::{role_reads, session};
+use crate::{probe, role_reads, session};
 
 /// Every object that the function reaches, with the view that uses it. The body of an IMMUTABLE
 /// function is not followed. OIDs below 16384 are built in.
-const OBJECTS: &str = r"
+const WALK: &str = r"
 with recursive reached (class, id, attribute, in_view) as (
-    select 'pg_proc', 'pg_temp._tidings_probe'::regproc::oid, 0, null::oid
+    select 'pg_proc', to_regproc('pg_temp._tidings_probe')::oid, 0, null::oid
     union
     select used.*, case when reached.class = 'pg_class' then reached.id else in_view end
     from reached, lateral (
@@ -31,10 +35,29 @@ with recursive reached (class, id, attribute, in_view) as (
         select tableoid, oid, ev_action::text from pg_rewrite
         where class = 'pg_class' and ev_class = id and ev_type = '1' and attribute = 0
     ) definition (catalog, oid, tree), lateral (USED) used
-), object as (select *, null::text as body from reached)";
+), listed as (select *, false as in_policy from reached)";
+
+/// Ends a walk. Returns a row for the statement and, if they use anything, one for the policies:
+/// whether it reaches a function whose source must be searched, and all that was `listed`.
+const LIST: &str = "
+    select bool_or(class = 'pg_proc' and id <> to_regproc('pg_temp._tidings_probe')::oid
+            and (id >= 16384 or id::regproc::text ~ '_to_xml|ts_stat')),
+        (select json_agg(listed) from listed)
+    from listed group by in_policy order by in_policy";
+
+/// The rows of [`LIST`] in `$1`. `body_has_tables` is NULL unless a function's tree was followed
+/// whatever its declaration.
+const STEP: &str = "
+with recursive step as (
+    select * from json_to_recordset($1) step (class text, id oid, attribute int, in_view oid,
+        in_policy bool, body_has_tables bool, caller oid, reader oid, path text))";
+
+/// The steps of the policies if `$2` is true, and otherwise those of the statement.
+const OBJECT: &str = ", object as (
+    select class, id, attribute, in_view, body_has_tables from step where in_policy = $2)";
 
 /// The objects that a `definition` uses directly.
-pub(crate) const USED: &str = r"
+const USED: &str = r"
     select case when found[1] = ':relid' then 'pg_class'
         when found[1] ~ '^SQL' then 'keyword' else 'pg_proc' end, found[2]::oid, 0
     from regexp_matches(tree,
@@ -94,19 +117,24 @@ const RELATIONS: &str = "
     left join pg_attribute on attrelid = id and attnum = attribute";
 
 /// The keywords up to number 8 are `current_date` and its relatives, and the next four name a role.
-const FUNCTIONS: &str = r"
+const FUNCTIONS: &str = "
     select proname, in_view::regclass::text, provolatile = 'v', id < 16384, pronargs,
-        concat(body, prosqlbody) <> '', concat(body, prosqlbody) ~ ':relid ',
-        prosrc ~* '\m(now *\(|current_(date|time)|localtime|(clock|statement|transaction)_timest)',
+        body_has_tables is not null or prosqlbody is not null,
+        (body_has_tables or prosqlbody::text ~ ':relid ') is true, prosrc ~* $3,
         (select extname from pg_depend join pg_extension e on e.oid = refobjid
          where classid = p.tableoid and objid = id and deptype = 'e')
     from object join pg_proc p on class = 'pg_proc' and p.oid = id
-    where (provolatile <> 'i' or body is not null) and pronamespace <> pg_my_temp_schema()
+    where (provolatile <> 'i' or body_has_tables is not null)
+        and pronamespace <> pg_my_temp_schema()
     union
     select case when id = 0 then 'current_date' when id <= 8 then 'current_timestamp'
         else 'current_user' end, in_view::regclass::text, false, true, 0, null, null, null, null
     from object where class = 'keyword' and id <= 12
     order by 1";
+
+/// `$3` of [`FUNCTIONS`]. In its text, the first word would keep it from being prepared.
+const CLOCK: &str =
+    r"\m(now *\(|current_(date|time)|localtime|(clock|statement|transaction)_timest)";
 
 /// The IMMUTABLE functions whose bodies were not followed, and appear to read data. A body that is
 /// a string can only be searched for names.
@@ -117,7 +145,7 @@ const IMMUTABLE_READERS: &str = r#", routine as not materialized (
         select from pg_depend where classid = p.tableoid and objid = p.oid and deptype = 'e')
 ), callee (root, oid) as (
     select proname, id from object join routine on class = 'pg_proc' and oid = id
-    where is_immutable and body is null
+    where is_immutable and body_has_tables is null
     union
     select root, called.oid from callee join routine caller using (oid), lateral (
         select found[1]::oid from regexp_matches(tree, ':(?:op)?funcid (\d+)', 'g') found
@@ -138,8 +166,8 @@ where not is_immutable or tree ~ ':relid [1-9]' or prosrc ~* '\mexecute\M' or ex
 /// followed and by those that they appear to call. It leaves out what they set themselves, and
 /// says whether a setting is [optional](SettingUse::Optional), and whether NULL can matter.
 const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
-    select id from object where class = 'pg_proc' and id >= 16384 and body is null
-        and id <> 'pg_temp._tidings_probe'::regproc::oid
+    select id from object where class = 'pg_proc' and id >= 16384 and body_has_tables is null
+        and id <> to_regproc('pg_temp._tidings_probe')::oid
     union
     select called.oid from callee join pg_proc caller using (oid),
         regexp_matches(coalesce(pg_get_function_sqlbody(oid), caller.prosrc),
@@ -164,11 +192,11 @@ where not exists (select from source
     where code ~* ('(set_config\s*\(\s*''|\mset\s+(local\s+)?|[{,]"?)' || found[2] || '\M'))
 group by 1"#;
 
-/// The schemas in `$1` that could change what the statement's names mean, but that Postgres skips
+/// The schemas in `$3` that could change what the statement's names mean, but that Postgres skips
 /// because we may not use them.
 const HIDDEN_SCHEMAS: &str = "
     select quote_ident(nspname), quote_ident(current_user) from pg_namespace n
-    where nspname = any($1) and not has_schema_privilege(n.oid, 'usage') and exists (
+    where nspname = any($3) and not has_schema_privilege(n.oid, 'usage') and exists (
         select from object
         join pg_attribute on class = 'pg_class' and attrelid = id and attnum = attribute
         join pg_operator on oprleft = atttypid and oprnamespace = n.oid
@@ -181,45 +209,105 @@ const HIDDEN_SCHEMAS: &str = "
 const TRUSTED_EXTENSIONS: &str = "btree_gin btree_gist citext cube earthdistance fuzzystrmatch \
     hstore intarray isn ltree pg_trgm postgis unaccent vector";
 
-/// Returns `None` if the function cannot be created, as without the TEMP privilege.
+/// What a walk has reached.
+pub(crate) struct Objects {
+    /// The rows of [`STEP`].
+    json: Value,
+    /// For the statement and for any policies: true if a function's source must be searched.
+    has_source: Vec<bool>,
+}
+
+impl Objects {
+    /// Runs `walk`, a WITH clause that defines `listed`, after the queued statements.
+    pub(crate) async fn list(
+        connection: &mut Connection,
+        walk: &str,
+        params: &[Value],
+    ) -> Result<Self, Failure> {
+        let sql = format!("{walk} {LIST}").replace("USED", USED);
+        let rows = run(connection, statement(&sql, params)).await?;
+        Ok(Self {
+            json: rows.first().ok_or(Malformed)?.text(1).into(),
+            has_source: rows.iter().map(|row| row.flag(0)).collect(),
+        })
+    }
+
+    pub(crate) const fn has_policies(&self) -> bool {
+        self.has_source.len() > 1
+    }
+
+    pub(crate) fn has_any_source(&self) -> bool {
+        self.has_source.contains(&true)
+    }
+
+    /// A query on `step`, whose own parameters start at `$2`.
+    pub(crate) fn on_steps(&self, query: &str, params: &[Value]) -> Statement {
+        let params = [std::slice::from_ref(&self.json), params].concat();
+        statement(&format!("{STEP} {query}"), &params)
+    }
+
+    /// A query on `object`, whose own parameters start at `$3`.
+    pub(crate) fn on_objects(&self, query: &str, in_policy: bool, params: &[Value]) -> Statement {
+        let params = [&[Value::Int(in_policy.into())], params].concat();
+        self.on_steps(&format!("{OBJECT} {query}"), &params)
+    }
+}
+
+/// Runs the queued statements and `query`, which is prepared, and returns the rows of the latter.
+pub(crate) async fn run(
+    connection: &mut Connection,
+    query: Statement,
+) -> Result<Vec<Row>, Failure> {
+    connection.queue_prepared(&[query])?;
+    Ok(connection.run(usize::MAX).await?.pop())
+}
+
+/// Fails with [`Error::Setup`] only if Postgres forbids the function.
 pub(crate) async fn probe(
     pool: &Pool,
     session: &Session,
     sql: &str,
     description: &Description,
 ) -> Result<Option<Reads>, Failure> {
-    let mut connection = pool.begin("begin read write").await?;
+    let mut connection = probe::begin(pool).await?;
     session::adopt(&mut connection, session)?;
-    connection.queue(&create_probe(sql, description))?;
-    match connection
-        .run(usize::MAX)
-        .await
-        .map_err(Failure::into_read_error)
-    {
-        Err(Error::Sql(_) | Error::Setup(_)) => return Ok(None),
-        created => created?,
-    };
-    let objects = OBJECTS.replace("USED", USED);
-    let mut reads = summarize(&mut connection, &objects, &[]).await?;
-    check_search_path(&mut connection, &objects, session).await?;
-    if session.role.is_some() {
-        role_reads::check_access(&mut connection, session, &mut reads).await?;
+    connection.queue(&probe::create(sql, description))?;
+    if let Err(failure) = connection.run(usize::MAX).await {
+        drop(connection);
+        return Err(probe::explain(pool, failure).await?.into());
     }
-    connection.rollback().await?;
-    Ok(Some(reads))
+    let reads = inspect(&mut connection, session).await;
+    let reads = reads.map_err(|failure| match failure.into_read_error() {
+        Error::Setup(message) => Error::Sql(message),
+        error => error,
+    });
+    if !connection.is_idle && matches!(reads, Ok(_) | Err(Error::Sql(_))) {
+        connection.rollback().await?;
+    }
+    Ok(Some(reads?))
+}
+
+async fn inspect(connection: &mut Connection, session: &Session) -> Result<Reads, Failure> {
+    let objects = Objects::list(connection, WALK, &[]).await?;
+    let mut reads = summarize(connection, &objects, false).await?;
+    check_search_path(connection, &objects, session).await?;
+    if session.role.is_some() {
+        role_reads::check_access(connection, session, &mut reads).await?;
+    }
+    Ok(reads)
 }
 
 async fn check_search_path(
     connection: &mut Connection,
-    objects: &str,
+    objects: &Objects,
     session: &Session,
 ) -> Result<(), Failure> {
     if session.search_path.is_empty() {
         return Ok(());
     }
-    let sql = format!("{objects} {HIDDEN_SCHEMAS}");
     let path = text::array(&session.search_path);
-    let Some(row) = connection.query(&sql, &[path]).await?.pop() else {
+    let query = objects.on_objects(HIDDEN_SCHEMAS, false, &[path]);
+    let Some(row) = run(connection, query).await?.pop() else {
         return Ok(());
     };
     let [schema, role] = [row.text(0), row.text(1)];
@@ -230,31 +318,24 @@ async fn check_search_path(
     .into())
 }
 
-pub(crate) fn create_probe(sql: &str, description: &Description) -> [Statement; 2] {
-    let create = format!(
-        "create function pg_temp._tidings_probe({}) returns void begin atomic {sql}; end",
-        description.param_type_names.join(", ")
-    );
-    ["set local check_function_bodies = off", &create].map(|sql| statement(sql, &[]))
-}
-
-/// Describes the rows of `object`, which the WITH clause `objects` defines. Its column `body` is a
-/// function's tree, if that was followed whatever the function's declaration.
+/// Describes the objects of the statement, or those of its policies.
 pub(crate) async fn summarize(
     connection: &mut Connection,
-    objects: &str,
-    params: &[Value],
+    objects: &Objects,
+    in_policy: bool,
 ) -> Result<Reads, Failure> {
-    let queries = [
-        OWN_FUNCTIONS,
-        SETTINGS_IN_SOURCE,
-        IMMUTABLE_READERS,
-        DEFINITIONS,
-        FUNCTIONS,
-        RELATIONS,
-        UNWATCHED,
-    ];
-    connection.queue(&queries.map(|query| statement(&format!("{objects} {query}"), params)))?;
+    let query = |sql| objects.on_objects(sql, in_policy, &[]);
+    let has_source = objects.has_source[usize::from(in_policy)];
+    if has_source {
+        let queries = [OWN_FUNCTIONS, SETTINGS_IN_SOURCE, IMMUTABLE_READERS];
+        connection.queue_prepared(&queries.map(query))?;
+    }
+    connection.queue_prepared(&[
+        query(DEFINITIONS),
+        objects.on_objects(FUNCTIONS, in_policy, &[CLOCK.into()]),
+        query(RELATIONS),
+        query(UNWATCHED),
+    ])?;
     let mut response = connection.run(usize::MAX).await?;
     if let Some(row) = response.pop().first() {
         let catalog = row.text(0);
@@ -277,6 +358,9 @@ pub(crate) async fn summarize(
     }
     for row in response.pop() {
         reads.definitions.insert(row.text(0).to_ascii_lowercase());
+    }
+    if !has_source {
+        return Ok(reads);
     }
     for row in response.pop() {
         reads.immutable_readers.insert(row.text(0).to_owned());

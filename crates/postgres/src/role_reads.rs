@@ -23,8 +23,9 @@ use database::{
 use crate::client::connection::{Connection, statement};
 use crate::client::pool::Pool;
 use crate::failure::Failure;
+use crate::reads::{self, Objects};
 use crate::text::Fields;
-use crate::{reads, session};
+use crate::{probe, session};
 
 const ROLE: &str = "
     select oid, current_setting('search_path'),
@@ -63,7 +64,7 @@ const ROUTINE: &str = "
 /// Every object that the probe reaches for the role `$1`, with the search path `$2`.
 const STEPS: &str = r#"
 with recursive step (class, id, attribute, in_view, in_policy, caller, reader, path) as (
-    select 'pg_proc', 'pg_temp._tidings_probe'::regproc::oid, 0, null::oid, false,
+    select 'pg_proc', to_regproc('pg_temp._tidings_probe')::oid, 0, null::oid, false,
         $1::oid, $1::oid, $2::text collate "C"
     union
     select used.*, definition.in_view, definition.in_policy,
@@ -97,6 +98,8 @@ with recursive step (class, id, attribute, in_view, in_policy, caller, reader, p
         from regexp_matches(whole_tree, '(EQUALITY)?(?:IDENTITY)', 'g') found
         where found[2] is not null
     ) used
+), listed as (
+    select *, (select body ~ ':relid ' from (ROUTINE) routine) as body_has_tables from step
 )"#;
 
 /// Matches `current_user`, its synonyms, and `current_setting` of a constant that has a dot. It
@@ -117,7 +120,7 @@ const EQUALITY: &str = concat!(
 const SETTINGS: &str = "select substr(class, 9), id = 1 from object where class ^@ 'setting '";
 
 /// The functions to copy. A copy has the original's name at first, since that can qualify a
-/// parameter. It would turn a literal such as 'today' into a constant.
+/// parameter. It would turn a literal such as 'today', which `$2` matches, into a constant.
 const COPIES: &str = r"
     select distinct copy_name, own_caller, own_path,
         format(E'create function pg_temp.%I(%s) returns %s begin atomic %s\n; end', proname,
@@ -125,14 +128,11 @@ const COPIES: &str = r"
         format('alter function pg_temp.%I rename to %I', proname, copy_name)
     from step, lateral (ROUTINE) routine
     where body is null and prolang = (select oid from pg_language where lanname = 'sql')
-        and prosrc !~* '['']\s*(now|today|tomorrow|yesterday)\M' and not exists (
+        and prosrc !~* $2 and not exists (
             select from pg_depend
             where classid = 'pg_proc'::regclass and objid = id and deptype = 'e')";
 
-/// The input of [`reads::summarize`], for the policies if `$3` is true.
-const OBJECTS: &str = ", object as (
-    select class, id, attribute, in_view, (select body from (ROUTINE) routine)
-    from step where in_policy = $3)";
+const RELATIVE_TIME: &str = r"'\s*(now|today|tomorrow|yesterday)\M";
 
 /// The names of the [definitions](crate::schema::definitions) that stand for privileges.
 const ACCESS: &str = "
@@ -145,17 +145,17 @@ const ACCESS: &str = "
         when 'pg_proc' then (select pronamespace from pg_proc where oid = id) end
     where nspname !~ '^pg_'";
 
-/// For each of the statement's relations and columns: whether the role `$1` lacks a privilege,
+/// For each of the statement's relations and columns: whether the role `$2` lacks a privilege,
 /// whether row policies apply, and why the role is exempt from any that exist.
 const PERMISSIONS: &str = "
     select concat(id::regclass, '.' || quote_ident(attname)),
-        reader = $1 and not case when attribute > 0
+        reader = $2 and not case when attribute > 0
             then has_column_privilege(reader, id, attnum, 'select')
             else has_any_column_privilege(reader, id, 'select')
                 and (in_view is not null or has_schema_privilege(reader, relnamespace, 'usage'))
             end,
         relrowsecurity and exemption is null,
-        case when reader = $1 and attribute = 0 and relrowsecurity
+        case when reader = $2 and attribute = 0 and relrowsecurity
             and exists (select from pg_policy where polrelid = id) then exemption end
     from step join pg_class c on class = 'pg_class' and c.oid = id and relkind in ('r', 'p', 'v')
     join pg_roles r on r.oid = reader
@@ -174,7 +174,7 @@ const CONDITIONS: &str = "
         string_agg(condition, ' AND ' order by p.oid) filter (where not polpermissive))
     from pg_class c join pg_namespace n on n.oid = relnamespace
     join pg_policy p on polrelid = c.oid and polcmd in ('r', '*'), lateral (
-        select case when bool_and(has_schema_privilege($1, to_regnamespace(schema), 'usage')
+        select case when bool_and(has_schema_privilege($2::oid, to_regnamespace(schema), 'usage')
                 and has_schema_privilege(to_regnamespace(schema), 'usage'))
             then '(' || pg_get_expr(polqual, polrelid) || ')' else 'true' end
         from pg_depend, pg_identify_object(refclassid, refobjid, 0)
@@ -182,9 +182,9 @@ const CONDITIONS: &str = "
     ) policy (condition)
     where relrowsecurity and c.oid in (
             select id from step where class = 'pg_class' and not in_policy
-            group by id having bool_and(reader = $1 and caller = $1))
+            group by id having bool_and(reader = $2 and caller = $2))
         and exists (select from unnest(polroles) subject
-            where subject = 0 or pg_has_role($1, subject, 'usage'))
+            where subject = 0 or pg_has_role($2, subject, 'usage'))
     group by 1, 2";
 
 /// A role's OID and a search path.
@@ -200,24 +200,24 @@ pub(crate) async fn probe(
     let context = context(session, &rows)?;
     check_assumable(session, &rows[0])?;
     let mut opaque = BTreeSet::new();
-    let mut connection = loop {
-        let mut connection = pool.begin("begin read write").await?;
-        create(
-            &mut connection,
-            &context,
-            &reads::create_probe(sql, description),
-        )
-        .await?;
+    let (mut connection, objects) = loop {
+        let mut connection = probe::begin(pool).await?;
+        create(&mut connection, &context, &probe::create(sql, description)).await?;
         match copy_functions(&mut connection, &context, &opaque).await? {
-            Some(failed) => opaque.insert(failed),
-            None => break connection,
+            Copies::Failed(name) => opaque.insert(name),
+            Copies::Complete(objects) => break (connection, objects),
         };
     };
-    let mut statement = summarize(&mut connection, &context, false).await?;
-    let policies = summarize(&mut connection, &context, true).await?;
-    let exemption = permissions(&mut connection, session, &context, &mut statement).await?;
+    let mut statement = summarize(&mut connection, &objects, false).await?;
+    let policies = if objects.has_policies() {
+        summarize(&mut connection, &objects, true).await?
+    } else {
+        Reads::default()
+    };
+    let role = &context[..1];
+    let exemption = permissions(&mut connection, session, &objects, role, &mut statement).await?;
     let mut conditions = BTreeMap::new();
-    for row in connection.query(&with_steps(CONDITIONS), &context).await? {
+    for row in reads::run(&mut connection, objects.on_steps(CONDITIONS, role)).await? {
         let table = (row.text(0).to_owned(), row.text(1).to_owned());
         conditions.insert(table, row.text(2).to_owned());
     }
@@ -237,10 +237,10 @@ pub(crate) async fn check_access(
     session: &Session,
     reads: &mut Reads,
 ) -> Result<(), Failure> {
-    connection.queue(&[find_role(session)])?;
-    let rows = connection.run(usize::MAX).await?.pop();
+    let rows = reads::run(connection, find_role(session)).await?;
     let context = context(session, &rows)?;
-    permissions(connection, session, &context, reads)
+    let objects = walk(connection, &context).await?;
+    permissions(connection, session, &objects, &context[..1], reads)
         .await
         .map(drop)
 }
@@ -249,12 +249,15 @@ pub(crate) async fn check_access(
 async fn permissions(
     connection: &mut Connection,
     session: &Session,
-    context: &Context,
+    reached: &Objects,
+    role_id: &[Value],
     reads: &mut Reads,
 ) -> Result<Option<String>, Failure> {
     let role = quoted_role(session);
-    let queries = [ACCESS, PERMISSIONS].map(|query| statement(&with_steps(query), context));
-    connection.queue(&queries)?;
+    connection.queue_prepared(&[
+        reached.on_steps(ACCESS, &[]),
+        reached.on_steps(PERMISSIONS, role_id),
+    ])?;
     let mut response = connection.run(usize::MAX).await?;
     let objects = response.pop();
     if let Some(denied) = objects.iter().find(|object| object.flag(1)) {
@@ -277,12 +280,12 @@ async fn permissions(
     }))
 }
 
-fn with_steps(query: &str) -> String {
-    format!("{STEPS} {query}")
+async fn walk(connection: &mut Connection, context: &Context) -> Result<Objects, Failure> {
+    let steps = STEPS
         .replace("ROUTINE", ROUTINE)
         .replace("IDENTITY", IDENTITY)
-        .replace("EQUALITY", EQUALITY)
-        .replace("USED", reads::USED)
+        .replace("EQUALITY", EQUALITY);
+    Objects::list(connection, &steps, context).await
 }
 
 fn quoted_role(session: &Session) -> String {
@@ -332,30 +335,44 @@ async fn create(
     context: &[Value],
     statements: &[Statement],
 ) -> Result<(), Failure> {
-    connection.queue(&[statement(SET_PATH, context)])?;
+    connection.queue_prepared(&[statement(SET_PATH, context)])?;
     connection.queue(statements)?;
     connection.query(CLEAR_PATH, &[]).await.map(drop)
 }
 
-/// Makes all copies but those in `opaque`. If one fails, as for a polymorphic function, the
-/// transaction has ended, and its name is returned.
+enum Copies {
+    /// With all that the probe reaches through them.
+    Complete(Objects),
+    /// This one has failed, as for a polymorphic function, and has ended the transaction.
+    Failed(String),
+}
+
+/// Makes all copies but those in `opaque`.
 async fn copy_functions(
     connection: &mut Connection,
     context: &Context,
     opaque: &BTreeSet<String>,
-) -> Result<Option<String>, Failure> {
+) -> Result<Copies, Failure> {
     loop {
-        let mut copies = connection.query(&with_steps(COPIES), context).await?;
+        let objects = walk(connection, context).await?;
+        let mut copies = Vec::new();
+        if objects.has_any_source() {
+            let sql = COPIES.replace("ROUTINE", ROUTINE);
+            let query = objects.on_steps(&sql, &[RELATIVE_TIME.into()]);
+            copies = reads::run(connection, query).await?;
+        }
         copies.retain(|copy| !opaque.contains(copy.text(0)));
         if copies.is_empty() {
-            return Ok(None);
+            return Ok(Copies::Complete(objects));
         }
         for copy in copies {
             // The extended protocol takes one command, so a body cannot append another.
             let statements = [copy.text(3), copy.text(4)].map(|sql| statement(sql, &[]));
             let created = create(connection, &copy[1..3], &statements).await;
             match created.map_err(Failure::into_read_error) {
-                Err(Error::Sql(_) | Error::Setup(_)) => return Ok(Some(copy.text(0).to_owned())),
+                Err(Error::Sql(_) | Error::Setup(_)) => {
+                    return Ok(Copies::Failed(copy.text(0).to_owned()));
+                }
                 created => created?,
             }
         }
@@ -364,11 +381,10 @@ async fn copy_functions(
 
 async fn summarize(
     connection: &mut Connection,
-    [role, path]: &Context,
+    objects: &Objects,
     in_policy: bool,
 ) -> Result<Reads, Failure> {
-    let params = [role.clone(), path.clone(), Value::Int(in_policy.into())];
-    let mut reads = reads::summarize(connection, &with_steps(OBJECTS), &params).await?;
+    let mut reads = reads::summarize(connection, objects, in_policy).await?;
     reads
         .calls
         .extend(reads.immutable_readers.iter().map(|function| Call {
@@ -376,8 +392,8 @@ async fn summarize(
             view: None,
             volatility: Volatility::UnknownTables,
         }));
-    let settings = with_steps(&format!("{OBJECTS} {SETTINGS}"));
-    for row in connection.query(&settings, &params).await? {
+    let settings = objects.on_objects(SETTINGS, in_policy, &[]);
+    for row in reads::run(connection, settings).await? {
         let bytes = row.text(0).split_whitespace();
         // The sign of a byte depends on the server's platform.
         let bytes = Vec::from_iter(bytes.filter_map(|byte| Some(byte.parse::<i16>().ok()? as u8)));

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::client::connection::statement;
 use crate::client::pool::{Pool, READ};
 use crate::failure::Failure;
+use crate::probe::LOOKUP_SETTINGS;
 use crate::session;
 use crate::text::{self, Fields};
 use crate::views::{self, Views};
@@ -51,13 +52,17 @@ const DEFINITION: &str = "encode(sha256(textsend(concat(c.oid,
     array(select xmin from pg_inherits where inhparent = c.oid order by inhrelid),
     array(select xmin from pg_rewrite where ev_class = c.oid order by oid)))), 'hex')";
 
-/// The name of the type `t`, without its domains and array dimensions.
-const BASE_TYPE: &str = "(with recursive chain (oid, depth) as (
+/// The name of the type `t`, without its domains and array dimensions. With joins in place of the
+/// subqueries, Postgres would scan `pg_type` for each type.
+const BASE_TYPE: &str = "case when t.typbasetype = 0 and t.typoutput <> 'array_out'::regproc
+    then t.typname else (with recursive chain (id, depth) as (
         select t.oid, 0 union all
-        select coalesce(nullif(b.typbasetype, 0), b.typelem), depth + 1
-        from chain join pg_type b using (oid)
-        where b.typbasetype <> 0 or b.typoutput = 'array_out'::regproc)
-    select b.typname from chain join pg_type b using (oid) order by depth desc limit 1)";
+        select (select coalesce(nullif(typbasetype, 0), typelem) from pg_type
+                where oid = id and (typbasetype <> 0 or typoutput = 'array_out'::regproc)),
+            depth + 1
+        from chain where id is not null)
+    select (select typname from pg_type where oid = id) from chain
+    where id is not null order by depth desc limit 1) end";
 
 /// C.UTF-8 is tested on a sample, because only recent C libraries sort it by code point.
 const COLUMNS: &str = "
@@ -470,7 +475,8 @@ pub(crate) async fn describe(
         from pg_type t join pg_proc p on p.oid = typoutput where t.oid = any($1)"
     );
     let mut connection = pool.begin(READ).await?;
-    connection.queue(&[statement("set local row_security = on", &[])])?;
+    let settings = ["set local row_security = on", LOOKUP_SETTINGS];
+    connection.queue_prepared(&settings.map(|sql| statement(sql, &[])))?;
     session::adopt(&mut connection, session)?;
     connection.queue_describe(sql)?;
     let response = connection.run(usize::MAX).await?;
@@ -481,8 +487,8 @@ pub(crate) async fn describe(
             .map(|it| &it.1)
             .chain(&response.params),
     );
-    let outputs = connection.query(&types, &[oids]).await?;
-    connection.rollback().await?;
+    connection.queue_prepared(&[statement(&types, &[oids]), statement("rollback", &[])])?;
+    let outputs = connection.run(usize::MAX).await?.results.concat();
     let field = |oid: u32, index: usize| {
         let output = outputs.iter().find(|row| row.oid(0) == oid);
         output.map_or("", |row| row.text(index))

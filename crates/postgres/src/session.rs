@@ -65,7 +65,7 @@ pub(crate) fn adopt(connection: &mut Connection, session: &Session) -> Result<()
     if settings.is_empty() {
         return Ok(());
     }
-    connection.queue(&[set(&settings)])
+    connection.queue_prepared(&[set(&settings)])
 }
 
 pub(crate) async fn run(

@@ -2,16 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use database::{Call, Dialect, Reads, RoleReads, TableId, Type, Volatility};
+use database::{Call, Description, Dialect, Error, Reads, RoleReads, TableId, Type, Volatility};
 
 use crate::bind::{Op, Tree};
 use crate::clock::{self, TextSource};
 use crate::error::PlanError;
 use crate::planner::{Planner, Prepared};
+use crate::text::Text;
 use crate::{clause, parse};
 
 const INLINE_FUNCTION: &str =
     "replace the call with the SQL of its body, or declare the query with `reads`";
+
+/// The most arguments of a Postgres function, which the statement becomes in order to be analysed.
+const ARGUMENTS_MAX: usize = 100;
+
+/// The types that a parameter can have, but not the argument of a function in SQL.
+const PSEUDO_TYPES: [&str; 4] = ["cstring", "record", "record[]", "void"];
 
 /// What a query reads.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +35,8 @@ pub struct Audit {
     pub names: BTreeSet<String>,
     /// False if the database could not say what it reads, so that functions were judged by name.
     pub is_confirmed: bool,
+    /// Why it could not, with the fix.
+    pub unconfirmed_reason: Option<String>,
     /// True if it was planned without a role, but row policies apply to that of the application.
     pub is_filtered: bool,
     /// True if the statement, a view or a row policy may read the clock.
@@ -49,16 +58,17 @@ impl Planner<'_> {
                 .iter()
                 .filter_map(|occurrence| occurrence.table)
                 .collect(),
-            is_confirmed: reads.is_some(),
+            is_confirmed: reads.is_ok(),
             ..Audit::default()
         };
         let reads = match (reads, &audit.fallback) {
-            (Some(reads), _) => reads,
-            (None, None) => self.reads_by_name(tree),
-            (None, Some(cause)) => {
-                let fix =
-                    "grant the role TEMP on the database, so that Postgres can list its tables";
-                return Err(format!("{cause}; {fix}").into());
+            (Ok(reads), _) => reads,
+            (Err(reason), None) => {
+                audit.unconfirmed_reason = Some(reason);
+                self.reads_by_name(tree)
+            }
+            (Err(reason), Some(cause)) => {
+                return Err(format!("{cause}, and {}", cannot_list(&reason)).into());
             }
         };
         audit.is_filtered = reads.is_filtered && self.options.role.is_none();
@@ -131,30 +141,33 @@ impl Planner<'_> {
             .find_map(|table| table.problem.clone())
     }
 
-    /// What the statement reads, if the database can say, and what its row policies read.
+    /// What the statement reads, or why the database may not be asked, and what its row policies
+    /// read.
     async fn ask_database(
         &self,
         prepared: &Prepared,
-    ) -> Result<(Option<Reads>, RoleReads), PlanError> {
-        let Prepared {
-            template,
-            description,
-            ..
-        } = prepared;
+    ) -> Result<(Result<Reads, String>, RoleReads), PlanError> {
+        let (sql, description) = as_function_body(prepared)?;
         let account = if self.options.role.is_some() {
             let session = self.session_as(self.options.role);
-            let reads = self.database.reads_as(&session, &template.sql, description);
+            let reads = self.database.reads_as(&session, &sql, &description);
             reads
                 .await
-                .map(|reads| (Some(reads.statement.clone()), reads))
+                .map(|reads| (Ok(reads.statement.clone()), reads))
         } else {
             let role = self
                 .options
                 .posted
                 .and_then(|posted| posted.session.role.as_deref());
             let session = self.session_as(role);
-            let reads = self.database.reads(&session, &template.sql, description);
-            reads.await.map(|reads| (reads, RoleReads::default()))
+            let reads = match self.database.reads(&session, &sql, &description).await {
+                Ok(reads) => Ok(reads.ok_or_else(|| "it does not support that".to_owned())),
+                Err(Error::Setup(reason)) if can_judge_by_name(self.catalog.dialect) => {
+                    Ok(Err(reason))
+                }
+                Err(error) => Err(error),
+            };
+            reads.map(|reads| (reads, RoleReads::default()))
         };
         let (reads, policies) = account.map_err(PlanError::from_database)?;
         let stated_role = self.options.posted.and_then(|posted| posted.stated_role);
@@ -168,9 +181,8 @@ impl Planner<'_> {
             return Err(format!("{exemption}; use a role that they apply to{fix}").into());
         }
         if self.options.posted.is_some() {
-            let unconfirmed = "Postgres cannot list what the statement reads; grant the role of \
-                Tidings TEMP on the database";
-            if let Some(function) = reads.as_ref().ok_or(unconfirmed)?.immutable_readers.first() {
+            let reads = reads.as_ref().map_err(|reason| cannot_list(reason))?;
+            if let Some(function) = reads.immutable_readers.first() {
                 return Err(format!(
                     "`{function}()` is declared IMMUTABLE, but reads tables; {INLINE_FUNCTION}"
                 )
@@ -219,7 +231,7 @@ impl Planner<'_> {
         for table in ids.map(|id| &self.catalog.tables[*id]) {
             // The catalog was read while this view was locked.
             if table.view.as_deref() == Some("") {
-                return Err(PlanError::Database(database::Error::Locked));
+                return Err(PlanError::Database(Error::Locked));
             }
             if let Some(problem) = &table.problem {
                 problems.push(format!("`{}` cannot be kept live: {problem}", table.name));
@@ -369,6 +381,50 @@ impl Planner<'_> {
         }
         Ok(id)
     }
+}
+
+/// True if [`Planner::reads_by_name`] knows the dialect's functions.
+const fn can_judge_by_name(dialect: Dialect) -> bool {
+    match dialect {
+        Dialect::Postgres => true,
+        Dialect::Sqlite => false,
+    }
+}
+
+fn cannot_list(reason: &str) -> String {
+    format!("the database cannot list what the statement reads: {reason}")
+}
+
+/// Makes the parameters of a statement fit the arguments of a Postgres function.
+///
+/// What a statement reads depends on the types of its parameters, but not on which is which. So
+/// `a = $1 or b = $2 or c = $3` becomes `a = $1 or b = $2 or c = $1` if `a` and `c` are integers.
+///
+/// NULL replaces those that still do not fit. It would not do for all, since it renames a column.
+fn as_function_body(prepared: &Prepared) -> Result<(String, Description), String> {
+    let described = &prepared.description.param_type_names;
+    let is_pseudo = |name: &String| PSEUDO_TYPES.contains(&name.as_str());
+    let sql = &prepared.template.sql;
+    if described.len() <= ARGUMENTS_MAX && !described.iter().any(is_pseudo) {
+        return Ok((sql.to_string(), prepared.description.clone()));
+    }
+    let mut types = Vec::<String>::new();
+    let sql = Text::unlimited(sql, Dialect::Postgres)?.render(|number, _| {
+        let name = described.get(number.wrapping_sub(1));
+        let name = name.map_or("unknown", String::as_str);
+        let known = types.iter().position(|known| known == name);
+        let position = known.unwrap_or(types.len());
+        if position >= ARGUMENTS_MAX || PSEUDO_TYPES.contains(&name) {
+            return format!("(NULL::{name})");
+        }
+        types.extend(known.is_none().then(|| name.to_owned()));
+        format!("${}", position + 1)
+    });
+    let description = Description {
+        param_type_names: types,
+        ..Description::default()
+    };
+    Ok((sql, description))
 }
 
 fn reads_clock(construct: &str) -> String {

@@ -100,6 +100,8 @@ pub(crate) struct Connection {
     pub(crate) announced_pid: u32,
     /// True if settings and prepared statements are kept between transactions.
     pub(crate) has_session: bool,
+    /// True once the session has been asked to create its temporary schema.
+    pub(crate) has_probed: bool,
     /// A replication slot that the session's server is known to have.
     pub(crate) verified_slot: Option<String>,
     pub(crate) stale: Option<Stale>,
@@ -125,6 +127,7 @@ impl Connection {
             is_idle: true,
             announced_pid: 0,
             has_session: false,
+            has_probed: false,
             verified_slot: None,
             stale: None,
             prepared: Prepared::default(),

@@ -297,10 +297,15 @@ impl Loader<'_> {
         if let Some(reason) = &plan.audit.fallback {
             tracing::info!("{subject} is read again after every change to its tables: {reason}");
         }
-        let unconfirmed = "Postgres cannot be asked what a query reads, so tables behind your own \
-            operators and casts are not noticed; let the role create temporary functions (TEMP)"
-            .to_owned();
-        if !plan.audit.is_confirmed && !self.schema.warnings.contains(&unconfirmed) {
+        let unconfirmed = plan.audit.unconfirmed_reason.as_ref().map(|reason| {
+            format!(
+                "Postgres cannot be asked what a query reads, so tables behind your own operators \
+                 and casts are not noticed: {reason}"
+            )
+        });
+        if let Some(unconfirmed) = unconfirmed
+            && !self.schema.warnings.contains(&unconfirmed)
+        {
             self.schema.warnings.push(unconfirmed);
         }
         Ok(())
