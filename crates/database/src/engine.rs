@@ -91,6 +91,15 @@ pub trait Database: Debug + Send + Sync {
     /// reconnects or skips a change: the caller starts a new stream and reads its results again.
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error;
 
+    /// Like [`follow`](Self::follow), but starts at `seq`, where the last stream has ended with
+    /// [`Error::SchemaChanged`]. That stream covered each table of `capture`, with the same ID and
+    /// definition.
+    ///
+    /// Returns `None`, without calling the sink, if a change to one of them can have been lost.
+    async fn resume(&self, _capture: Capture, _seq: u64, _sink: Arc<dyn Sink>) -> Option<Error> {
+        None
+    }
+
     /// Widens the running stream to `capture`, a superset of what it covers, whose catalog has the
     /// [same IDs](Catalog::with_ids_of). Calls must come one at a time.
     ///

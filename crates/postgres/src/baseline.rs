@@ -112,6 +112,14 @@ impl Baseline {
         Ok(())
     }
 
+    /// True if each of its tables has been published without a break since `earlier` covered it.
+    pub(crate) fn is_published_since(&self, earlier: &Self) -> bool {
+        let [state, members] = &self.publication;
+        let [earlier_state, earlier_members] = &earlier.publication;
+        let earlier_members = BTreeSet::from_iter(earlier_members);
+        state == earlier_state && members.iter().all(|row| earlier_members.contains(row))
+    }
+
     /// The fingerprints of the schema and of the publication, for these names alone.
     pub(crate) fn fingerprints_of(&self, names: &BTreeSet<String>) -> (Vec<Row>, Fingerprint) {
         let relations = self.relations_of(names);

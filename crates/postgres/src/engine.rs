@@ -72,6 +72,8 @@ struct Slot {
     streamed: Arc<Streamed>,
     /// The position of a slot that was never read.
     start: Option<u64>,
+    /// Where its last stream ended, unless a change after that is lost.
+    delivered: Option<u64>,
     unseen: Arc<Mutex<Vec<u32>>>,
 }
 
@@ -157,7 +159,26 @@ impl Postgres {
         })
     }
 
-    async fn stream(&self, capture: &Capture, sink: &dyn Sink) -> Result<Infallible, Error> {
+    /// Runs a stream, which starts at `resumed_at` if that is given. Returns `None` if it cannot.
+    async fn run(
+        &self,
+        capture: &Capture,
+        resumed_at: Option<u64>,
+        sink: &dyn Sink,
+    ) -> Option<Error> {
+        let error = self.stream(capture, resumed_at, sink).await.err()?;
+        if error != Error::SchemaChanged {
+            self.disconnect();
+        }
+        Some(error)
+    }
+
+    async fn stream(
+        &self,
+        capture: &Capture,
+        resumed_at: Option<u64>,
+        sink: &dyn Sink,
+    ) -> Result<(), Error> {
         self.check_server().await?;
         // This comes first, so that nothing is installed for a role that cannot replicate.
         let replication = match Replication::connect(&self.replication).await {
@@ -167,16 +188,23 @@ impl Postgres {
             Err(error) => return Err(error),
         };
         let monitor = self.install(capture).await?;
+        if resumed_at.is_some_and(|seq| !self.can_resume(seq, replication.as_ref(), &monitor)) {
+            return Ok(());
+        }
         // A prepared statement keeps the parameter types of the schema that it was parsed for.
         self.reads.clear();
         let delivery = async {
-            let slot = match (&self.member, replication) {
+            let mut slot = match (&self.member, replication) {
                 (Some(member), Some(replication)) => {
-                    return member.follow(self, replication, &monitor, sink).await;
+                    return member
+                        .follow(self, replication, resumed_at, &monitor, sink)
+                        .await;
                 }
                 (_, replication) => self.own_slot(replication, &monitor).await?,
             };
-            self.follow_own_slot(slot, &monitor, sink).await
+            let Err(error) = self.deliver(&mut slot, resumed_at, &monitor, sink).await;
+            *lock(&self.parked) = Some(slot);
+            Err(error)
         };
         let expiry = async {
             let mut baselines = monitor.baseline.subscribe();
@@ -186,9 +214,31 @@ impl Postgres {
             receipts::expire(&self.writes).await
         };
         tokio::select! {
-            failed = Box::pin(delivery) => failed,
-            never = expiry => Ok(never),
+            failed = Box::pin(delivery) => match failed? {},
+            never = expiry => match never {},
         }
+    }
+
+    /// True if the parked slot or follower has every change after `seq` that `monitor` covers.
+    fn can_resume(
+        &self,
+        seq: u64,
+        replication: Option<&Replication>,
+        monitor: &Monitor<'_>,
+    ) -> bool {
+        let baseline = monitor.baseline();
+        let is_published = lock(&self.progress).as_ref().is_some_and(|last| {
+            baseline.is_published_since(&last.baseline.borrow())
+                && last.streamed.covers(&baseline.publication)
+        });
+        let is_parked = match &self.member {
+            Some(member) => replication.is_some_and(|new| member.is_parked_at(seq, new)),
+            None => lock(&self.parked).as_ref().is_some_and(|slot| {
+                slot.delivered == Some(seq)
+                    && replication.is_none_or(|new| new.history == slot.history)
+            }),
+        };
+        is_published && is_parked
     }
 
     /// Returns the parked slot, unless it lacks changes that the stream needs, or `replication` has
@@ -216,17 +266,6 @@ impl Postgres {
         self.create_slot(replication, monitor).await
     }
 
-    async fn follow_own_slot(
-        &self,
-        mut slot: Slot,
-        monitor: &Monitor<'_>,
-        sink: &dyn Sink,
-    ) -> Result<Infallible, Error> {
-        let Err(error) = self.deliver(&mut slot, monitor, sink).await;
-        *lock(&self.parked) = Some(slot);
-        Err(error)
-    }
-
     async fn create_slot(
         &self,
         mut replication: Replication,
@@ -248,6 +287,7 @@ impl Postgres {
             decoder: Decoder::new(BTreeMap::new(), self.reads.options.transaction_bytes),
             streamed,
             start: Some(start),
+            delivered: None,
             unseen: Arc::default(),
         })
     }
@@ -255,10 +295,14 @@ impl Postgres {
     async fn deliver(
         &self,
         slot: &mut Slot,
+        resumed_at: Option<u64>,
         monitor: &Monitor<'_>,
         sink: &dyn Sink,
     ) -> Result<Infallible, Error> {
-        let (position, receiver) = watch::channel(slot.start.unwrap_or(0));
+        if resumed_at.is_some() && resumed_at != slot.delivered {
+            return Err(not_running());
+        }
+        let (position, receiver) = watch::channel(resumed_at.or(slot.start).unwrap_or(0));
         let progress = Arc::new(Progress::new(
             slot.name.clone(),
             monitor.baseline.clone(),
@@ -274,7 +318,12 @@ impl Postgres {
             position,
             baseline: monitor.baseline.subscribe(),
         };
-        if slot.start.take().is_none() {
+        if resumed_at.is_some() {
+            // The last stream may have ended before it had checked the DDL of its open transaction.
+            let xid = slot.decoder.xid();
+            progress.verify_after(&self.control, xid).await?;
+        } else if slot.start.take().is_none() {
+            slot.delivered = None;
             // Skips everything that was written under the old schema.
             let now = flush(&self.control).await?;
             slot.decoder.retarget(BTreeMap::new());
@@ -287,12 +336,14 @@ impl Postgres {
             .sink
             .insert(sink)
             .start(&slot.history, *stream.position.borrow());
-        tokio::select! {
+        let failed = tokio::select! {
             failed = stream.run(&mut slot.connection, &mut slot.decoder, monitor, u64::MAX) => {
                 Err(failed.err().unwrap_or_else(not_running))
             }
             failed = monitor.run(&progress) => failed,
-        }
+        };
+        slot.delivered = Some(stream.position()).filter(|_| !slot.decoder.has_lost_change);
+        failed
     }
 }
 
@@ -383,11 +434,12 @@ impl Database for Postgres {
     }
 
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {
-        let Err(error) = self.stream(&capture, &*sink).await;
-        if error != Error::SchemaChanged {
-            self.disconnect();
-        }
-        error
+        let error = self.run(&capture, None, &*sink).await;
+        error.unwrap_or_else(not_running)
+    }
+
+    async fn resume(&self, capture: Capture, seq: u64, sink: Arc<dyn Sink>) -> Option<Error> {
+        self.run(&capture, Some(seq), &*sink).await
     }
 
     fn disconnect(&self) {

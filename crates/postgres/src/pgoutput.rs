@@ -37,6 +37,8 @@ pub struct Decoder {
     relations: BTreeMap<u32, Vec<u8>>,
     limit: usize,
     open: Option<Transaction>,
+    /// True if a row change has failed to decode since the targets were set.
+    pub(crate) has_lost_change: bool,
 }
 
 #[derive(Debug, Default)]
@@ -62,12 +64,14 @@ impl Decoder {
             relations: BTreeMap::new(),
             limit,
             open: None,
+            has_lost_change: false,
         }
     }
 
     /// Continues with other targets.
     pub(crate) fn retarget(&mut self, targets: BTreeMap<u32, Vec<Target>>) {
         self.targets = targets;
+        self.has_lost_change = false;
         for (oid, message) in &self.relations {
             for target in self.targets.get_mut(oid).into_iter().flatten() {
                 // An outdated message is replaced before the relation's next change.
@@ -128,6 +132,7 @@ impl Decoder {
                         open.invalidate(target.id);
                     } else if target.layout.is_empty() && self.relations.contains_key(&oid) {
                         // The table was altered just before it became a target.
+                        self.has_lost_change = true;
                         return Err(Error::SchemaChanged);
                     } else if !open.commit.invalidated.contains(&target.id) {
                         let change = target.change(tag, Reader(body.0))?;

@@ -182,30 +182,3 @@ pub(crate) fn conflict_columns(db: &Connection, table: &Table) -> Result<BTreeSe
     // A predicate, an expression or a generated column can depend on any column.
     Ok(plain.unwrap_or_else(|| table.columns.iter().map(|it| it.name.clone()).collect()))
 }
-
-/// The definitions of all objects at one `schema_version`.
-pub(crate) struct Schema {
-    pub version: i64,
-    objects: BTreeSet<(String,)>,
-}
-
-impl Schema {
-    pub(crate) fn read(db: &Connection) -> Result<Self> {
-        let objects = select(
-            db,
-            "SELECT sql FROM sqlite_schema WHERE sql IS NOT NULL",
-            [],
-        )?;
-        Ok(Self {
-            version: integer(db, "PRAGMA schema_version")?,
-            objects: objects.into_iter().collect(),
-        })
-    }
-
-    /// True if new objects account for every version since `earlier`. Otherwise a trigger may have
-    /// been dropped and created again, with unlogged writes in between.
-    pub(crate) fn only_extends(&self, earlier: &Self) -> bool {
-        self.objects.is_superset(&earlier.objects)
-            && self.version - earlier.version == (self.objects.len() - earlier.objects.len()) as i64
-    }
-}

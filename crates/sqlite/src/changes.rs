@@ -16,6 +16,7 @@ use crate::error::Result;
 use crate::statement::{self, decode, integer};
 
 /// A captured table.
+#[derive(Debug)]
 struct Source {
     id: TableId,
     table: Arc<Table>,
@@ -26,7 +27,7 @@ struct Source {
 }
 
 /// The entries of one table since the last commit.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Pending {
     keys: BTreeSet<Row>,
     delta: i64,
@@ -34,6 +35,7 @@ struct Pending {
     is_invalidated: bool,
 }
 
+#[derive(Debug)]
 pub(crate) struct ChangeReader {
     sources: BTreeMap<String, Source>,
     bytes_max: usize,
@@ -86,6 +88,10 @@ impl ChangeReader {
             .retain(|_, source| capture.tables.contains(&source.id));
         self.sources.extend(sources);
         Ok(())
+    }
+
+    pub(crate) fn tables(&self) -> impl Iterator<Item = TableId> {
+        self.sources.values().map(|source| source.id)
     }
 
     /// Returns the net effect of the entries after `after`, of which the last is `seq`.

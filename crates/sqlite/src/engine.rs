@@ -17,10 +17,10 @@ use rusqlite::config::DbConfig;
 use crate::connection::{Access, Pool, cannot_open};
 use crate::error::Result;
 use crate::file::{Connector, Handle, require_one_name};
-use crate::follower::Follower;
+use crate::follower::{Follower, Parked};
 use crate::log::Position;
 use crate::quiet::Quiet;
-use crate::stream::Streams;
+use crate::stream::{Streams, stopped};
 use crate::transaction::Transaction;
 use crate::{catalog, install, reads, script, statement, tools, write};
 
@@ -69,6 +69,34 @@ impl Sqlite {
     pub fn create(path: &Path, options: Options) -> Result<Self, Error> {
         Connection::open(path).map_err(|error| cannot_open(path, error))?;
         Self::open(path, options)
+    }
+
+    /// Runs a stream, which starts at `resumed_at` if that is given. Returns `None` if it cannot.
+    async fn stream(
+        &self,
+        capture: Capture,
+        resumed_at: Option<u64>,
+        sink: Arc<dyn Sink>,
+    ) -> Option<Error> {
+        let connector = Arc::clone(&self.connector);
+        let is_closed = Arc::clone(&self.is_closed);
+        let options = self.options;
+        let start = move |previous: &Position, parked: &mut Option<Parked>| {
+            if let Some(seq) = resumed_at {
+                let db = connector.connect()?;
+                return Follower::resume(db, options, capture, (parked, seq), is_closed);
+            }
+            *parked = None;
+            Follower::start(connector.connect()?, options, capture, previous, is_closed).map(Some)
+        };
+        let error = Arc::clone(&self.streams).follow(start, sink).await;
+        // If the file was replaced, these would keep its old WAL index in use.
+        self.readers.close_idle().await;
+        self.writer.close_idle().await;
+        if self.is_closed.load(Ordering::Acquire) {
+            return std::future::pending().await;
+        }
+        error
     }
 }
 
@@ -119,20 +147,12 @@ impl Database for Sqlite {
     }
 
     async fn follow(&self, capture: Capture, sink: Arc<dyn Sink>) -> Error {
-        let connector = Arc::clone(&self.connector);
-        let is_closed = Arc::clone(&self.is_closed);
-        let options = self.options;
-        let start = move |previous: &Position| {
-            Follower::start(connector.connect()?, options, capture, previous, is_closed)
-        };
-        let error = Arc::clone(&self.streams).follow(start, sink).await;
-        // If the file was replaced, these would keep its old WAL index in use.
-        self.readers.close_idle().await;
-        self.writer.close_idle().await;
-        if self.is_closed.load(Ordering::Acquire) {
-            return std::future::pending().await;
-        }
-        error
+        let error = self.stream(capture, None, sink).await;
+        error.unwrap_or_else(stopped)
+    }
+
+    async fn resume(&self, capture: Capture, seq: u64, sink: Arc<dyn Sink>) -> Option<Error> {
+        self.stream(capture, Some(seq), sink).await
     }
 
     async fn extend(&self, capture: Capture) -> Result<(), Error> {

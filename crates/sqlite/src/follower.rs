@@ -15,13 +15,14 @@ use rusqlite::{Connection, TransactionBehavior};
 
 pub(crate) use self::extension::Extension;
 use self::extension::Interim;
-use crate::catalog::{self, Schema};
+use crate::catalog;
 use crate::changes::ChangeReader;
 use crate::error::Result;
 use crate::file::Handle;
 use crate::install;
 use crate::log::{self, Continuity, Position};
 use crate::quiet::Quiet;
+use crate::schema::Schema;
 use crate::statement::integer;
 
 /// How long a stream delays its start for a quiet moment, so that it need not be unlogged.
@@ -47,6 +48,15 @@ pub(crate) struct Follower {
 enum State {
     Unlogged(Quiet),
     Logged(ChangeReader),
+}
+
+/// What remains of a logged stream that a schema change has ended.
+#[derive(Debug)]
+pub(crate) struct Parked {
+    schema: Schema,
+    /// It has the numbers of rows at `position`.
+    changes: ChangeReader,
+    position: Position,
 }
 
 impl Follower {
@@ -100,6 +110,66 @@ impl Follower {
             follower.install()?;
         }
         Ok(follower)
+    }
+
+    /// Continues the `parked` stream from `seq`, if the log has every change to `capture` since.
+    pub(crate) fn resume(
+        mut db: Handle,
+        options: Options,
+        capture: Capture,
+        (parked, seq): (&mut Option<Parked>, u64),
+        is_closed: Arc<AtomicBool>,
+    ) -> Result<Option<Self>> {
+        db.execute_batch("PRAGMA synchronous = NORMAL")?;
+        let snapshot = db.transaction()?;
+        if !capture.is_current(&catalog::read(&snapshot)?) {
+            return Err(Error::SchemaChanged.into());
+        }
+        let schema = Schema::read(&snapshot)?;
+        let Some(mut parked) = parked.take().filter(|parked| {
+            parked.position.id == seq && schema.explains_versions_since(&parked.schema)
+        }) else {
+            return Ok(None);
+        };
+        let last = parked.position.successor(&snapshot)?;
+        // A new stream waits longer for a quiet moment to repair triggers than an extension does.
+        let mut earlier = capture.clone();
+        let is_usable = |id: &usize| capture.catalog.tables[*id].problem.is_none();
+        earlier
+            .tables
+            .extend(parked.changes.tables().filter(is_usable));
+        if !last.is_logged()
+            || last.history != parked.position.history
+            || !install::is_complete(&snapshot, &earlier)?
+        {
+            return Ok(None);
+        }
+        parked.changes.retarget(&snapshot, &capture, true)?;
+        snapshot.commit()?;
+        Ok(Some(Self {
+            db,
+            capture,
+            options,
+            is_closed,
+            schema,
+            state: State::Logged(parked.changes),
+            interim: None,
+            data_version: None,
+            checkpoint_at: None,
+            position: parked.position,
+        }))
+    }
+
+    /// Returns `None` if a table has had no triggers.
+    pub(crate) fn park(self) -> Option<Parked> {
+        match (self.state, self.interim) {
+            (State::Logged(changes), None) => Some(Parked {
+                schema: self.schema,
+                changes,
+                position: self.position,
+            }),
+            _ => None,
+        }
     }
 
     /// Returns everything that was committed since the last call.

@@ -21,6 +21,7 @@ mod math;
 mod quiet;
 mod reads;
 mod resume;
+mod schema;
 mod script;
 mod statement;
 mod stream;

@@ -10,13 +10,16 @@ use mutex::lock;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::error::Result;
-use crate::follower::{Extension, Follower};
+use crate::follower::{Extension, Follower, Parked};
 use crate::log::Position;
 
 const ACTIVE_INTERVAL: Duration = Duration::from_millis(2);
 const IDLE_INTERVAL: Duration = Duration::from_millis(10);
 const IDLE_AFTER: Duration = Duration::from_millis(500);
 const SYNC_QUEUE: usize = 1024;
+
+/// A new follower, or `None` if it cannot resume a parked one.
+type Started = Result<Option<Follower>>;
 
 /// A handle to one stream, which may have ended.
 #[derive(Clone, Debug)]
@@ -83,6 +86,7 @@ impl Drop for SinkGuard {
 pub(crate) struct Streams {
     current: Mutex<Option<Stream>>,
     position: Mutex<Position>,
+    parked: Mutex<Option<Parked>>,
 }
 
 impl Streams {
@@ -93,12 +97,13 @@ impl Streams {
             .ok_or_else(stopped)
     }
 
-    /// Runs a stream until it fails. `start` receives the last position of the previous one.
+    /// Runs a stream until it fails. `start` receives the last position of the previous one, and
+    /// what remains of it. Returns `None` if `start` does.
     pub(crate) async fn follow(
         self: Arc<Self>,
-        start: impl FnOnce(&Position) -> Result<Follower> + Send + 'static,
+        start: impl FnOnce(&Position, &mut Option<Parked>) -> Started + Send + 'static,
         sink: Arc<dyn Sink>,
-    ) -> Error {
+    ) -> Option<Error> {
         let sink = Arc::new(Mutex::new(Some(sink)));
         let _guard = SinkGuard(Arc::clone(&sink));
         let (report, ended) = oneshot::channel();
@@ -106,16 +111,29 @@ impl Streams {
             .name("sqlite-changes".into())
             .spawn(move || {
                 let previous = lock(&self.position).clone();
-                let error = start(&previous).map_or_else(Error::from, |it| self.run(it, &sink));
-                let _ = report.send(error);
+                let started = start(&previous, &mut lock(&self.parked));
+                let _ = report.send(match started {
+                    Ok(follower) => follower.map(|follower| self.run_and_park(follower, &sink)),
+                    Err(failure) => Some(failure.into()),
+                });
             });
         match spawned {
-            Ok(_) => ended.await.unwrap_or_else(|_| stopped()),
-            Err(error) => Error::Unavailable(format!("cannot start a thread: {error}")),
+            Ok(_) => ended.await.unwrap_or_else(|_| Some(stopped())),
+            Err(error) => Some(Error::Unavailable(format!(
+                "cannot start a thread: {error}"
+            ))),
         }
     }
 
-    fn run(&self, mut follower: Follower, sink: &Mutex<Option<Arc<dyn Sink>>>) -> Error {
+    fn run_and_park(&self, mut follower: Follower, sink: &Mutex<Option<Arc<dyn Sink>>>) -> Error {
+        let error = self.run(&mut follower, sink);
+        if error == Error::SchemaChanged {
+            *lock(&self.parked) = follower.park();
+        }
+        error
+    }
+
+    fn run(&self, follower: &mut Follower, sink: &Mutex<Option<Arc<dyn Sink>>>) -> Error {
         let (requests, mut queue) = mpsc::channel(SYNC_QUEUE);
         let (extensions, mut new_extensions) = mpsc::channel(1);
         let mut unfinished = None;
@@ -171,6 +189,6 @@ fn behind() -> Error {
     Error::Unavailable("the change stream did not catch up within `database.timeout_ms`".into())
 }
 
-fn stopped() -> Error {
+pub(crate) fn stopped() -> Error {
     Error::Unavailable("the SQLite change stream is not running".into())
 }

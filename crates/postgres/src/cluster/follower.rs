@@ -20,7 +20,7 @@ use crate::flush::flush;
 use crate::monitor::Monitor;
 use crate::pgoutput::Decoder;
 use crate::replication::{Replication, Stream, limit_skip, seconds};
-use crate::snapshot::Progress;
+use crate::snapshot::{Progress, not_running};
 use crate::{publication, text};
 
 /// A position in the log. Each earlier commit is visible in the database, or is in `unseen`.
@@ -29,16 +29,28 @@ pub(super) struct Follower {
     origin: String,
     /// The end of the last record, or 0 before the first.
     seq: u64,
+    /// The last record, until the sink has all of it.
+    unfinished: Option<Arc<Record>>,
+    /// Where its last stream ended, unless another cannot continue from there.
+    delivered: Option<u64>,
     streamed: Arc<Streamed>,
     unseen: Arc<Mutex<Vec<u32>>>,
 }
 
 impl Member {
+    /// True if the parked follower has every commit after `seq`, on the server of `replication`.
+    pub(crate) fn is_parked_at(&self, seq: u64, replication: &Replication) -> bool {
+        lock(&self.parked).as_ref().is_some_and(|parked| {
+            parked.delivered == Some(seq) && parked.origin == origin(replication)
+        })
+    }
+
     /// Delivers the log's commits until an error occurs.
     pub(crate) async fn follow(
         &self,
         postgres: &Postgres,
         replication: Replication,
+        resumed_at: Option<u64>,
         monitor: &Monitor<'_>,
         sink: &dyn Sink,
     ) -> Result<Infallible, Error> {
@@ -56,7 +68,7 @@ impl Member {
         lock(&self.origin).clone_from(&follower.origin);
         *lock(&self.generation) = self.generation_of(&baseline, &baseline.capture.names);
         let Err(error) = follower
-            .deliver(postgres, (&history, slot), monitor, sink)
+            .deliver(postgres, (&history, slot), resumed_at, monitor, sink)
             .await;
         *lock(&self.parked) = Some(follower);
         Err(error)
@@ -90,6 +102,8 @@ impl Follower {
             records: log.follow(Some(log.head().await.map_err(unavailable)?.cursor)),
             origin,
             seq: 0,
+            unfinished: None,
+            delivered: None,
             streamed: Streamed::load(monitor.pool).await?,
             unseen: Arc::default(),
         };
@@ -123,19 +137,16 @@ impl Follower {
         &mut self,
         postgres: &Postgres,
         (history, slot): (&str, String),
+        resumed_at: Option<u64>,
         monitor: &Monitor<'_>,
         sink: &dyn Sink,
     ) -> Result<Infallible, Error> {
-        // Skips everything that may have been written under another schema.
-        let now = flush(monitor.pool).await?;
-        limit_skip(async {
-            while self.seq < now {
-                self.next().await?;
-            }
-            Ok(())
-        })
-        .await?;
-        let (position, receiver) = watch::channel(self.seq);
+        let start = match resumed_at {
+            Some(seq) if self.delivered == resumed_at => seq,
+            Some(_) => return Err(not_running()),
+            None => self.skip(monitor).await?,
+        };
+        let (position, receiver) = watch::channel(start);
         let baseline = monitor.baseline.subscribe();
         let targets = monitor.baseline().coverage.targets.clone();
         let progress = Progress::new(
@@ -149,38 +160,69 @@ impl Follower {
         // Verifies that both addresses lead to the same database.
         progress.probe(monitor.pool).await?;
         *lock(&postgres.progress) = Some(progress.clone());
-        sink.start(history, self.seq);
-        let stream = Stream {
+        sink.start(history, start);
+        self.delivered = Some(start);
+        let mut stream = Stream {
             sink: Some(sink),
             progress: &progress,
             position,
             baseline,
         };
         let decoder = Decoder::new(targets, monitor.pool.options.transaction_bytes);
-        tokio::select! {
-            failed = self.run(stream, decoder, monitor) => failed,
+        let failed = tokio::select! {
+            failed = self.run(&mut stream, decoder, monitor) => failed,
             failed = monitor.run(&progress) => failed,
-        }
+        };
+        self.delivered = self.delivered.map(|_| stream.position());
+        failed
+    }
+
+    /// Skips everything that may have been written under another schema, and returns the position.
+    async fn skip(&mut self, monitor: &Monitor<'_>) -> Result<u64, Error> {
+        self.unfinished = None;
+        self.delivered = None;
+        let now = flush(monitor.pool).await?;
+        limit_skip(async {
+            while self.seq < now {
+                self.next().await?;
+            }
+            Ok(())
+        })
+        .await?;
+        Ok(self.seq)
     }
 
     async fn run(
         &mut self,
-        mut stream: Stream<'_>,
+        stream: &mut Stream<'_>,
         mut decoder: Decoder,
         monitor: &Monitor<'_>,
     ) -> Result<Infallible, Error> {
         loop {
-            let record = self.next().await?;
+            let is_retry = self.unfinished.is_some();
+            let record = match &self.unfinished {
+                Some(record) => record.clone(),
+                None => Arc::new(self.next().await?),
+            };
+            self.unfinished = Some(record.clone());
             stream.update_targets(&mut decoder);
+            let position = stream.position();
+            let transactions = record.transactions.iter();
+            let remaining = transactions.filter(|transaction| transaction.seq > position);
             let mut previous = None;
-            for message in record.transactions.iter().flat_map(|it| &it.messages) {
+            for message in remaining.flat_map(|transaction| &transaction.messages) {
                 let is_from_postgres = previous.replace(message) == Some(message);
                 if is_from_postgres || !decoder.is_repeated(message) {
                     let event = decoder.decode(message, false);
+                    if is_retry && event.is_err() {
+                        // The record is older than our schema, so it would fail every stream.
+                        self.delivered = None;
+                    }
                     stream.handle(event, decoder.xid(), monitor).await?;
                 }
             }
             stream.advance(record.to)?;
+            self.unfinished = None;
         }
     }
 

@@ -21,12 +21,13 @@ use rusqlite::{ErrorCode, Transaction, TransactionBehavior};
 use tokio::sync::oneshot;
 
 use super::{Follower, State, accept_schema};
-use crate::catalog::{self, Schema};
+use crate::catalog;
 use crate::connection::set_busy_timeout;
 use crate::error::Result;
 use crate::install;
 use crate::log::{self, Position};
 use crate::quiet::Quiet;
+use crate::schema::Schema;
 use crate::statement::integer;
 
 /// How long a caller waits for the triggers.
