@@ -6,9 +6,10 @@ mod dispatch;
 mod failure;
 mod gate;
 mod instance;
+mod interruption;
 mod publish;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -31,7 +32,7 @@ use crate::results::guard::OutputGuard;
 use crate::results::history::History;
 use crate::results::output::Output;
 use crate::routing::{Id, Index, Term};
-use crate::scheduling::{Caller, Queue, Recent, Tracing};
+use crate::scheduling::{Caller, Queue, Recent};
 
 /// Larger results are read alone, and not kept without subscribers.
 const SMALL_BYTES_MAX: usize = 256 << 10;
@@ -58,6 +59,8 @@ pub type Unsaved = HashMap<ResumeId, (Arc<Output>, bool)>;
 pub struct Matcher {
     limits: Limits,
     stream: Option<Stream>,
+    /// When a schema change ended the stream, if the next one can continue its results.
+    paused_since: Option<Instant>,
     head: Arc<AtomicU64>,
     instances: Instances,
     /// The number of instances with [`Role::Direct`].
@@ -69,6 +72,8 @@ pub struct Matcher {
     /// The position of each stale instance, or 0 if no stored history depends on it.
     stale: HashMap<Id, u64>,
     queue: Queue<Job>,
+    /// The instances that have left the queue until their query is planned again, by its name.
+    unplanned: BTreeMap<String, Vec<Id>>,
     timers: BTreeSet<(Instant, Id, Timer)>,
     has_work: bool,
     is_suspended: bool,
@@ -96,6 +101,8 @@ impl Matcher {
             queue: Queue::new(limits.database.connections),
             limits,
             stream: None,
+            paused_since: None,
+            unplanned: BTreeMap::new(),
             head: Arc::default(),
             instances: Instances::default(),
             direct_count: 0,
@@ -132,6 +139,9 @@ impl Matcher {
     /// Follows a stream from `seq`. `database` identifies the database and its timeline, in hex
     /// digits. If it `is_clustered`, other servers resume our cursors.
     pub fn start(&mut self, database: &str, is_clustered: bool, seq: u64) {
+        if self.paused_since.is_some() {
+            self.stop();
+        }
         self.stream = Some(Stream {
             database: database.into(),
             is_clustered,
@@ -140,32 +150,9 @@ impl Matcher {
         self.retry_now();
     }
 
-    /// True between [`start`](Self::start) and [`stop`](Self::stop).
+    /// True from [`start`](Self::start) until [`stop`](Self::stop) or [`pause`](Self::pause).
     pub const fn is_running(&self) -> bool {
         self.stream.is_some()
-    }
-
-    /// Makes every result stale, and voids the running rounds.
-    pub fn stop(&mut self) {
-        self.stream = None;
-        self.index = Index::default();
-        self.gates = Gates::default();
-        self.recent.clear();
-        for id in BTreeSet::from_iter(self.instances.keys().copied()) {
-            let instance = get(&mut self.instances, id);
-            instance.unregister(&mut self.index);
-            instance.tracing = Tracing::On;
-            instance.outdated_verdicts = 0;
-            instance.output.mark_outdated();
-            if instance.state == State::Reading {
-                instance.state = State::Idle;
-            }
-            if instance.role == Role::Shared {
-                self.remove(id);
-            } else {
-                self.mark_stale(id);
-            }
-        }
     }
 
     /// Returns the result that `resume_id` identifies, and true if it is new. Only then is
@@ -252,6 +239,7 @@ impl Matcher {
 
     /// Removes the results that have had no subscriber for long enough.
     pub fn sweep(&mut self, now: Instant) {
+        self.end_long_pause(now);
         let is_crowded = self.instances.len() > self.limits.results / 2;
         let expired = self.instances.iter_mut().filter_map(|(id, instance)| {
             if instance.state == State::Reading || instance.output.is_guarded() {
@@ -357,7 +345,10 @@ impl Matcher {
         for change in &commit.changes {
             self.index.route(change, &mut found);
             for &id in &found {
-                let instance = get(&mut self.instances, id);
+                // If its query was retired during a round, that round still has its read set.
+                let Some(instance) = self.instances.get_mut(&id) else {
+                    continue;
+                };
                 let was_untouched = instance.effect == Effect::None;
                 instance.apply(change, &mut self.index);
                 touched.extend((was_untouched && instance.effect != Effect::None).then_some(id));

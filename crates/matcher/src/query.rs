@@ -102,6 +102,16 @@ impl Query {
         Arc::ptr_eq(&self.catalog, catalog) || self.capture().is_unchanged(catalog)
     }
 
+    /// True if its plan and its rows are the same after the migration that has led to `catalog`.
+    pub fn survives(&self, catalog: &Arc<Catalog>) -> bool {
+        let audit = &self.plan.audit;
+        // Without the database's word, the plan can depend on a function that it does not name.
+        audit.fallback.is_none()
+            && (audit.is_confirmed || self.catalog.definitions == catalog.definitions)
+            && self.catalog.session == catalog.session
+            && self.fits(catalog)
+    }
+
     /// Sets [`generation`](Self::generation). The stream of `database` must cover the query.
     pub fn learn_generation(&self, database: &dyn Database) {
         if let Some(generation) = database.generation_of(&self.plan.audit.names) {
@@ -122,6 +132,11 @@ impl Query {
     /// True for [`QueryKind::Channel`].
     pub const fn is_channel(&self) -> bool {
         matches!(self.kind, QueryKind::Channel)
+    }
+
+    /// True for the policy of a channel, whose name is `CHANNEL#LABEL`.
+    pub(crate) fn is_channel_policy(&self) -> bool {
+        self.is_channel() && self.name.contains('#')
     }
 
     /// True for [`QueryKind::Posted`].

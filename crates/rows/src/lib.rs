@@ -3,7 +3,8 @@
 //! This is the shell around [`matcher`], which decides what to read and what to send:
 //!
 //! 1. `schema` plans the declarations, and `live` the statements that backends post.
-//! 2. `service` follows the database, and passes each commit to the matcher.
+//! 2. `service` follows the database, and `sink` passes each commit to the matcher. `migration`
+//!    continues the stream after a schema change.
 //! 3. `subscribe`, `shape` and `channels` authorise callers, and acquire their results.
 //! 4. `refresh` runs the matcher's reads, and `resume` stores the histories of results.
 //! 5. `diagnosis` records what each query costs.
@@ -20,6 +21,7 @@ mod live;
 mod locks;
 mod manifest;
 mod metrics;
+mod migration;
 mod mutations;
 mod plans;
 mod quota;
@@ -31,6 +33,7 @@ mod scope;
 mod service;
 mod shape;
 mod shared;
+mod sink;
 mod sleep;
 mod subscribe;
 

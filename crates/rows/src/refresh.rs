@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{interval, sleep, sleep_until, timeout};
 
 use crate::fault::interrupted;
+use crate::live::cache::Planned;
 use crate::live::plan::replan;
 use crate::resume::restore;
 use crate::shared::Shared;
@@ -50,8 +51,8 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
                 work,
             ));
         }
-        for statement in unplanned {
-            tasks.spawn(replan(shared.clone(), statement));
+        for planned in unplanned {
+            tasks.spawn(plan_again(shared.clone(), planned));
         }
         while tasks.try_join_next().is_some() {}
         tokio::select! {
@@ -61,6 +62,12 @@ pub(crate) async fn run_work(shared: &Arc<Shared>) {
                 sweep(shared),
         }
     }
+}
+
+/// Plans an outdated statement, and then queues the results that wait for the outcome.
+async fn plan_again(shared: Arc<Shared>, outdated: Planned) {
+    replan(shared.clone(), outdated.statement).await;
+    shared.matcher(|matcher| matcher.end_wait(|name| name == outdated.query.name));
 }
 
 /// Forgets what is no longer used, and samples the gauges.

@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use auth::Claims;
 use bytes::Bytes;
-use database::identity::Digest;
-use database::{Capture, Commit, Database, Error, ResumeStore, Sink};
+use database::{Capture, Database, Error, ResumeStore};
 use matcher::{Caller, Limits, Matcher, MemoryBudget, OutputGuard, Query};
 use prometheus_client::registry::Registry;
 use source::{Access, Code, Fault};
@@ -21,10 +19,10 @@ use crate::config::Config;
 use crate::diagnosis::stats::QueryStats;
 use crate::live::handle::HandleKey;
 use crate::manifest::{Manifest, MutationInfo, QueryInfo};
-use crate::plans::Plans;
 use crate::schema::Schema;
 use crate::scope::QueryScope;
-use crate::shared::{Shared, Status, Stream};
+use crate::shared::{Shared, Status};
+use crate::sink::{Start, StreamSink};
 use crate::{fault, refresh, resume};
 
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
@@ -259,13 +257,20 @@ impl Rows {
             let began = Instant::now();
             let error = tokio::select! {
                 Err(error) = self.stream() => error,
-                () = shared.restart.notified() => Error::SchemaChanged,
+                () = shared.restart.notified() => {
+                    shared.matcher(Matcher::stop);
+                    Error::SchemaChanged
+                }
                 () = shared.fall_asleep() => {
+                    shared.matcher(Matcher::stop);
                     shared.stay_asleep().await;
                     continue;
                 }
             };
             let is_failure = error != Error::SchemaChanged;
+            if is_failure {
+                shared.matcher(Matcher::stop);
+            }
             shared.metrics.connected.set(0);
             shared.metrics.interruptions.inc();
             if matches!(error, Error::Stalled(_)) {
@@ -284,6 +289,7 @@ impl Rows {
                     _ => warn!(%error, "the database change stream stopped; reconnecting"),
                 }
                 status.error = Some(error);
+                status.is_resumed = false;
             });
             if is_failure {
                 shared.matcher(|matcher| shared.end_waking(matcher));
@@ -294,6 +300,10 @@ impl Rows {
     }
 
     async fn stream(&self) -> Result<Infallible, Error> {
+        if let Some(seq) = self.0.matcher(|matcher| matcher.paused_at()) {
+            Box::pin(self.resume_stream(seq)).await?;
+            self.0.matcher(Matcher::stop);
+        }
         let (shared, mut blocked) = (self.0.clone(), Vec::new());
         let mut covered = self.0.capture.lock().await;
         let config = &shared.config.borrow().clone();
@@ -308,29 +318,28 @@ impl Rows {
         if let Some(previous) = &*covered
             && !previous.catalog.dialect.counts_uncaptured_writes()
         {
-            schema.capture = schema.capture_with(&previous.tables);
+            let mut tables = previous.tables.clone();
+            shared.plans(|plans, _| {
+                tables.extend(plans.posted.queries().flat_map(|query| query.plan.tables()));
+            });
+            schema.capture = schema.capture_with(&tables);
         }
         // At start-up a missing privilege is fatal. Later it must not stop the other queries.
         if matches!(
             *shared.status.borrow(),
             Status {
                 stream: Some(_),
-                error: Some(Error::Setup(_))
+                error: Some(Error::Setup(_)),
+                ..
             }
         ) {
             blocked = schema.exclude_blocked(&*shared.database).await?;
         }
         *covered = Some(schema.capture.clone());
         drop(covered);
-        let locked = schema.locked;
         let schema = Arc::new(schema);
         let (database, capture) = (shared.database.clone(), schema.capture.clone());
-        let sink = Arc::new(StreamSink {
-            shared,
-            schema,
-            is_stopped: AtomicBool::new(false),
-        });
-        let _stop = StopOnDrop(sink.clone());
+        let (sink, _guard) = StreamSink::new(shared, Start::Anew(schema.clone()));
         // In a task, so that a panic restarts the stream instead of silencing it.
         let mut task = JoinSet::new();
         task.spawn(async move { database.follow(capture, sink).await });
@@ -339,26 +348,34 @@ impl Rows {
                 ended.unwrap_or_else(|panic| Error::Unavailable(panic.to_string()))
             }
             () = self.unblocked(&blocked), if !blocked.is_empty() => Error::SchemaChanged,
-            never = self.replan_once_unlocked(config, locked), if locked > 0 => match never {},
+            never = self.replan_once_unlocked(config, &schema) => match never {},
         })
     }
 
-    /// Ends the stream when fewer than `count` declarations use a locked table.
-    async fn replan_once_unlocked(&self, config: &Config, count: usize) -> Infallible {
-        loop {
-            self.0.locks.suspect(&Error::Locked);
-            sleep(RECONNECT_MAX / 2).await;
-            let schema = Box::pin(Schema::load_unlocked(
-                &*self.0.database,
-                config,
-                &self.0.limits,
-            ))
-            .await;
-            if schema.is_ok_and(|schema| schema.locked < count) {
-                self.0.database.replan();
-                return std::future::pending().await;
+    /// Ends the stream when fewer declarations use a locked table than in `schema`.
+    pub(crate) async fn replan_once_unlocked(
+        &self,
+        config: &Config,
+        schema: &Schema,
+    ) -> Infallible {
+        let database = &*self.0.database;
+        let count_locked = || async {
+            let catalog = database.catalog().await?;
+            let catalog = catalog.with_ids_of(&schema.capture.catalog).into();
+            let planned = Schema::plan(database, catalog, config, &self.0.limits, None);
+            Ok::<_, Error>(planned.await?.locked)
+        };
+        if schema.locked > 0 {
+            loop {
+                self.0.locks.suspect(&Error::Locked);
+                sleep(RECONNECT_MAX / 2).await;
+                let locked = Box::pin(count_locked()).await;
+                if locked.is_ok_and(|locked| locked < schema.locked) {
+                    break database.replan();
+                }
             }
         }
+        std::future::pending().await
     }
 
     /// Waits until one of `blocked` can be captured.
@@ -369,81 +386,5 @@ impl Rows {
                 return;
             }
         }
-    }
-}
-
-struct StreamSink {
-    shared: Arc<Shared>,
-    schema: Arc<Schema>,
-    /// An engine's thread may outlive its stream. Accessed only while the matcher is locked.
-    is_stopped: AtomicBool,
-}
-
-impl Sink for StreamSink {
-    fn start(&self, history: &str, seq: u64) {
-        let database = format!("{:012x}", Digest::new().string(history).finish() >> 16);
-        let stream = Arc::new(Stream::new(
-            self.schema.clone(),
-            database,
-            &*self.shared.database,
-        ));
-        let previous = self.shared.stream();
-        let disabled = self.schema.disabled().len();
-        self.unless_stopped(|plans, matcher| {
-            self.shared.stats.declare(&self.schema);
-            plans.schema = Some(self.schema.clone());
-            matcher.start(&stream.database, stream.is_clustered, seq);
-            self.shared.metrics.disabled.set(disabled as i64);
-            self.shared.metrics.connected.set(1);
-            self.shared.status.send_replace(Status {
-                stream: Some(stream),
-                error: None,
-            });
-            self.shared.end_waking(matcher);
-        });
-        info!(
-            tables_in_use = self.schema.capture.tables.len(),
-            "following the database"
-        );
-        // At start-up the server logs the problems itself, with their line numbers.
-        let Ok(previous) = previous else { return };
-        for problem in &self.schema.problems {
-            if !previous.schema.problems.contains(problem) {
-                warn!("disabled until it fits the database again: {problem}");
-            }
-        }
-    }
-
-    fn commit(&self, commit: Commit) {
-        let received = Instant::now();
-        self.unless_stopped(|_, matcher| {
-            self.shared
-                .metrics
-                .changes
-                .inc_by(commit.changes.len() as u64);
-            matcher.commit(commit, received);
-        });
-    }
-}
-
-impl StreamSink {
-    fn unless_stopped(&self, run: impl FnOnce(&mut Plans, &mut Matcher)) {
-        self.shared.plans(|plans, matcher| {
-            if !self.is_stopped.load(Ordering::Relaxed) {
-                run(plans, matcher);
-            }
-        });
-    }
-}
-
-struct StopOnDrop(Arc<StreamSink>);
-
-impl Drop for StopOnDrop {
-    fn drop(&mut self) {
-        self.0.unless_stopped(|plans, matcher| {
-            self.0.is_stopped.store(true, Ordering::Relaxed);
-            plans.stop();
-            matcher.stop();
-        });
     }
 }

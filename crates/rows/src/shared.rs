@@ -55,8 +55,17 @@ impl Stream {
 pub(crate) struct Status {
     /// The current stream or, during an outage, the last.
     pub(crate) stream: Option<Arc<Stream>>,
-    /// Why it is not running.
+    /// Why it is not running, or lacks its declarations.
     pub(crate) error: Option<Error>,
+    /// True if it runs again after a migration, while its declarations are being planned.
+    pub(crate) is_resumed: bool,
+}
+
+impl Status {
+    /// True if commits reach the matcher.
+    pub(crate) const fn is_following(&self) -> bool {
+        self.error.is_none() || self.is_resumed
+    }
 }
 
 #[derive(Debug)]
@@ -241,11 +250,14 @@ impl Shared {
         Ok(self.stream()?.schema.capture.catalog.dialect)
     }
 
-    /// Waits up to `limit` for the stream to run.
+    /// Waits up to `limit` for the stream to run, with current declarations.
     pub(crate) async fn connected(&self, limit: Duration) -> Result<(), Fault> {
+        self.wait_for(|status| status.error.is_none(), limit).await
+    }
+
+    async fn wait_for(&self, condition: fn(&Status) -> bool, limit: Duration) -> Result<(), Fault> {
         let mut status = self.status.subscribe();
-        let running = status.wait_for(|it| it.error.is_none());
-        timeout(limit, running)
+        timeout(limit, status.wait_for(condition))
             .await
             .map(drop)
             .map_err(|_| fault::unavailable())
@@ -278,11 +290,11 @@ impl Shared {
         let asked = Instant::now();
         let attempts = async {
             loop {
-                self.connected(RESTART_WAIT).await?;
+                self.wait_for(Status::is_following, RESTART_WAIT).await?;
                 let (mut synced, now) = (self.synced.lock().await, Instant::now());
                 match *synced {
                     Some((began, seq)) if began > asked => return Ok(seq),
-                    _ if self.status.borrow().error.is_some() => {}
+                    _ if !self.status.borrow().is_following() => {}
                     _ => match self.database.sync().await {
                         Ok(seq) => return Ok(synced.insert((now, seq)).1),
                         Err(_) => sleep(Duration::from_millis(20)).await,

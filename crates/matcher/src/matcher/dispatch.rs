@@ -46,7 +46,9 @@ impl Matcher {
     /// Takes the next work and its lane, which must be passed to [`release`](Self::release).
     ///
     /// `current_plan` returns the plan that the running stream has for a query, or `None` if the
-    /// query no longer exists. After an error, the read is tried again for a while.
+    /// query no longer exists. [`Error::SchemaChanged`] means that it is being planned, and the
+    /// read then waits for [`end_wait`](Self::end_wait). After another error, the read is tried
+    /// again for a while.
     pub fn next_work(
         &mut self,
         now: Instant,
@@ -99,6 +101,16 @@ impl Matcher {
     pub fn retry_now(&mut self) {
         self.queue.resume_all();
         self.has_work = true;
+    }
+
+    /// Queues the results that wait for a plan, if the planning of their query `has_ended`.
+    pub fn end_wait(&mut self, has_ended: impl Fn(&str) -> bool) {
+        let ended = self.unplanned.extract_if(.., |name, _| has_ended(name));
+        for id in Vec::from_iter(ended.flat_map(|(_, ids)| ids)) {
+            if self.instances.contains_key(&id) {
+                self.enqueue(id);
+            }
+        }
     }
 
     /// While the database is disconnected on purpose, no work is started.
@@ -255,6 +267,10 @@ impl Matcher {
                 }
                 // The next request plans the shape, or converts its parameters, again.
                 Ok(false) => self.fail(id, &fault::unavailable()),
+                Err(Error::SchemaChanged) => {
+                    let name = self.instances[&id].query.name.clone();
+                    self.unplanned.entry(name).or_default().push(id);
+                }
                 Err(error) => self.retry(id, &error, None, now),
             }
         }

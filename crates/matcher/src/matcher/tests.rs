@@ -1,6 +1,6 @@
 //! Interleavings of reads and commits that a real database produces only rarely.
 
-use database::{Change, Value, Visibility};
+use database::{Change, Error, Value, Visibility};
 
 use super::*;
 use crate::QueryKind;
@@ -172,6 +172,77 @@ fn a_read_does_not_outlive_its_stream() {
     matcher.start("d", false, 20);
     assert!(finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
     assert_eq!(matcher.instances[&1].output.saved(true).until, 0);
+}
+
+/// A matcher at position 10, whose only result has row 1.
+fn serving(sql: &str) -> (Matcher, OutputGuard) {
+    let (mut matcher, output, round) = reading(sql);
+    assert!(!finish(&mut matcher, round, &[1], Visibility::UpTo(10)));
+    (matcher, output)
+}
+
+#[test]
+fn a_resumed_stream_reads_only_the_results_that_are_not_kept() {
+    for is_kept in [true, false] {
+        let (mut matcher, output) = serving(WINDOW);
+        matcher.pause(Instant::now());
+        matcher.resume("d", false, 10, |_| is_kept);
+        set(&mut matcher, 11, 2, 1);
+        assert_eq!(next_work(&mut matcher).is_none(), is_kept);
+        let (seq, rows) = if is_kept { (11, "12") } else { (10, "1") };
+        assert_eq!(shown(&output), (seq, rows.into()));
+    }
+}
+
+#[test]
+fn no_result_is_kept_after_a_gap_or_a_long_pause() {
+    for (seq, duration) in [(11, Duration::ZERO), (10, interruption::PAUSE_MAX)] {
+        let (mut matcher, output) = serving(WINDOW);
+        let now = Instant::now();
+        matcher.pause(now);
+        matcher.sweep(now + duration);
+        matcher.resume("d", false, seq, |_| true);
+        assert!(output.is_stale());
+    }
+}
+
+#[test]
+fn a_pause_stops_the_policy_of_a_channel() {
+    let (mut matcher, output) = serving(WINDOW);
+    let instance = get(&mut matcher.instances, 1);
+    instance.query = Arc::new(Query {
+        name: "room#policy".into(),
+        kind: QueryKind::Channel,
+        ..Query::clone(&instance.query)
+    });
+    matcher.pause(Instant::now());
+    matcher.resume("d", false, 10, |_| true);
+    assert!(output.is_stale());
+}
+
+#[test]
+fn a_result_waits_for_its_plan_without_a_deadline() {
+    let (mut matcher, output) = serving(WINDOW);
+    invalidate(&mut matcher, 11);
+    for minutes in 0..3 {
+        let now = Instant::now() + Duration::from_mins(minutes);
+        let work = matcher.next_work(now, |_| Err(Error::SchemaChanged));
+        assert!(work.is_none() && matcher.next_timer(now).is_none());
+        matcher.end_wait(|name| name == "q");
+    }
+    let round = begin(&mut matcher);
+    assert!(!finish(&mut matcher, round, &[2], Visibility::UpTo(11)));
+    assert_eq!(shown(&output), (11, "2".into()));
+}
+
+#[test]
+fn a_result_that_is_retired_during_its_round_receives_no_change() {
+    let (mut matcher, _output) = serving(RE_EXECUTED);
+    set(&mut matcher, 11, 2, 1);
+    let _round = begin(&mut matcher);
+    matcher.fail_all(&fault::unavailable());
+    set(&mut matcher, 12, 1, 9);
+    assert!(matcher.instances.is_empty());
 }
 
 #[test]

@@ -88,6 +88,14 @@ impl Postings {
         }
     }
 
+    fn remove_if(&mut self, is_removed: impl Fn(Id) -> bool) {
+        self.others.retain(|(_, id)| !is_removed(*id));
+        let first = self.first.iter().map(|(hash, id)| (*hash, *id));
+        for (hash, id) in Vec::from_iter(first.filter(|(_, id)| is_removed(*id))) {
+            self.remove(hash, id);
+        }
+    }
+
     pub(crate) fn contains(&self, hash: u64, id: Id) -> bool {
         self.first
             .get(&hash)
@@ -131,6 +139,18 @@ impl Index {
             .entry(table)
             .or_default()
             .insert(columns.to_vec());
+    }
+
+    /// Removes read sets that cannot unregister themselves. It looks at every entry.
+    pub(crate) fn forget_read_sets(&mut self, is_forgotten: impl Fn(Id) -> bool) {
+        self.read_sets.remove_if(is_forgotten);
+    }
+
+    /// Forgets the columns of all other tables, which a migration may have renumbered.
+    pub(crate) fn retain_tables(&mut self, tables: &BTreeSet<TableId>) {
+        self.keys.retain(|table, _| tables.contains(table));
+        self.joins.retain(|table, _| tables.contains(table));
+        self.columns.retain(|(table, _)| tables.contains(table));
     }
 
     /// The hash of a key in [`held`](Self::held).

@@ -112,6 +112,7 @@ impl<'a> Run<'a> {
                 self.matcher.stop();
             }
             Step::ToggleStream => self.start_stream(),
+            Step::Migrate(kept) => self.migrate(*kept),
             Step::Dispatch => self.dispatch(),
             Step::Advance(number) if let Some(index) = round(number) => _ = self.advance(index)?,
             Step::Complete(number) if let Some(index) = round(number) => {
@@ -162,6 +163,17 @@ impl<'a> Run<'a> {
         self.database.delivered = head;
         self.matcher
             .start("d", self.schedule.setup.is_clustered, head);
+    }
+
+    fn migrate(&mut self, kept: u8) {
+        self.has_failures = true;
+        let Some(seq) = self.matcher.paused_at() else {
+            return self.matcher.pause(self.now);
+        };
+        let is_clustered = self.schedule.setup.is_clustered;
+        self.matcher.resume("d", is_clustered, seq, |query| {
+            kept & (1 << (query.name.len() % 8)) != 0
+        });
     }
 
     fn deliver(&mut self, last: u64) -> Result<(), String> {

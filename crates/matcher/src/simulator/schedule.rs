@@ -42,6 +42,9 @@ pub(super) enum Step {
     Deliver(usize),
     /// The stream breaks or, if it is broken, starts again.
     ToggleStream,
+    /// A migration pauses the stream or, if it is paused, the stream resumes. The bits choose the
+    /// queries whose results are kept.
+    Migrate(u8),
     /// The matcher starts every round that it can.
     Dispatch,
     /// A round takes its next step.
@@ -121,6 +124,21 @@ impl Schedule {
             }
         }
         Self { setup, steps }
+    }
+
+    /// The schedule of `seed`, with migrations among its steps.
+    pub(super) fn with_migrations(seed: u64) -> Self {
+        let mut schedule = Self::generate(seed);
+        let mut rng = Rng::with_seed(seed);
+        for _ in 0..4 {
+            let pause = rng.usize(..schedule.steps.len());
+            let resume = schedule.steps.len().min(pause + rng.usize(..4));
+            for index in [resume, pause] {
+                let kept = rng.u8(..) | rng.u8(..);
+                schedule.steps.insert(index, Step::Migrate(kept));
+            }
+        }
+        schedule
     }
 
     /// Removes steps and writes for as long as the schedule still `fails`.

@@ -51,9 +51,8 @@ impl PolicyQueries for Evaluator {
 
     fn sync(&self) -> BoxFuture<Option<u64>> {
         // During an outage, readers hold back everything anyway. During a sleep there are none.
-        let is_running = |shared: &Arc<Shared>| {
-            shared.sleep.is_awake() && shared.status.borrow().error.is_none()
-        };
+        let is_running =
+            |shared: &Arc<Shared>| shared.sleep.is_awake() && shared.status.borrow().is_following();
         let shared = self.shared.upgrade().filter(is_running);
         Box::pin(async move { shared?.sync_in_task().await.ok() })
     }

@@ -18,10 +18,14 @@ pub(crate) struct Planned {
 enum State {
     /// The running stream covers its tables.
     Current,
+    /// It was current when the stream ended, and the next one may continue that stream.
+    Paused,
     /// It was planned for an earlier stream.
     Outdated,
     /// It is outdated, and a result is waiting for the new plan.
     Requested,
+    /// That planning has failed, which its results do not know yet.
+    Failed,
 }
 
 #[derive(Debug)]
@@ -37,7 +41,7 @@ pub(crate) struct PlanCache {
     /// Counts uses, in order to find the least recent ones.
     uses: u64,
     /// The statements to plan again.
-    pub(crate) requests: Vec<Arc<Statement>>,
+    pub(crate) requests: Vec<Planned>,
 }
 
 impl PlanCache {
@@ -62,14 +66,19 @@ impl PlanCache {
         self.entries.values().map(|entry| &entry.planned.query)
     }
 
-    pub(crate) fn insert(&mut self, planned: Planned) {
+    /// Adds a plan, which is outdated unless the stream `is_running`.
+    pub(crate) fn insert(&mut self, planned: Planned, is_running: bool) {
         let name = planned.query.name.clone();
         self.uses += 1;
         self.entries.insert(
             name,
             Entry {
                 planned,
-                state: State::Current,
+                state: if is_running {
+                    State::Current
+                } else {
+                    State::Outdated
+                },
                 last_use: self.uses,
             },
         );
@@ -80,22 +89,39 @@ impl PlanCache {
             .retain(|_, entry| !is_removed(&entry.planned.query));
     }
 
-    pub(crate) fn mark_outdated(&mut self) {
+    /// Notes that the stream has ended.
+    pub(crate) fn pause(&mut self) {
         for entry in self.entries.values_mut() {
-            entry.state = State::Outdated;
+            if entry.state == State::Current {
+                entry.state = State::Paused;
+            }
         }
     }
 
-    /// Adds an outdated statement to `requests`, once.
-    pub(crate) fn request(&mut self, name: &str) {
-        if let Some(entry) = self
-            .entries
-            .get_mut(name)
-            .filter(|entry| entry.state == State::Outdated)
-        {
-            entry.state = State::Requested;
-            self.requests.push(entry.planned.statement.clone());
+    /// Makes the paused plans current again if the new stream continues them. The others are
+    /// outdated.
+    pub(crate) fn resume(&mut self, is_continued: impl Fn(&Query) -> bool) {
+        for entry in self.entries.values_mut() {
+            entry.state = match entry.state {
+                State::Paused if is_continued(&entry.planned.query) => State::Current,
+                _ => State::Outdated,
+            };
         }
+    }
+
+    /// Adds an outdated statement to `requests`, once. After a failed request, it returns false
+    /// instead, also once.
+    pub(crate) fn request(&mut self, name: &str) -> bool {
+        let Some(entry) = self.entries.get_mut(name) else {
+            return false;
+        };
+        if entry.state == State::Failed {
+            entry.state = State::Outdated;
+        } else if entry.state == State::Outdated {
+            entry.state = State::Requested;
+            self.requests.push(entry.planned.clone());
+        }
+        entry.state == State::Requested
     }
 
     /// Allows a further request after one that has failed.
@@ -105,7 +131,7 @@ impl PlanCache {
             .get_mut(name)
             .filter(|entry| entry.state == State::Requested)
         {
-            entry.state = State::Outdated;
+            entry.state = State::Failed;
         }
     }
 

@@ -307,6 +307,40 @@ fn an_action_runs_once_for_a_key_that_two_nodes_receive() {
 }
 
 #[test]
+fn no_node_reads_a_result_again_for_the_migration_of_another_table() {
+    let orders = "[queries.orders]\nsql = \"select * from orders\"\npolicy = \"true\"\n";
+    let (postgres, cluster) = start(orders);
+    postgres.sql("create table orders (id int primary key); insert into orders values (1)");
+    let nodes = ["a", "b"].map(|name| cluster.node(name));
+    let mut subscribers = nodes.each_ref().map(|node| Subscriber::on(node, &postgres));
+    for number in 1..=3 {
+        // The stream ends inside this transaction, after its first change.
+        postgres.sql(&format!(
+            "insert into notes values ({number}, 'before');
+            alter table orders add c{number} int;
+            update orders set c{number} = 7;
+            insert into notes values (-{number}, 'after')"
+        ));
+        for (subscriber, node) in subscribers.iter_mut().zip(&nodes) {
+            assert_eq!(subscriber.catch_up(&postgres), ["patch"]);
+            wait_for("the new plans", || {
+                metric(node, "tidings_database_interruptions") >= number
+                    && metric(node, "tidings_database_connected") == 1
+            });
+        }
+    }
+    let [roaming, _] = &mut subscribers;
+    postgres.sql("delete from notes where id < 0");
+    roaming.move_to(&nodes[1]);
+    assert_eq!(roaming.catch_up(&postgres), ["patch"]);
+    for node in &nodes {
+        assert_eq!(metric(node, "tidings_queries_reads"), 1);
+        let (_, body) = ask(node.http(), "GET", "/v1/queries/orders", "", "").unwrap();
+        assert!(body.contains(r#""c3":7"#), "{body}");
+    }
+}
+
+#[test]
 fn sqlite_is_refused() {
     let cluster = Cluster::new(&format!(
         "[database]\nurl = \"sqlite:a.db\"\n{DECLARATIONS}"
