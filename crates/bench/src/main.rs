@@ -54,7 +54,7 @@ struct Arguments {
     /// The server to measure.
     #[arg(long, default_value_os_t = target_dir().join("release/tidings"))]
     binary: PathBuf,
-    /// Another build of the server, for `compare`.
+    /// Another build of the server, for `compare` and `orm`.
     #[arg(long)]
     baseline: Option<PathBuf>,
     /// Write the results and a preview of the page here, and leave the repository unchanged.
@@ -124,6 +124,8 @@ enum Part {
     /// Edits between browsers, shared renders, and pages of 50,000 documents.
     Library,
     Memory,
+    /// Long lists, new forms, a migration and other tenants' writes, with the SQL of ORMs.
+    Orm,
     /// Other servers beside ours; takes long, so it runs when it is named.
     Peers,
     /// A synchronous back end behind nginx and behind ours; runs when it is named.
@@ -189,7 +191,7 @@ impl Part {
 
     /// The members of `all`, most important first.
     const PAGE: &str = "tracker tracker-reads tracker-load tracker-restart tracker-label shop \
-        tracker-drizzle large-result tls documents topics tls-restart query-latency \
+        tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client \
         query-replication peers events-embedded cluster-channels fan-out relay";
@@ -325,6 +327,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::LargeResult => on_one_thread(joins.large_result())?,
         Part::Library => browser::library(binary, is_quick)?,
         Part::Memory => scenario::memory(binary, extent).await?,
+        Part::Orm => on_one_thread(joins.orm(arguments.baseline.as_deref()))?,
         Part::Peers => peers::measure(binary, is_quick, progress)?,
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,
         Part::QueryLatency => queries::latency::measure(binary, is_quick, progress).await?,

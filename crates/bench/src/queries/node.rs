@@ -11,7 +11,9 @@ use testkit::process::{ask, free_tcp_port, wait_for};
 use crate::peers::servers::Running;
 use crate::peers::{install, programs};
 
-const PACKAGES: [&str; 4] = [
+const PACKAGES: [&str; 6] = [
+    "@prisma/adapter-pg@7.10.1",
+    "@prisma/client@7.10.1",
     "@rocicorp/zero@1.11.3",
     "drizzle-orm@0.45.4",
     "esbuild@0.28.2",
@@ -51,6 +53,8 @@ impl Node {
             &[
                 &format!("store={REPOSITORY}/clients/js/src/store.ts"),
                 &format!("drizzle={REPOSITORY}/clients/js/src/adapters/drizzle.ts"),
+                &format!("server={REPOSITORY}/clients/js/src/adapters/server.ts"),
+                &format!("prisma={REPOSITORY}/clients/js/test/fixtures/prisma-postgresql.json"),
             ],
         )?;
         for script in fs::read_dir(format!("{REPOSITORY}/bench/clients"))? {

@@ -33,13 +33,7 @@ impl Joins<'_> {
             figure.floor = Some(floor.value);
             figure.aim = matches!(&*figure.name, P99 | TOTAL_CPU).then_some(1.3 * floor.value);
         }
-        let mut command = Command::from(node.command("tracker-post.mjs"));
-        command.env("DATABASE_URL", trial.cluster.url());
-        command.args([
-            &*server.http_url(),
-            if self.is_quick { "10" } else { "300" },
-        ]);
-        figures.extend(post_times(command).await?);
+        figures.extend(self.post_times(&node, &trial, &server, 300).await?);
         Ok(Section {
             title: "Tracker in Drizzle, with declared queries or Drizzle alone as the floor",
             file: "tracker-drizzle",
@@ -59,20 +53,31 @@ impl Joins<'_> {
         trial.clients.shutdown().await;
         Ok(costs(&sample).into_iter().chain(reads(&sample)).collect())
     }
-}
 
-async fn post_times(mut command: Command) -> anyhow::Result<[Figure; 3]> {
-    let output = command.kill_on_drop(true).output().await?;
-    let [query, new, open, adapter]: [f64; 4] = serde_json::from_slice(&output.stdout)
-        .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    let figure = |name, millis| {
-        let mut figure = Figure::new(name, "ms", millis);
-        figure.floor = Some(query);
-        figure
-    };
-    Ok([
-        figure("POST, new parameters, p50", new).aim(2.0 * query),
-        figure("POST, open result, p50", open).aim(2.0 * query),
-        figure("live(), new parameters, p50", adapter),
-    ])
+    /// The median of `count` times of POST and `live()`, with Drizzle's own read as the floor.
+    pub(super) async fn post_times(
+        &self,
+        node: &Node,
+        trial: &Trial,
+        server: &ServerProcess,
+        count: u32,
+    ) -> anyhow::Result<[Figure; 3]> {
+        let mut command = Command::from(node.command("tracker-post.mjs"));
+        command.env("DATABASE_URL", trial.cluster.url());
+        let count = if self.is_quick { 10 } else { count };
+        command.args([server.http_url(), count.to_string()]);
+        let output = command.kill_on_drop(true).output().await?;
+        let [query, new, open, adapter]: [f64; 4] = serde_json::from_slice(&output.stdout)
+            .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+        let figure = |name, millis| {
+            let mut figure = Figure::new(name, "ms", millis);
+            figure.floor = Some(query);
+            figure
+        };
+        Ok([
+            figure("POST, new parameters, p50", new).aim(2.0 * query),
+            figure("POST, open result, p50", open).aim(2.0 * query),
+            figure("live(), new parameters, p50", adapter),
+        ])
+    }
 }

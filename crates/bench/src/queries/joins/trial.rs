@@ -207,6 +207,11 @@ impl Trial {
         })
     }
 
+    /// The CPU time that Postgres has used since it started.
+    pub(super) fn postgres_cpu_millis(&self) -> anyhow::Result<f64> {
+        cpu_millis(self.postmaster)
+    }
+
     /// Removes the recorded latencies of the columns that pass `filter`.
     pub(super) fn take_latencies(&self, filter: impl Fn(&str) -> bool) -> Spread {
         let mut spread = Spread::new();

@@ -45,6 +45,14 @@ pub(super) const TRACKER: Workload = Workload {
     },
 };
 
+/// Its queries and writes are in `bench/clients`.
+pub(super) const ORM: Workload = Workload {
+    schema: workload_file!("orm.sql"),
+    queries: "",
+    groups: 100,
+    scopes: |_| Vec::new(),
+};
+
 /// Writes with their relative frequencies.
 pub(super) type Mix = [(Write, usize)];
 
