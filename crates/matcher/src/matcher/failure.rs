@@ -38,12 +38,14 @@ impl Matcher {
     ) {
         let id = read.id;
         let fallback = read.fallback(error).filter(|_| !is_outage(error));
+        let drops_spare_rows = is_culprit && read.may_fit_without_spare_rows(error);
         let template = read.select().0.clone();
         read.contents.read_set.unregister(id, &mut self.index);
-        if is_culprit && fallback.is_none() {
+        if is_culprit && fallback.is_none() && !drops_spare_rows {
             return self.retry(id, error, Some(&template), now);
         }
         let instance = get(&mut self.instances, id);
+        instance.reads_spare_rows &= !drops_spare_rows;
         if let Some(tracing) = fallback.filter(|_| is_culprit) {
             instance.output.observer.observe(Event::TraceFailed {
                 query: &instance.query,

@@ -71,6 +71,8 @@ pub(super) struct Instance {
     pub(super) is_grouped: bool,
     /// True if its last read failed, so that the next must not affect others.
     pub(super) runs_alone: bool,
+    /// False once its window's spare rows have made a read too large.
+    pub(super) reads_spare_rows: bool,
     /// How many reads of its gate in a row were outdated when they ended.
     pub(super) outdated_verdicts: u8,
     terms: Box<[u64]>,
@@ -105,6 +107,7 @@ impl Instance {
             is_grouped: false,
             outdated_verdicts: 0,
             runs_alone: false,
+            reads_spare_rows: true,
             terms: Box::default(),
         }
     }
@@ -133,18 +136,23 @@ impl Instance {
             })
         });
         self.state = State::Reading;
-        Read::new(
+        let mut read = Read::new(
             self.output.id,
             self.query.clone(),
             target,
             self.inputs.clone(),
             contents,
-        )
+        );
+        read.reads_spare_rows = self.reads_spare_rows;
+        read
     }
 
     /// Takes its contents back from a round, and registers them in the index.
     pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) {
         let id = self.output.id;
+        let limits = self.query.limits(limits);
+        let window = self.query.plan.window.as_ref();
+        let capacity = window.map_or(0, |plan| read.capacity(plan, limits));
         let mut contents = read.contents;
         let mut terms = contents.read_set.terms(index);
         self.state = State::Idle;
@@ -159,8 +167,9 @@ impl Instance {
             let rows = std::mem::take(&mut contents.rows);
             window.fill(
                 &rows.records,
+                capacity,
                 (&self.query.plan, plan),
-                self.query.limits(limits),
+                limits,
                 index,
             );
             let bindings = Bindings {

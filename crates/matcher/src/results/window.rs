@@ -72,20 +72,25 @@ impl Window {
         }
     }
 
-    /// Takes the records of a read.
+    /// Takes the records of a read, which has asked for `capacity` rows.
     pub(crate) fn fill(
         &mut self,
         records: &[Arc<Record>],
+        capacity: usize,
         plans: (&QueryPlan, &WindowPlan),
         limits: &Limits,
         index: &mut Index,
     ) {
-        self.edge = records.get(Self::capacity(self.limit, limits) - 1).cloned();
+        self.edge = records
+            .last()
+            .filter(|_| records.len() >= capacity)
+            .cloned();
         self.records.reserve_exact(records.len());
         self.keys.reserve_exact(records.len());
         for (at, record) in records.iter().enumerate() {
             self.insert(at, record.clone(), plans, index);
         }
+        self.trim(limits, index);
     }
 
     /// Makes it a shape's window: from now on it records its edits, and keeps no order.
@@ -169,10 +174,7 @@ impl Window {
 
     /// Ends a commit. Fails if rows are missing or a limit is exceeded.
     pub(crate) fn settle(&mut self, limits: &Limits, index: &mut Index) -> Result<(), Undecidable> {
-        while self.records.len() > Self::capacity(self.limit, limits) {
-            self.remove(self.records.len() - 1, index);
-            self.edge = self.records.last().cloned();
-        }
+        self.trim(limits, index);
         let is_short = self.edge.is_some() && self.records.len() < self.limit;
         let is_large =
             self.visible().len() > limits.result_rows || self.bytes > limits.database.result_bytes;
@@ -187,6 +189,16 @@ impl Window {
         self.keys
             .into_iter()
             .for_each(|key| index.held.remove(key, self.id));
+    }
+
+    /// Drops the spare rows that exceed its capacity, or the size of a result.
+    fn trim(&mut self, limits: &Limits, index: &mut Index) {
+        while self.records.len() > Self::capacity(self.limit, limits)
+            || self.records.len() > self.limit && self.bytes > limits.database.result_bytes
+        {
+            self.remove(self.records.len() - 1, index);
+            self.edge = self.records.last().cloned();
+        }
     }
 
     fn insert(

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use database::{Error, Row, Session, Statement};
+use database::{Error, Row, Session, Statement, Value};
 use sql::{Partitioning, ReadPlan, Template, WindowPlan};
 
 use crate::limits::Limits;
@@ -85,6 +85,8 @@ pub(crate) struct Read {
     pub(crate) purpose: Purpose,
     /// True if a reach has proved too large to trace.
     pub(crate) has_overflowed: bool,
+    /// False if a window reads only the rows within its LIMIT.
+    pub(crate) reads_spare_rows: bool,
     pub(crate) error: Option<Error>,
     inputs: Arc<[Row]>,
     step: Step,
@@ -115,6 +117,7 @@ impl Read {
             subqueries: Box::default(),
             purpose: Purpose::Update,
             has_overflowed: false,
+            reads_spare_rows: true,
             error: None,
             inputs,
             step: Step::Whole,
@@ -164,7 +167,7 @@ impl Read {
             Step::Whole => {
                 let mut statements = vec![fill(self.select().0)];
                 if let Ok(window) = &self.query.plan.window {
-                    let capacity = Window::capacity(window.limit(&self.inputs), limits);
+                    let capacity = self.capacity(window, limits);
                     statements[0].sql = format!("{} LIMIT {capacity}", statements[0].sql).into();
                     statements.extend(window.subqueries.iter().map(fill));
                 }
@@ -218,6 +221,26 @@ impl Read {
             }
             _ => (&plan.select, plan.width),
         }
+    }
+
+    /// The most rows that it reads for `window`.
+    pub(crate) fn capacity(&self, window: &WindowPlan, limits: &Limits) -> usize {
+        let limit = window.limit(&self.inputs);
+        let capacity = Window::capacity(limit, limits);
+        if self.reads_spare_rows {
+            capacity
+        } else {
+            capacity.min(limit)
+        }
+    }
+
+    /// True if the database may have given `error` only because of a window's spare rows.
+    pub(crate) fn may_fit_without_spare_rows(&self, error: &Error) -> bool {
+        let window = self.query.plan.window.as_ref();
+        *error == Error::TooLarge
+            && self.reads_spare_rows
+            && matches!(self.step, Step::Whole)
+            && window.is_ok_and(|window| window.limit(&self.inputs) < usize::MAX)
     }
 
     /// The way of reading that might not give `error`, if there is one.
@@ -319,7 +342,10 @@ impl Read {
         let Rows { records, bytes } = &self.contents.rows;
         let window = self.query.plan.window.as_ref();
         let limit = window.map_or(usize::MAX, |window| window.limit(&self.inputs));
-        if records.len().min(limit) > limits.result_rows || *bytes > limits.database.result_bytes {
+        let (visible, spare) = records.split_at(records.len().min(limit));
+        let spare_bytes: usize = spare.iter().map(|row| Value::bytes(row.values())).sum();
+        if visible.len() > limits.result_rows || bytes - spare_bytes > limits.database.result_bytes
+        {
             return Err(Error::TooLarge);
         }
         Ok(())
@@ -340,9 +366,14 @@ impl Read {
     }
 
     fn continue_trace(&mut self, tracer: Tracer) -> Step {
-        tracer
-            .finish(&mut self.contents.read_set)
-            .map_or(Step::Done, Step::Trace)
+        match tracer.finish(&mut self.contents.read_set) {
+            Some(tracer) => Step::Trace(tracer),
+            None if self.contents.read_set.is_clean() => Step::Done,
+            None => {
+                self.has_overflowed = false;
+                self.start_trace(None)
+            }
+        }
     }
 }
 
