@@ -186,7 +186,10 @@ fn implied_kind(expr: &Expr) -> Type {
             kinds.find(|kind| *kind != Type::Any).unwrap_or(Type::Any)
         }
         (_, Type::Json) if expr.ty.structure != Structure::Unknown => Type::Any,
-        (Op::Add | Op::Literal | Op::Other, Type::Bool | Type::Int | Type::Float) => Type::Any,
+        (
+            Op::Add | Op::Any | Op::Case | Op::Literal | Op::Other,
+            Type::Bool | Type::Int | Type::Float,
+        ) => Type::Any,
         (_, kind) => kind,
     }
 }

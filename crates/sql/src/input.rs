@@ -119,6 +119,11 @@ impl Template {
         self.inputs.len() > self.literal_count
     }
 
+    /// The number of its inputs, with those in place of literals.
+    pub const fn input_count(&self) -> usize {
+        self.inputs.len()
+    }
+
     /// True if it has inputs, but only in place of its author's literals.
     pub const fn has_only_literals(&self) -> bool {
         self.literal_count > 0 && !self.has_inputs()

@@ -62,7 +62,10 @@ pub use policy::CallerPolicy;
 pub use posted::{ParamClass, Posted, by_name};
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
-pub use routing::{Link, Partitioning, Path, Reach, ReadPlan, Trace, can_look_up};
+pub use routing::{
+    Alternative, Conversion, Link, Partitioning, Path, Reach, ReadPlan, Selectivity, Trace,
+    can_look_up,
+};
 pub use session::Settings;
 pub use window::WindowPlan;
 

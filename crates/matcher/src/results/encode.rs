@@ -86,7 +86,7 @@ fn write_array<'a>(
 }
 
 /// The first element, which is `None` for NULL, and the text after it.
-fn split_element(text: &str) -> Option<(Option<String>, &str)> {
+pub(crate) fn split_element(text: &str) -> Option<(Option<String>, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let (element, rest) = text.split_at(text.find([',', '}'])?);
         return Some(((element != "NULL").then(|| element.to_owned()), rest));

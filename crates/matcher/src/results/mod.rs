@@ -2,7 +2,7 @@
 
 pub(crate) mod change_log;
 mod diff;
-mod encode;
+pub(crate) mod encode;
 mod frame;
 pub(crate) mod guard;
 pub(crate) mod history;

@@ -27,7 +27,9 @@
 //!
 //! The [`Index`] has the keys and values of all read sets, so a change visits no other result.
 
+mod choice;
 mod index;
+mod join;
 mod read_set;
 mod store;
 mod tracer;

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use database::{Change, Commit, Row, Value};
 use sql::{Bindings, Link, Partitioning, Predicate, Reach, ReadPlan, can_look_up};
 
+use super::choice::Choice;
 use super::index::{Id, Index, Term, hash, hasher, tuple_term};
+use super::join::{Join, joins};
 use super::store::{Entry, PartitionId, Role, Store, WHOLE};
 use crate::limits::lowered_in_tests;
 
@@ -35,6 +37,10 @@ pub(crate) struct ReadSet {
     pub(super) store: Store,
     /// For each reach, whether the store has all its rows.
     pub(super) is_traced: Box<[bool]>,
+    /// False once the links that convert a value have given too many values, or an unknown one.
+    pub(super) converts: bool,
+    /// Which of the plan's alternatives it uses.
+    pub(super) choice: Choice,
     /// The last row of a result that fills its LIMIT, and the condition for rows up to it.
     pub(super) boundary: Option<(Row, Predicate)>,
     /// The size of the store at which a new trace removes what no longer matters.
@@ -58,6 +64,8 @@ impl ReadSet {
             constants: Vec::new(),
             inputs,
             store: Store::default(),
+            converts: true,
+            choice: Choice::default(),
             boundary: None,
             size_max: 0,
             extent: Extent::ReadSet,
@@ -93,6 +101,8 @@ impl ReadSet {
             .iter()
             .map(|reach| reach.is_traced)
             .collect();
+        self.converts = true;
+        self.choice.forget_overflows();
         self.invalidate();
     }
 
@@ -167,7 +177,7 @@ impl ReadSet {
 
     /// A link narrows a reach only if all of its parent's values are known.
     pub(super) fn usable<'a>(&self, link: Option<&'a Link>) -> Option<&'a Link> {
-        link.filter(|link| self.is_traced[link.parent])
+        link.filter(|link| self.is_traced[link.parent] && (self.converts || link.is_plain()))
     }
 
     /// The partitioning, if the reach `index` is its anchor.
@@ -269,7 +279,8 @@ impl ReadSet {
                 old.remove(&entry);
                 self.store.insert(entry, digest);
                 let is_known = |join: Join| self.store.contains(join.entry(partition));
-                self.mark(partition, !joins(&plan, index, row).all(is_known));
+                let are_known = joins(&plan, index, row, self.converts).all(is_known);
+                self.mark(partition, !are_known);
             }
         }
         let has_children = plan.links().any(|(.., link)| link.parent == index);
@@ -340,37 +351,6 @@ impl ReadSet {
     pub(super) fn has_partition(&self, values: &Row) -> bool {
         self.store.partition(hash(values)).is_some()
     }
-}
-
-/// The values by which a row leads into the reach of a child.
-pub(super) struct Join {
-    pub(super) child: usize,
-    pub(super) path: usize,
-    pub(super) values: Row,
-    term: u64,
-}
-
-impl Join {
-    pub(super) const fn entry(&self, partition: PartitionId) -> Entry {
-        Entry {
-            term: self.term,
-            role: Role::join(self.child, self.path),
-            partition,
-        }
-    }
-}
-
-pub(super) fn joins(plan: &ReadPlan, parent: usize, row: &[Value]) -> impl Iterator<Item = Join> {
-    let links = plan.links().filter(move |(.., link)| link.parent == parent);
-    links.map(|(child, path, link)| {
-        let values = project(row, &link.parent_columns);
-        Join {
-            child,
-            path,
-            term: tuple_term(plan.reaches[child].id, &link.columns, &values),
-            values,
-        }
-    })
 }
 
 /// What is known of a row before `change`. Any other value is [`Value::Unchanged`], even NULL: some

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use database::{Row, Statement, Value};
 use sql::{Partitioning, Path, can_look_up};
 
+use super::choice::SAVING_MIN;
 use super::index::hash;
-use super::read_set::{Extent, ReadSet, digest, joins, key_term, project};
+use super::join::joins;
+use super::read_set::{Extent, ReadSet, digest, key_term, project};
 use super::store::{Entry, PartitionId, Role, WHOLE};
 use crate::limits::lowered_in_tests;
 use crate::results::record::Record;
@@ -18,6 +20,9 @@ const ENTRIES_PER_ROW: usize = lowered_in_tests(20, 1);
 
 /// Replaces [`ENTRIES_MAX`] where no input narrows a reach, so that each result would hold a copy.
 const UNFILTERED_ENTRIES_MAX: usize = lowered_in_tests(200, 5);
+
+/// The most join values that one trace takes from arrays and casts.
+const CONVERTED_MAX: usize = lowered_in_tests(20_000, 5);
 
 /// A read set is traced anew once it has doubled, and grown by this many further entries.
 const GROWTH_MIN: usize = lowered_in_tests(64, 4);
@@ -38,6 +43,10 @@ pub(crate) struct Tracer {
     pending: BTreeMap<Lookup, Wanted>,
     /// The entries that this trace has added to each reach.
     counts: Vec<usize>,
+    /// The join values by which it has looked for them.
+    sought: Vec<usize>,
+    /// The number of converted join values, or `usize::MAX` after an unknown one.
+    converted: usize,
     result_rows: usize,
     is_whole: bool,
 }
@@ -66,6 +75,8 @@ impl Tracer {
         let mut tracer = Self {
             pending: BTreeMap::new(),
             counts: vec![0; plan.reaches.len()],
+            sought: vec![0; plan.reaches.len()],
+            converted: 0,
             result_rows: shown.records.len(),
             is_whole: set.extent == Extent::ReadSet || set.store.size() > set.size_max,
         };
@@ -146,6 +157,11 @@ impl Tracer {
                     self.add_row(set, lookup, &row, partitions);
                     is_complete = self.counts[lookup.reach] <= entries_max;
                 }
+                if self.converted > CONVERTED_MAX {
+                    set.converts = false;
+                    restart(set);
+                    return Err(Overflow);
+                }
             }
             if !is_complete {
                 stop_tracing(set, lookup.reach);
@@ -155,16 +171,36 @@ impl Tracer {
         Ok(())
     }
 
-    /// Ends the trace, or returns it if there is a further level.
+    /// Ends the trace, or returns it if there is a further level. If `set` is then not clean, it
+    /// has taken another alternative of its plan, and needs a new trace.
     pub(crate) fn finish(self, set: &mut ReadSet) -> Option<Self> {
         if !self.pending.is_empty() {
             return Some(self);
         }
         if self.is_whole {
             set.store.compact();
-            set.size_max = 2 * set.store.size() + GROWTH_MIN;
+            let size = set.store.size();
+            let alternatives = &set.plan.alternatives;
+            // A choice that was made without data must not last long.
+            let growth = if alternatives.is_empty() {
+                GROWTH_MIN
+            } else {
+                SAVING_MIN
+            };
+            set.size_max = 2 * size + growth;
+            let is_wasteful = self.is_wasteful(set);
+            if let Some(next) = set.choice.next(alternatives, size, is_wasteful) {
+                set.plan = set.plan.alternative(next).into();
+                set.reset();
+            }
         }
         None
+    }
+
+    /// True if most join values into a table at which the plan could also start have found no row.
+    fn is_wasteful(&self, set: &ReadSet) -> bool {
+        let mut reaches = set.plan.reaches.iter().enumerate();
+        reaches.any(|(index, reach)| reach.is_rival && self.sought[index] > 2 * self.counts[index])
     }
 
     fn add_row(
@@ -200,9 +236,15 @@ impl Tracer {
                 },
                 digest,
             );
-            for join in joins(&plan, lookup.reach, row) {
+            for join in joins(&plan, lookup.reach, row, set.converts) {
+                self.converted = if join.values.contains(&Value::Unchanged) {
+                    usize::MAX
+                } else {
+                    self.converted.saturating_add(join.is_converted.into())
+                };
                 if set.store.insert(join.entry(partition), 0) && !join.values.contains(&Value::Null)
                 {
+                    self.sought[join.child] += 1;
                     self.want(set, join.child, join.path, join.values, partition);
                 }
             }
@@ -236,7 +278,7 @@ impl Tracer {
         let paths = &set.plan.reaches[lookup.reach].paths;
         let is_narrowed = paths
             .iter()
-            .any(|path| path.is_selective || path.link.is_some());
+            .any(|path| path.is_selective() || path.link.is_some());
         let is_only_result = set.inputs.iter().all(|values| values.is_empty())
             || set.plan.select.has_only_literals();
         let base = if is_narrowed || is_only_result {
@@ -244,7 +286,7 @@ impl Tracer {
         } else {
             UNFILTERED_ENTRIES_MAX
         };
-        base + ENTRIES_PER_ROW * self.result_rows
+        (base + ENTRIES_PER_ROW * self.result_rows).min(set.choice.entries_max())
     }
 
     /// Rounded, so that results of similar sizes share a prepared statement.
@@ -334,15 +376,23 @@ fn prune_partitions(
     needed
 }
 
-/// Its join values still lead into the reach, but none lead out of it. A child continues as a root
-/// if it has a condition on an input.
+/// Its join values still lead into the reach, but none lead out of it.
 fn stop_tracing(set: &mut ReadSet, overflowed: usize) {
+    let mut paths = set.plan.reaches[overflowed].paths.iter();
+    let is_root = paths.any(|path| set.usable(path.link.as_ref()).is_none());
+    set.choice.note_overflow(is_root);
     set.is_traced[overflowed] = false;
-    for (index, reach) in set.plan.reaches.iter().enumerate() {
+    restart(set);
+}
+
+/// Prepares a new trace with fewer links. A child continues as a root if it has a selective filter.
+fn restart(set: &mut ReadSet) {
+    for index in 0..set.plan.reaches.len() {
         let is_narrow = |path: &Path| {
-            path.is_selective || path.link.iter().all(|link| set.is_traced[link.parent])
+            path.is_selective() || path.link.is_none() || set.usable(path.link.as_ref()).is_some()
         };
-        set.is_traced[index] &= reach.paths.iter().all(is_narrow);
+        let is_narrow = set.plan.reaches[index].paths.iter().all(is_narrow);
+        set.is_traced[index] &= is_narrow;
     }
     set.invalidate();
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use database::{Database, Dialect, Error, Table, quote};
 use matcher::Query;
 use serde::Serialize;
-use sql::{Path, Predicate, Reach, ReadPlan};
+use sql::{Conversion, Link, Path, Predicate, Reach, ReadPlan, Selectivity};
 
 use crate::manifest::QueryInfo;
 use crate::schema::Schema;
@@ -180,44 +180,24 @@ impl Explanation {
         let mut ways = Vec::new();
         for path in &reach.paths {
             self.add_equalities(table, &path.filter);
+            let is_selective = path.is_selective() || path.selectivity == Selectivity::Literal;
+            let own = equalities(table, &path.filter);
             ways.push(match &path.link {
-                Some(link) => {
-                    let parent = &plan.reaches[link.parent];
-                    let parent_columns = list(
-                        &parent.table,
-                        &link.parent_columns,
-                        &format!("{}.", parent.alias),
-                    );
-                    format!("by {} = {parent_columns}", list(table, &link.columns, ""))
-                }
+                Some(link) if is_selective => format!("{} and {own}", by_link(plan, table, link)),
+                Some(link) => by_link(plan, table, link),
+                None if path.selectivity == Selectivity::LiteralId => format!("by {own}"),
                 None => by_filter(table, &path.filter),
             });
         }
-        let is_wide = |path: &Path| path.link.is_none() && !path.is_selective;
-        let cause = if table.key.is_empty() {
+        if table.key.is_empty() {
             ways = vec![TO_ALL.to_owned()];
-            Some("it has no primary key")
-        } else if reach.paths.iter().any(is_wide) {
-            let audit = &query.plan.audit;
-            Some(match &audit.fallback {
-                Some(cause) => cause,
-                None if !plan.is_analyzed => {
-                    "the query has an unused CTE, or too many joins to analyse"
-                }
-                None if audit.policy_tables.contains(&reach.id) && reach.columns.is_empty() => {
-                    "a row-level security policy reads it"
-                }
-                None => NO_EQUALITY,
-            })
-        } else {
-            None
-        };
+        }
+        let cause = wide_cause(query, plan, reach);
         self.routes
             .push(format!("{name}{place}: {}", ways.join(", or ")));
         // Without inputs there is only one result.
-        if let Some(cause) =
-            cause.filter(|_| plan.select.has_inputs() || query.plan.inputs.role().is_some())
-        {
+        let has_inputs = plan.select.has_inputs() || plan.select.has_only_literals();
+        if let Some(cause) = cause.filter(|_| has_inputs || query.plan.inputs.role().is_some()) {
             self.warnings.push(format!(
                 "a change to `{name}`{place} can cause a read of all results, because {cause}"
             ));
@@ -237,6 +217,54 @@ const TO_ALL: &str = "to all results";
 
 const NO_EQUALITY: &str = "no usable equality ties it to a parameter, a claim or a narrowed table; \
     see \"Routing\" in docs/sql.md";
+
+/// Why a change to the table of `reach` can affect all results, if it can.
+fn wide_cause(query: &Query, plan: &ReadPlan, reach: &Reach) -> Option<String> {
+    if reach.table.key.is_empty() {
+        return Some("it has no primary key".to_owned());
+    }
+    let audit = &query.plan.audit;
+    let is_in_policy = audit.policy_tables.contains(&reach.id) && reach.columns.is_empty();
+    let path = wide_path(query, plan, reach)?;
+    Some(match (&path.link, &audit.fallback) {
+        (Some(link), _) => format!(
+            "its route leads through `{}`, which is not narrowed",
+            plan.reaches[link.parent].alias
+        ),
+        (_, Some(cause)) => cause.clone(),
+        _ if !plan.is_analyzed => {
+            "the query has an unused CTE, or too many joins to analyse".to_owned()
+        }
+        _ if is_in_policy => "a row-level security policy reads it".to_owned(),
+        _ if path.selectivity == Selectivity::Shared => format!(
+            "its only equality is on `{}`, whose value many results can share",
+            equalities(&reach.table, &path.filter)
+        ),
+        _ => NO_EQUALITY.to_owned(),
+    })
+}
+
+/// A path of `reach` on which no condition tells results apart.
+fn wide_path<'a>(query: &Query, plan: &ReadPlan, reach: &'a Reach) -> Option<&'a Path> {
+    let is_filter_wide = |path: &Path| match path.selectivity {
+        Selectivity::None => true,
+        // The literals of a posted statement vary as its parameters do.
+        Selectivity::Literal | Selectivity::LiteralId => !query.is_posted(),
+        // Results that differ in nothing else do not share the value.
+        Selectivity::Shared => plan.select.input_count() > path.filter.equalities().len(),
+        Selectivity::Input | Selectivity::InputId | Selectivity::Key => false,
+    };
+    // Each parent is visited once, however many paths lead through it.
+    let mut are_wide: Vec<bool> = Vec::new();
+    let is_wide = |path: &Path, are_wide: &[bool]| {
+        is_filter_wide(path) && path.link.iter().all(|link| are_wide[link.parent])
+    };
+    for other in &plan.reaches {
+        let has_wide_path = other.paths.iter().any(|path| is_wide(path, &are_wide));
+        are_wide.push(has_wide_path);
+    }
+    reach.paths.iter().find(|path| is_wide(path, &are_wide))
+}
 
 /// The plan of the rows, followed by that of the gate.
 fn read_plans(query: &Query) -> Vec<&ReadPlan> {
@@ -259,6 +287,9 @@ fn lookups(query: &Query) -> Vec<(&Table, BTreeSet<usize>)> {
     let paths = reaches.flat_map(|reach| {
         reach.paths.iter().map(|path| {
             let mut columns = path.filter.input_columns();
+            if path.selectivity == Selectivity::LiteralId {
+                columns.extend(path.filter.equalities());
+            }
             columns.extend(path.link.iter().flat_map(|link| &link.columns));
             (&*reach.table, columns)
         })
@@ -289,14 +320,27 @@ fn by_filter(table: &Table, filter: &Predicate) -> String {
     if filter.input_columns().is_empty() {
         return TO_ALL.to_owned();
     }
-    format!(
-        "by {}",
-        list(
-            table,
-            &Vec::from_iter(BTreeSet::from_iter(filter.equalities())),
-            ""
-        )
-    )
+    format!("by {}", equalities(table, filter))
+}
+
+fn by_link(plan: &ReadPlan, table: &Table, link: &Link) -> String {
+    let parent = &plan.reaches[link.parent];
+    let value = |(column, conversion): (&usize, &Conversion)| {
+        let name = format!("{}.{}", parent.alias, parent.table.columns[*column].name);
+        match conversion {
+            Conversion::None => name,
+            Conversion::Text => format!("cast({name} as text)"),
+            Conversion::Elements => format!("any({name})"),
+        }
+    };
+    let values = Vec::from_iter(link.parent_columns.iter().zip(&link.conversions).map(value));
+    format!("by {} = {}", list(table, &link.columns, ""), tuple(&values))
+}
+
+/// The columns that `filter` equates with a value.
+fn equalities(table: &Table, filter: &Predicate) -> String {
+    let columns = Vec::from_iter(BTreeSet::from_iter(filter.equalities()));
+    list(table, &columns, "")
 }
 
 fn list(table: &Table, columns: &[usize], prefix: &str) -> String {
@@ -305,7 +349,11 @@ fn list(table: &Table, columns: &[usize], prefix: &str) -> String {
             .iter()
             .map(|column| format!("{prefix}{}", table.columns[*column].name)),
     );
-    match &names[..] {
+    tuple(&names)
+}
+
+fn tuple(names: &[String]) -> String {
+    match names {
         [only] => only.clone(),
         _ => format!("({})", names.join(", ")),
     }

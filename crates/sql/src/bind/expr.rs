@@ -193,7 +193,7 @@ impl Binder<'_> {
         }
         results.extend(default.map(|default| self.expr(default)));
         let ty = self.common(&results).or_null_if(default.is_none());
-        self.node(Op::Other, [tests, results].concat(), ty, sql)
+        self.node(Op::Case, [tests, results].concat(), ty, sql)
     }
 
     /// Binds what is evaluated only where `condition` is true.
@@ -253,6 +253,10 @@ impl Binder<'_> {
                 compare_op: BinaryOperator::Eq,
                 ..
             } if args[1].input().is_some() => (Op::In(false), test.or_null_if(true)),
+            Ast::AnyOp {
+                compare_op: BinaryOperator::Eq,
+                ..
+            } => (Op::Any, test.or_null_if(true)),
             Ast::AnyOp { .. } | Ast::AllOp { .. } => (Op::Other, test.or_null_if(true)),
             Ast::Like { any: false, .. } | Ast::ILike { any: false, .. } => {
                 (Op::Textual, strict(Type::Bool, args))

@@ -35,7 +35,7 @@ use sqlparser::ast::{self, LimitClause, OrderByExpr, OrderByKind, SetExpr, SetOp
 pub(crate) use self::from::find_table;
 use self::scope::Scope;
 pub(crate) use self::tree::{
-    ColumnRef, Expr, Field, Limit, Occurrence, OccurrenceId, Op, Query, Select, Target, Tree,
+    ColumnRef, Expr, Field, Join, Limit, Occurrence, OccurrenceId, Op, Query, Select, Target, Tree,
     Unresolved,
 };
 use crate::parse::{self, ParseError};

@@ -68,9 +68,9 @@ impl Binder<'_> {
         }
         self.scope().outputs.clone_from(&projection.fields);
         if let Some(Distinct::On(terms)) = &select.distinct {
-            for term in terms {
-                self.output_or_expr(term, &projection);
-            }
+            let column = |term| self.output_or_expr(term, &projection).column();
+            let columns = terms.iter().filter_map(column).collect();
+            self.scope().windows.push(columns);
         }
         self.children(&select.having);
         self.children(&select.named_window);
@@ -91,7 +91,6 @@ impl Binder<'_> {
             fields: projection.fields,
             is_open: projection.is_open,
             is_transparent: !projection.is_open,
-            is_sliced: matches!(select.distinct, Some(Distinct::On(_))),
             has_one_row: is_one_group
                 && select.having.is_none()
                 && !bound.items.iter().any(|item| item.has_unknown_call()),

@@ -142,7 +142,7 @@ pub(crate) struct Query {
     pub(crate) branches: Vec<Arc<Select>>,
     /// True if each of its rows has the items of one of `branches`, and none of them is recursive.
     pub(crate) is_transparent: bool,
-    /// True if LIMIT, OFFSET, FETCH or DISTINCT ON picks some of the rows of a branch.
+    /// True if LIMIT, OFFSET or FETCH picks some of the rows of a branch.
     pub(crate) is_sliced: bool,
     /// Its expressions outside `branches`, as in LIMIT and VALUES.
     pub(crate) exprs: Vec<Arc<Expr>>,
@@ -207,7 +207,7 @@ pub(crate) struct Select {
     /// True if it may aggregate without GROUP BY, or has grouping sets. It can then return a row
     /// although none has passed WHERE.
     pub(crate) has_totals: bool,
-    /// The PARTITION BY columns of each window function.
+    /// The PARTITION BY columns of each window function, and those of DISTINCT ON.
     pub(crate) windows: Vec<Vec<ColumnRef>>,
     pub(crate) order: Vec<SortTerm>,
     /// The expressions of all its clauses and their parts, but not those inside subqueries.
@@ -262,10 +262,14 @@ pub(crate) enum Op {
     Add,
     Aggregate(String),
     And,
+    /// A value, and the operand of `= ANY` unless that is an input.
+    Any,
     /// A column, and the value that a write stores in it.
     Assign,
     Between(bool),
     Call(String),
+    /// The test of each branch, then the result of each, then that of ELSE.
+    Case,
     /// The first word of the type's name.
     Cast(String),
     Collate,

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | `a join b on a.x = b.y` | both ways |
 //! | `a left join b on a.x = b.y` | only to `b`, because every row of `a` is returned |
+//! | `a left join b on a.x = b.y where b.z = 1` | both ways, because `a` must have a match |
+//! | `a join b on cast(a.x as text) = b.y` | only to `b`, with a conversion |
 //! | `not exists (select from b where b.y = a.x)` | only to `b` |
 //! | `(select y from b) d` | both ways between `b.y` and `d.y` |
 //! | `(select y from b limit 5) d` | only to `d`, because any row of `b` can displace another |
@@ -20,7 +22,8 @@ use std::sync::Arc;
 
 use database::{Catalog, Column, Comparison, Table, TableId, Type};
 
-use crate::bind::{ColumnRef, Expr, OccurrenceId, Op, Query, Select, Tree};
+use super::{Conversion, implied};
+use crate::bind::{ColumnRef, Expr, Join, OccurrenceId, Op, Query, Select, Tree};
 use crate::predicate::Node;
 
 /// Views that each use the previous one twice would double the number at each step.
@@ -86,7 +89,9 @@ pub(super) struct Graph<'a> {
     subqueries: BTreeMap<usize, RelationId>,
     /// The sources of the edges that end at each vertex.
     edges: BTreeMap<Vertex, Vec<(Vertex, Branch)>>,
-    catalog: &'a Catalog,
+    /// Likewise for the edges that convert a value. No test holds along them.
+    converting_edges: BTreeMap<Vertex, Vec<(Vertex, Branch, Conversion)>>,
+    pub(super) catalog: &'a Catalog,
 }
 
 /// The occurrences whose rows a condition discards.
@@ -108,6 +113,7 @@ impl<'a> Graph<'a> {
             occurrences: BTreeMap::new(),
             subqueries: BTreeMap::new(),
             edges: BTreeMap::new(),
+            converting_edges: BTreeMap::new(),
             catalog,
         };
         graph.add_query(&tree.root)?;
@@ -123,6 +129,23 @@ impl<'a> Graph<'a> {
                 if (condition.is_none() || *condition == branch) && found.insert(*source) {
                     pending.push(*source);
                 }
+            }
+        }
+        found
+    }
+
+    /// The vertices whose converted values lead to one of `vertices`.
+    pub(super) fn converted_sources(
+        &self,
+        vertices: &BTreeSet<Vertex>,
+        branch: Branch,
+    ) -> Vec<(Vertex, Conversion)> {
+        let mut found = Vec::new();
+        let edges = |vertex| self.converting_edges.get(vertex);
+        for (source, condition, conversion) in vertices.iter().filter_map(edges).flatten() {
+            if condition.is_none() || *condition == branch {
+                let sources = self.sources(*source, branch).into_iter();
+                found.extend(sources.map(|vertex| (vertex, *conversion)));
             }
         }
         found
@@ -255,14 +278,14 @@ impl<'a> Graph<'a> {
             }
         }
         self.add_subqueries(&select.exprs)?;
-        self.add_conditions(&select.conditions, &select.from);
+        self.add_conditions(&select.conditions, &select.from, &select.joins);
         for join in &select.joins {
             for (side, is_kept) in [
                 (&join.left, join.keeps_left),
                 (&join.right, join.keeps_right),
             ] {
                 if !is_kept {
-                    self.add_conditions(&join.conditions, side);
+                    self.add_conditions(&join.conditions, side, &[]);
                 }
             }
         }
@@ -285,30 +308,42 @@ impl<'a> Graph<'a> {
         Some(())
     }
 
-    fn add_conditions(&mut self, conditions: &[Arc<Expr>], occurrences: &[OccurrenceId]) {
+    /// `joins` are those whose output the conditions filter.
+    fn add_conditions(
+        &mut self,
+        conditions: &[Arc<Expr>],
+        occurrences: &[OccurrenceId],
+        joins: &[Join],
+    ) {
+        let target = |branch| Target {
+            occurrences,
+            branch,
+        };
+        self.add_conjunction(conditions, target(None), joins);
         for condition in conditions {
-            self.add_condition(
-                condition,
-                Target {
-                    occurrences,
-                    branch: None,
-                },
-            );
-            let sides = condition.disjuncts();
-            if (2..=BRANCHES_MAX).contains(&sides.len()) {
+            let sides = Some(condition.disjuncts()).filter(|sides| sides.len() > 1);
+            let sides = sides.or_else(|| implied::equalities(self, condition));
+            if let Some(sides) = sides.filter(|sides| sides.len() <= BRANCHES_MAX) {
                 let first = self.disjunctions.last().map_or(0, |branches| branches.end);
                 self.disjunctions.push(first..first + sides.len());
                 for (side, branch) in sides.iter().zip(first..) {
-                    for part in side.conjuncts() {
-                        self.add_condition(
-                            &part,
-                            Target {
-                                occurrences,
-                                branch: Some(branch),
-                            },
-                        );
-                    }
+                    self.add_conjunction(&side.conjuncts(), target(Some(branch)), joins);
                 }
+            }
+        }
+    }
+
+    fn add_conjunction(&mut self, conditions: &[Arc<Expr>], target: Target<'_>, joins: &[Join]) {
+        for condition in conditions {
+            self.add_condition(condition, target);
+        }
+        for (join, preserved) in implied::matched_joins(joins, conditions) {
+            let target = Target {
+                occurrences: preserved,
+                branch: target.branch,
+            };
+            for condition in &join.conditions {
+                self.add_condition(condition, target);
             }
         }
     }
@@ -323,7 +358,12 @@ impl<'a> Graph<'a> {
                         self.narrow(left, right, target);
                         self.narrow(right, left, target);
                     }
+                    self.narrow_by_conversion(left, Conversion::Text, right, target);
+                    self.narrow_by_conversion(right, Conversion::Text, left, target);
                 }
+            }
+            (Op::Any, [value, array]) => {
+                self.narrow_by_conversion(array, Conversion::Elements, value, target);
             }
             (Op::In(false), _) => {
                 for (value, member) in self.memberships(condition) {
@@ -344,13 +384,39 @@ impl<'a> Graph<'a> {
     }
 
     fn narrow(&mut self, source: Vertex, narrowed: Vertex, target: Target<'_>) {
-        let mut relations = target.occurrences.iter().map(|id| self.occurrences[id]);
-        if relations.any(|relation| relation == narrowed.relation) {
+        if self.is_in(narrowed, target) {
             self.edges
                 .entry(narrowed)
                 .or_default()
                 .push((source, target.branch));
         }
+    }
+
+    fn narrow_by_conversion(
+        &mut self,
+        source: &Expr,
+        conversion: Conversion,
+        narrowed: &Expr,
+        target: Target<'_>,
+    ) {
+        let source = match conversion {
+            Conversion::Text if !is_cast_to_text(source) => return,
+            Conversion::Text => &*source.args[0],
+            Conversion::Elements | Conversion::None => source,
+        };
+        if let Some((source, source_type)) = source.column().and_then(|name| self.vertex(name))
+            && let Some((narrowed, narrowed_type)) = self.operand(narrowed)
+            && can_convert(source_type, conversion, narrowed_type)
+            && self.is_in(narrowed, target)
+        {
+            let edges = self.converting_edges.entry(narrowed).or_default();
+            edges.push((source, target.branch, conversion));
+        }
+    }
+
+    fn is_in(&self, vertex: Vertex, target: Target<'_>) -> bool {
+        let mut relations = target.occurrences.iter().map(|id| self.occurrences[id]);
+        relations.any(|relation| relation == vertex.relation)
     }
 
     /// For `IN (SELECT …)`, each column on the left with the subquery's column.
@@ -405,6 +471,41 @@ pub(crate) fn are_comparable(first: &Column, second: &Column) -> bool {
         _ => first.type_name == second.type_name && first.type_name != "any",
     };
     is_exact(first) && is_exact(second) && first.kind == second.kind && has_same_type
+}
+
+/// False for a cast to a type with a length, which can shorten the text.
+fn is_cast_to_text(expr: &Expr) -> bool {
+    let sql = expr.sql.strip_suffix(')').unwrap_or(&expr.sql);
+    let is_target = |name: &&str| {
+        let operand = sql.strip_suffix(*name);
+        operand.is_some_and(|operand| operand.ends_with("::") || operand.ends_with(" AS "))
+    };
+    matches!(expr.op, Op::Cast(_))
+        && ["TEXT", "VARCHAR", "CHARACTER VARYING"]
+            .iter()
+            .any(is_target)
+}
+
+/// True if the converted values of `source` are equal to those of `narrowed` exactly if their
+/// representations are.
+fn can_convert(source: &Column, conversion: Conversion, narrowed: &Column) -> bool {
+    let kind = match (conversion, source.kind) {
+        (Conversion::Text, Type::Int | Type::Text | Type::Uuid)
+            if are_comparable(source, source) =>
+        {
+            Type::Text
+        }
+        (Conversion::Elements, Type::Array) if source.is_captured && source.collation.is_none() => {
+            match &*source.type_name {
+                "int2" | "int4" | "int8" => Type::Int,
+                "text" | "varchar" => Type::Text,
+                "uuid" => Type::Uuid,
+                _ => return false,
+            }
+        }
+        _ => return false,
+    };
+    narrowed.kind == kind && are_comparable(narrowed, narrowed)
 }
 
 fn comparable(

@@ -22,20 +22,27 @@
 //! that list a reach, and `partition` plans how to read one issue's row without the others.
 
 mod columns;
+mod constraints;
+mod disjunction;
 mod forest;
 mod graph;
+mod implied;
 mod partition;
 mod row_security;
+mod selectivity;
 mod trace;
 
 use std::sync::Arc;
 
-use database::{Dialect, Table, TableId};
+use database::{Dialect, Statement, Table, TableId};
 
+use self::constraints::Tables;
+use self::forest::Member;
 pub(crate) use self::graph::are_comparable;
 use self::graph::{Graph, Test};
-use self::partition::Anchor;
 pub use self::partition::Partitioning;
+use self::partition::{Anchor, Placement};
+pub use self::selectivity::Selectivity;
 pub use self::trace::{Trace, can_look_up};
 use crate::audit::Audit;
 use crate::bind::OccurrenceId;
@@ -43,7 +50,7 @@ use crate::compile::{Compiler, Subquery};
 use crate::error::{PlanError, optional};
 use crate::input::Template;
 use crate::planner::{Planner, Prepared};
-use crate::predicate::{Node, Predicate};
+use crate::predicate::{Bindings, Node, Predicate};
 use crate::scan::Scan;
 
 /// A statement, and the rows that its result depends on.
@@ -55,14 +62,26 @@ pub struct ReadPlan {
     pub select: Template,
     /// The number of its columns.
     pub width: usize,
-    /// One for each use of a table. Parents come before their children.
+    /// One for each use of a table, and for the branches of an OR that need their own. Parents
+    /// come before their children.
     pub reaches: Vec<Reach>,
+    /// If only the data can show at which table to start, the choices. `reaches` is the first.
+    pub alternatives: Arc<[Alternative]>,
     /// False if the reaches are whole tables, because the statement's joins are not understood.
     pub is_analyzed: bool,
     /// Select the values that filters find in [`Bindings::subqueries`](crate::Bindings).
     pub constants: Vec<Template>,
     /// How the result divides into parts that can be read alone.
     pub partitioning: Option<Partitioning>,
+}
+
+/// One complete set of reaches for a statement.
+#[derive(Clone, Debug)]
+pub struct Alternative {
+    /// True if it is worth tracing only when the root of another has too many rows.
+    pub is_last_resort: bool,
+    reaches: Vec<Reach>,
+    placement: Option<Placement>,
 }
 
 /// The rows of one table occurrence that can affect a result.
@@ -82,6 +101,8 @@ pub struct Reach {
     pub uses_unlisted_columns: bool,
     /// False if its rows are never listed.
     pub is_traced: bool,
+    /// True if one of the plan's alternatives starts at its conditions.
+    pub is_rival: bool,
 }
 
 /// One way in which a row belongs to a reach.
@@ -89,8 +110,8 @@ pub struct Reach {
 pub struct Path {
     /// The conditions on the row alone.
     pub filter: Predicate,
-    /// True if `filter` equates a column with an input, or with one of the caller's claims.
-    pub is_selective: bool,
+    /// How well `filter` tells results apart.
+    pub selectivity: Selectivity,
     /// The row must also match one in another reach.
     pub link: Option<Link>,
 }
@@ -102,18 +123,62 @@ pub struct Link {
     pub parent: usize,
     /// The parent's columns.
     pub parent_columns: Vec<usize>,
+    /// What the join does with the value of each of them.
+    pub conversions: Vec<Conversion>,
     /// The child's column for each of them.
     pub columns: Vec<usize>,
 }
 
+/// How the value of a parent's column gives that of its child's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Conversion {
+    /// They are equal.
+    None,
+    /// `child.key = cast(parent.id as text)`
+    Text,
+    /// `child.id = any(parent.ids)`. A link has at most one of these.
+    Elements,
+}
+
+impl Link {
+    /// True if it converts no value.
+    pub fn is_plain(&self) -> bool {
+        let mut conversions = self.conversions.iter();
+        conversions.all(|conversion| *conversion == Conversion::None)
+    }
+}
+
 impl Path {
-    fn new(conditions: Vec<Node>, link: Option<Link>) -> Self {
-        let filter = Node::All(conditions);
-        Self {
-            is_selective: !filter.input_columns().is_empty(),
-            filter: Predicate(filter),
-            link,
+    /// True if its filter equates a column with an input or a claim, or an ID with a literal.
+    pub fn is_selective(&self) -> bool {
+        self.selectivity >= Selectivity::Shared
+    }
+}
+
+impl ReadPlan {
+    /// The same plan with the reaches of one of its alternatives.
+    pub fn alternative(&self, index: usize) -> Self {
+        let alternative = &self.alternatives[index];
+        let mut plan = self.clone();
+        plan.reaches.clone_from(&alternative.reaches);
+        if let Some((partitioning, placement)) =
+            plan.partitioning.as_mut().zip(alternative.placement)
+        {
+            partitioning.anchor = placement.anchor;
+            partitioning.is_display_only = placement.is_display_only;
         }
+        plan
+    }
+
+    /// Selects up to `limit` rows of the table of one reach, in the form of a trace.
+    pub fn listing(&self, index: usize, limit: usize) -> Statement {
+        let bindings = Bindings {
+            inputs: &[],
+            subqueries: &[],
+        };
+        let mut trace = self.trace(index);
+        trace.filter(&Predicate(Node::All(Vec::new())), bindings);
+        trace.statement(limit)
     }
 }
 
@@ -129,6 +194,7 @@ impl Planner<'_> {
                 .iter()
                 .map(|id| self.whole_table(*id))
                 .collect(),
+            alternatives: Arc::default(),
             is_analyzed: false,
             constants: Vec::new(),
             partitioning: None,
@@ -140,10 +206,15 @@ impl Planner<'_> {
             id,
             table: self.catalog.tables[id].clone(),
             alias: self.catalog.tables[id].name.clone(),
-            paths: vec![Path::new(Vec::new(), None)],
+            paths: vec![Path {
+                filter: Predicate(Node::All(Vec::new())),
+                selectivity: Selectivity::None,
+                link: None,
+            }],
             columns: Vec::new(),
             uses_unlisted_columns: true,
             is_traced: false,
+            is_rival: false,
         }
     }
 
@@ -175,40 +246,72 @@ impl Planner<'_> {
             .retain(|table| Some(table.occurrence) != windowed);
         plan.constants = self.compile_tests(prepared, &mut graph.tests).await?;
         let anchor = Anchor::find(&graph).filter(|_| is_partitioned);
-        let has_inputs = prepared.template.has_inputs();
-        let forest = forest::grow(
-            &graph,
-            anchor.as_ref().map(|anchor| anchor.table.relation),
-            has_inputs,
-        );
+        let callers = self.caller_conditions(audit, &mut plan.constants).await?;
+        let alternatives = self.alternatives(prepared, audit, &graph, anchor.as_ref(), &callers);
+        plan.reaches.clone_from(&alternatives[0].reaches);
+        plan.is_analyzed = true;
+        if let Some((anchor, placement)) = anchor.zip(alternatives[0].placement) {
+            let partitioning = self.partition(prepared, &graph, &anchor, placement).await;
+            plan.partitioning = optional(partitioning)?;
+        }
+        if alternatives.len() > 1 {
+            plan.alternatives = alternatives.into();
+        }
+        Ok(plan)
+    }
+
+    /// The preferred one comes first. `callers` are the conditions of row-level security.
+    fn alternatives(
+        &self,
+        prepared: &Prepared,
+        audit: &Audit,
+        graph: &Graph<'_>,
+        anchor: Option<&Anchor<'_>>,
+        callers: &[(TableId, Node)],
+    ) -> Vec<Alternative> {
         let used = columns::used(&prepared.tree, self.catalog);
-        let reaches = forest.iter().map(|member| {
+        let reach = |member: &Member<'_>| {
             let occurrence = &prepared.tree.occurrences[member.table.occurrence];
-            let reads_unlisted_columns = match plan.dialect {
+            let reads_unlisted_columns = match self.catalog.dialect {
                 Dialect::Postgres => false,
                 Dialect::Sqlite => occurrence.is_read_whole,
             };
+            let mut paths = member.paths.clone();
+            for (_, test) in callers.iter().filter(|(id, _)| *id == member.table.id) {
+                for path in &mut paths {
+                    path.filter.0 = Node::All(vec![path.filter.0.clone(), test.clone()]);
+                    path.selectivity = path.selectivity.max(Selectivity::Input);
+                }
+            }
             Reach {
                 id: member.table.id,
                 table: member.table.definition.clone(),
                 alias: occurrence.alias.clone(),
-                paths: member.paths.clone(),
+                paths,
                 columns: used[&member.table.id].clone(),
                 uses_unlisted_columns: reads_unlisted_columns
                     || prepared.tree.has_opaque_names && !audit.is_confirmed
                     || self.options.role.is_some() && member.table.definition.has_row_security,
                 is_traced: member.is_traced,
+                is_rival: member.is_rival,
             }
-        });
-        plan.reaches = reaches.collect();
-        self.narrow_to_caller(&mut plan, audit).await?;
-        let policies = audit.policy_tables.iter().map(|id| self.whole_table(*id));
-        plan.reaches.extend(policies);
-        plan.is_analyzed = true;
-        if let Some(anchor) = anchor {
-            plan.partitioning = optional(self.partition(prepared, &graph, &anchor, &forest).await)?;
+        };
+        let tables = Tables::new(
+            graph,
+            anchor.map(|anchor| anchor.table.relation),
+            prepared.template.has_inputs(),
+            callers.iter().map(|(id, _)| *id).collect(),
+        );
+        let mut alternatives = Vec::new();
+        for forest in forest::grow(&tables) {
+            let policies = audit.policy_tables.iter().map(|id| self.whole_table(*id));
+            alternatives.push(Alternative {
+                is_last_resort: forest.is_last_resort,
+                reaches: forest.members.iter().map(reach).chain(policies).collect(),
+                placement: anchor.map(|anchor| anchor.placement(graph, &forest.members)),
+            });
         }
-        Ok(plan)
+        alternatives
     }
 
     /// False if results are always read whole, and by each caller: they depend on the clock, or

@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use database::{Comparison, Row, Type, Value};
 
-use super::forest::{Constraints, Member};
+use super::constraints::Constraints;
+use super::forest::Member;
 use super::graph::{Graph, RelationId, TableUse, are_comparable};
 use crate::bind::{ColumnRef, Expr, Limit, Op, Select};
 use crate::clause;
@@ -156,6 +157,13 @@ impl Partitioning {
     }
 }
 
+/// The parts of a [`Partitioning`] that depend on the forest.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Placement {
+    pub(super) anchor: usize,
+    pub(super) is_display_only: bool,
+}
+
 /// The table by which a result can be partitioned.
 pub(super) struct Anchor<'a> {
     pub(super) table: TableUse<'a>,
@@ -201,6 +209,23 @@ impl<'a> Anchor<'a> {
         })
     }
 
+    pub(super) fn placement(&self, graph: &Graph<'_>, forest: &[Member<'_>]) -> Placement {
+        let is_anchor = |member: &Member<'_>| {
+            member.table.relation == self.table.relation && member.index.is_some()
+        };
+        let anchor = forest.iter().position(is_anchor);
+        let anchor = anchor.expect("every table is in the forest");
+        let is_display_only = displayed(graph, self.select)
+            .is_some_and(|displayed| descendants(forest, anchor).is_subset(&displayed));
+        Placement {
+            anchor,
+            is_display_only: is_display_only
+                && self.is_key
+                && graph.tree.root.limit.is_some()
+                && self.select.from.contains(&self.table.occurrence),
+        }
+    }
+
     fn of(
         graph: &Graph<'a>,
         select: &'a Select,
@@ -239,7 +264,7 @@ impl Planner<'_> {
         prepared: &Prepared,
         graph: &Graph<'_>,
         anchor: &Anchor<'_>,
-        forest: &[Member<'_>],
+        placement: Placement,
     ) -> Result<Partitioning, PlanError> {
         let root = &prepared.tree.root;
         let limit = root.page_size.ok_or("its LIMIT is computed")?;
@@ -264,24 +289,15 @@ impl Planner<'_> {
         clause::restrict(&mut text, &condition)?;
         let one = self.prepare_variant(text, prepared).await?;
 
-        let index = forest
-            .iter()
-            .position(|member| member.table.relation == anchor.table.relation);
-        let index = index.expect("every table is in the forest");
-        let is_display_only = displayed(graph, anchor.select)
-            .is_some_and(|displayed| descendants(forest, index).is_subset(&displayed));
         Ok(Partitioning {
-            anchor: index,
+            anchor: placement.anchor,
             columns: anchor.columns.iter().map(|(column, _)| *column).collect(),
             positions,
             order: order(graph, anchor, &whole, &sorted).ok_or("it sorts by an operator")?,
             width: whole.description.columns.len(),
             select: whole.template,
             select_one: root.limit.map(|_| one.template),
-            is_display_only: is_display_only
-                && anchor.is_key
-                && root.limit.is_some()
-                && anchor.select.from.contains(&anchor.table.occurrence),
+            is_display_only: placement.is_display_only,
             limit,
         })
     }

@@ -9,13 +9,12 @@
 //!
 //! The constant `c` is read once for each result, as its caller.
 
-use database::{Column, Comparison, Description, Table, Type};
+use database::{Column, Comparison, Description, Table, TableId, Type};
 use sqlparser::ast::{BinaryOperator, DataType, Expr};
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
-use super::ReadPlan;
 use crate::audit::Audit;
 use crate::error::{PlanError, optional};
 use crate::input::Template;
@@ -29,11 +28,13 @@ const CONDITION_BYTES_MAX: usize = 4096;
 type Equality = (usize, String);
 
 impl Planner<'_> {
-    pub(super) async fn narrow_to_caller(
+    /// The condition for each table that has one. Their operands are added to `all_constants`.
+    pub(super) async fn caller_conditions(
         &mut self,
-        plan: &mut ReadPlan,
         audit: &Audit,
-    ) -> Result<(), PlanError> {
+        all_constants: &mut Vec<Template>,
+    ) -> Result<Vec<(TableId, Node)>, PlanError> {
+        let mut conditions = Vec::new();
         for (id, condition) in &audit.row_conditions {
             let table = &self.catalog.tables[*id];
             let Some(equalities) = parse(condition).and_then(|expr| equalities(&expr, table))
@@ -47,7 +48,7 @@ impl Planner<'_> {
             if constants.len() < equalities.len() {
                 continue;
             }
-            let operands = (plan.constants.len()..).map(Operand::Subquery);
+            let operands = (all_constants.len()..).map(Operand::Subquery);
             let tests = equalities
                 .iter()
                 .zip(operands)
@@ -59,15 +60,10 @@ impl Planner<'_> {
                         operand,
                     )
                 });
-            let test = Node::Any(tests.collect());
-            plan.constants.extend(constants);
-            let reaches = plan.reaches.iter_mut().filter(|reach| reach.id == *id);
-            for path in reaches.flat_map(|reach| &mut reach.paths) {
-                path.filter.0 = Node::All(vec![path.filter.0.clone(), test.clone()]);
-                path.is_selective = true;
-            }
+            conditions.push((*id, Node::Any(tests.collect())));
+            all_constants.extend(constants);
         }
-        Ok(())
+        Ok(conditions)
     }
 
     /// Selects `sql`, if it has the type of `column` and depends on nothing but the caller.
