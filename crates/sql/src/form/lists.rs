@@ -57,6 +57,11 @@ impl List {
         self.columns[0].values.len()
     }
 
+    /// True if the order of its items means nothing, not even to the order of unsorted rows.
+    pub(super) const fn is_set(&self) -> bool {
+        self.before.is_empty()
+    }
+
     pub(super) fn has_literals(&self) -> bool {
         self.columns.iter().any(|column| column.literal.is_some())
     }
@@ -92,7 +97,8 @@ pub(super) fn find(reader: &Reader<'_>) -> Vec<List> {
 fn comma_list(reader: &Reader<'_>, start: usize) -> Option<List> {
     let text = &reader.text;
     let is_values = text.follows(start, "( values");
-    if !is_values && !text.follows(start, "in (") && !text.follows(start, "any|all ( array [") {
+    let is_in = text.is_keyword(start.wrapping_sub(2), "in (");
+    if !is_values && !is_in && !text.follows(start, "any|all ( array [") {
         return None;
     }
     let mut range = start..text.level_end(start);

@@ -35,6 +35,9 @@ use crate::window::SUBQUERY_VALUES_MAX;
 /// The items of one list. The database converts some of them for us, as it would a subquery's.
 const LIST_LEN_MAX: usize = SUBQUERY_VALUES_MAX;
 
+/// Longer sets of integers are sorted, because a handle holds them as their differences.
+const UNSORTED_LEN_MAX: usize = 500;
+
 /// A statement without its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Form {
@@ -145,6 +148,8 @@ struct Builder<'a> {
     form: Form,
     edits: Vec<(Range<usize>, String)>,
     lists: BTreeMap<ListKey, usize>,
+    /// The numbers of the lists whose order matters.
+    ordered: BTreeSet<usize>,
 }
 
 impl<'a> Builder<'a> {
@@ -160,6 +165,7 @@ impl<'a> Builder<'a> {
             },
             edits: Vec::new(),
             lists: BTreeMap::new(),
+            ordered: BTreeSet::new(),
         };
         let mut kept = reader.placeholders.clone();
         kept.retain(|position, _| !lists.iter().any(|list| list.range.contains(position)));
@@ -191,6 +197,7 @@ impl<'a> Builder<'a> {
     fn add_list(&mut self, list: &List) {
         let fields = list.columns.iter().map(|column| {
             let number = self.add_column(list.syntax, column);
+            self.ordered.extend((!list.is_set()).then_some(number));
             format!("{}${number}{}", column.before, column.after)
         });
         let fields = Vec::from_iter(fields).join(", ");
@@ -224,6 +231,18 @@ impl<'a> Builder<'a> {
         self.form.params.len()
     }
 
+    fn sort_long_sets(&mut self) {
+        for (index, substitution) in self.form.substitutions.iter().enumerate() {
+            if let Json::Array(values) = &mut self.form.params[index]
+                && substitution.is_list()
+                && values.len() > UNSORTED_LEN_MAX
+                && !self.ordered.contains(&(index + 1))
+            {
+                values.sort_by_key(Json::as_i64);
+            }
+        }
+    }
+
     fn finish(mut self, original: &str) -> Result<Form, String> {
         let mut substitutions = self.form.substitutions.iter();
         if substitutions.all(|substitution| *substitution == Substitution::default()) {
@@ -235,6 +254,7 @@ impl<'a> Builder<'a> {
                 return Ok(self.form);
             }
         }
+        self.sort_long_sets();
         let mut text = self.reader.text.clone();
         let edits = self.edits.into_iter();
         let edits = edits.map(|(range, sql)| text.edit(range, &sql));

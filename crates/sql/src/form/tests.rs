@@ -148,6 +148,16 @@ fn comments_and_zeros_do_not_divide_a_form() {
 }
 
 #[test]
+fn a_long_list_is_sorted_unless_its_items_are_rows() {
+    let numbers = (0..=UNSORTED_LEN_MAX).rev();
+    let set = Vec::from_iter(numbers.clone().map(|number| number.to_string())).join(", ");
+    let rows = Vec::from_iter(numbers.map(|number| format!("({number}, 1)"))).join(", ");
+    let sql = format!("a where b in ({set}) and (c, d) in ({rows})");
+    let params = form(&sql, &json!([]), Dialect::Sqlite).params;
+    assert_eq!(json!([params[0][0], params[1][0]]), json!([0, 500]));
+}
+
+#[test]
 fn a_list_has_a_limit() {
     let sql = |len| format!("a where b in ({})", vec!["1"; len].join(","));
     assert!(Form::of(&sql(LIST_LEN_MAX), &[], Dialect::Sqlite).is_ok());
@@ -190,6 +200,7 @@ const TOKENS: &[&str] = &[
     "a in ($1)",
     "(a = 1 or a = 2)",
     "distinct on (",
+    "a.in (1)",
     "array",
 ];
 
