@@ -19,9 +19,11 @@
 //! `testdata/costs.txt` says, for each query.
 //!
 //! `schedule` generates the steps, `run` executes them, `database` has the transactions and the
-//! stream, `subscriber` applies frames, and `workload` has the tables and queries.
+//! stream, `subscriber` applies frames, `workload` has the tables and queries, and `posted`
+//! writes their values into their SQL.
 
 mod database;
+mod posted;
 mod run;
 mod schedule;
 mod subscriber;
@@ -75,6 +77,18 @@ fn stored_schedules_pass() {
         let schedule = Schedule::parse(&fs::read_to_string(&path).unwrap());
         if let Err(failure) = run(&schedule, &mut sqlite, &mut Costs::new()) {
             panic!("{}: {failure}", path.display());
+        }
+    }
+}
+
+#[test]
+fn results_that_outlast_a_migration_stay_equal_to_their_sql() {
+    let mut sqlite = Sqlite::new();
+    let mut failure = |schedule: &Schedule| run(schedule, &mut sqlite, &mut Costs::new()).err();
+    for schedule in (0..FIXED_SEEDS / 10).map(Schedule::with_migrations) {
+        if let Some(message) = failure(&schedule) {
+            let shortest = schedule.shrink(|shorter| failure(shorter).is_some());
+            panic!("{message}\n{shortest}");
         }
     }
 }

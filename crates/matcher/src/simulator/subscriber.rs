@@ -13,6 +13,7 @@ use source::{Batch, Code, ReadStatus, Reader, Since};
 use wire::{Cursor, GapReason};
 
 use super::database::{Database, Sqlite, from_json};
+use super::posted;
 use super::workload::PLANNED;
 use crate::{Caller, Matcher, Observer, OutputGuard, OutputReader, Query, resume_id};
 
@@ -76,7 +77,11 @@ impl Subscriber {
 
     pub(super) fn join(&mut self, matcher: &mut Matcher, observer: Arc<dyn Observer>) {
         let claims = Claims::new(Map::from_iter([("sub".into(), json!(self.user))]), None);
-        let params = Map::from_iter([("n".into(), json!(self.param))]);
+        let params = if self.query.is_posted() {
+            posted::params(&PLANNED[&*self.query.name].truth, self.param)
+        } else {
+            Map::from_iter([("n".into(), json!(self.param))])
+        };
         let inputs = self.query.plan.inputs.bind(&claims, &params).unwrap();
         let id = resume_id(&self.query.name, &inputs);
         let acquired = matcher.acquire(&self.query, inputs, id, Caller::of(&claims), || observer);
@@ -211,6 +216,8 @@ impl Subscriber {
             query, param, user, ..
         } = self;
         let sql = &PLANNED[&*query.name].truth;
+        let text = query.is_posted().then(|| posted::text(sql, *param));
+        let sql = text.as_ref().unwrap_or(sql);
         let params = [*param, *user].map(|number| Value::Int(number.into()));
         let expected = truth.sqlite.select(truth.database.state(seq), sql, &params);
         // A snapshot of Postgres can have commit 12 without commit 11. If 11 affects the result,

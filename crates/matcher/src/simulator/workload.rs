@@ -9,6 +9,7 @@ use fastrand::Rng;
 use serde_json::{Value as Json, json};
 use sql::{Options, Planner};
 
+use super::posted;
 use crate::{Limits, Query, QueryKind};
 
 pub(super) const SCHEMA: &str = "
@@ -190,6 +191,20 @@ pub(super) struct Planned {
     pub(super) truth: String,
 }
 
+impl Planned {
+    pub(super) fn new(query: Query, truth: String) -> Self {
+        let clustered = Query {
+            generation: "1".to_owned().into(),
+            ..query.clone()
+        };
+        Self {
+            query: query.into(),
+            clustered: clustered.into(),
+            truth,
+        }
+    }
+}
+
 /// The queries by name.
 pub(super) static PLANNED: LazyLock<BTreeMap<&str, Planned>> = LazyLock::new(|| {
     let planned = |((name, policy, sql), query): (&(&'static str, &str, &str), Query)| {
@@ -202,22 +217,13 @@ pub(super) static PLANNED: LazyLock<BTreeMap<&str, Planned>> = LazyLock::new(|| 
             "{name}"
         );
         let condition = format!("and ({})", policy.replace("claims.sub", ":sub"));
-        let clustered = Query {
-            generation: "1".to_owned().into(),
-            ..query.clone()
-        };
-        let planned = Planned {
-            query: query.into(),
-            clustered: clustered.into(),
-            truth: sql.replace("/*policy*/", &condition),
-        };
-        (*name, planned)
+        let truth = sql.replace("/*policy*/", &condition);
+        (*name, Planned::new(query, truth))
     };
-    QUERIES
-        .iter()
-        .zip(plan(SCHEMA, QUERIES))
-        .map(planned)
-        .collect()
+    let declared = plan(SCHEMA, QUERIES);
+    let posted = posted::plan(&declared[0].catalog);
+    let declared = QUERIES.iter().zip(declared).map(planned);
+    declared.chain(posted).collect()
 });
 
 /// The schema that the queries refer to.

@@ -197,6 +197,7 @@ mod tests {
     const SECRET: &str = "the secret of the handle fixture";
     const FORMAT_1: &str = include_str!("../../testdata/handle-1.txt");
     const FORMAT_2: &str = include_str!("../../testdata/handle-2.txt");
+    const FORMAT_3: &str = include_str!("../../testdata/handle-3.txt");
     const WITH_CONNECTION: &str = include_str!("../../testdata/handle-2-connection.txt");
 
     fn contents() -> (Statement, Grant) {
@@ -267,6 +268,22 @@ mod tests {
         assert_eq!(json!(grant.settings), json!({ "app.tenant": "a" }));
         let tables = Digest::new().string(r#""public"."notes""#).finish();
         assert_eq!((grant.tables, grant.format()), (Some(tables), 2));
+    }
+
+    #[test]
+    fn the_third_format_has_a_form_and_its_lists() {
+        let (statement, grant) = HandleKey::new(SECRET).open(FORMAT_3.trim()).unwrap();
+        let sql = "select id from tasks where id in ($1) and title in ($2) and team = $3";
+        assert_eq!(statement.sql, sql);
+        let substitutions = json!([
+            { "list": "comma" },
+            { "literal": "string", "list": "comma" },
+            { "literal": "integer" },
+        ]);
+        assert_eq!(json!(statement.substitutions), substitutions);
+        let ids = Vec::from_iter(1..=5_000);
+        assert_eq!(json!(grant.params), json!([ids, ["a", "b"], 1]));
+        assert_eq!(grant.name.as_deref(), Some("GET /tasks"));
     }
 
     proptest::proptest! {
