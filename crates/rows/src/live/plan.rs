@@ -135,8 +135,10 @@ async fn plan_in_turn(
             last => {
                 let asked = Instant::now();
                 let _turn = turn_to_analyse(shared, last.is_some()).await?;
+                let query = Box::pin(plan(shared, statement, tried.clone())).await;
+                // The deadline is for the stream. The turn and the analysis have their own.
                 deadline += asked.elapsed();
-                Box::pin(plan(shared, statement, tried.clone())).await
+                query
             }
         };
         let is_reloaded = || config.has_changed().unwrap_or(true);
@@ -154,8 +156,10 @@ async fn plan_in_turn(
             Err(failure) => Some(failure),
         };
         // The statement may be written for a migration that our catalog lacks.
-        let guard = shared.lock_capture(deadline).await;
-        let mut guard = guard.map_err(|_| fault::unavailable())?;
+        let Ok(mut guard) = shared.lock_capture(deadline).await else {
+            let failure = failure.filter(|failure| matches!(failure, Failure::Database(_)));
+            return Err(failure.map_or_else(fault::unavailable, Fault::from));
+        };
         match (guard.refresh().await, failure) {
             (Ok(()), Some(failure)) if Arc::ptr_eq(&tried, &guard.catalog()) => {
                 return Err(failure.into());
