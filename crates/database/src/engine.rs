@@ -58,7 +58,11 @@ pub trait Database: Debug + Send + Sync {
     }
 
     /// What the described SELECT reads without row policies, or `None` if the database cannot say.
-    /// Fails with [`Error::Sql`] if the session's role may not run it. Changes nothing.
+    /// Fails with [`Error::Sql`] if the session's role may not run it, and with [`Error::Setup`] if
+    /// the database forbids the question. Changes nothing.
+    ///
+    /// Postgres takes at most 100 parameters here and in [`reads_as`](Self::reads_as), and none of
+    /// a pseudo-type.
     async fn reads(
         &self,
         _: &Session,
