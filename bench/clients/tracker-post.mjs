@@ -3,7 +3,7 @@
  *
  * Reads COUNT boards that nobody has open, after as many to warm up. Prints the median times in
  * milliseconds of Drizzle's own query, of `POST /v1/live` with new parameters, of the same request
- * again, and of the whole `live()` call with new parameters.
+ * again, and of the whole `live()` call with new parameters and again.
  */
 
 import { live } from "./drizzle.mjs";
@@ -35,6 +35,7 @@ for (let project = 1_000; project < 1_000 + 2 * count; project++) {
     await time(() => board(session)),
     await time(() => post(body)),
     await time(() => post(body)),
+    await time(() => live(board(teammate), { url, user: teammate.user })),
     await time(() => live(board(teammate), { url, user: teammate.user })),
   ]);
 }

@@ -61,14 +61,15 @@ impl Joins<'_> {
         trial: &Trial,
         server: &ServerProcess,
         count: u32,
-    ) -> anyhow::Result<[Figure; 3]> {
+    ) -> anyhow::Result<[Figure; 4]> {
         let mut command = Command::from(node.command("tracker-post.mjs"));
         command.env("DATABASE_URL", trial.cluster.url());
         let count = if self.is_quick { 10 } else { count };
         command.args([server.http_url(), count.to_string()]);
         let output = command.kill_on_drop(true).output().await?;
-        let [query, new, open, adapter]: [f64; 4] = serde_json::from_slice(&output.stdout)
-            .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
+        let [query, new, open, adapter, again]: [f64; 5] =
+            serde_json::from_slice(&output.stdout)
+                .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
         let figure = |name, millis| {
             let mut figure = Figure::new(name, "ms", millis);
             figure.floor = Some(query);
@@ -78,6 +79,7 @@ impl Joins<'_> {
             figure("POST, new parameters, p50", new).aim(2.0 * query),
             figure("POST, open result, p50", open).aim(2.0 * query),
             figure("live(), new parameters, p50", adapter),
+            figure("live(), open result, p50", again),
         ])
     }
 }
