@@ -200,8 +200,8 @@ def test_names_are_bounded_and_a_reload_resets_only_changed_queries(app):
     backend = Backend(app)
     start(app)
     for number in range(103):
-        backend.live(f"select id from tasks where team = $1 and id > {number}", 1)
-    backend.live("select id from tasks where team = $1 and id > 0", 2)
+        backend.live(f"select id as id{number} from tasks where team = $1", 1, name="ids")
+    backend.live("select id as id0 from tasks where team = $1", 2)
     for column in ["id", "team"]:
         assert Log(app, where=f"{column} = 2").ids() == [2]
     app.rows("titles?team=1")
@@ -211,6 +211,8 @@ def test_names_are_bounded_and_a_reload_resets_only_changed_queries(app):
     posted = [name for name in counts if re.fullmatch("live:[0-9a-f]{12}", name)]
     assert sorted(counts.pop(name) for name in posted) == [1] * 99 + [2]
     assert counts == {"live:other": 3, "shape:task": 2, "titles": 1, "board": 1}
+    other = stats(app)["live:other"]
+    assert (other["title"], other["normalized_sql"]) == ("other posted queries", None)
 
     backend.reload(CONFIG.replace("select id, title", "select title, id"))
     after = stats(app)
