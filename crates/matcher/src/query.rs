@@ -102,14 +102,20 @@ impl Query {
         Arc::ptr_eq(&self.catalog, catalog) || self.capture().is_unchanged(catalog)
     }
 
-    /// True if its plan and its rows are the same after the migration that has led to `catalog`.
-    pub fn survives(&self, catalog: &Arc<Catalog>) -> bool {
+    /// True if its plan and its rows are the same after the migration that has led to `capture`.
+    ///
+    /// A function, type or grant can matter to a plan that does not record it, as a new overload
+    /// does. So a change to any that is in use counts for every query.
+    pub fn survives(&self, capture: &Capture) -> bool {
         let audit = &self.plan.audit;
-        // Without the database's word, the plan can depend on a function that it does not name.
+        let known = &self.catalog.definitions;
+        let current = &capture.catalog.definitions;
+        let is_same = |name: &String| known.get(name) == current.get(name);
         audit.fallback.is_none()
-            && (audit.is_confirmed || self.catalog.definitions == catalog.definitions)
-            && self.catalog.session == catalog.session
-            && self.fits(catalog)
+            && (audit.is_confirmed || known == current)
+            && capture.names.iter().all(is_same)
+            && self.catalog.session == capture.catalog.session
+            && self.fits(&capture.catalog)
     }
 
     /// Sets [`generation`](Self::generation). The stream of `database` must cover the query.

@@ -96,7 +96,7 @@ async fn plan(shared: &Shared, sink: &StreamSink) -> Result<(Config, Arc<Schema>
         };
         let (catalog, config, stream) = shared.with_capture(deadline(), read).await?;
         let stream = stream.map_err(|_| interrupted())?;
-        let schema = shared.plan(catalog, &config).await?;
+        let schema = shared.plan(catalog, &config, Some(&*stream.schema)).await?;
         let mut guard = shared.lock_capture(deadline()).await?;
         let covered = match guard.refresh().await {
             Ok(()) if reloads.has_changed().unwrap_or(true) => continue,

@@ -46,7 +46,7 @@ impl Resumed {
 
 /// True if the results of `query` stay valid in a stream that resumes with `capture`.
 fn continues(capture: &Capture, query: &Query) -> bool {
-    query.survives(&capture.catalog) && covers(capture, &query.capture())
+    query.survives(capture) && covers(capture, &query.capture())
 }
 
 impl Plans {

@@ -115,7 +115,7 @@ async fn prepare(
 ) -> Result<Stream, ReloadError> {
     let running = shared.stream().map_err(|_| interrupted())?;
     guard.refresh().await?;
-    let schema = shared.plan(guard.catalog(), config).await?;
+    let schema = shared.plan(guard.catalog(), config, None).await?;
     let mut problems = schema.problems.clone();
     problems.retain(|problem| !running.schema.problems.contains(problem));
     if !problems.is_empty() {

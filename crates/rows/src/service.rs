@@ -312,7 +312,7 @@ impl Rows {
             // With the same IDs, the plans of posted statements on unchanged tables stay valid.
             catalog = catalog.with_ids_of(&previous.catalog);
         }
-        let mut schema = shared.plan(catalog.into(), config).await?;
+        let mut schema = shared.plan(catalog.into(), config, None).await?;
         // In SQLite, a write to a table without triggers does not advance the position. A posted
         // result would then seem to include it while it waits for its new plan.
         if let Some(previous) = &*covered
@@ -362,7 +362,8 @@ impl Rows {
         let count_locked = || async {
             let catalog = database.catalog().await?;
             let catalog = catalog.with_ids_of(&schema.capture.catalog).into();
-            let planned = Schema::plan(database, catalog, config, &self.0.limits, None);
+            let earlier = Some(schema);
+            let planned = Schema::plan(database, catalog, config, &self.0.limits, None, earlier);
             Ok::<_, Error>(planned.await?.locked)
         };
         if schema.locked > 0 {

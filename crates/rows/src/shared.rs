@@ -147,6 +147,7 @@ impl Shared {
         &self,
         catalog: Arc<Catalog>,
         config: &Config,
+        earlier: Option<&Schema>,
     ) -> Result<Schema, Error> {
         Schema::plan(
             &*self.database,
@@ -154,6 +155,7 @@ impl Shared {
             config,
             &self.limits,
             Some(&self.pins),
+            earlier,
         )
         .await
     }

@@ -40,22 +40,24 @@ impl Schema {
     }
 
     /// Like [`load`](Self::load), but leaves out the declarations that use a locked table.
-    pub(crate) async fn load_unlocked(
+    async fn load_unlocked(
         database: &dyn Database,
         config: &Config,
         limits: &Limits,
     ) -> Result<Self, Error> {
         let catalog = database.catalog().await?.into();
-        Self::plan(database, catalog, config, limits, None).await
+        Self::plan(database, catalog, config, limits, None, None).await
     }
 
-    /// Like [`load_unlocked`](Self::load_unlocked), with a catalog that was already read.
+    /// Like [`load_unlocked`](Self::load_unlocked), with a catalog that was already read. It
+    /// reuses the plans that survive in `earlier`, which must have the same `config`.
     pub(crate) async fn plan(
         database: &dyn Database,
         catalog: Arc<Catalog>,
         config: &Config,
         limits: &Limits,
         pins: Option<&Pins>,
+        earlier: Option<&Self>,
     ) -> Result<Self, Error> {
         let warnings = tables::warnings(&config.live_tables, &catalog);
         let capture = Capture {
@@ -84,6 +86,7 @@ impl Schema {
             config,
             limits,
             pins,
+            earlier,
         };
         for (name, spec) in &config.entities {
             let result = loader.entity(name, spec).await;
@@ -125,6 +128,7 @@ struct Loader<'a> {
     config: &'a Config,
     limits: &'a Limits,
     pins: Option<&'a Pins>,
+    earlier: Option<&'a Schema>,
 }
 
 impl Loader<'_> {
@@ -213,18 +217,17 @@ impl Loader<'_> {
             role: spec.row_security.as_deref(),
             ..Options::default()
         };
-        let plan = planner
-            .with(options)
-            .query(
-                &spec.sql,
-                policy(
-                    spec.policy
-                        .as_deref()
-                        .or_else(|| options.role.map(default_policy)),
-                )?,
-                spec.key.as_deref(),
-            )
-            .await?;
+        let default = || options.role.map(default_policy);
+        let policy = policy(spec.policy.as_deref().or_else(default))?;
+        let plan = match self.earlier.and_then(|schema| schema.queries.get(name)) {
+            Some(earlier) if earlier.survives(&self.schema.capture) => earlier.plan.clone(),
+            _ => {
+                let planner = planner.with(options);
+                planner
+                    .query(&spec.sql, policy, spec.key.as_deref())
+                    .await?
+            }
+        };
         let record_type = plan
             .record_table
             .map_or_else(|| format!("query:{name}"), |it| self.schema.entity(it));
