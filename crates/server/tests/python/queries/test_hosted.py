@@ -201,8 +201,18 @@ def test_the_last_slot_and_sender_are_kept_through_migrations(small_app):
     assert app.select("select slot_name from pg_replication_slots") == slot
     assert "exhausted" not in app.doctor()[1]
 
-    # The slot lacks the earlier changes of a table that was not published, so it is replaced.
-    app.sql(f"begin; drop table notes; {SCHEMA}; commit")
+    app.migrate(f"begin; drop table notes; {SCHEMA}; commit")
+    assert client.settle() == [app.select(NOTES)]
+    assert app.select("select slot_name from pg_replication_slots") == slot
+
+    # The slot lacks the changes of a table while it was not published, so it is replaced. The
+    # function has a name in use, which makes this a schema change.
+    app.sql("""
+        begin;
+        alter publication tidings drop table notes;
+        create function notes() returns integer return 1;
+        commit;
+    """)
     wait_for(lambda: app.select("select slot_name from pg_replication_slots") not in ([], slot))
     migrate_and_compare(app, client)
 
