@@ -18,8 +18,8 @@ use super::{ListKey, ListSyntax};
 use crate::posted::ParamClass;
 use crate::text::Text;
 
-/// Drivers cast each integer to the narrowest of these. Postgres converts a list to its widest.
-const INTEGER_TYPES: [&str; 3] = ["smallint", "integer", "bigint"];
+/// Drivers cast each number to the narrowest of these. Postgres converts a list to its widest.
+const NUMBER_TYPES: [&str; 4] = ["smallint", "integer", "bigint", "numeric"];
 
 /// A whole real below this has at most 15 digits, which every parser reads exactly.
 const WHOLE_REAL_MAX: f64 = 1e15;
@@ -191,22 +191,23 @@ fn columns(reader: &Reader<'_>, items: &[Vec<Range<usize>>]) -> Option<Vec<ListC
 
 fn column(reader: &Reader<'_>, fields: Vec<Field>) -> Option<ListColumn> {
     let text = &reader.text;
-    let integer_width = |position: usize| {
-        let width = INTEGER_TYPES
-            .iter()
-            .position(|name| text.is(position, name));
-        width.filter(|_| text.follows(position, "::"))
+    let number_width = |position: usize| {
+        let width = NUMBER_TYPES.iter().position(|name| text.is(position, name));
+        let is_param_type = reader.placeholders.contains_key(&position.wrapping_sub(2))
+            && text.follows(position, "::")
+            && !text.is(position + 1, "(");
+        width.filter(|_| is_param_type)
     };
     let shape = |field: &Field| {
-        let spelling = |position| match integer_width(position) {
-            Some(_) => INTEGER_TYPES[0],
+        let spelling = |position| match number_width(position) {
+            Some(_) => NUMBER_TYPES[0],
             None => &*text.lexemes[position].spelling,
         };
         [&field.before, &field.after].map(|range| Vec::from_iter(range.clone().map(spelling)))
     };
     let widest = fields
         .iter()
-        .max_by_key(|field| field.after.clone().filter_map(integer_width).max())?;
+        .max_by_key(|field| field.after.clone().filter_map(number_width).max())?;
     let common_shape = shape(widest);
     if fields.iter().any(|field| shape(field) != common_shape) {
         return None;
@@ -251,6 +252,9 @@ fn common_type(reader: &Reader<'_>, values: &[Value]) -> Option<(ParamClass, Opt
             (_, ParamClass::Real) if has_dynamic_types && !is_exact => None,
             (ParamClass::Null, class) | (class, ParamClass::Null) => Some(class),
             (_, class) if class == common => Some(class),
+            (ParamClass::Integer | ParamClass::Real, ParamClass::Integer | ParamClass::Real) => {
+                Some(ParamClass::Real)
+            }
             _ => (!has_dynamic_types).then_some(ParamClass::Text),
         }
     })?;

@@ -238,7 +238,7 @@ impl<'a> Builder<'a> {
                 && values.len() > UNSORTED_LEN_MAX
                 && !self.ordered.contains(&(index + 1))
             {
-                values.sort_by_key(Json::as_i64);
+                values.sort_by_key(|value| value.as_i64().or_else(|| Some(value.as_f64()? as i64)));
             }
         }
     }

@@ -103,6 +103,12 @@ fn a_list_has_the_widest_type_of_its_integers() {
 }
 
 #[test]
+fn a_list_of_whole_reals_can_contain_zero() {
+    let form = form("a where b in (?, ?)", &json!([0.0, 7.0]), Dialect::Sqlite);
+    assert_eq!(form.classes, [ParamClass::Real]);
+}
+
+#[test]
 fn what_decides_the_meaning_of_a_statement_stays() {
     for (sql, params) in [
         (
