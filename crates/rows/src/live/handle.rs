@@ -189,6 +189,7 @@ impl fmt::Debug for HandleKey {
 #[cfg(test)]
 mod tests {
     use database::identity::Digest;
+    use proptest::prelude::*;
     use proptest::sample::Index;
     use serde_json::{from_value, json};
 
@@ -286,13 +287,17 @@ mod tests {
         assert_eq!(grant.name.as_deref(), Some("GET /tasks"));
     }
 
-    proptest::proptest! {
+    proptest! {
         #[test]
         fn only_an_intact_handle_opens(
             place: Index,
             byte: u8,
             real in -1e30..1e30,
-            list: Vec<i64>,
+            list in prop_oneof![
+                any::<Vec<i64>>().prop_map(Json::from),
+                any::<Vec<i32>>().prop_map(|list| list.into_iter().map(f64::from).collect()),
+                any::<Vec<String>>().prop_map(Json::from),
+            ],
             has_list: bool,
         ) {
             let key = HandleKey::new(SECRET);

@@ -16,38 +16,54 @@ const PART_BYTES_MAX: u64 = 512 << 10;
 
 /// The values of one list.
 #[derive(Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(rename_all = "snake_case")]
 pub(super) enum PackedList {
     /// Each integer less the one before it. IDs that are near each other then take a few bits.
     Differences(Vec<i64>),
+    /// The same for whole reals, which is how some of SQLite's drivers bind IDs.
+    RealDifferences(Vec<i64>),
     Values(Json),
 }
 
 impl From<Json> for PackedList {
     fn from(list: Json) -> Self {
-        let mut previous = 0;
-        let difference = |value: &Json| {
-            let integer = value.as_i64()?;
-            Some(integer.wrapping_sub(std::mem::replace(&mut previous, integer)))
+        let whole_real = |value: &Json| {
+            let integer = value.as_f64()? as i64;
+            (value.is_f64() && *value == integer as f64).then_some(integer)
         };
-        let values = list.as_array();
-        let differences = values.and_then(|values| values.iter().map(difference).collect());
-        differences.map_or(Self::Values(list), Self::Differences)
+        let integers = differences(&list, Json::as_i64).map(Self::Differences);
+        integers
+            .or_else(|| differences(&list, whole_real).map(Self::RealDifferences))
+            .unwrap_or(Self::Values(list))
     }
 }
 
 impl From<PackedList> for Json {
     fn from(list: PackedList) -> Self {
-        let mut sum = 0_i64;
-        let add = |difference| {
-            sum = sum.wrapping_add(difference);
-            sum
-        };
         match list {
-            PackedList::Differences(differences) => differences.into_iter().map(add).collect(),
+            PackedList::Differences(differences) => sums(differences).collect(),
+            PackedList::RealDifferences(differences) => {
+                sums(differences).map(|sum| sum as f64).collect()
+            }
             PackedList::Values(values) => values,
         }
     }
+}
+
+fn differences(list: &Json, to_integer: impl Fn(&Json) -> Option<i64>) -> Option<Vec<i64>> {
+    let mut previous = 0;
+    let difference = |value: &Json| {
+        let integer = to_integer(value)?;
+        Some(integer.wrapping_sub(std::mem::replace(&mut previous, integer)))
+    };
+    list.as_array()?.iter().map(difference).collect()
+}
+
+fn sums(differences: Vec<i64>) -> impl Iterator<Item = i64> {
+    differences.into_iter().scan(0_i64, |sum, difference| {
+        *sum = sum.wrapping_add(difference);
+        Some(*sum)
+    })
 }
 
 /// Appends the compressed JSON of `value`.
