@@ -190,6 +190,7 @@ impl Matcher {
 
     /// Applies the next commit of the stream, which arrived at `now`.
     pub fn commit(&mut self, commit: Commit, now: Instant) {
+        self.index.digests.record(&commit);
         let touched = self.route(&commit);
         let is_grouped = touched.len() > 1;
         let mut changed = Vec::new();
@@ -350,7 +351,7 @@ impl Matcher {
                     continue;
                 };
                 let was_untouched = instance.effect == Effect::None;
-                instance.apply(change, &mut self.index);
+                instance.apply(change, commit.seq, &mut self.index);
                 touched.extend((was_untouched && instance.effect != Effect::None).then_some(id));
             }
         }

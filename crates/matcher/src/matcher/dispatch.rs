@@ -81,6 +81,7 @@ impl Matcher {
                 lane.clone(),
                 reads,
                 to_restore,
+                self.index.digests.prune(&self.index.terms),
             );
             return Some((lane, Work::Round(round)));
         }

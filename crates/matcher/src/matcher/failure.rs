@@ -171,7 +171,7 @@ impl Matcher {
 }
 
 /// True if `error` concerns the database or a table, rather than one result.
-const fn is_outage(error: &Error) -> bool {
+pub(super) const fn is_outage(error: &Error) -> bool {
     matches!(
         error,
         Error::Unavailable(_) | Error::StorageFull(_) | Error::SchemaChanged | Error::Locked

@@ -188,18 +188,18 @@ impl Instance {
         self.contents = is_needed.then_some(contents);
     }
 
-    /// Applies one change of the current commit.
-    pub(super) fn apply(&mut self, change: &Change, index: &mut Index) {
+    /// Applies one change of the current commit, which has the position `seq`.
+    pub(super) fn apply(&mut self, change: &Change, seq: u64, index: &mut Index) {
         let before = self.effect;
-        self.update_effect(change, index);
+        self.update_effect(change, seq, index);
         if self.effect != before {
             self.effect_table = change.table;
         }
     }
 
-    fn update_effect(&mut self, change: &Change, index: &mut Index) {
+    fn update_effect(&mut self, change: &Change, seq: u64, index: &mut Index) {
         if let Some(contents) = &mut self.contents {
-            contents.read_set.apply(change);
+            contents.read_set.apply(change, seq, Some(&index.digests));
             contents.read_set.register(self.output.id, index);
             if !contents.read_set.is_clean() {
                 self.effect = Effect::Stale;
@@ -266,7 +266,7 @@ impl Instance {
             self.invalidate(table);
         }
         for change in &commit.changes {
-            self.apply(change, index);
+            self.apply(change, commit.seq, index);
         }
         self.settle(limits, index)
     }

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 use database::identity::Digest;
 use database::{Error, Visibility};
 
+use super::failure::is_outage;
 use super::instance::{Effect, OUTDATED_VERDICTS_MAX};
 use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
 use crate::observer::{Event, Role};
 use crate::results::output::Loaded;
 use crate::results::record::Record;
-use crate::routing::Id;
+use crate::routing::{Id, Listing};
 use crate::scheduling::{Logged, Purpose, Read, Round, Tracing};
 
 /// Under constant writes, a result pauses for as long as its read took, and at least this long.
@@ -54,6 +55,8 @@ impl Matcher {
             }
             Err(_) => {}
         }
+        let has_listing_failed = self.finish_listings(round.listings, outcome, &commits);
+        let is_culprit = count == 1 && !has_listing_failed;
         for mut read in round.reads {
             let id = read.id;
             match (read.error.take(), outcome) {
@@ -61,7 +64,7 @@ impl Matcher {
                 _ if !self.instances.contains_key(&id) => {
                     read.contents.read_set.unregister(id, &mut self.index)
                 }
-                (_, Err(error)) => self.read_failed(read, error, count == 1, now),
+                (_, Err(error)) => self.read_failed(read, error, is_culprit, now),
                 (Some(error), _) => self.read_failed(read, &error, true, now),
                 (None, Ok((visibility, duration))) => {
                     let duration = *duration / count as u32;
@@ -73,6 +76,33 @@ impl Matcher {
                 }
             }
         }
+    }
+
+    /// Stores the digests that a round has listed. Returns true if listing them has failed it.
+    fn finish_listings(
+        &mut self,
+        listings: Vec<Listing>,
+        outcome: &Result<(Visibility, Duration), Error>,
+        commits: &[Logged],
+    ) -> bool {
+        let head = self.position();
+        let mut has_failed = false;
+        for listing in listings {
+            match outcome {
+                Ok((visibility, _)) => {
+                    let commits = commits.iter().map(|logged| &*logged.commit);
+                    let later = commits.filter(|next| !visibility.includes(next.seq, next.xid));
+                    let later = Vec::from_iter(later);
+                    self.index.digests.load(listing, &later, head);
+                }
+                Err(error) if is_outage(error) => {}
+                Err(_) => {
+                    self.index.digests.give_up(&listing);
+                    has_failed = true;
+                }
+            }
+        }
+        has_failed
     }
 
     /// Sends an instance's own rows to its subscribers or, if given, `records`.

@@ -10,6 +10,8 @@ use std::sync::LazyLock;
 use database::{Change, TableId, Value};
 use sql::{Bindings, Predicate};
 
+use super::digests::Digests;
+
 /// Identifies an instance. Never reused.
 pub type Id = u64;
 
@@ -24,6 +26,8 @@ pub(crate) enum Term<'a> {
     Removed(TableId),
     /// A new row with this value in this column.
     Value(TableId, usize, &'a Value),
+    /// The shared digests of these columns, in this revision of the table.
+    Digests(TableId, &'a str, &'a [usize]),
 }
 
 impl Term<'_> {
@@ -102,6 +106,10 @@ impl Postings {
             .is_some_and(|it| *it == id || self.others.contains(&(hash, id)))
     }
 
+    pub(super) fn has_any(&self, hash: u64) -> bool {
+        self.first.contains_key(&hash)
+    }
+
     fn get(&self, hash: u64) -> impl Iterator<Item = Id> {
         let first = self.first.get(&hash).into_iter();
         first.flat_map(move |first| [*first].into_iter().chain(self.others(hash)))
@@ -119,6 +127,7 @@ pub(crate) struct Index {
     pub(crate) terms: Postings,
     /// The keys of the rows in windows.
     pub(crate) held: Postings,
+    pub(crate) digests: Digests,
     /// The keys and join values of read sets.
     pub(super) read_sets: Postings,
     /// The columns of those keys.

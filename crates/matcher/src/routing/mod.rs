@@ -28,12 +28,14 @@
 //! The [`Index`] has the keys and values of all read sets, so a change visits no other result.
 
 mod choice;
+mod digests;
 mod index;
 mod join;
 mod read_set;
 mod store;
 mod tracer;
 
+pub(crate) use self::digests::Listing;
 pub use self::index::Id;
 pub(crate) use self::index::{Index, Term};
 pub(crate) use self::read_set::ReadSet;

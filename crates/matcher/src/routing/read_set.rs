@@ -5,9 +5,12 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use database::{Change, Commit, Row, Value};
-use sql::{Bindings, Link, Partitioning, Predicate, Reach, ReadPlan, can_look_up};
+use sql::{
+    Bindings, Link, Partitioning, Path, Predicate, Reach, ReadPlan, Selectivity, can_look_up,
+};
 
 use super::choice::Choice;
+use super::digests::{Digests, Listing};
 use super::index::{Id, Index, Term, hash, hasher, tuple_term};
 use super::join::{Join, joins};
 use super::store::{Entry, PartitionId, Role, Store, WHOLE};
@@ -49,6 +52,8 @@ pub(crate) struct ReadSet {
     pub(super) dirty: BTreeSet<Row>,
     /// How often a partition was made dirty since the last read.
     pub(super) marks: usize,
+    /// The last commit of which a snapshot has included only a part.
+    partial_seq: u64,
 }
 
 impl ReadSet {
@@ -71,6 +76,7 @@ impl ReadSet {
             extent: Extent::ReadSet,
             dirty: BTreeSet::new(),
             marks: 0,
+            partial_seq: 0,
         }
     }
 
@@ -91,6 +97,12 @@ impl ReadSet {
     /// Notes that its tables changed in an unknown way.
     pub(crate) const fn invalidate(&mut self) {
         self.extent = Extent::ReadSet;
+    }
+
+    /// Notes that its snapshot has rows which the commit `seq` has changed again, perhaps back.
+    pub(crate) const fn invalidate_within(&mut self, seq: u64) {
+        self.partial_seq = seq;
+        self.invalidate();
     }
 
     /// Like [`invalidate`](Self::invalidate), and tries again to trace what was too large.
@@ -124,13 +136,22 @@ impl ReadSet {
             self.invalidate();
         }
         for change in &commit.changes {
-            self.apply(change);
+            self.apply(change, commit.seq, None);
         }
     }
 
-    pub(crate) fn apply(&mut self, change: &Change) {
+    /// Applies a change of the commit `seq`, which `digests` must have recorded.
+    pub(crate) fn apply(&mut self, change: &Change, seq: u64, digests: Option<&Digests>) {
+        let digests = digests.filter(|_| seq > self.partial_seq);
         for index in 0..self.plan.reaches.len() {
             if self.plan.reaches[index].id != change.table || self.extent == Extent::ReadSet {
+                continue;
+            }
+            let is_unchanged = |(digests, row): (&Digests, &Row)| {
+                self.shares_digests(index)
+                    && digests.is_unchanged(&self.plan.reaches[index], row, seq)
+            };
+            if digests.zip(change.row.as_ref()).is_some_and(is_unchanged) {
                 continue;
             }
             if self.is_traced[index] {
@@ -155,7 +176,36 @@ impl ReadSet {
                 }
             }
         }
+        let shared = (0..self.plan.reaches.len()).filter(|reach| self.shares_digests(*reach));
+        terms.extend(shared.map(|reach| index.digests.add(&self.plan.reaches[reach])));
         terms
+    }
+
+    /// The listings that give the digests which it shares with other results.
+    pub(crate) fn listings(&self) -> impl Iterator<Item = Listing> {
+        let shared = (0..self.plan.reaches.len()).filter(|reach| self.shares_digests(*reach));
+        shared.map(|reach| Listing {
+            plan: self.plan.clone(),
+            reach,
+            rows: Vec::new(),
+        })
+    }
+
+    /// True if the reach `index` is not narrowed, the store lacks its rows, and its columns are
+    /// known.
+    fn shares_digests(&self, index: usize) -> bool {
+        let reach = &self.plan.reaches[index];
+        let is_wide = |path: &Path| {
+            path.selectivity <= Selectivity::Shared && self.usable(path.link.as_ref()).is_none()
+        };
+        let lists_only_shown = self.plan.select.input_count() > 0
+            && self
+                .anchored_at(index)
+                .is_some_and(|plan| plan.is_display_only);
+        (!self.is_traced[index] || lists_only_shown)
+            && !reach.uses_unlisted_columns
+            && !reach.table.key.is_empty()
+            && reach.paths.iter().any(is_wide)
     }
 
     /// Registers its current keys and join values for the instance `id`.

@@ -12,17 +12,17 @@
 //!
 //! The board is then published at 12, and queued again for issue 9.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use database::{Change, Commit, ResumeId, Row, Session, Statement, Visibility};
 
-use super::read::Read;
+use super::read::{Read, Tracing};
 use crate::limits::Limits;
 use crate::query::Query;
 use crate::results::history::History;
-use crate::routing::Id;
+use crate::routing::{Id, Listing};
 
 /// The reads that share one connection and one snapshot.
 #[derive(Debug)]
@@ -37,6 +37,10 @@ pub struct Round {
     pub restored: Vec<(Id, (History, u64))>,
     /// How long its statements have run, including one that failed.
     pub elapsed: Duration,
+    /// The last step of a round with one read.
+    pub(crate) listings: Vec<Listing>,
+    /// The listings that are not needed, until that step has begun.
+    listed: Option<BTreeSet<u64>>,
     /// The number of statements that each read has in the current step.
     counts: Vec<usize>,
 }
@@ -47,6 +51,7 @@ impl Round {
         lane: Arc<str>,
         reads: Vec<Read>,
         to_restore: Vec<(Id, ResumeId)>,
+        listed: BTreeSet<u64>,
     ) -> Self {
         Self {
             number,
@@ -55,6 +60,8 @@ impl Round {
             to_restore,
             restored: Vec::new(),
             elapsed: Duration::ZERO,
+            listings: Vec::new(),
+            listed: Some(listed),
             counts: Vec::new(),
         }
     }
@@ -77,7 +84,7 @@ impl Round {
                 {
                     // SQLite reports the net effect of several transactions, and the snapshot lies
                     // between two of them. It can have rows that no change shows.
-                    read_set.invalidate();
+                    read_set.invalidate_within(commit.seq);
                 }
             }
             read.start();
@@ -93,12 +100,27 @@ impl Round {
             self.counts.push(statements.len());
             all.extend(std::iter::repeat(read.session()).zip(statements));
         }
+        if all.is_empty()
+            && let [read] = &self.reads[..]
+            && read.error.is_none()
+            && read.contents.tracing == Tracing::On
+            && let Some(mut listed) = self.listed.take()
+        {
+            let listings = read.contents.read_set.listings();
+            let needed = listings.filter(|listing| listed.insert(listing.id()));
+            self.listings = needed.collect();
+            let statements = self.listings.iter().map(Listing::statement);
+            all.extend(statements.map(|statement| (None, statement)));
+        }
         all
     }
 
     /// Takes the rows of those statements.
     pub fn advance(&mut self, results: Vec<Vec<Row>>, limits: &Limits) {
         let mut results = results.into_iter();
+        for (listing, rows) in self.listings.iter_mut().zip(results.by_ref()) {
+            listing.rows = rows;
+        }
         for (read, count) in self.reads.iter_mut().zip(&self.counts) {
             let query = read.query.clone();
             read.advance(
