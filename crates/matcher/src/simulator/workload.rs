@@ -111,6 +111,41 @@ pub(super) const QUERIES: &[(&str, &str, &str)] = &[
         on u.id = i.assignee and i.project = :n order by u.id, i.id"),
     ("kept_both", EVERYONE, "select u.id, i.id issue from users u full join issues i
         on u.id = i.assignee and i.project = :n order by u.id, i.id limit 4"),
+    ("match_required", EVERYONE, "select i.id, c.id comment from issues i left join comments c
+        on c.issue = i.id where c.user = :n order by i.id, c.id"),
+    ("match_optional", EVERYONE, "select i.id, c.id comment from issues i full join comments c
+        on c.issue = i.id and i.rank > 2 where c.user = :n order by i.id, c.id"),
+    // Conditions on two tables, of which either can be the narrower.
+    ("both_page", EVERYONE, "select i.id, p.team from issues i join projects p on p.id = i.project
+        where p.team = :n and i.assignee = :n order by i.rank, i.id limit 2"),
+    ("both_displayed", EVERYONE, "select i.id, u.name from issues i join projects p
+        on p.id = i.project left join users u on u.id = i.parent
+        where p.team = :n and i.assignee in (1, :n) order by i.id desc limit 2"),
+    ("both_total", EVERYONE, "select count(*) n from issues i join comments c on c.issue = i.id
+        where i.project = :n and c.user = :n"),
+    ("both_literals", EVERYONE, "select i.id from issues i join members m on m.team = i.project
+        where m.user = 1 and i.label = 'a' order by i.rank, i.id limit 2"),
+    // OR across joins.
+    ("or_outer", EVERYONE, "select distinct i.id from issues i left join comments c
+        on c.issue = i.id where i.assignee = :n or c.user = :n order by i.id"),
+    ("or_chain", EVERYONE, "select i.id, m.user from issues i left join projects p
+        on p.id = i.project left join members m on m.team = p.team
+        where i.assignee = :n or m.user = :n order by i.id, m.user limit 3"),
+    ("or_public", EVERYONE, "select i.id, m.user from issues i join projects p on p.id = i.project
+        left join members m on m.team = p.id where p.team > 2 or m.user = :n order by 1, 2"),
+    ("or_matched", EVERYONE, "select i.id from issues i left join members m on m.team = i.project
+        and m.user = :n where i.assignee = :n or m.team is not null order by i.rank, i.id limit 3"),
+    ("or_unmatched", EVERYONE, "select i.id, c.id comment from issues i left join comments c
+        on c.issue = i.id where c.user = :n or i.assignee = :n and c.id is null order by 1, 2"),
+    // Joins by a computed value.
+    ("coalesce", EVERYONE, "select i.id, u.name from issues i left join users u
+        on u.id = coalesce(i.assignee, i.parent) where i.project = :n order by i.id limit 3"),
+    ("coalesce_literal", EVERYONE, "select i.id, u.name from issues i left join users u
+        on u.id = coalesce(i.parent, 2) where i.project = :n order by i.id limit 3"),
+    ("case", EVERYONE, "select i.id, u.name from issues i join users u on u.id = case i.rank
+        when 1 then i.parent when 2 then null else i.assignee end where i.project = :n order by 1"),
+    ("cast", EVERYONE, "select i.id, c.id comment from issues i join comments c
+        on c.label = cast(i.assignee as text) where i.project = :n order by i.id, c.id"),
     // Aggregates.
     ("most_discussed", EVERYONE, "select i.id, count(c.id) n from issues i left join comments c
         on c.issue = i.id where i.project = :n group by i.id order by n desc, i.id limit 2"),
