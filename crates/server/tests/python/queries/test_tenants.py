@@ -1,6 +1,7 @@
 """The forms that ORMs write cause no read for a commit in a tenant that nobody follows."""
 
 import re
+import uuid
 
 import pytest
 from live import KEY_IS_SENT, Client, only
@@ -256,3 +257,20 @@ def test_spare_rows_do_not_count_towards_the_size_of_a_result(app, row_bytes):
     app.sql("insert into reports select id + 10, body from reports")
     app.expected_warnings.append("could not run the query")
     assert app.get("q0?n=4").json()["error"]["code"] == "result-too-large"
+
+
+@only("postgres")
+def test_a_row_policy_narrows_a_joined_table_that_has_a_status(app):
+    role = f"user_{uuid.uuid4().hex}"
+    app.sql(f"""{SCHEMA}; create role {role}; grant select on issues, projects to {role};
+        alter table projects enable row level security;
+        create policy own on projects using (org = current_setting('request.jwt.claim.sub'))""")
+    own = Case(
+        LIST.format("i.status = :status"),
+        {"status": "open"},
+        reference=LIST.format("i.status = :status and p.org = 'org1'"),
+        options=f'row_security = "{role}"',
+    )
+    app.start(declare([own]))
+    client = Client(app, own.target(0), sub="org1")
+    assert_none(list(violations(app, [own], [client], FOREIGN, OWN)))
