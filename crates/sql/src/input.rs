@@ -396,6 +396,7 @@ impl Inputs {
     /// Prints a part of a statement for a message, with its inputs by name.
     pub(crate) fn display(&self, sql: &str) -> String {
         let name = |index: usize, _| match &self.all[index].source {
+            Source::Param(name) if self.all[index].class.is_some() => name.clone(),
             Source::Param(name) | Source::ParamText(name) => format!(":{name}"),
             Source::Claim(path) => format!("claims.{}", path.join(".")),
             Source::Check(_) | Source::Identity(_) | Source::Setting(_) => "…".to_owned(),

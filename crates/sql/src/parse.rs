@@ -27,7 +27,7 @@ pub(crate) enum ParseError {
     /// The text is wrong, or uses grammar that sqlparser lacks.
     #[error("{0}")]
     Syntax(String),
-    #[error("an expression chains over {DEPTH_MAX} operators; use IN, or group them")]
+    #[error("an expression chains over {DEPTH_MAX} operators; bracket them in groups, or use IN")]
     TooDeep,
 }
 

@@ -41,6 +41,7 @@ impl<'a> Scan<'a> {
             {
                 (only, id)
             }
+            [] => return Err("it has no FROM clause".to_owned()),
             _ => return Err("it uses a join or a derived table".to_owned()),
         };
         let table = &*catalog.tables[id];

@@ -34,9 +34,14 @@ pub(crate) type Edit = (Range<usize>, Text);
 impl Text {
     pub(crate) fn new(sql: &str, dialect: Dialect) -> Result<Self, String> {
         let text = Self::unlimited(sql, dialect)?;
-        if text.len() > TOKENS_MAX || sql.contains('\0') {
+        if sql.contains('\0') {
+            return Err("SQL cannot contain a NUL character".to_owned());
+        }
+        if text.len() > TOKENS_MAX {
             return Err(format!(
-                "SQL must have at most {TOKENS_MAX} tokens and no NUL character"
+                "the SQL has {} tokens, and the limit is {TOKENS_MAX}; move its values into a \
+                 list or a table",
+                text.len()
             ));
         }
         Ok(text)

@@ -53,7 +53,13 @@ struct LiveResponse {
 async fn create(mut call: Call) -> Result<Answer, Fault> {
     let rows = call.app.rows()?.clone();
     rows.authorize_live(&call.principal.caller, &call.context.access())?;
-    let upload = upload::receive(&mut call, LIVE_REQUEST_BYTES_MAX).await?;
+    let upload = upload::receive(&mut call, LIVE_REQUEST_BYTES_MAX).await;
+    let upload = upload.map_err(|mut fault| {
+        if let (Code::TooLarge, Some(detail)) = (fault.code, &mut fault.detail) {
+            *detail += "; shorten the statement's values, or replace a long list with a join";
+        }
+        fault
+    })?;
     let json = upload
         .bytes
         .strip_prefix("\u{feff}".as_bytes())

@@ -246,8 +246,8 @@ fn seal(
     }
     if handle.len() > HANDLE_LEN_MAX {
         let detail = format!(
-            "the handle would have {} characters, and the limit is {HANDLE_LEN_MAX}; replace long \
-             lists of values with a join or a subquery",
+            "the handle would have {} characters, and the limit is {HANDLE_LEN_MAX}; it contains \
+             the statement's values, so shorten them, or replace a long list with a join",
             handle.len()
         );
         return Err(Fault::detailed(Code::TooLarge, detail));
