@@ -119,8 +119,8 @@ class DatabasePlan {
       this.onChange();
       const lines = await report("plan", { name: this.#name });
       const caption = lines.length
-        ? "From `EXPLAIN`, with the parameters of a recent slow read. A step that reads a whole " +
-          "table is highlighted."
+        ? "From `EXPLAIN`, with the parameters of one of its slowest recent reads. A step that " +
+          "reads a whole table is highlighted."
         : "The plan appears after the query's first read.";
       update(this.#body, lines.length > 0 && planBlock(lines), prose(caption, "soft"));
     } catch (error) {
@@ -254,7 +254,7 @@ function definition(query) {
     error && card("Last error", `${plural(totals.failures, "failure")} in all`, error),
     declared_sql && card("SQL", "as declared", sqlBlock(declared_sql)),
     totals.normalized_sql &&
-      card("SQL", "normalised: one plan serves all its values", sqlBlock(totals.normalized_sql)),
+      card("SQL", "normalised: one plan for any $n", sqlBlock(totals.normalized_sql)),
     (policy || role) &&
       card(
         "Policy",
