@@ -144,7 +144,8 @@ def _refuse_hidden_columns(compiler: Any, names: list[str], shape: Shape) -> Non
     if compiler.has_extra_select or len(compiler.query.selected or ()) > len(names):
         raise UnsupportedQuery(
             "with `distinct` or `union`, Django also selects the columns of the ordering, and the "
-            "page would receive them; call `order_by` with selected columns only"
+            "page would receive them; select each of them, with `annotate` for an expression, and "
+            "pass their names to `order_by`"
         )
     if shape == "value" and len(names) > 1:
         raise UnsupportedQuery(
