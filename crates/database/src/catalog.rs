@@ -24,7 +24,7 @@ pub struct Catalog {
     /// The labels of each enum type.
     pub enums: BTreeMap<String, Vec<String>>,
     /// The revisions of the application's functions, operators and types, by lower-case name.
-    /// Further entries stand for the grants, row policies and roles behind [`crate::RoleReads`].
+    /// Those that start with `access ` are the grants, policies and roles of [`crate::RoleReads`].
     pub definitions: BTreeMap<String, String>,
     /// Distinguishes this database from its copies. `docs/protocol/live.md` has its form.
     pub database_id: String,
@@ -67,6 +67,13 @@ impl Catalog {
             database_id: String::new(),
             session: Session::default(),
         }
+    }
+
+    /// True if it has the same functions, operators and types as `other`, whatever the grants.
+    pub fn has_same_code(&self, other: &Self) -> bool {
+        let is_code = |(name, _): &(&String, &String)| !name.starts_with("access ");
+        let own = self.definitions.iter().filter(is_code);
+        own.eq(other.definitions.iter().filter(is_code))
     }
 
     /// Renumbers the tables so that those of `earlier` keep their IDs. New tables follow them, and

@@ -104,8 +104,8 @@ impl Query {
 
     /// True if its plan and its rows are the same after the migration that has led to `capture`.
     ///
-    /// A function, type or grant can matter to a plan that does not record it, as a new overload
-    /// does. So a change to any that is in use counts for every query.
+    /// A function or type can matter to a plan that does not record it, as a new overload does. So
+    /// a change to any of them counts for every query, and so does one to a grant that is in use.
     pub fn survives(&self, capture: &Capture) -> bool {
         let audit = &self.plan.audit;
         let known = &self.catalog.definitions;
@@ -113,6 +113,7 @@ impl Query {
         let is_same = |name: &String| known.get(name) == current.get(name);
         audit.fallback.is_none()
             && (audit.is_confirmed || known == current)
+            && self.catalog.has_same_code(&capture.catalog)
             && capture.names.iter().all(is_same)
             && self.catalog.session == capture.catalog.session
             && self.fits(&capture.catalog)

@@ -162,10 +162,8 @@ where not is_immutable or tree ~ ':relid [1-9]' or prosrc ~* '\mexecute\M' or ex
     where relkind in ('r', 'p', 'v', 'm', 'f')
         and relnamespace <> 'information_schema'::regnamespace)"#;
 
-/// The custom settings that are read in source text, by the functions whose bodies were not
-/// followed and by those that they appear to call. It leaves out what they set themselves, and
-/// says whether a setting is [optional](SettingUse::Optional), and whether NULL can matter.
-const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
+/// The functions whose bodies were not followed, and those that they appear to call.
+const CALLEES: &str = r#", callee (oid) as (
     select id from object where class = 'pg_proc' and id >= 16384 and body_has_tables is null
         and id <> to_regproc('pg_temp._tidings_probe')::oid
     union
@@ -174,7 +172,14 @@ const SETTINGS_IN_SOURCE: &str = r#", callee (oid) as (
             '(\w+)"?\s*\(', 'g') found
     join pg_proc called on called.proname in (found[1]::name, lower(found[1])::name)
     where called.oid >= 16384
-), source (code, is_test) as (
+)"#;
+
+/// The names of the [`CALLEES`], whose definitions are in use too.
+const CALLEE_NAMES: &str = " select proname from callee join pg_proc using (oid)";
+
+/// The custom settings that the [`CALLEES`] read. It leaves out what they set themselves, and says
+/// whether a setting is [optional](SettingUse::Optional), and whether NULL can matter.
+const SETTINGS_IN_SOURCE: &str = r#", source (code, is_test) as (
     select code, prorettype = 'bool'::regtype and code !~* '\mis\s+(null|distinct)|<>|!='
     from callee join pg_proc p using (oid),
         concat(coalesce(pg_get_function_sqlbody(oid), prosrc), ' ', proconfig) code
@@ -324,11 +329,15 @@ pub(crate) async fn summarize(
     objects: &Objects,
     in_policy: bool,
 ) -> Result<Reads, Failure> {
-    let query = |sql| objects.on_objects(sql, in_policy, &[]);
+    let query = |sql: &str| objects.on_objects(sql, in_policy, &[]);
     let has_source = objects.has_source[usize::from(in_policy)];
     if has_source {
-        let queries = [OWN_FUNCTIONS, SETTINGS_IN_SOURCE, IMMUTABLE_READERS];
-        connection.queue_prepared(&queries.map(query))?;
+        connection.queue_prepared(&[
+            query(OWN_FUNCTIONS),
+            query(&[CALLEES, SETTINGS_IN_SOURCE].concat()),
+            query(IMMUTABLE_READERS),
+            query(&[CALLEES, CALLEE_NAMES].concat()),
+        ])?;
     }
     connection.queue_prepared(&[
         query(DEFINITIONS),
@@ -361,6 +370,9 @@ pub(crate) async fn summarize(
     }
     if !has_source {
         return Ok(reads);
+    }
+    for row in response.pop() {
+        reads.definitions.insert(row.text(0).to_ascii_lowercase());
     }
     for row in response.pop() {
         reads.immutable_readers.insert(row.text(0).to_owned());

@@ -188,3 +188,25 @@ def test_a_new_overload_changes_the_rows_of_an_unchanged_table(app: App) -> None
     pages = Pages(app, ["select id, sqrt(id) as root from notes order by id"], "declared")
     app.migrate("create function sqrt(integer) returns float8 immutable return 7")
     pages.verify()
+
+
+@only("postgres")
+def test_an_overload_in_a_migration_changes_a_posted_statement(app: App) -> None:
+    app.sql(SCHEMA)
+    pages = Pages(app, ["select id, sqrt(id) as root from notes order by id", ORDERS])
+    overload = "create function sqrt(integer) returns float8 immutable return 7"
+    app.migrate(f"begin; {overload}; {ADD_COLUMN}; commit")
+    pages.verify()
+
+
+@only("postgres")
+def test_a_function_that_another_calls_is_followed(app: App) -> None:
+    inner = "create or replace function inner_step(integer) returns integer immutable return $1 + "
+    app.sql(f"""
+        {SCHEMA} {inner} 1;
+        create function step(integer) returns integer immutable language sql
+            as 'select inner_step($1)';
+    """)
+    pages = Pages(app, ["select id, step(id) as next from notes order by id"])
+    app.migrate(f"{inner} 2")
+    pages.verify()
