@@ -320,7 +320,8 @@ impl Inputs {
     pub fn rejected(&self, template: &Template, index: usize, reason: &str) -> Option<BindError> {
         // A list changes the numbers of the author's parameters.
         if self.all.iter().any(|input| input.substitution.is_list()) {
-            return None;
+            let message = format!("one of the parameters is invalid: {reason}");
+            return Some(BindError::Param(message));
         }
         let is_param = |input: &&usize| self.substitution(**input).literal.is_none();
         let input = self

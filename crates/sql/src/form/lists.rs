@@ -110,6 +110,12 @@ fn comma_list(reader: &Reader<'_>, start: usize) -> Option<List> {
         }
     });
     let columns = columns(reader, &items.collect::<Option<Vec<_>>>()?)?;
+    // SQLite describes no types, so those of the columns of VALUES come from its literals.
+    let is_table = is_values && !text.follows(start, "in ( values");
+    let has_literals = columns.iter().any(|column| column.literal.is_some());
+    if is_table && has_literals && text.dialect.has_dynamic_types() {
+        return None;
+    }
     let is_values_optional = match text.dialect {
         Dialect::Postgres => false,
         // It reads a list of rows as VALUES, but only the list can be routed.

@@ -109,6 +109,12 @@ fn a_list_of_whole_reals_can_contain_zero() {
 }
 
 #[test]
+fn literals_stay_where_sqlite_makes_them_a_table() {
+    let sql = "select * from (values (1, 'a'), (2, 'b'))";
+    assert_eq!(form(sql, &json!([]), Dialect::Sqlite).sql, sql);
+}
+
+#[test]
 fn what_decides_the_meaning_of_a_statement_stays() {
     for (sql, params) in [
         (
@@ -127,7 +133,7 @@ fn what_decides_the_meaning_of_a_statement_stays() {
         ),
         ("select b = 1, count(*) from a group by b = 1", json!([])),
         (
-            "select distinct b in (1, 2) from a order by b in (1, 2)",
+            "select distinct b in (1, 2) from a order by b in (1,2)",
             json!([]),
         ),
         ("a where b in ($1, $2) and c = $1", json!([1, 2])),

@@ -142,7 +142,10 @@ impl<'a> Reader<'a> {
                 text.is(start, "group by") || has_distinct && text.is(start, "order by");
             is_matched.then(|| start..self.clause_end(start + 2))
         }));
-        let spelling = |range: &Range<usize>| text.slice(range.clone()).to_string();
+        let spelling = |range: &Range<usize>| {
+            let lexemes = text.lexemes[range.clone()].iter();
+            Vec::from_iter(lexemes.map(|lexeme| &*lexeme.spelling))
+        };
         let is_in_clause =
             |range: &&Range<usize>| clauses.iter().any(|clause| clause.contains(&range.start));
         let matched = BTreeSet::from_iter(candidates.clone().filter(is_in_clause).map(spelling));
