@@ -122,24 +122,24 @@ async function newForms() {
   report("new text, analysis statements", "statements", await analysisPerPost(texts), { aim: 0 });
 }
 
-/** Analysis needs a lock on the form's table, so the sessions that wait for it can be counted. */
+/** An event trigger holds each analysis at its temporary function, where they can be counted. */
 async function concurrentForms() {
   await post(queries.notesForm(0));
   const holder = await pool.connect();
-  await holder.query("begin; lock table notes");
-  // The server may refuse them, because it waits only briefly for a lock.
-  const forms = range(4).map((number) => queries.notesForm(number).toSQL());
-  const posted = Promise.allSettled(forms.map((form) => post(form)));
-  const waiting = "select from pg_locks where relation = 'notes'::regclass and not granted";
-  let most = 0;
-  for (const _ of range(60)) {
-    await sleep(5);
-    most = Math.max(most, (await holder.query(waiting)).rowCount);
-  }
-  await holder.query("commit");
-  holder.release();
+  await holder.query(`select pg_advisory_lock(1);
+    create function hold() returns event_trigger language plpgsql set lock_timeout = 0
+      as 'begin perform pg_advisory_xact_lock_shared(1); end';
+    create event trigger hold on ddl_command_start when tag in ('CREATE FUNCTION')
+      execute function hold()`);
+  const posted = Promise.all(range(4).map((number) => post(queries.notesForm(number + 1))));
+  await sleep(1_000);
+  const waiting = await holder.query("select from pg_locks where objid = 1 and not granted");
+  await holder.query("select pg_advisory_unlock(1)");
   await posted;
-  report("of 4 new forms, analysed at once", "forms", most, { aim: 2, larger_is_better: true });
+  await holder.query("drop function hold cascade");
+  holder.release();
+  const options = { aim: 2, larger_is_better: true };
+  report("of 4 new forms, analysed at once", "forms", waiting.rowCount, options);
 }
 
 /** For two seconds, the longest time from a commit to its arrival in a page of notes. */

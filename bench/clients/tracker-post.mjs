@@ -3,7 +3,7 @@
  *
  * Reads COUNT boards that nobody has open, after as many to warm up. Prints the median times in
  * milliseconds of Drizzle's own query, of `POST /v1/live` with new parameters, of the same request
- * again, and of the whole `live()` call with new parameters and again.
+ * again, of the whole `live()` call with new parameters and again, and of the bare statement.
  */
 
 import { live } from "./drizzle.mjs";
@@ -29,6 +29,7 @@ for (let project = 1_000; project < 1_000 + 2 * count; project++) {
   const session = { user: project, project };
   const teammate = { user: project + 200, project };
   const body = JSON.stringify({ ...board(session).toSQL(), user: project, schema: ["public"] });
+  const { sql: text, params: values } = board(session).toSQL();
   // Each measurement finds the rows in the cache of Postgres.
   await board(session);
   samples.push([
@@ -37,6 +38,7 @@ for (let project = 1_000; project < 1_000 + 2 * count; project++) {
     await time(() => post(body)),
     await time(() => live(board(teammate), { url, user: teammate.user })),
     await time(() => live(board(teammate), { url, user: teammate.user })),
+    await time(() => db.$client.query({ name: "board", text, values })),
   ]);
 }
 const median = (times) => times.sort((left, right) => left - right)[times.length >> 1];

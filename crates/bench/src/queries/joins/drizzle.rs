@@ -61,13 +61,13 @@ impl Joins<'_> {
         trial: &Trial,
         server: &ServerProcess,
         count: u32,
-    ) -> anyhow::Result<[Figure; 4]> {
+    ) -> anyhow::Result<[Figure; 5]> {
         let mut command = Command::from(node.command("tracker-post.mjs"));
         command.env("DATABASE_URL", trial.cluster.url());
         let count = if self.is_quick { 10 } else { count };
         command.args([server.http_url(), count.to_string()]);
         let output = command.kill_on_drop(true).output().await?;
-        let [query, new, open, adapter, again]: [f64; 5] =
+        let [query, new, open, adapter, again, prepared]: [f64; 6] =
             serde_json::from_slice(&output.stdout)
                 .with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
         let figure = |name, millis| {
@@ -80,6 +80,7 @@ impl Joins<'_> {
             figure("POST, open result, p50", open).aim(2.0 * query),
             figure("live(), new parameters, p50", adapter),
             figure("live(), open result, p50", again),
+            figure("live(), least possible", again + prepared),
         ])
     }
 }

@@ -64,10 +64,11 @@ impl Joins<'_> {
         {
             let trial = Trial::new(&POSTED_TRACKER, 1).await?;
             let server = trial.serve(binary)?;
-            let [new, open, adapter, again] = self.post_times(node, &trial, &server, 150).await?;
+            let [new, open, adapter, again, least] =
+                self.post_times(node, &trial, &server, 150).await?;
             let ratio = adapter.value / adapter.floor.context("no floor")?;
             let ratio = Figure::new("live() over Drizzle alone", "×", ratio).aim(1.5);
-            figures.extend([new, open, adapter, again, ratio]);
+            figures.extend([new, open, adapter, again, least, ratio]);
         }
         let trial = Trial::new(&ORM, USERS).await?;
         let server = trial.serve_with(binary, POSTED_TRACKER.queries)?;
