@@ -27,6 +27,8 @@ user_claim = "uid"
 [limits.web]
 rate_per_second = 0
 heartbeat_ms = 200
+# A test stalls a subscriber for as long as a busy machine takes to publish 77 MB.
+write_stall_ms = 600000
 frames_per_second = 0
 [limits.channels]
 topics_per_user = 6

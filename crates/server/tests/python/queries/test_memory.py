@@ -38,9 +38,13 @@ def start(app, budget):
         pytest.skip("the tests of memory use: run them on Linux")
 
 
-def peak(app):
+def memory(app, field):
     status = Path(f"/proc/{app.process.pid}/status").read_text()
-    return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) * 1024
+    return int(re.search(rf"{field}:\s*(\d+)", status)[1]) * 1024
+
+
+def peak(app):
+    return memory(app, "VmHWM")
 
 
 def request(app, target):
@@ -124,6 +128,9 @@ def test_a_statement_cannot_build_values_beyond_the_budget(app, sql):
     app.env["TIDINGS_LIVE_TABLES"] = "pages"
     app.configure(CONFIG)
     backend = Backend(app)
+    # A debug build's code alone nearly fills the budget, so we compare only the heap with it.
+    (app.folder / "statm").write_text("0 0")
+    app.env["TIDINGS_TEST_STATM"] = str(app.folder / "statm")
     start(app, "96MiB")
     assert backend.live(sql, 1000)["rows"]
     before = peak(app)
@@ -131,3 +138,4 @@ def test_a_statement_cannot_build_values_beyond_the_budget(app, sql):
     assert backend.post(sql, 200_000_000).json()["error"]["code"] == "query-failed"
     assert peak(app) - before < 56 * MIB
     assert backend.live(sql, 2000)["rows"]
+    assert memory(app, "RssAnon") < 32 * MIB
