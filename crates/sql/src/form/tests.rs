@@ -1,3 +1,5 @@
+//! Finds the forms of statements, and restores their texts.
+
 use auth::Claims;
 use database::Session;
 use proptest::prelude::*;
