@@ -322,7 +322,8 @@ def test_a_browser_shows_images_with_a_token_and_runs_no_script_of_an_svg(guarde
         page = chromium.Tab(devtools, f"{guarded.url}/library/n.md")
         widths = "[...document.querySelectorAll('article img')].map((i) => i.naturalWidth).join()"
         wait_for(lambda: page.evaluate(widths) == "1,0,7")
-        page.evaluate(f"sessionStorage.token = '{guarded.token}'; location.reload()")
+        page.evaluate(f"sessionStorage.token = '{guarded.token}'")
+        page.reload()
         wait_for(lambda: page.evaluate(widths) == "1,7,7")
 
         guarded.write("/private/d.pdf", b"%PDF", guarded.token)

@@ -54,6 +54,14 @@ class Tab:
         assert "exceptionDetails" not in result, f"{expression}: {result}"
         return result["result"].get("value")
 
+    def reload(self):
+        """Returns once the new document has replaced the old, in which a call would fail."""
+        self.call("Page.enable")
+        self.devtools.send(json.dumps({"id": 1, "method": "Page.reload", **self.session}))
+        awaited = {"response", "Page.frameNavigated"}
+        while awaited:
+            awaited.discard(json.loads(self.devtools.recv(DEADLINE_S)).get("method", "response"))
+
     def text(self):
         return self.evaluate("document.body?.innerText ?? ''")
 
