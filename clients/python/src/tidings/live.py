@@ -64,7 +64,7 @@ def request_body(sql: str, params: Sequence[object], options: LiveOptions) -> Js
     check_options(options)
     if isinstance(params, str | bytes | Mapping):
         raise TypeError("`params` must be a list, with one value for each placeholder")
-    body: Json = {**options, "sql": sql, "params": [_encode(value) for value in params]}
+    body: Json = {**options, "sql": sql, "params": [encode_parameter(value) for value in params]}
     if body.get("user") is not None:
         body["user"] = str(body["user"])
     if (tenant := body.pop("tenant", None)) is not None:
@@ -87,7 +87,8 @@ def warn_once(warning: str, sql: str) -> None:
     logging.getLogger("tidings").warning("%s, in: %s", warning, sql)
 
 
-def _encode(value: object) -> object:
+def encode_parameter(value: object) -> object:
+    """Returns the JSON form of a value in `params`."""
     if isinstance(value, bytes | bytearray | memoryview):
         return {"$bytes": base64.b64encode(value).decode()}
     if isinstance(value, int) and value.bit_length() > 53:

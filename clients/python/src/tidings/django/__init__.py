@@ -1,4 +1,4 @@
-"""Makes a Django queryset live."""
+"""Makes Django's pages live with `LiveMiddleware`, and single querysets with `live`."""
 
 from contextlib import suppress
 from functools import partial
@@ -14,12 +14,15 @@ from ..errors import UnsupportedQuery
 from ..live import LiveOptions, check_options
 from ..orm.connection import ConnectionState, IncompleteStateError, inspect_connection
 from ..orm.load_hooks import warn_of_load_hook
-from ..orm.parameters import from_psycopg, sqlite_value
+from ..orm.parameters import from_psycopg, from_sqlite
 from ..orm.statement import Output, Shape, Statement
 from .columns import decoder
+from .middleware import LiveMiddleware
 from .pagination import with_full_page
+from .script import script_tag
+from .visit import exempt, follow, is_refetch
 
-__all__ = ["live"]
+__all__ = ["LiveMiddleware", "exempt", "follow", "is_refetch", "live", "script_tag"]
 
 _SHAPES: dict[type, Shape] = {
     querysets.ValuesIterable: "object",
@@ -112,8 +115,7 @@ def _compile(queryset: Any) -> Statement:
         ]
     sql, params, state = _apply_wrappers(connection, sql, params)
     if connection.vendor == "sqlite":
-        sql %= ("?",) * len(params)
-        params = [sqlite_value(value) for value in params]
+        sql, params = from_sqlite(sql, params)
     else:
         are_inlined = not connection.features.uses_server_side_binding
         sql, params = from_psycopg(sql, params, are_inlined=are_inlined)

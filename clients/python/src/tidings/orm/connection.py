@@ -3,7 +3,8 @@
 import json
 import re
 import sqlite3
-from contextlib import closing, suppress
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,21 @@ SELECT datetime('2026-01-01', 'localtime') || ' ' || datetime('2026-07-01', 'loc
 _MISSING_SETTINGS = re.compile(r"`connection\.settings` lacks: ([\w$., ]+)")
 # Postgres cannot list an application's own settings, so the server names those that it needs.
 _setting_names: set[str] = set()
+# The settings of Postgres and its extensions that can change a result.
+_RECORDED_SETTINGS = [
+    "default_text_search_config",
+    "hnsw.ef_search",
+    "ivfflat.probes",
+    "lc_numeric",
+    "lc_time",
+    "pg_trgm.similarity_threshold",
+    "pg_trgm.strict_word_similarity_threshold",
+    "pg_trgm.word_similarity_threshold",
+    "timezone",
+]
+# libpq's PQTRANS_IDLE.
+_POSTGRES_IDLE = 0
+_SQLITE_COLLATIONS = {"binary", "nocase", "rtrim"}
 # Django replaces `sign`, and SQLAlchemy `floor`, with equivalents.
 _EQUIVALENT_FUNCTIONS = {"floor", "sign"}
 _SQLITE_CALL = re.compile(r"""'[^']*'|"[^"]*"|\b(\w+(?=\s*\()|(?:glob|like|regexp)\b)""")
@@ -62,16 +78,30 @@ def inspect_connection(vendor: str, connection: Any, sql: str) -> ConnectionStat
         raise UnsupportedQuery(f"live queries need Postgres or SQLite, found {vendor}")
     with closing(connection.cursor()) as cursor:
         if vendor == "postgresql":
-            return _postgres_state(cursor)
+            return _postgres_state(cursor, sorted(_setting_names))
         _refuse_python_functions(cursor, sql)
-        cursor.execute("PRAGMA database_list")
-        _, _, path = cursor.fetchall()[0]
-        cursor.execute(_SQLITE_LOCAL_TIME)
-        description: Json = {"settings": {"localtime": cursor.fetchall()[0][0]}}
-    if path:
-        status = Path(path).stat()
-        description["id"] = f"{status.st_dev}/{status.st_ino}"
+        path, description = _sqlite_state(cursor)
     return ConnectionState(Path(path).name or ":memory:", _has_write_lock(connection), description)
+
+
+def describe_connection(vendor: str, connection: Any) -> Json:
+    """Returns an item of a recording's `connections`. A failure leaves a transaction usable.
+
+    Without an `id`, the server would take another kind of database for its own.
+    """
+    if vendor not in ("postgresql", "sqlite"):
+        return {"id": vendor}
+    with closing(connection.cursor()) as cursor:
+        if vendor == "sqlite":
+            _, description = _sqlite_state(cursor)
+            functions = _python_functions(cursor)
+            cursor.execute("PRAGMA collation_list")
+            collations = {name.lower() for _, name in cursor.fetchall()} - _SQLITE_COLLATIONS
+            registered = {"functions": sorted(functions), "collations": sorted(collations)}
+            return {"id": "memory"} | description | registered
+        with _savepoint(connection, cursor):
+            description = _postgres_state(cursor, _RECORDED_SETTINGS).description
+    return description | {"replica": True} if description["id"].endswith("/") else description
 
 
 def zone_name(zone: object) -> str:
@@ -80,8 +110,34 @@ def zone_name(zone: object) -> str:
     return "UTC" if name.removeprefix("ETC/") in ("UTC", "UCT", "GMT", "ZULU") else name
 
 
-def _postgres_state(cursor: Any) -> ConnectionState:
-    names = sorted(_setting_names)
+@contextmanager
+def _savepoint(connection: Any, cursor: Any) -> Iterator[None]:
+    if connection.autocommit and connection.info.transaction_status == _POSTGRES_IDLE:
+        yield
+        return
+    cursor.execute("SAVEPOINT tidings")
+    try:
+        yield
+    except Exception:
+        cursor.execute("ROLLBACK TO SAVEPOINT tidings")
+        raise
+    finally:
+        cursor.execute("RELEASE SAVEPOINT tidings")
+
+
+def _sqlite_state(cursor: Any) -> tuple[str, Json]:
+    """Returns the path of the database, which is empty in memory, and its description."""
+    cursor.execute("PRAGMA database_list")
+    _, _, path = cursor.fetchall()[0]
+    cursor.execute(_SQLITE_LOCAL_TIME)
+    description: Json = {"settings": {"localtime": cursor.fetchall()[0][0]}}
+    if path:
+        status = Path(path).stat()
+        description["id"] = f"{status.st_dev}/{status.st_ino}"
+    return path, description
+
+
+def _postgres_state(cursor: Any, names: list[str]) -> ConnectionState:
     columns = [_POSTGRES_STATE, *(f"current_setting('{name}', true)" for name in names)]
     cursor.execute(", ".join(columns))
     database, time_zone, schemas, role, is_assumed, claims, has_written, database_id, *values = (
@@ -98,10 +154,14 @@ def _postgres_state(cursor: Any) -> ConnectionState:
     return ConnectionState(database, has_written, description, time_zone, options)
 
 
-def _refuse_python_functions(cursor: Any, sql: str) -> None:
+def _python_functions(cursor: Any) -> set[str]:
     cursor.execute("PRAGMA function_list")
     registered = {name.lower() for name, is_builtin, *_ in cursor.fetchall() if not is_builtin}
-    if called := registered.intersection(_SQLITE_CALL.findall(sql.lower())) - _EQUIVALENT_FUNCTIONS:
+    return registered - _EQUIVALENT_FUNCTIONS
+
+
+def _refuse_python_functions(cursor: Any, sql: str) -> None:
+    if called := _python_functions(cursor).intersection(_SQLITE_CALL.findall(sql.lower())):
         raise UnsupportedQuery(
             f"the SQLite function {min(called)}() is registered by the application or its ORM, so "
             "Tidings cannot call it; use a built-in function such as strftime(), compare the "

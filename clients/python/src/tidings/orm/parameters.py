@@ -12,7 +12,7 @@ A string has no type in psycopg either, so that it can be an enum's label or any
 import json
 import math
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from ipaddress import IPv4Address, IPv6Address
@@ -30,6 +30,21 @@ _WIDE_CASTS = ["::NUMERIC", "::FLOAT8", "::BIGINT"]
 def sqlite_value(value: object) -> object:
     """Converts what the `sqlite3` module would pass to an adapter."""
     return str(value) if isinstance(value, date | Decimal) else value
+
+
+def from_sqlite(sql: str, params: Any) -> tuple[str, list[object]]:
+    """Replaces the placeholders `%s` or `%(name)s` by `?`, and returns the SQL and its values."""
+    if isinstance(params, Mapping):
+        names = [match["name"] for match in _PLACEHOLDER.finditer(sql) if match["name"]]
+        if params and not names:
+            raise UnsupportedQuery("named placeholders must have the form `%(name)s`")
+        params = [params[name] for name in names]
+    return replace_placeholders(sql, "?"), [sqlite_value(value) for value in params]
+
+
+def replace_placeholders(sql: str, replacement: str) -> str:
+    """Replaces each `%s` or `%(name)s`, and unescapes `%%`."""
+    return _PLACEHOLDER.sub(lambda match: "%" if match[0] == "%%" else replacement, sql)
 
 
 def from_psycopg(

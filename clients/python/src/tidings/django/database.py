@@ -1,0 +1,138 @@
+"""Notes the statements that Django's cursors run.
+
+This wraps the innermost methods of `CursorWrapper`. Unlike `execute_wrapper`, that covers the
+connections of every thread, and sees the SQL after the application's own wrappers have changed it.
+"""
+
+from collections.abc import Callable
+from functools import cache, partial, wraps
+from time import monotonic
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from django.db import InterfaceError, OperationalError
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.utils import CursorWrapper
+
+from ..errors import UnsupportedQuery
+from ..orm.connection import describe_connection
+from ..orm.parameters import from_psycopg, from_sqlite, replace_placeholders
+from ..recording.recorder import warn_once
+from ..recording.sessions import (
+    DESCRIPTION_MAX_AGE_S,
+    Session,
+    changes_session,
+    forget_descriptions,
+)
+from ..recording.text import Kind, kind, split
+from ..transport import Json
+from .visit import Visit, current_visit
+
+_CONNECTION_OPTIONS = ("HOST", "PORT", "NAME", "USER")
+
+# A pool passes a physical connection, with its settings, from one thread's wrapper to another's.
+_postgres_sessions: WeakKeyDictionary[Any, Session] = WeakKeyDictionary()
+
+
+@cache
+def observe_statements() -> None:
+    """Wraps `CursorWrapper`, once."""
+    execute = CursorWrapper._execute
+    execute_many = CursorWrapper._executemany
+    call_procedure = CursorWrapper.callproc
+
+    @wraps(execute)
+    def observed_execute(cursor: Any, sql: Any, params: Any, *rest: Any) -> Any:
+        return _observe(cursor.db, sql, params, partial(execute, cursor, sql, params, *rest))
+
+    @wraps(execute_many)
+    def observed_execute_many(cursor: Any, sql: Any, param_list: Any, *rest: Any) -> Any:
+        run = partial(execute_many, cursor, sql, param_list, *rest)
+        return _observe(cursor.db, sql, (), run, has_values=False)
+
+    @wraps(call_procedure)
+    def observed_call(cursor: Any, procname: Any, params: Any = None, kparams: Any = None) -> Any:
+        sql = f"SELECT * FROM {procname}({', '.join(['%s'] * len(params or ()))})"
+        run = partial(call_procedure, cursor, procname, params, kparams)
+        return _observe(cursor.db, sql, params, run)
+
+    CursorWrapper._execute = observed_execute
+    CursorWrapper._executemany = observed_execute_many
+    CursorWrapper.callproc = observed_call
+
+
+def _observe(
+    db: Any, sql: Any, params: Any, run: Callable[[], Any], has_values: bool = True
+) -> Any:
+    visit = current_visit()
+    if visit and not visit.start():
+        visit = None
+    has_succeeded = False
+    try:
+        result = run()
+        has_succeeded = True
+        return result
+    except (InterfaceError, OperationalError):
+        forget_descriptions()
+        raise
+    finally:
+        try:
+            # A view can catch an error that depends on the rows, so a failed statement counts too.
+            _note(visit, db, sql, params, is_exact=has_values and has_succeeded)
+        except Exception as error:
+            if visit:
+                visit.statements.is_complete = False
+                warn_once(f"a statement was not recorded because of {type(error).__name__}")
+
+
+def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -> None:
+    if not isinstance(sql, str):
+        sql = sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection)
+    parts = split(sql)
+    is_exact = is_exact and len(parts) == 1
+    for part in parts:
+        if changes_session(part):
+            _session(db).note_change(part, params, is_committed=is_exact and db.autocommit)
+        if visit and (part_kind := kind(part)) is not Kind.CONTROL:
+            text, values = _convert(db, part, params, is_exact and part_kind is Kind.READ)
+            visit.statements.add(text, values, db.vendor, _describe(visit, db))
+
+
+def _convert(db: Any, sql: str, params: Any, has_values: bool) -> tuple[str, list[object] | None]:
+    """Returns the SQL with the server's placeholders, and its values if they are to be sent."""
+    has_values = has_values and db.vendor in ("postgresql", "sqlite")
+    if params is None:
+        return sql, [] if has_values else None
+    try:
+        if has_values and db.vendor == "sqlite":
+            return from_sqlite(sql, params)
+        if has_values:
+            return from_psycopg(sql, params, are_inlined=not db.features.uses_server_side_binding)
+    except (UnsupportedQuery, LookupError, TypeError, ValueError):
+        pass
+    return replace_placeholders(sql, "$1"), None
+
+
+def _session(db: Any) -> Session:
+    if db.vendor == "postgresql":
+        session = _postgres_sessions.get(db.connection)
+        return session or _postgres_sessions.setdefault(db.connection, Session())
+    # A `sqlite3.Connection` cannot be referenced weakly.
+    if getattr(db, "_tidings_connection", None) is not db.connection:
+        db._tidings_connection = db.connection
+        db._tidings_session = Session()
+    return db._tidings_session  # type: ignore[no-any-return]
+
+
+def _describe(visit: Visit, db: Any) -> Json:
+    session = _session(db)
+    # Multi-tenant backends set the search path in `_cursor`, through the driver's own cursor.
+    schema = getattr(db, "schema_name", None)
+    if schema is None and type(db)._cursor is not BaseDatabaseWrapper._cursor:
+        session.note_hidden_change()
+    options = (db.alias, schema, *(db.settings_dict.get(name) for name in _CONNECTION_OPTIONS))
+    # A restart of the database makes every page refetch, just when the descriptions are outdated.
+    not_before = visit.started_at if visit.is_refetch else monotonic() - DESCRIPTION_MAX_AGE_S
+    inspect = partial(describe_connection, db.vendor, db.connection)
+    # Django replaces this list at each commit and rollback, also to a savepoint.
+    return session.describe(options, db.run_on_commit, not_before, inspect)

@@ -1,0 +1,141 @@
+"""The middleware that records the statements of GET requests."""
+
+from collections.abc import AsyncIterator, Callable, Iterator
+from typing import Any
+
+from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_async
+from django.utils.cache import patch_vary_headers
+
+from ..recording.context import propagate_to_threads, working_for
+from ..recording.recorder import PLACEHOLDER
+from . import refetch
+from .caches import observe_caches
+from .configuration import new_recorder
+from .database import observe_statements
+from .script import loader_path, loader_response, remove_tag
+from .visit import Visit, current_visit
+
+_RESPONSE_HEADER = "Tidings-Recording"
+_REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
+
+
+class LiveMiddleware:
+    """Makes each page that has `{% tidings_script %}` live. It belongs first in `MIDDLEWARE`."""
+
+    sync_capable = True
+    async_capable = True
+
+    def __init__(self, get_response: Callable[[Any], Any]) -> None:
+        self._get_response = get_response
+        self._recorder = new_recorder()
+        self._pages: dict[str | None, bool] = {}
+        self._is_async = iscoroutinefunction(get_response)
+        # Django would call a plain function in a thread, even for requests that are not recorded.
+        self.process_view = _start_async if self._is_async else _start
+        if self._is_async:
+            markcoroutinefunction(self)
+        observe_statements()
+        observe_caches()
+        propagate_to_threads()
+
+    def __call__(self, request: Any) -> Any:
+        if self._is_async:
+            return self._call_async(request)
+        if request.path == loader_path():
+            return loader_response(request)
+        visit = self._begin(request)
+        with working_for(visit):
+            response = self._get_response(request)
+        return _complete(request, response, visit)
+
+    async def _call_async(self, request: Any) -> Any:
+        if request.path == loader_path():
+            return loader_response(request)
+        visit = self._begin(request)
+        with working_for(visit):
+            response = await self._get_response(request)
+        return _complete(request, response, visit)
+
+    def _begin(self, request: Any) -> Visit | None:
+        if request.method != "GET":
+            return None
+        visit = Visit(request, self._recorder, self._pages)
+        if visit.is_refetch:
+            refetch.prepare(request)
+        return visit
+
+
+def _start(*_view: Any) -> None:
+    """Starts before the view's transaction, and before it reads a cache."""
+    if visit := current_visit():
+        visit.start()
+
+
+async def _start_async(*_view: Any) -> None:
+    visit = current_visit()
+    if visit and visit.needs_start():
+        await sync_to_async(visit.start)()
+
+
+def _complete(request: Any, response: Any, visit: Visit | None) -> Any:
+    if visit is None:
+        if request.method == "OPTIONS" and response.has_header("Access-Control-Allow-Origin"):
+            _append(response, "Access-Control-Allow-Headers", ", ".join(_REQUEST_HEADERS))
+        return response
+    if visit.is_refetch:
+        refetch.complete(request, response)
+    if not 200 <= response.status_code < 300:
+        visit.is_over = True
+        if visit.has_tag:
+            remove_tag(response)
+        return response
+    if visit.is_live:
+        # The statements of a cached response are unknown, so its client must refetch.
+        is_recorded = not visit.is_from_page_cache and visit.start()
+        response[_RESPONSE_HEADER] = visit.id if is_recorded else PLACEHOLDER
+        _append(response, "Access-Control-Expose-Headers", _RESPONSE_HEADER)
+        patch_vary_headers(response, _REQUEST_HEADERS)
+    if _is_still_rendering(response, visit):
+        record = _record_async_stream if response.is_async else _record_stream
+        response.streaming_content = record(response.streaming_content, visit)
+    else:
+        visit.finish()
+    return response
+
+
+def _append(response: Any, header: str, value: str) -> None:
+    response[header] = f"{response[header]}, {value}" if response.get(header) else value
+
+
+def _is_still_rendering(response: Any, visit: Visit) -> bool:
+    # Wrapping a file would keep the web server from sending it directly.
+    if not response.streaming or getattr(response, "file_to_stream", None) is not None:
+        return False
+    return visit.is_live or "html" in response.get("Content-Type", "")
+
+
+def _record_stream(chunks: Iterator[bytes], visit: Visit) -> Iterator[bytes]:
+    try:
+        while True:
+            # Between two chunks, the thread can work for another request.
+            with working_for(visit):
+                chunk = next(chunks, None)
+            if chunk is None:
+                break
+            yield chunk
+        visit.finish()
+    finally:
+        visit.is_over = True
+
+
+async def _record_async_stream(chunks: AsyncIterator[bytes], visit: Visit) -> AsyncIterator[bytes]:
+    try:
+        while True:
+            with working_for(visit):
+                chunk = await anext(chunks, None)
+            if chunk is None:
+                break
+            yield chunk
+        visit.finish()
+    finally:
+        visit.is_over = True

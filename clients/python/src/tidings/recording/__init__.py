@@ -1,0 +1,10 @@
+"""The parts of a recorder that do not depend on a web framework.
+
+| module | job |
+|---|---|
+| `context` | Knows which request a thread or task works for |
+| `text` | Tells reads from writes and settings, and removes values from SQL |
+| `sessions` | Describes the application's connections, without a statement per request |
+| `statements` | Collects one request's statements, within the limits of a recording |
+| `recorder` | Makes the two calls, and stops making them while Tidings is down |
+"""

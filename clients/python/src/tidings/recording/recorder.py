@@ -1,0 +1,271 @@
+"""The two calls of a recording, behind a circuit breaker. No method raises an exception.
+
+A request waits only for the `POST`. After one failure, requests get the placeholder at once, and a
+background thread repeats the call until it succeeds. The `PUT` is sent in the background; if it is
+lost, the page's subscription expires, and the page refetches.
+
+This uses `http.client`, because httpx would take most of the time that a recorder may add.
+"""
+
+import json
+import logging
+import re
+import ssl
+import threading
+import time
+from collections import deque
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from functools import cached_property, partial
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from urllib.parse import urlsplit
+
+import httpx
+
+from ..process_local import ProcessLocal
+from .context import working_for
+
+PLACEHOLDER = "unavailable"
+"""An ID that the server reports as expired, so that the page refetches when Tidings is back."""
+DEFAULT_URL = "http://127.0.0.1:8080"
+DEFAULT_TIMEOUT_S = 0.25
+
+_PUT_TIMEOUT_S = 5.0
+# A page waits about a second before its first refetch, which should find the breaker closed.
+_PROBE_INTERVAL_S = 0.5
+_REFUSED_PROBE_INTERVAL_S = 3.0
+_SENDERS = 4
+_QUEUE_LEN_MAX = 128
+_IDLE_CONNECTIONS_MAX = 32
+# A firewall can drop an idle connection without notice, which would look like a server that hangs.
+_IDLE_MAX_S = 30.0
+_RESPONSE_BYTES_MAX = 64 * 1024
+_WARNINGS_MAX = 256
+_ID = re.compile(r"[A-Za-z0-9_-]{1,128}")
+_TOKEN_FIX = "set TIDINGS_TOKEN to a token from `tidings token add --record`"
+_URL_FIX = "check that Tidings runs there, or set TIDINGS_URL"
+_FIXES = {
+    401: _TOKEN_FIX,
+    403: _TOKEN_FIX,
+    404: "check TIDINGS_URL, and that tidings.toml has a `[recordings]` section",
+}
+
+_logger = logging.getLogger("tidings")
+_warnings: set[str] = set()
+
+
+def warn_once(message: str) -> None:
+    """Logs a problem that would otherwise be logged for every request."""
+    if message not in _warnings and len(_warnings) < _WARNINGS_MAX:
+        _warnings.add(message)
+        _logger.warning("%s", message)
+
+
+class _CallFailed(Exception):
+    """Its message names the cause and the fix, and contains no token or ID."""
+
+    def __init__(self, message: str, status: int | None = None) -> None:
+        super().__init__(message)
+        self.status = status
+
+
+class Recorder:
+    """The client of one server or cluster. Threads can share it, and it survives a fork."""
+
+    def __init__(self, url: str, token: str, timeout_s: float = DEFAULT_TIMEOUT_S) -> None:
+        urls = [part.strip() for part in url.split(",")]
+        self._link = ProcessLocal(lambda: _Link(urls, token.strip(), timeout_s))
+
+    def start(self, name: str | None) -> str:
+        """Returns the ID of a new recording, or the placeholder."""
+        with working_for(None):
+            return self._link.get().start(name)
+
+    def finish(self, recording_id: str | None, name: str | None, body: bytes) -> None:
+        """Sends the statements in the background. Without an ID, it first starts a recording."""
+        with working_for(None):
+            self._link.get().finish(recording_id, name, body)
+
+
+class _Link:
+    """The connections, threads and breaker of one process."""
+
+    def __init__(self, urls: list[str], token: str, timeout_s: float) -> None:
+        self._servers = deque(_Server(url, token) for url in urls)
+        self._timeout_s = timeout_s
+        # It is held while the breaker is open.
+        self._outage = threading.Lock()
+        self._senders = ThreadPoolExecutor(_SENDERS, "tidings-recorder")
+        self._queue = threading.BoundedSemaphore(_QUEUE_LEN_MAX)
+
+    def start(self, name: str | None) -> str:
+        if self._outage.locked():
+            return PLACEHOLDER
+        try:
+            return self._post(name)
+        except _CallFailed as error:
+            self._open_breaker(error)
+            return PLACEHOLDER
+
+    def finish(self, recording_id: str | None, name: str | None, body: bytes) -> None:
+        if recording_id == PLACEHOLDER:
+            return
+        if not self._queue.acquire(blocking=False):
+            warn_once(
+                f"{_QUEUE_LEN_MAX} recordings are waiting for Tidings, so further pages become "
+                "live only after a refetch; check the load of Tidings"
+            )
+            return
+        try:
+            job = self._senders.submit(self._put, recording_id, name, body)
+            job.add_done_callback(lambda _job: self._queue.release())
+        except RuntimeError:
+            # The interpreter is exiting, or cannot start a thread.
+            self._queue.release()
+
+    def _post(self, name: str | None) -> str:
+        server = self._servers[0]
+        body = json.dumps({"name": name} if name else {}).encode()
+        response = server.call("POST", "/v1/recordings", body, self._timeout_s)
+        with suppress(ValueError, LookupError, TypeError):
+            if match := _ID.fullmatch(json.loads(response)["id"]):
+                return match[0]
+        raise _CallFailed(f"the response of {server.address} is not from Tidings; set TIDINGS_URL")
+
+    def _put(self, recording_id: str | None, name: str | None, body: bytes) -> None:
+        recording_id = recording_id or self.start(name)
+        if recording_id == PLACEHOLDER or self._outage.locked():
+            return
+        try:
+            self._servers[0].call("PUT", f"/v1/recordings/{recording_id}", body, _PUT_TIMEOUT_S)
+        except _CallFailed as error:
+            if error.status is None:
+                self._open_breaker(error)
+            # A server forgets its recordings in a restart, and their pages refetch.
+            elif error.status != 404:
+                warn_once(f"the recording of {name or 'a request'} was not accepted: {error}")
+
+    def _open_breaker(self, error: _CallFailed) -> None:
+        if not self._outage.acquire(blocking=False):
+            return
+        _logger.warning("pages are served, but are not live: %s", error)
+        try:
+            probe = partial(self._probe, error.status)
+            threading.Thread(target=probe, name="tidings-probe", daemon=True).start()
+        except RuntimeError:
+            self._outage.release()
+
+    def _probe(self, status: int | None) -> None:
+        logged = {status}
+        while True:
+            self._servers.rotate(-1)
+            time.sleep(_REFUSED_PROBE_INTERVAL_S if status in _FIXES else _PROBE_INTERVAL_S)
+            try:
+                self._post(None)
+                break
+            except _CallFailed as error:
+                # A server that comes back with another configuration needs another fix.
+                status = error.status
+                if status in _FIXES.keys() - logged:
+                    _logger.warning("pages are still not live: %s", error)
+                logged.add(status)
+        self._outage.release()
+        _logger.info("pages are live again")
+
+
+class _Server:
+    """The keep-alive connections to one node."""
+
+    def __init__(self, url: str, token: str) -> None:
+        self._url = url
+        self.address = url.rpartition("@")[2]
+        self._headers = {"Content-Type": "application/json"}
+        if token:
+            self._headers["Authorization"] = f"Bearer {token}"
+        self._idle: deque[tuple[HTTPConnection, float]] = deque()
+
+    def call(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
+        """Returns the body of a successful response, or raises `_CallFailed`."""
+        try:
+            status, response = self._send(method, path, body, timeout_s)
+        except TimeoutError:
+            raise _CallFailed(
+                f"{self.address} did not respond within {timeout_s:g} s; {_URL_FIX} or "
+                "TIDINGS_TIMEOUT_S"
+            ) from None
+        except (OSError, HTTPException, RuntimeError) as error:
+            cause = getattr(error, "strerror", None) or type(error).__name__
+            raise _CallFailed(f"cannot reach {self.address} ({cause}); {_URL_FIX}") from None
+        except ValueError:
+            # The original message can quote the token.
+            raise _CallFailed(
+                "TIDINGS_URL must be an http:// or https:// URL, and TIDINGS_TOKEN one ASCII word"
+            ) from None
+        if 200 <= status < 300:
+            return response
+        fix = _FIXES.get(status)
+        with suppress(ValueError, LookupError, TypeError, AttributeError):
+            members = json.loads(response)["error"]
+            fix = fix or members.get("detail") or members["message"]
+        raise _CallFailed(f"{self.address} responded with {status}; {fix or _URL_FIX}", status)
+
+    def _send(self, method: str, path: str, body: bytes, timeout_s: float) -> tuple[int, bytes]:
+        request = (method, urlsplit(self._url).path.rstrip("/") + path, body, timeout_s)
+        if connection := self._take_idle():
+            # The server may have closed it. Both calls are safe to repeat.
+            with suppress(ConnectionError, ssl.SSLError):
+                return self._exchange(connection, *request)
+        return self._exchange(self._connect(timeout_s), *request)
+
+    def _take_idle(self) -> HTTPConnection | None:
+        with suppress(IndexError):
+            while True:
+                connection, used_at = self._idle.pop()
+                if time.monotonic() - used_at < _IDLE_MAX_S:
+                    return connection
+                connection.close()
+        return None
+
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return httpx.create_ssl_context()
+
+    def _connect(self, timeout_s: float) -> HTTPConnection:
+        """Connects in another thread, because a socket's timeout does not limit a DNS lookup."""
+        url = urlsplit(self._url)
+        if url.scheme not in ("http", "https") or not url.hostname:
+            raise ValueError
+        connection = (
+            HTTPSConnection(url.hostname, url.port or 443, timeout=timeout_s, context=self._tls)
+            if url.scheme == "https"
+            else HTTPConnection(url.hostname, url.port or 80, timeout=timeout_s)
+        )
+        connected: Future[None] = Future()
+
+        def connect() -> None:
+            try:
+                connection.connect()
+                connected.set_result(None)
+            except Exception as error:
+                connected.set_exception(error)
+
+        threading.Thread(target=connect, name="tidings-connect", daemon=True).start()
+        connected.result(timeout_s)
+        return connection
+
+    def _exchange(
+        self, connection: HTTPConnection, method: str, path: str, body: bytes, timeout_s: float
+    ) -> tuple[int, bytes]:
+        try:
+            connection.sock.settimeout(timeout_s)
+            connection.request(method, path, body, self._headers)
+            response = connection.getresponse()
+            content = response.read(_RESPONSE_BYTES_MAX)
+        except BaseException:
+            connection.close()
+            raise
+        if connection.sock and response.isclosed() and len(self._idle) < _IDLE_CONNECTIONS_MAX:
+            self._idle.append((connection, time.monotonic()))
+        else:
+            connection.close()
+        return response.status, content

@@ -1,0 +1,109 @@
+"""Describes the application's database sessions, without a statement for each request.
+
+Connections with the same options and the same history of `SET ROLE` and `SET search_path` are in
+the same state, so they share a description, even if each request opens its own:
+
+    request 1   connects, SET search_path = acme, SELECT    the session is inspected
+    request 2   connects, SET search_path = acme, SELECT    the description is reused
+    request 3   connects, BEGIN, SET LOCAL ROLE ann, SELECT inspected, once per transaction
+
+Any other `SET` only marks the session as changed, which makes the server err towards a refetch.
+"""
+
+import re
+from collections.abc import Callable, Hashable
+from time import monotonic
+from typing import NamedTuple
+
+from ..transport import Json
+from .text import first_word
+
+# A description names the time at which Postgres started, so a restart outdates it.
+DESCRIPTION_MAX_AGE_S = 10.0
+_DESCRIPTIONS_MAX = 1024
+_HISTORY_LEN_MAX = 8
+
+_CHANGE_WORDS = {"attach", "create", "discard", "load", "pragma", "reset", "set"}
+_HARMLESS = re.compile(
+    r"\s*(?:re)?set\s+(?:local\s+|session\s+)?"
+    r"(?:\w+_timeout|application_name|characteristics|constraints|transaction|work_mem)\b"
+    r"|\s*pragma\s++(?!case_sensitive_like|reverse_unordered_selects)|\s*create\s++(?!temp)",
+    re.IGNORECASE,
+)
+_IDENTITY = re.compile(r"role|schema|search_path|authorization|zone|\ball\b", re.IGNORECASE)
+
+
+class _Description(NamedTuple):
+    members: Json
+    inspected_at: float
+    transaction: object
+
+
+_shared: dict[Hashable, _Description] = {}
+
+
+def changes_session(sql: str) -> bool:
+    """True if this statement can change what later ones on its connection return."""
+    if first_word(sql) in _CHANGE_WORDS:
+        return not _HARMLESS.match(sql)
+    return "set_config" in sql.lower()
+
+
+def forget_descriptions() -> None:
+    """Discards the shared descriptions, after a sign that the database may have restarted."""
+    _shared.clear()
+
+
+class Session:
+    """What has been set on one physical connection, by any request or outside of one."""
+
+    def __init__(self) -> None:
+        self._is_changed = False
+        # `None` if the statements do not determine the state.
+        self._history: tuple[str, ...] | None = ()
+        self._last_assignment = ""
+        self._own: dict[Hashable, _Description] = {}
+
+    def note_change(self, sql: str, params: object, is_committed: bool) -> None:
+        """Takes a statement for which `changes_session` is true."""
+        self._is_changed = True
+        change = f"{sql} {params!r}"
+        if not _IDENTITY.search(change):
+            return
+        is_assignment = first_word(sql) in ("set", "reset")
+        if change != self._last_assignment:
+            self._own.clear()
+        self._last_assignment = change if is_assignment else ""
+        if self._history is not None:
+            history = (*(earlier for earlier in self._history if earlier != change), change)
+            is_known = is_assignment and is_committed and len(history) <= _HISTORY_LEN_MAX
+            self._history = history if is_known else None
+
+    def note_hidden_change(self) -> None:
+        """Makes the next `describe` inspect the connection."""
+        self._history = None
+        self._own.clear()
+
+    def describe(
+        self, options: Hashable, transaction: object, not_before: float, inspect: Callable[[], Json]
+    ) -> Json:
+        """Returns an item of `connections`, from an inspection at `not_before` or later.
+
+        `options` identifies how the connection was opened. `transaction` is another object after
+        each commit or rollback.
+        """
+        is_shared = self._history is not None
+        descriptions = _shared if is_shared else self._own
+        key = (options, self._history)
+        known = descriptions.get(key)
+        if (
+            known is None
+            or known.inspected_at < not_before
+            or not (is_shared or known.transaction is transaction)
+        ):
+            now = monotonic()
+            known = _Description(inspect(), now, None if is_shared else transaction)
+            if len(descriptions) >= _DESCRIPTIONS_MAX:
+                descriptions.clear()
+            descriptions[key] = known
+        return known.members | {"changed": True} if self._is_changed else known.members

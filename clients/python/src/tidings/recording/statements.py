@@ -1,0 +1,120 @@
+"""Collects the statements of one request, without duplicates and within a recording's limits.
+
+A page runs 3 statements once, and `SELECT … FROM users WHERE id = $1` for each of 5,000 rows. At
+the 1,001st statement, that form is replaced by its outline, which has no parameters and is followed
+by its tables. Its later executions add nothing, and the other 3 keep their parameters.
+"""
+
+import json
+import threading
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from ..live import encode_parameter
+from ..transport import Json
+from .text import outline
+
+STATEMENTS_MAX = 1000
+# The server accepts 2 MiB. The remainder is for the other members of the body.
+BYTES_MAX = 2 * 1024 * 1024 - 64 * 1024
+
+_to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
+
+
+class _Text(NamedTuple):
+    sql: str
+    vendor: str
+    connection: int
+
+
+class Statements:
+    """The members `statements` and `connections` of a recording. Threads can share it."""
+
+    def __init__(self) -> None:
+        self.is_complete = True
+        """False if a statement is missing."""
+        self._lock = threading.Lock()
+        self._connections: list[Json] = []
+        self._entries: dict[bytes, _Text] = {}
+        self._bytes = 0
+        self._outlines: dict[_Text, _Text] = {}
+        self._coarse: set[_Text] = set()
+
+    def add(self, sql: str, params: Sequence[object] | None, vendor: str, connection: Json) -> None:
+        """Notes a statement that has the server's placeholders, or without `params` its outline."""
+        with self._lock:
+            if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
+                return
+            if connection not in self._connections:
+                self._connections.append(connection)
+                self._bytes += len(_to_json(connection).encode())
+            text = _Text(sql, vendor, self._connections.index(connection))
+            if self._coarse and self._outline(text) in self._coarse:
+                return
+            if params is not None and (entry := _exact_entry(text, params)):
+                self._insert(entry, text)
+            else:
+                self._insert_outline(self._outline(text))
+            if self._load() > 1:
+                self._shrink()
+
+    def encode(self, members: Json) -> bytes:
+        """Returns the body of the `PUT`, with these further members."""
+        with self._lock:
+            rest = _to_json(members | {"connections": self._connections}).encode()
+            return b'{"statements":[%b],%b' % (b",".join(self._entries), rest[1:])
+
+    def _load(self) -> float:
+        return _load(len(self._entries), self._bytes)
+
+    def _outline(self, text: _Text) -> _Text:
+        if len(self._outlines) > 2 * STATEMENTS_MAX:
+            self._outlines.clear()
+        if text not in self._outlines:
+            self._outlines[text] = text._replace(sql=outline(text.sql, text.vendor))
+        return self._outlines[text]
+
+    def _insert(self, entry: bytes, text: _Text) -> None:
+        if entry not in self._entries:
+            self._entries[entry] = text
+            self._bytes += len(entry) + 1
+
+    def _insert_outline(self, form: _Text) -> None:
+        entry = _to_json({"sql": form.sql, "connection": form.connection})
+        self._insert(entry.encode(errors="replace"), form)
+
+    def _remove(self, entry: bytes) -> None:
+        del self._entries[entry]
+        self._bytes -= len(entry) + 1
+
+    def _shrink(self) -> None:
+        """Replaces the largest forms by their outlines, until half of the room is free."""
+        forms: dict[_Text, list[bytes]] = defaultdict(list)
+        for entry, text in self._entries.items():
+            if text not in self._coarse:
+                forms[self._outline(text)].append(entry)
+        loads = {form: _load(len(group), sum(map(len, group))) for form, group in forms.items()}
+        for form in sorted(forms, key=loads.__getitem__, reverse=True):
+            if self._load() <= 0.5:
+                return
+            for entry in forms[form]:
+                self._remove(entry)
+            self._coarse.add(form)
+            self._insert_outline(form)
+        while self._entries and self._load() > 1:
+            self.is_complete = False
+            self._remove(max(self._entries, key=len))
+
+
+def _load(statements: int, size_bytes: int) -> float:
+    """The share of the tighter limit that is used."""
+    return max(statements / STATEMENTS_MAX, size_bytes / BYTES_MAX)
+
+
+def _exact_entry(text: _Text, params: Sequence[object]) -> bytes | None:
+    try:
+        values = [encode_parameter(value) for value in params]
+        return _to_json({"sql": text.sql, "params": values, "connection": text.connection}).encode()
+    except (TypeError, ValueError):
+        return None

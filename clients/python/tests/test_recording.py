@@ -1,0 +1,225 @@
+"""The parts of a recorder that do not depend on a framework."""
+
+import json
+import logging
+import os
+import socket
+import threading
+
+import pytest
+from recordings_mock import RecordingsMock
+from tidings.recording.recorder import PLACEHOLDER, Recorder
+from tidings.recording.sessions import Session, changes_session, forget_descriptions
+from tidings.recording.statements import Statements
+from tidings.recording.text import Kind, kind, outline, split
+from waiting import PATIENCE_S, wait_for
+
+BODY_BYTES_MAX = 2 * 1024 * 1024
+
+
+@pytest.fixture
+def mock():
+    mock = RecordingsMock()
+    yield mock
+    mock.stop()
+
+
+def warnings(caplog):
+    return [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
+
+
+def wait_until_live(recorder):
+    return wait_for(lambda: (found := recorder.start("/")) != PLACEHOLDER and found)
+
+
+@pytest.mark.parametrize(
+    "sql, expected",
+    [
+        ("/* update */ -- delete\n (SELECT 1) UNION (SELECT 2)", Kind.READ),
+        ("""with a as (select 'update', "delete", updated from t) select * from a""", Kind.READ),
+        ("with gone as (delete from t returning id) select * from gone", Kind.WRITE),
+        ("call anything()", Kind.WRITE),
+        ('SAVEPOINT "s1"', Kind.CONTROL),
+    ],
+)
+def test_statements_are_classified(sql, expected):
+    assert kind(sql) is expected
+
+
+def test_a_script_is_split_outside_of_strings_and_comments():
+    parts = ["set a = 'x;''y'", " select $f$;$f$, E'\\';', \";\" /* ; */ from t"]
+    assert split(";".join([*parts, " -- end"])) == parts
+
+
+@pytest.mark.parametrize(
+    "sql, expected",
+    [
+        ("update t set a = 'it''s', b=-1.5 where c = $7", "update t set a = $1, b=$2 where c = $3"),
+        ("update t set a = E'\\'', b = $x$'$x$ -- secret", "update t set a = $1, b = $2  "),
+        ("insert into t values ($1, 'a'), (2, NULL), ($2, $3)", "insert into t values ($1, $2)"),
+        (
+            "select 1 from t where a in ($1::INTEGER, $2::INTEGER)",
+            "select 1 from t where a IN ($1)",
+        ),
+        (
+            "select 1 from t where a in (1, 2) or b in $1",
+            "select 1 from t where a IN ($1) or b IN ($2)",
+        ),
+        ("""select "a='b'", a::numeric(8, 2) + interval '1 day' from t""", None),
+    ],
+)
+def test_an_outline_has_no_values(sql, expected):
+    assert outline(sql, "postgresql") == (expected or sql)
+
+
+def collect(executions):
+    statements = Statements()
+    statements.add("select 1 from page where id = ?", [7], "sqlite", {})
+    for sql, params in executions:
+        statements.add(sql, params, "sqlite", {})
+    body = statements.encode({})
+    items = json.loads(body)["statements"]
+    assert len(body) <= BODY_BYTES_MAX
+    assert len(items) <= 1000
+    return statements.is_complete, [(item["sql"], item.get("params")) for item in items]
+
+
+@pytest.mark.parametrize(
+    "executions",
+    [
+        lambda: (("select 1 from t where a IN (?)", [number]) for number in range(5000)),
+        lambda: ((f"select 1 from t where a IN ({number})", []) for number in range(5000)),
+        lambda: [("select 1 from t where a IN (?)", ["x" * BODY_BYTES_MAX])],
+        lambda: [(f"select 1 from t where a IN ({'?, ' * 70_000}?)", ["x" * 32] * 70_001)],
+        lambda: [("select 1 from t where a IN (?)", [value]) for value in ["\ud800", object()]],
+    ],
+    ids=["parameters", "literals", "large value", "long list", "no JSON form"],
+)
+def test_only_the_form_that_exceeds_a_limit_loses_its_parameters(executions):
+    assert collect(executions()) == (
+        True,
+        [("select 1 from page where id = ?", [7]), ("select 1 from t where a IN (?)", None)],
+    )
+
+
+def test_too_many_forms_make_a_recording_incomplete():
+    is_complete, items = collect((f"select 1 from t{number}", []) for number in range(1500))
+    assert (is_complete, len(items)) == (False, 1000)
+
+
+@pytest.mark.parametrize(
+    "sql, expected",
+    [
+        ("SET LOCAL app.tenant = 7", True),
+        ("select pg_catalog.SET_CONFIG('a.b', 'c', false)", True),
+        ("create temporary table t (a int)", True),
+        ("PRAGMA case_sensitive_like = 1", True),
+        ("PRAGMA  journal_mode = WAL", False),
+        ("create  temp view t as select 1", True),
+        ("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ", False),
+        ("update t set a = 1", False),
+    ],
+)
+def test_changes_of_the_session_are_recognised(sql, expected):
+    assert changes_session(sql) == expected
+
+
+def test_sessions_with_the_same_history_share_a_description():
+    forget_descriptions()
+    inspected = []
+
+    def describe(role, is_committed=True):
+        session = Session()
+        session.note_change("set role %s", [role], is_committed)
+        return session.describe(
+            "options", None, 0, lambda: inspected.append(role) or {"role": role}
+        )
+
+    for role in ["ann", "bob", "ann"]:
+        assert describe(role) == {"role": role, "changed": True}
+    describe("ann", is_committed=False)
+    assert inspected == ["ann", "bob", "ann"]
+
+
+def test_calls_reuse_a_connection_and_survive_its_loss(mock, caplog):
+    recorder = Recorder(mock.url, "", PATIENCE_S)
+    assert [recorder.start("/"), recorder.start(None)] == ["id-1", "id-2"]
+    assert len(mock.sockets) == 1
+    mock.close_connections()
+    recorder.finish(recorder.start("/"), "/", b'{"statements":[]}')
+    assert mock.body("id-3") == {"statements": []}
+    assert not warnings(caplog)
+
+
+def test_only_one_request_waits_for_a_server_that_hangs(mock, caplog):
+    mock.is_responding.clear()
+    recorder = Recorder(mock.url, "")
+    assert {recorder.start("/page") for _ in range(50)} == {PLACEHOLDER}
+    assert sum("name" in start for start in mock.starts) <= 1
+    [warning] = warnings(caplog)
+    assert "did not respond within 0.25 s" in warning
+    mock.is_responding.set()
+    wait_until_live(recorder)
+
+
+def test_a_name_lookup_that_hangs_does_not_hold_up_the_request(mock, monkeypatch):
+    is_over = threading.Event()
+    lookup = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *args: is_over.wait() and lookup(*args))
+    recorder = Recorder(mock.url, "")
+    assert recorder.start("/") == PLACEHOLDER
+    is_over.set()
+    wait_until_live(recorder)
+
+
+@pytest.mark.parametrize(
+    "status, fix", [(401, "tidings token add --record"), (404, "`[recordings]`")]
+)
+def test_a_refusal_is_logged_once_with_its_fix(mock, caplog, status, fix):
+    mock.refusal = status
+    recorder = Recorder(mock.url, "hunter2", PATIENCE_S)
+    assert {recorder.start("/") for _ in range(5)} == {PLACEHOLDER}
+    mock.refusal = None
+    wait_until_live(recorder)
+    [warning] = warnings(caplog)
+    assert fix in warning
+    assert "hunter2" not in warning
+
+
+@pytest.mark.parametrize("url, token", [("127.0.0.1:1", ""), ("http://[", ""), (None, "hun\nter2")])
+def test_malformed_settings_raise_nothing(mock, caplog, monkeypatch, url, token):
+    # The probe would never succeed, and so outlive the test.
+    monkeypatch.setattr("tidings.recording.recorder._Link._probe", lambda *_args: None)
+    assert Recorder(url or mock.url, token, PATIENCE_S).start("/") == PLACEHOLDER
+    [warning] = warnings(caplog)
+    assert "TIDINGS_URL must be" in warning
+    assert "ter2" not in warning
+
+
+def test_the_next_node_takes_over(mock):
+    failed = RecordingsMock()
+    failed.refusal = 503
+    wait_until_live(Recorder(f"{failed.url}, {mock.url}", "", PATIENCE_S))
+    failed.stop()
+
+
+def test_a_child_process_has_its_own_connections_threads_and_breaker(mock):
+    recorder = Recorder(mock.url, "", PATIENCE_S)
+    recorder.finish(recorder.start("/"), "/", b"1")
+    assert mock.body("id-1") == 1
+    reader, writer = os.pipe()
+    mock.refusal = 401
+    assert recorder.start("/") == PLACEHOLDER
+    mock.refusal = None
+    if not (child := os.fork()):
+        try:
+            recorder.finish(recorder.start("/"), "/", b"2")
+            os.read(reader, 1)
+        finally:
+            os._exit(0)
+    try:
+        wait_for(lambda: b"2" in mock.bodies.copy().values())
+    finally:
+        os.write(writer, b"x")
+        os.waitpid(child, 0)
+    wait_until_live(recorder)

@@ -1,0 +1,284 @@
+"""A Django site with one view for each way to run a statement or to build a response.
+
+`SITE` is JSON with `database`, `driver` and further `settings`.
+"""
+
+import asyncio
+import json
+import os
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+SITE = json.loads(os.environ["SITE"])
+if SITE["driver"] == "psycopg2":
+    sys.modules["psycopg"] = None
+
+import django  # noqa: E402
+from django.conf import settings  # noqa: E402
+
+TEMPLATES = {
+    "page": "{% load tidings %}{% tidings_script %}"
+    "{% for message in messages %}[{{ message }}]{% endfor %}"
+    "{% for row in rows %}{{ row }}{% endfor %}",
+    "fragment": "{% load cache tidings %}{% cache 600 list key %}{% tidings_script %}"
+    "{% for row in rows %}{{ row }}{% endfor %}{% endcache %}",
+}
+settings.configure(
+    ALLOWED_HOSTS=["127.0.0.1"],
+    DATABASES={
+        "default": SITE["database"],
+        "other": {"ENGINE": "django.db.backends.sqlite3", "NAME": "other.db"},
+    },
+    INSTALLED_APPS=["django.contrib.sessions", "django.contrib.messages", "tidings.django"],
+    MIDDLEWARE=[
+        "tidings.django.LiveMiddleware",
+        "django.middleware.gzip.GZipMiddleware",
+        "django.middleware.http.ConditionalGetMiddleware",
+        "django.contrib.sessions.middleware.SessionMiddleware",
+        "django.middleware.common.CommonMiddleware",
+        "django.contrib.messages.middleware.MessageMiddleware",
+        f"{__name__}.early_middleware",
+        *SITE.get("middleware", []),
+    ],
+    ROOT_URLCONF=__name__,
+    SECRET_KEY="of a test",
+    SESSION_SAVE_EVERY_REQUEST=True,
+    TEMPLATES=[
+        {
+            "BACKEND": "django.template.backends.django.DjangoTemplates",
+            "OPTIONS": {
+                "loaders": [("django.template.loaders.locmem.Loader", TEMPLATES)],
+                "context_processors": ["django.contrib.messages.context_processors.messages"],
+            },
+        }
+    ],
+    TIDINGS_PUBLIC_URL="https://tidings.example/",
+    TIDINGS_TIMEOUT_S=60,
+    TIME_ZONE="UTC",
+    **SITE.get("settings", {}),
+)
+django.setup()
+
+from asgiref.sync import iscoroutinefunction, sync_to_async  # noqa: E402
+from django.contrib import messages  # noqa: E402
+from django.contrib.sessions.models import Session  # noqa: E402
+from django.core.asgi import get_asgi_application  # noqa: E402
+from django.core.management import call_command  # noqa: E402
+from django.core.wsgi import get_wsgi_application  # noqa: E402
+from django.db import DatabaseError, connection, connections, models, transaction  # noqa: E402
+from django.http import HttpResponse, JsonResponse, StreamingHttpResponse  # noqa: E402
+from django.shortcuts import render  # noqa: E402
+from django.template.loader import render_to_string  # noqa: E402
+from django.template.response import TemplateResponse  # noqa: E402
+from django.urls import path  # noqa: E402
+from django.utils.decorators import sync_and_async_middleware  # noqa: E402
+from django.views.decorators.cache import cache_page  # noqa: E402
+from django.views.decorators.http import etag  # noqa: E402
+from tidings.django import database as recorder_hooks  # noqa: E402
+from tidings.django import exempt, follow, is_refetch  # noqa: E402
+
+
+class Note(models.Model):
+    title = models.TextField()
+
+    class Meta:
+        app_label = "site"
+        db_table = "note"
+
+
+POOL = ThreadPoolExecutor(1)
+MEETING = threading.Barrier(2, timeout=60)
+INSPECTIONS = []
+describe_connection = recorder_hooks.describe_connection
+
+
+def count_inspection(vendor, raw):
+    INSPECTIONS.append(vendor)
+    return describe_connection(vendor, raw)
+
+
+recorder_hooks.describe_connection = count_inspection
+recorder_hooks.DESCRIPTION_MAX_AGE_S = 3600
+
+
+@sync_and_async_middleware
+def early_middleware(get_response):
+    """Runs a statement before the URL is resolved, or responds without a view."""
+
+    def respond(request):
+        if "early" in request.GET:
+            read("early")
+        return render(request, "page") if request.path == "/no-view" else None
+
+    async def async_middleware(request):
+        return await sync_to_async(respond)(request) or await get_response(request)
+
+    def middleware(request):
+        return respond(request) or get_response(request)
+
+    return async_middleware if iscoroutinefunction(get_response) else middleware
+
+
+def titles(marker):
+    """Every note. The marker is a parameter, by which a test recognises the statement."""
+    return Note.objects.exclude(title=marker).values_list("title", flat=True)
+
+
+def read(marker):
+    return list(titles(marker))
+
+
+def read_and_close(marker):
+    read(marker)
+    connection.close()
+
+
+def page(request, marker="page"):
+    return render(
+        request, "page", {"rows": read(marker)}, status=int(request.GET.get("status", 200))
+    )
+
+
+def lazy(request):
+    return TemplateResponse(request, "page", {"rows": titles("lazy")})
+
+
+async def asynchronous(request):
+    await titles("await").afirst()
+    await asyncio.gather(
+        sync_to_async(read_and_close, thread_sensitive=False)("other thread"),
+        asyncio.get_running_loop().run_in_executor(None, read_and_close, "executor"),
+    )
+    return HttpResponse(render_to_string("page"))
+
+
+def threads(request):
+    thread = threading.Thread(target=read_and_close, args=["thread"])
+    thread.start()
+    thread.join()
+    POOL.submit(read, request.GET["marker"]).result()
+    return render(request, "page")
+
+
+def meeting(request, marker):
+    MEETING.wait()
+    read(marker)
+    MEETING.wait()
+    return render(request, "page")
+
+
+def stream(request):
+    def chunks():
+        yield render_to_string("page")
+        yield from titles("last chunk").iterator()
+
+    async def async_chunks():
+        yield render_to_string("page")
+        async for title in titles("last chunk"):
+            yield title
+
+    return StreamingHttpResponse(async_chunks() if hasattr(request, "scope") else chunks())
+
+
+def raw(request):
+    """Runs the statements in the query string. `many` is for `executemany`."""
+    for step in json.loads(request.GET["steps"]):
+        with suppress(DatabaseError), connections[step.get("alias", "default")].cursor() as cursor:
+            if "many" in step:
+                cursor.executemany(step["sql"], iter(step["many"]))
+            else:
+                cursor.execute(step["sql"], step.get("params"))
+    return render(request, "page")
+
+
+def local_search_path(request):
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("select set_config(%s, %s, true)", ["search_path", "acme, public"])
+        read("inside")
+        transaction.set_rollback(True)
+    return page(request, "outside")
+
+
+def values(request):
+    moment = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
+    with connection.cursor() as cursor:
+        cursor.execute("select %s, %s, %s", [date(2026, 1, 2), Decimal("1.50"), b"\x00\xff"])
+        cursor.execute("select %s, %s", [moment, 2**60])
+        cursor.execute("select id from note where 0.5 < %s", [float("inf")])
+    return render(request, "page")
+
+
+def many(request):
+    for number in range(1500):
+        Note.objects.filter(id=number).exists()
+    return page(request)
+
+
+def hidden(request):
+    follow(Note, "other", max_age_s=60)
+    follow(max_age_s=600)
+    return JsonResponse({"is_refetch": is_refetch(request)})
+
+
+def fragment(request):
+    return render(request, "fragment", {"rows": titles("fragment"), "key": request.GET["key"]})
+
+
+def sign_in(request):
+    request.session["visits"] = 0
+    messages.info(request, "Welcome")
+    return HttpResponse()
+
+
+def count_visit(request):
+    request.session["visits"] = request.session.get("visits", 0) + 1
+    if "cycle" in request.GET:
+        request.session.cycle_key()
+    return render(request, "page", {"rows": [request.session["visits"]]})
+
+
+def api(request, name):
+    response = JsonResponse({"rows": read("api")})
+    response["Access-Control-Allow-Origin"] = "*"
+    response["Access-Control-Expose-Headers"] = "Link"
+    return response
+
+
+def sometimes(request):
+    return page(request) if "full" in request.GET else HttpResponse(str(read("partial")))
+
+
+def state(request):
+    sessions = Session.objects.order_by("pk").values_list("pk", "session_data", "expire_date")
+    return JsonResponse({"inspections": len(INSPECTIONS), "sessions": repr(list(sessions))})
+
+
+urlpatterns = [
+    *(
+        path(view.__name__, transaction.non_atomic_requests(view))
+        for view in [asynchronous, raw, threads]
+    ),
+    *(
+        path(view.__name__, view)
+        for view in [count_visit, fragment, hidden, lazy, local_search_path, many, page]
+        + [sign_in, sometimes, stream, values]
+    ),
+    path("notes/<marker>", page),
+    path("meeting/<marker>", meeting),
+    path("api/<name>", api),
+    path("cached/<marker>", cache_page(600)(page)),
+    path("cached-api/<name>", cache_page(600)(api)),
+    path("etag", etag(lambda request: "same")(page)),
+    path("exempt", exempt(page)),
+    path("exempt-async", transaction.non_atomic_requests(exempt(asynchronous))),
+    path("state", exempt(state)),
+]
+
+call_command("migrate", verbosity=0)
+connections.close_all()
+wsgi = get_wsgi_application()
+asgi = get_asgi_application()
