@@ -1,0 +1,1 @@
+"""A help desk: an ordinary Django application whose pages are live."""
