@@ -124,6 +124,12 @@ pub trait Database: Debug + Send + Sync {
     /// returns a position at or after them. Fails if no stream is running.
     async fn sync(&self) -> Result<u64, Error>;
 
+    /// Waits until every later snapshot, on any connection, includes the commits that were passed
+    /// to the sink before the call. Fails if no stream is running.
+    async fn wait_until_visible(&self) -> Result<(), Error> {
+        self.read(Vec::new()).await.map(drop)
+    }
+
     /// Takes a connection and a read-only snapshot. Fails if no stream is running.
     ///
     /// The snapshot includes every commit that was passed to the sink before the call. On return,

@@ -71,6 +71,9 @@ pub struct Commit {
     /// Tables with further changes that are not listed, as after TRUNCATE or above
     /// [`Options::transaction_bytes`](crate::Options::transaction_bytes).
     pub invalidated: BTreeSet<TableId>,
+    /// In SQLite, the keys that were written more than once. A reader may have seen values between
+    /// those writes, which no change shows.
+    pub rewritten: Vec<(TableId, Row)>,
 }
 
 /// Removes the row with `old_key`, if there is one, and then adds `row`.

@@ -101,7 +101,7 @@ impl Broadcaster {
                 ReadStatus::Gap(..) | ReadStatus::Ended(_) => {
                     self.notify(key, &status, &before, tables)
                 }
-                ReadStatus::Denied(_) | ReadStatus::Closed => {
+                ReadStatus::Denied(_) | ReadStatus::Finished | ReadStatus::Closed => {
                     return self.notify(key, &status, &before, tables);
                 }
             }

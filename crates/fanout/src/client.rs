@@ -178,7 +178,9 @@ impl<'a> Client<'a> {
                 self.0.send_gap(watch, Gap::new(*reason, cursor, delay));
             }
             ReadStatus::Denied(code) => self.revoke(watch, *code),
-            ReadStatus::Ended(_) => self.disconnect(Disconnect::new("closed", None)),
+            ReadStatus::Ended(_) | ReadStatus::Finished => {
+                self.disconnect(Disconnect::new("closed", None))
+            }
             ReadStatus::Closed => {
                 let delay = context
                     .window(Instant::now())

@@ -24,6 +24,7 @@ mod matcher;
 mod observer;
 mod origin;
 mod query;
+mod recordings;
 mod results;
 mod routing;
 mod scheduling;
@@ -37,6 +38,7 @@ pub use self::matcher::{
 pub use self::observer::{Event, Observer, Role, Subscriber};
 pub use self::origin::RecordOrigin;
 pub use self::query::{Query, QueryKind};
+pub use self::recordings::{Reason, Signal, StartPosition, Trigger, WatchEvent, WatchEvents};
 pub use self::results::change_log::{ChangeLog, Mark, RowChange, Transaction};
 pub use self::results::guard::OutputGuard;
 pub use self::results::history::History;

@@ -11,6 +11,8 @@ pub struct Limits {
     pub results: usize,
     /// Distinct posted statements on this server.
     pub statements: usize,
+    /// Recordings that this server follows.
+    pub recordings: usize,
     /// Distinct shapes on this server.
     pub shapes: usize,
     /// Rows in one shape.
@@ -39,6 +41,7 @@ impl Default for Limits {
             result_rows: 50_000,
             results: 200_000,
             statements: 2_000,
+            recordings: 100_000,
             shapes: 50_000,
             shape_rows: 500_000,
             shape_bytes: 128 << 20,

@@ -8,6 +8,7 @@ mod gate;
 mod instance;
 mod interruption;
 mod publish;
+mod recordings;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use crate::fault;
 use crate::limits::{Limits, MemoryBudget};
 use crate::observer::{Event, Observer, Role};
 use crate::query::Query;
+use crate::recordings::{CommitLog, Reason, Signal, Trigger, Watches};
 use crate::results::guard::OutputGuard;
 use crate::results::history::History;
 use crate::results::output::Output;
@@ -63,8 +65,10 @@ pub struct Matcher {
     paused_since: Option<Instant>,
     head: Arc<AtomicU64>,
     instances: Instances,
-    /// The number of instances with [`Role::Direct`].
+    /// The number of instances with [`Role::Direct`], apart from the recorded ones.
     direct_count: usize,
+    /// Recordings have no user, so their results have a quota of their own.
+    recorded_count: usize,
     ids: HashMap<ResumeId, Id>,
     next_id: Id,
     index: Index,
@@ -92,6 +96,11 @@ pub struct Matcher {
     published_changes: u64,
     memory: Option<Box<dyn MemoryBudget>>,
     unsaved: Unsaved,
+    stream_number: u64,
+    commit_log: CommitLog,
+    watches: Watches,
+    /// The names of the recorded statements that are too slow to run.
+    slow_statements: BTreeSet<String>,
 }
 
 impl Matcher {
@@ -106,6 +115,7 @@ impl Matcher {
             head: Arc::default(),
             instances: Instances::default(),
             direct_count: 0,
+            recorded_count: 0,
             ids: HashMap::new(),
             next_id: 0,
             index: Index::default(),
@@ -123,6 +133,10 @@ impl Matcher {
             published_changes: 0,
             memory: None,
             unsaved: HashMap::new(),
+            stream_number: 0,
+            commit_log: CommitLog::default(),
+            watches: Watches::default(),
+            slow_statements: BTreeSet::new(),
         }
     }
 
@@ -142,6 +156,14 @@ impl Matcher {
         if self.paused_since.is_some() {
             self.stop();
         }
+        self.commit_log.visible.seq = seq;
+        self.watches.release(u64::MAX);
+        self.continue_at(database, is_clustered, seq);
+    }
+
+    fn continue_at(&mut self, database: &str, is_clustered: bool, seq: u64) {
+        self.stream_number += 1;
+        self.commit_log.begin(database, is_clustered);
         self.stream = Some(Stream {
             database: database.into(),
             is_clustered,
@@ -174,7 +196,7 @@ impl Matcher {
             instance.unused_since = None;
             return Ok((OutputGuard::new(&instance.output), false));
         }
-        if self.direct_count >= self.limits.results {
+        if *self.count_of(query) >= self.limits.results {
             let detail = format!(
                 "at most {} distinct results (`limits.queries.results`)",
                 self.limits.results
@@ -208,6 +230,9 @@ impl Matcher {
             } else {
                 instance.is_grouped |= is_grouped;
                 if effect == Effect::Stale {
+                    if instance.state == State::Idle {
+                        instance.note_touch(commit.seq);
+                    }
                     instance.note_cause(now);
                     stale.push(id);
                 }
@@ -220,6 +245,7 @@ impl Matcher {
             self.unsaved.insert(resume_id, (output, true));
         }
         self.record_commit(&stale, now);
+        self.commit_log.push(before, &commit, now);
         self.recent
             .push(before, commit, now, self.limits.database.transaction_bytes);
     }
@@ -241,7 +267,9 @@ impl Matcher {
     /// Removes the results that have had no subscriber for long enough.
     pub fn sweep(&mut self, now: Instant) {
         self.end_long_pause(now);
-        let is_crowded = self.instances.len() > self.limits.results / 2;
+        self.commit_log.sweep(now);
+        self.watches.sweep();
+        let other_count = self.instances.len() - self.recorded_count;
         let expired = self.instances.iter_mut().filter_map(|(id, instance)| {
             if instance.state == State::Reading || instance.output.is_guarded() {
                 return None;
@@ -249,6 +277,11 @@ impl Matcher {
                 return self.gates.followers(*id).next().is_none().then_some(*id);
             }
             let is_old = now - *instance.unused_since.get_or_insert(now) >= self.limits.linger;
+            let count = match instance.recorded {
+                Some(_) => self.recorded_count,
+                None => other_count,
+            };
+            let is_crowded = count > self.limits.results / 2;
             (is_old || is_crowded || instance.bytes > SMALL_BYTES_MAX).then_some(*id)
         });
         for id in BTreeSet::from_iter(expired) {
@@ -286,6 +319,15 @@ impl Matcher {
         self.head.load(Ordering::Acquire)
     }
 
+    /// The number of results in the quota of `query`.
+    const fn count_of(&mut self, query: &Query) -> &mut usize {
+        if query.is_recorded() {
+            &mut self.recorded_count
+        } else {
+            &mut self.direct_count
+        }
+    }
+
     /// Adds an instance, and queues its first read.
     fn insert(
         &mut self,
@@ -298,7 +340,7 @@ impl Matcher {
     ) -> &Instance {
         self.next_id += 1;
         let id = self.next_id;
-        self.direct_count += usize::from(role == Role::Direct);
+        *self.count_of(query) += usize::from(role == Role::Direct);
         observer.observe(Event::Added(role));
         let output = Arc::new(Output::new(id, query.clone(), self.head.clone(), observer));
         let instance = Instance::new(resume_id, query.clone(), inputs, caller, role, output);
@@ -325,7 +367,12 @@ impl Matcher {
             .output
             .observer
             .observe(Event::Removed(instance.role));
-        self.direct_count -= usize::from(instance.role == Role::Direct);
+        *self.count_of(&instance.query) -= usize::from(instance.role == Role::Direct);
+        if instance.recorded.is_some() {
+            let signal = Signal::new(Reason::Expired, Trigger::Failure);
+            self.watches.expire(id, &signal.of_query(&instance.query));
+            self.confirm_visible(0);
+        }
         if instance.output.mark_stale() > 0 && instance.is_saved() {
             self.unsaved
                 .insert(instance.resume_id, (instance.output.clone(), false));

@@ -151,6 +151,11 @@ impl Query {
         matches!(self.kind, QueryKind::Posted)
     }
 
+    /// True if an application has recorded it. Nobody receives its rows, which are only compared.
+    pub const fn is_recorded(&self) -> bool {
+        self.plan.recorded.is_some()
+    }
+
     /// True for [`QueryKind::Shape`].
     pub const fn is_shape(&self) -> bool {
         matches!(self.kind, QueryKind::Shape(_))

@@ -135,7 +135,9 @@ impl Watch {
                 Some(Event::Gap)
             }
             ReadStatus::Denied(code) => return Err(code.into()),
-            ReadStatus::Closed | ReadStatus::Ended(_) => return Err(Code::Draining.into()),
+            ReadStatus::Closed | ReadStatus::Ended(_) | ReadStatus::Finished => {
+                return Err(Code::Draining.into());
+            }
         };
         Ok((event, status != ReadStatus::Idle))
     }

@@ -466,6 +466,10 @@ impl Database for Postgres {
         self.progress()?.sync(&self.control).await
     }
 
+    async fn wait_until_visible(&self) -> Result<(), Error> {
+        self.progress()?.wait_until_visible(&self.control).await
+    }
+
     async fn read(&self, statements: Vec<Statement>) -> Result<Snapshot, Error> {
         self.read_up_to(statements, self.reads.options.result_bytes)
             .await

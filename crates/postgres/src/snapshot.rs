@@ -69,6 +69,13 @@ pub(crate) fn not_running() -> Error {
     Error::Unavailable("the Postgres change stream is not running".into())
 }
 
+fn not_visible(xid: u32) -> Error {
+    Error::Unavailable(format!(
+        "transaction {xid} is committed but not visible; check that the standbys in \
+         `synchronous_standby_names` are connected"
+    ))
+}
+
 impl Progress {
     pub(crate) fn new(
         slot: String,
@@ -198,14 +205,30 @@ impl Progress {
             connection.rollback().await?;
             drop(connection);
             if first_miss.get_or_insert_with(Instant::now).elapsed() > reads.options.timeout {
-                return Err(Error::Unavailable(format!(
-                    "transaction {xid} is committed but not visible; check that the standbys in \
-                     `synchronous_standby_names` are connected"
-                )));
+                return Err(not_visible(*xid));
             }
             sleep(delay).await;
             delay = RETRY_DELAY_MAX.min(delay * 2);
         }
+    }
+
+    /// Runs no statement if earlier snapshots have included every streamed transaction.
+    pub(crate) async fn wait_until_visible(&self, control: &Pool) -> Result<(), Error> {
+        let mut missing = lock(&self.unseen).clone();
+        let deadline = Instant::now() + control.options.timeout;
+        let mut delay = Duration::from_millis(1);
+        while !missing.is_empty() {
+            let [rows] = control.read([statement(SNAPSHOT, &[])]).await?;
+            let visibility = self.sample(&rows)?.visibility;
+            missing.retain(|xid| !visibility.includes(0, *xid));
+            match missing.first() {
+                None => break,
+                Some(xid) if Instant::now() > deadline => return Err(not_visible(*xid)),
+                Some(_) => sleep(delay).await,
+            }
+            delay = RETRY_DELAY_MAX.min(delay * 2);
+        }
+        Ok(())
     }
 
     pub(crate) async fn sync(&self, control: &Pool) -> Result<u64, Error> {

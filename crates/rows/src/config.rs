@@ -1,6 +1,7 @@
 //! The declarations, as the configuration file has them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
@@ -44,6 +45,33 @@ pub struct Config {
     /// The keys that open handles. The first seals new ones.
     #[serde(skip)]
     pub handle_keys: Vec<HandleKey>,
+    /// `[recordings]`. Without it, none is accepted.
+    #[serde(skip)]
+    pub recordings: Option<Arc<RecordingsConfig>>,
+}
+
+/// How recordings are followed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RecordingsConfig {
+    /// The tables that are followed, as in [`Config::live_tables`].
+    pub tables: Vec<String>,
+    /// The tables and columns that never signal.
+    pub ignore: Vec<String>,
+    /// How long a page goes without a refetch.
+    pub max_age: Duration,
+    /// The seconds of the application's time that refetches may take per second. It is positive.
+    pub refetch_budget: f64,
+}
+
+impl Default for RecordingsConfig {
+    fn default() -> Self {
+        Self {
+            tables: vec!["*".to_owned()],
+            ignore: Vec::new(),
+            max_age: Duration::from_hours(1),
+            refetch_budget: 1.0,
+        }
+    }
 }
 
 /// Names the records of a table.

@@ -9,7 +9,8 @@
 //! 4. `refresh` runs the matcher's reads, and `resume` stores the histories of results.
 //! 5. `diagnosis` records what each query costs.
 //!
-//! `mutations` runs writes, whose changes return through the stream like any others.
+//! `mutations` runs writes, whose changes return through the stream like any others. `recordings`
+//! follows the statements that an application has run, and tells its pages when to refetch.
 
 mod capture;
 mod channels;
@@ -25,6 +26,7 @@ mod migration;
 mod mutations;
 mod plans;
 mod quota;
+mod recordings;
 mod refresh;
 mod reload;
 mod resume;
@@ -37,7 +39,9 @@ mod sink;
 mod sleep;
 mod subscribe;
 
-pub use config::{ChannelSpec, Config, EntitySpec, MutationSpec, PublishSpec, QuerySpec};
+pub use config::{
+    ChannelSpec, Config, EntitySpec, MutationSpec, PublishSpec, QuerySpec, RecordingsConfig,
+};
 pub use diagnosis::explain::{Explanation, MissingIndex};
 pub use diagnosis::inspect::{Declarations, QueryReport};
 pub use diagnosis::stats::{QueryActivity, QueryStats};
@@ -49,6 +53,8 @@ pub use matcher::{
     text,
 };
 pub use mutations::{Action, KeyedRow, Mutated, MutationRequest};
+pub use recordings::Peers;
+pub use recordings::request::{RECORDING_BYTES_MAX, RecordingRequest};
 pub use reload::ReloadError;
 pub use schema::{Problem, Schema};
 pub use service::{QueryResult, Rows};

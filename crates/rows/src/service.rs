@@ -23,7 +23,7 @@ use crate::schema::Schema;
 use crate::scope::QueryScope;
 use crate::shared::{Shared, Status};
 use crate::sink::{Start, StreamSink};
-use crate::{fault, refresh, resume};
+use crate::{fault, recordings, refresh, resume};
 
 const RECONNECT_MIN: Duration = Duration::from_millis(20);
 const RECONNECT_MAX: Duration = Duration::from_secs(2);
@@ -80,7 +80,8 @@ impl Rows {
             self.watch_locks(),
             refresh::run_work(&self.0),
             refresh::run_checks(&self.0),
-            resume::run_saves(&self.0)
+            resume::run_saves(&self.0),
+            recordings::run(&self.0)
         );
     }
 

@@ -25,6 +25,7 @@ use crate::mutations::full::FullDatabase;
 use crate::mutations::outbox::Outbox;
 use crate::plans::Plans;
 use crate::quota::{Permit, Quota};
+use crate::recordings::Recordings;
 use crate::schema::{Pins, Schema};
 use crate::sleep::Sleep;
 
@@ -94,6 +95,7 @@ pub(crate) struct Shared {
     pub(crate) full: FullDatabase,
     pub(crate) locks: Locks,
     pub(crate) sleep: Sleep,
+    pub(crate) recordings: Recordings,
     pub(crate) has_work: Notify,
     pub(crate) has_unsaved: Notify,
     /// The stored watermark, and the entries that a failed save left outdated. Locked while saving.
@@ -126,6 +128,7 @@ impl Shared {
             default_key: OnceLock::new(),
             sleep: Sleep::new(limits.sleep_after),
             stats: Stats::register(registry, metrics.clone(), limits.slow_read),
+            recordings: Recordings::new(registry),
             limits,
             metrics,
             status: watch::Sender::default(),
@@ -172,6 +175,9 @@ impl Shared {
         self.metrics.statements.set(plans.posted.len() as i64);
         if matcher.take_has_work() {
             self.has_work.notify_one();
+        }
+        if matcher.unconfirmed().is_some() {
+            self.recordings.has_unconfirmed.notify_one();
         }
         if !matcher.unsaved().is_empty() {
             self.has_unsaved.notify_one();

@@ -1,4 +1,4 @@
-//! Live queries as a source: `query:` and `live:` scopes.
+//! Live queries as a source: `query:`, `live:` and `recording:` scopes.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,6 +15,7 @@ use wire::{Cursor, Epoch, Seq};
 
 use crate::live::subscribe as live;
 use crate::quota::Permit;
+use crate::recordings::subscribe as recording;
 use crate::scope::QueryScope;
 use crate::service::Rows;
 use crate::shared::Shared;
@@ -23,6 +24,9 @@ impl Source for Rows {
     fn canonical(&self, scope: &str) -> Result<String, Fault> {
         if scope.starts_with(live::PREFIX) {
             return live::parse(scope).map(|_| scope.to_owned());
+        }
+        if scope.starts_with(recording::PREFIX) {
+            return recording::parse(scope).map(|_| scope.to_owned());
         }
         Ok(QueryScope::parse(scope)?.to_string())
     }
@@ -39,6 +43,9 @@ impl Source for Rows {
         };
         if scope.starts_with(live::PREFIX) {
             return live::authorize(self, scope, &client.principal.claims, access);
+        }
+        if scope.starts_with(recording::PREFIX) {
+            return recording::authorize(self, scope, access);
         }
         let (scope, claims) = (QueryScope::parse(scope)?, &client.principal.claims);
         let permits = permits(&self.0, claims, &[])?;

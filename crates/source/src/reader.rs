@@ -46,6 +46,8 @@ pub enum ReadStatus {
     Denied(Code),
     /// A publisher closed the streams that were open at this cursor.
     Ended(Cursor),
+    /// The subscription has delivered its last item. The others of its connection continue.
+    Finished,
     /// The source shut down.
     Closed,
 }

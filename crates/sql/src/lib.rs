@@ -39,6 +39,7 @@ mod policy;
 mod posted;
 mod predicate;
 mod query;
+mod recorded;
 mod routing;
 mod scan;
 mod session;
@@ -62,6 +63,7 @@ pub use policy::CallerPolicy;
 pub use posted::{ParamClass, Posted, by_name};
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
+pub use recorded::{Recorded, RecordedPlan};
 pub use routing::{
     Alternative, Conversion, Link, Partitioning, Path, Reach, ReadPlan, Selectivity, Trace,
     can_look_up,

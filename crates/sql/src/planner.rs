@@ -14,6 +14,7 @@ use crate::input::{Input, Inputs, Source, Template};
 use crate::output::Values;
 use crate::policy::{self, CallerPolicy};
 use crate::posted::Posted;
+use crate::recorded::Recorded;
 use crate::text::Text;
 use crate::value_type::{Structure, ValueType};
 use crate::{clause, placeholder};
@@ -54,6 +55,8 @@ pub struct Options<'a> {
     pub settings: Option<&'a BTreeMap<String, String>>,
     /// Set if a backend has posted the statement.
     pub posted: Option<Posted<'a>>,
+    /// Set if the application has run the statement, and only a change of its result matters.
+    pub recorded: Option<Recorded>,
 }
 
 /// A statement that is bound, and that the database has accepted.

@@ -69,10 +69,11 @@ impl Predicate {
         Ok(self.0.truth(row, bindings)? == Some(true))
     }
 
-    /// True if it has `IS NULL`, for which [`matches`](Self::matches) assumes that a missing value
-    /// is a large one.
-    pub fn tests_null(&self) -> bool {
-        self.0.tests_null()
+    /// False if `row` fails the condition whatever its missing values are. Unlike
+    /// [`matches`](Self::matches), it allows for one of them to be NULL.
+    pub fn may_match(&self, row: &[Value], bindings: Bindings<'_>) -> bool {
+        let truth = self.0.evaluate::<true>(row, bindings);
+        matches!(truth, Ok(Some(true)) | Err(Undecidable))
     }
 
     /// Equalities of which every matching row satisfies at least one, at the lowest total `cost`.
@@ -106,7 +107,11 @@ impl Predicate {
 
 impl Node {
     pub(crate) fn truth(&self, row: &[Value], bindings: Bindings<'_>) -> Truth {
-        let truth = |node: &Self| node.truth(row, bindings);
+        self.evaluate::<false>(row, bindings)
+    }
+
+    fn evaluate<const MAY_LACK_NULLS: bool>(&self, row: &[Value], bindings: Bindings<'_>) -> Truth {
+        let truth = |node: &Self| node.evaluate::<MAY_LACK_NULLS>(row, bindings);
         let not = |truth: Truth| Ok(truth?.map(|it| !it));
         let is_set = |value: &Value| match value {
             Value::Null => Ok(None),
@@ -117,6 +122,9 @@ impl Node {
             Self::All(nodes) => not(any(nodes.iter().map(truth).map(not))),
             Self::Any(nodes) => any(nodes.iter().map(truth)),
             Self::Not(node) => not(truth(node)),
+            Self::IsNull(column) if MAY_LACK_NULLS && row[*column] == Value::Unchanged => {
+                Err(Undecidable)
+            }
             // Only large values are omitted from a change, so an unchanged one is not NULL.
             Self::IsNull(column) => Ok(Some(row[*column] == Value::Null)),
             Self::IsSet(column) => is_set(&row[*column]),
@@ -213,14 +221,6 @@ impl Node {
                 inputs.map(|(column, ..)| *column).collect()
             }
             _ => Vec::new(),
-        }
-    }
-
-    fn tests_null(&self) -> bool {
-        match self {
-            Self::All(nodes) | Self::Any(nodes) => nodes.iter().any(Self::tests_null),
-            Self::Not(node) => node.tests_null(),
-            node => matches!(node, Self::IsNull(_)),
         }
     }
 

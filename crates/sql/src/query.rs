@@ -16,6 +16,7 @@ use crate::origin::{self, Origin};
 use crate::output::{self, OutputColumn};
 use crate::planner::{Planner, Prepared};
 use crate::policy::CallerPolicy;
+use crate::recorded::RecordedPlan;
 use crate::routing::ReadPlan;
 use crate::scan::Scan;
 use crate::window::WindowPlan;
@@ -53,6 +54,8 @@ pub struct QueryPlan {
     pub read: Arc<ReadPlan>,
     /// Replaces `read` if the policy either grants a caller all of a result's rows, or none.
     pub gate: Option<Gate>,
+    /// Set for a recorded statement, which has neither a window nor a gate.
+    pub recorded: Option<RecordedPlan>,
     /// What it reads.
     pub audit: Audit,
     /// Returns the rows of `select` more slowly, but rows that the policy denies cannot fail it.
@@ -96,7 +99,8 @@ impl Planner<'_> {
         let origins = origin::find(&declared.tree, &columns, self.catalog);
         // A shape's filter has no condition that can fail.
         let can_deny_rows = restricted.is_some() && self.options.audit.is_none();
-        let unrestricted = restricted.is_some().then(|| declared.text.clone());
+        let can_have_gate = restricted.is_some() && self.options.recorded.is_none();
+        let unrestricted = can_have_gate.then(|| declared.text.clone());
         let input_count = self.inputs.all.len();
         let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
         let unrestricted = unrestricted.filter(|_| self.inputs.all.len() == input_count);
@@ -115,6 +119,7 @@ impl Planner<'_> {
             window: Err(audit.fallback.clone().unwrap_or_default()),
             read: self.table_wide(&prepared, &audit).into(),
             gate: None,
+            recorded: None,
             audit,
             policy_first: None,
             resolved_names: self.resolved_names.clone(),
@@ -142,6 +147,7 @@ impl Planner<'_> {
         let read = Arc::make_mut(&mut plan.read);
         read.select = plan.select.clone();
         read.width = plan.columns.len() + plan.hidden.len();
+        plan.recorded = self.options.recorded.map(|_| RecordedPlan::new(&plan));
         Ok(plan)
     }
 
@@ -196,6 +202,7 @@ impl Planner<'_> {
         if plan.audit.fallback.is_none() {
             plan.window = match &mut scan {
                 Err(reason) => Err(reason.clone()),
+                Ok(_) if self.options.recorded.is_some() => Err("it is recorded".to_owned()),
                 Ok(_) if self.options.follows_clock => Err("it has `refresh`".to_owned()),
                 Ok(_) if self.options.role.is_some() => {
                     Err("it is under row-level security".to_owned())

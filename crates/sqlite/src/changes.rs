@@ -4,7 +4,7 @@
 //! would name the unique columns, and DROP COLUMN would then fail on those columns. Instead, the
 //! table's rows are counted, and it is invalidated if the log does not explain the count.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use database::{Capture, Change, Commit, Row, Statement, Table, TableId, Value};
@@ -29,7 +29,8 @@ struct Source {
 /// The entries of one table since the last commit.
 #[derive(Debug, Default)]
 struct Pending {
-    keys: BTreeSet<Row>,
+    /// How often each key was written.
+    keys: BTreeMap<Row, usize>,
     delta: i64,
     may_have_replaced: bool,
     is_invalidated: bool,
@@ -103,8 +104,11 @@ impl ChangeReader {
         };
         let mut budget = self.bytes_max;
         for source in self.sources.values_mut() {
+            let rewritten = source.pending.keys.iter().filter(|(_, count)| **count > 1);
+            let rewritten = Vec::from_iter(rewritten.map(|(key, _)| (source.id, key.clone())));
             if let Some(changes) = source.take_changes(db, &mut budget)? {
                 commit.changes.extend(changes);
+                commit.rewritten.extend(rewritten);
             } else {
                 commit.invalidated.insert(source.id);
             }
@@ -135,11 +139,13 @@ impl ChangeReader {
             pending.delta += delta.unwrap_or(0);
             pending.may_have_replaced |= delta.is_none_or(|delta| delta > 0);
             let key = (0..table.key.len()).map(|at| key_part(entry.get_ref(at).ok()?));
+            // An entry without a delta only accompanies that of the same update.
+            let writes = usize::from(delta.is_some());
             match key.collect::<Option<Row>>() {
-                Some(key) if pending.keys.contains(&key) => {}
+                Some(key) if let Some(count) = pending.keys.get_mut(&key) => *count += writes,
                 Some(key) if !key.is_empty() && bytes <= self.bytes_max => {
                     bytes += Value::bytes(&key);
-                    pending.keys.insert(key);
+                    pending.keys.insert(key, writes);
                 }
                 _ => pending.is_invalidated = true,
             }
@@ -164,7 +170,7 @@ impl Source {
             return Ok(None);
         }
         let (mut changes, mut bytes) = (Vec::new(), 0);
-        for key in pending.keys {
+        for key in pending.keys.into_keys() {
             let lookup = Statement {
                 sql: Arc::clone(&self.lookup),
                 params: key.into(),

@@ -165,6 +165,7 @@ impl Matcher {
                 && query.plan.window.is_err()
                 && query.refresh.is_none()
                 && !query.is_shape()
+                && !query.is_recorded()
         };
         let eligible = self.instances.values().map(Box::as_ref).filter(is_eligible);
         let ids = eligible.map(|instance| instance.output.id);
@@ -260,6 +261,7 @@ impl Matcher {
         } else {
             match self.update_query(id, current_plan) {
                 Ok(true) => {
+                    self.avoid_slow_statement(id);
                     let mut read = get(&mut self.instances, id).begin_read();
                     if self.checked.take_if(|checked| *checked == id).is_some() {
                         read.purpose = Purpose::Check;

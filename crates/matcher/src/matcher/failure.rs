@@ -40,7 +40,15 @@ impl Matcher {
         let fallback = read.fallback(error).filter(|_| !is_outage(error));
         let drops_spare_rows = is_culprit && read.may_fit_without_spare_rows(error);
         let template = read.select().0.clone();
+        let has_statement_failed = is_culprit && read.runs_statement() && !is_outage(error);
+        if has_statement_failed && *error == Error::Timeout {
+            self.note_duration(&read.query, Duration::MAX);
+        }
         read.contents.read_set.unregister(id, &mut self.index);
+        if has_statement_failed && let Some(recorded) = &mut get(&mut self.instances, id).recorded {
+            recorded.is_trace_only = true;
+            return self.enqueue(id);
+        }
         if is_culprit && fallback.is_none() && !drops_spare_rows {
             return self.retry(id, error, Some(&template), now);
         }

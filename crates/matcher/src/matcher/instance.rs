@@ -10,6 +10,7 @@ use super::cost::Cause;
 use crate::limits::{Limits, lowered_in_tests};
 use crate::observer::Role;
 use crate::query::Query;
+use crate::recordings::RecordedResult;
 use crate::results::merge::Rows;
 use crate::results::output::Output;
 use crate::results::window::Window;
@@ -54,6 +55,7 @@ pub(super) struct Instance {
     pub(super) output: Arc<Output>,
     pub(super) window: Option<Window>,
     pub(super) contents: Option<Box<Contents>>,
+    pub(super) recorded: Option<Box<RecordedResult>>,
     pub(super) state: State,
     pub(super) effect: Effect,
     /// The table whose change last altered `effect`.
@@ -89,6 +91,7 @@ impl Instance {
     ) -> Self {
         Self {
             resume_id,
+            recorded: query.is_recorded().then(Box::default),
             query,
             inputs: inputs.into(),
             caller,
@@ -114,7 +117,7 @@ impl Instance {
 
     /// True if its history is stored for subscribers who resume.
     pub(super) fn is_saved(&self) -> bool {
-        self.role == Role::Direct && !self.query.is_shape()
+        self.role == Role::Direct && !self.query.is_shape() && self.recorded.is_none()
     }
 
     /// Hands its contents to a round.
@@ -122,6 +125,7 @@ impl Instance {
         let is_traced = self.tracing == Tracing::On;
         let can_use_gate = is_traced && self.outdated_verdicts < OUTDATED_VERDICTS_MAX;
         let target = match (&self.query.plan.gate, self.role) {
+            _ if self.is_trace_only() => Target::Trace,
             (Some(_), Role::Shared) => Target::Shared,
             (Some(_), Role::Direct) if can_use_gate => Target::Gate,
             _ => Target::Result,
@@ -147,6 +151,22 @@ impl Instance {
         read
     }
 
+    /// True for a recorded statement that must not be run.
+    fn is_trace_only(&self) -> bool {
+        let recorded = self
+            .recorded
+            .as_ref()
+            .zip(self.query.plan.recorded.as_ref());
+        recorded.is_some_and(|(result, plan)| result.is_trace_only || plan.touch_reason.is_some())
+    }
+
+    /// Notes that the commit `seq` has just made it stale.
+    pub(super) fn note_touch(&mut self, seq: u64) {
+        if let Some(recorded) = &mut self.recorded {
+            recorded.touch(seq, self.effect_table);
+        }
+    }
+
     /// Takes its contents back from a round, and registers them in the index.
     pub(super) fn load(&mut self, read: Read, limits: &Limits, index: &mut Index) {
         let id = self.output.id;
@@ -157,6 +177,9 @@ impl Instance {
         let mut terms = contents.read_set.terms(index);
         self.state = State::Idle;
         self.bytes = contents.rows.bytes;
+        if self.recorded.is_some() {
+            contents.rows = Rows::default();
+        }
         for term in &self.terms {
             index.terms.remove(*term, id);
         }

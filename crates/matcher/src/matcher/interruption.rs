@@ -32,6 +32,8 @@ impl Matcher {
     /// Makes every result stale, and voids the running rounds.
     pub fn stop(&mut self) {
         self.stream = None;
+        self.stream_number += 1;
+        self.commit_log.clear();
         self.paused_since = None;
         self.index = Index::default();
         self.gates = Gates::default();
@@ -47,6 +49,8 @@ impl Matcher {
             return;
         }
         self.paused_since = Some(now);
+        self.stream_number += 1;
+        self.commit_log.clear();
         self.recent.clear();
         let instances = &self.instances;
         let is_in_round = |id: Id| {
@@ -90,6 +94,7 @@ impl Matcher {
             });
             self.index.retain_tables(&tables);
             self.end_wait(|_| true);
+            return self.continue_at(database, is_clustered, seq);
         }
         self.start(database, is_clustered, seq);
     }
@@ -110,6 +115,9 @@ impl Matcher {
             instance.tracing = Tracing::On;
             instance.outdated_verdicts = 0;
             instance.output.mark_outdated();
+            if let Some(recorded) = &mut instance.recorded {
+                recorded.interrupt();
+            }
             if instance.state == State::Reading {
                 instance.state = State::Idle;
             }

@@ -8,6 +8,7 @@ use database::{Error, Visibility};
 
 use super::failure::is_outage;
 use super::instance::{Effect, OUTDATED_VERDICTS_MAX};
+use super::recordings::SnapshotExtent;
 use super::{COPIES_PER_RESULT, Matcher, SMALL_BYTES_MAX, get};
 use crate::observer::{Event, Role};
 use crate::results::output::Loaded;
@@ -40,7 +41,8 @@ impl Matcher {
         outcome: &Result<(Visibility, Duration), Error>,
         now: Instant,
     ) {
-        let Some(commits) = self.recent.end(round.number) else {
+        let began_at = self.recent.began_at(round.number);
+        let Some((began_at, commits)) = began_at.zip(self.recent.end(round.number)) else {
             return;
         };
         self.record_round(&round, now);
@@ -57,6 +59,8 @@ impl Matcher {
         }
         let has_listing_failed = self.finish_listings(round.listings, outcome, &commits);
         let is_culprit = count == 1 && !has_listing_failed;
+        let snapshot = outcome.as_ref().ok().map(|(visibility, _)| visibility);
+        let extent = SnapshotExtent::new(began_at, &commits, snapshot);
         for mut read in round.reads {
             let id = read.id;
             match (read.error.take(), outcome) {
@@ -69,6 +73,7 @@ impl Matcher {
                 (None, Ok((visibility, duration))) => {
                     let duration = *duration / count as u32;
                     self.account(&read, duration, now);
+                    read.included_to = extent.last;
                     let version = self.finish_and_record_read(read, visibility, &commits, now);
                     if version.is_stale {
                         self.enqueue_at(id, now + REREAD_PAUSE_MIN.max(duration));
@@ -76,6 +81,7 @@ impl Matcher {
                 }
             }
         }
+        self.confirm_visible(extent.complete_to);
     }
 
     /// Stores the digests that a round has listed. Returns true if listing them has failed it.
@@ -159,6 +165,7 @@ impl Matcher {
     /// Reports a successful read, and updates the memory budget and the timers.
     fn account(&mut self, read: &Read, duration: Duration, now: Instant) {
         self.failing.remove(&read.id);
+        self.note_duration(&read.query, duration);
         let instance = get(&mut self.instances, read.id);
         let observer = &instance.output.observer;
         if std::mem::take(&mut instance.runs_alone) && instance.tracing != Tracing::On {
@@ -193,11 +200,14 @@ impl Matcher {
     /// Applies the commits that a read did not include. Returns where its rows are valid.
     pub(super) fn finish_read(
         &mut self,
-        read: Read,
+        mut read: Read,
         visibility: &Visibility,
         commits: &[Logged],
     ) -> Version {
         let id = read.id;
+        if let Some(fingerprint) = read.fingerprint.take() {
+            self.compare_read(id, fingerprint, read.included_to, read.was_stale);
+        }
         let is_open = read.contents.is_open;
         let mut version = Version {
             seq: self.position(),
@@ -214,7 +224,9 @@ impl Matcher {
             let effect = instance.replay(&logged.commit, &self.limits, &mut self.index);
             valid_at = valid_at.or_else(|| (effect != Effect::None).then_some(logged.before));
             if effect == Effect::Stale {
-                version.is_stale = true;
+                if !std::mem::replace(&mut version.is_stale, true) {
+                    instance.note_touch(logged.commit.seq);
+                }
                 instance.note_cause(logged.received);
             }
         }
@@ -237,6 +249,11 @@ impl Matcher {
             && included.any(|commit| commit.seq > version.seq && commit.xid != 0)
         {
             // Another server would resume this position from different rows.
+        } else if instance.recorded.is_some() {
+            self.set_baseline(id);
+            if !version.is_stale {
+                self.stale.remove(&id);
+            }
         } else if instance.role == Role::Shared {
             self.publish_to_followers(id, version);
         } else if !is_open {

@@ -37,7 +37,7 @@ impl Term<'_> {
 }
 
 /// Its key is secret, so that nobody can choose values that collide.
-pub(super) fn hasher() -> DefaultHasher {
+pub(crate) fn hasher() -> DefaultHasher {
     static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
     if cfg!(test) {
         // The order of hashes is part of what a seed must replay.

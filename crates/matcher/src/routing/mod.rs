@@ -33,10 +33,12 @@ mod index;
 mod join;
 mod read_set;
 mod store;
+mod trace_digest;
 mod tracer;
 
 pub(crate) use self::digests::Listing;
 pub use self::index::Id;
-pub(crate) use self::index::{Index, Term};
-pub(crate) use self::read_set::ReadSet;
+pub(crate) use self::index::{Index, Term, hasher};
+pub(crate) use self::read_set::{ReadSet, digest_values};
+pub(crate) use self::trace_digest::TraceDigest;
 pub(crate) use self::tracer::{Overflow, Shown, Tracer};

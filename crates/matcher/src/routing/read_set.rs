@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use database::{Change, Commit, Row, Value};
+use database::{Change, Commit, Row, TableId, Value};
 use sql::{
     Bindings, Link, Partitioning, Path, Predicate, Reach, ReadPlan, Selectivity, can_look_up,
 };
@@ -122,16 +122,20 @@ impl ReadSet {
     pub(crate) fn concerns(&self, commit: &Commit) -> bool {
         let changed = commit.changes.iter().map(|change| &change.table);
         let mut tables = commit.invalidated.iter().chain(changed);
-        tables.any(|table| self.plan.reaches.iter().any(|reach| reach.id == *table))
+        tables.any(|table| self.depends_on(*table))
+    }
+
+    fn depends_on(&self, table: TableId) -> bool {
+        let mut reaches = self.plan.reaches.iter();
+        reaches.any(|reach| reach.id == table && !reach.is_ignored)
     }
 
     /// Applies a commit that was not routed through the index.
     pub(crate) fn replay(&mut self, commit: &Commit) {
-        if self
-            .plan
-            .reaches
+        if commit
+            .invalidated
             .iter()
-            .any(|reach| commit.invalidated.contains(&reach.id))
+            .any(|table| self.depends_on(*table))
         {
             self.invalidate();
         }
@@ -144,7 +148,8 @@ impl ReadSet {
     pub(crate) fn apply(&mut self, change: &Change, seq: u64, digests: Option<&Digests>) {
         let digests = digests.filter(|_| seq > self.partial_seq);
         for index in 0..self.plan.reaches.len() {
-            if self.plan.reaches[index].id != change.table || self.extent == Extent::ReadSet {
+            let reach = &self.plan.reaches[index];
+            if reach.id != change.table || reach.is_ignored || self.extent == Extent::ReadSet {
                 continue;
             }
             let is_unchanged = |(digests, row): (&Digests, &Row)| {
@@ -162,10 +167,42 @@ impl ReadSet {
         }
     }
 
+    /// True if undoing `change`, which it already includes, could affect the reach `index`.
+    pub(crate) fn is_touched_by_inverse(&self, index: usize, change: &Change) -> bool {
+        let reach = &self.plan.reaches[index];
+        let old = old_values(reach, change);
+        if has_same_values(reach, old.as_deref(), change) {
+            return false;
+        }
+        let may_be_in_reach = |row: &Row| {
+            let may_match = |filter: &Predicate| filter.may_match(row, self.bindings());
+            let parents = self.parents_if(index, row, may_match);
+            parents.is_none_or(|parents| !parents.is_empty())
+        };
+        let is_in_reach = |row: &Row| {
+            if self.is_traced[index] {
+                let mut entries = self.store.find(key_term(reach, row), Role::key(index));
+                entries.next().is_some()
+            } else {
+                may_be_in_reach(row)
+            }
+        };
+        change.row.as_ref().is_some_and(is_in_reach) || old.as_ref().is_some_and(may_be_in_reach)
+    }
+
+    /// True if it lists every row and value that its result depends on.
+    pub(super) fn is_fully_traced(&self) -> bool {
+        let mut reaches = self.plan.reaches.iter().zip(&self.is_traced);
+        reaches.all(|(reach, is_traced)| {
+            reach.is_ignored || *is_traced && !reach.uses_unlisted_columns
+        })
+    }
+
     /// The terms for the changes that its keys and join values do not find.
     pub(crate) fn terms(&self, index: &mut Index) -> Vec<Term<'_>> {
         let mut terms = Vec::new();
-        for (reach, is_traced) in self.plan.reaches.iter().zip(&self.is_traced) {
+        let reaches = self.plan.reaches.iter().zip(&self.is_traced);
+        for (reach, is_traced) in reaches.filter(|(reach, _)| !reach.is_ignored) {
             terms.push(Term::Table(reach.id));
             terms.extend((!is_traced).then_some(Term::Removed(reach.id)));
             index.add_key(reach.id, &reach.table.key);
@@ -204,6 +241,7 @@ impl ReadSet {
                 .is_some_and(|plan| plan.is_display_only);
         (!self.is_traced[index] || lists_only_shown)
             && !reach.uses_unlisted_columns
+            && !reach.is_ignored
             && !reach.table.key.is_empty()
             && reach.paths.iter().any(is_wide)
     }
@@ -345,22 +383,17 @@ impl ReadSet {
     fn apply_to_untraced(&mut self, index: usize, change: &Change) {
         let reach = &self.plan.reaches[index];
         let old = old_values(reach, change);
-        // An old key alone does not prove that the row existed: SQLite gives an insert one too.
-        if let (Some(old), Some(new)) = (&old, &change.row)
-            && change.old_row.is_some()
-            && !reach.uses_unlisted_columns
-            && reach
-                .columns
-                .iter()
-                .all(|column| old[*column] != Value::Unchanged)
-            && digest(reach, old) == digest(reach, new)
-        {
+        if has_same_values(reach, old.as_deref(), change) {
             return;
         }
         for (row, is_old) in [(&old, true), (&change.row, false)] {
             let Some(row) = row else { continue };
             let may_match = |filter: &Predicate| {
-                is_old && filter.tests_null() || filter.matches(row, self.bindings()) != Ok(false)
+                if is_old {
+                    filter.may_match(row, self.bindings())
+                } else {
+                    filter.matches(row, self.bindings()) != Ok(false)
+                }
             };
             for partition in self
                 .parents_if(index, row, may_match)
@@ -421,6 +454,19 @@ fn old_values(reach: &Reach, change: &Change) -> Option<Row> {
     Some(row)
 }
 
+/// True if `change` is an update that has left the columns of `reach` at their `old` values.
+fn has_same_values(reach: &Reach, old: Option<&[Value]>, change: &Change) -> bool {
+    let (Some(old), Some(new)) = (old, &change.row) else {
+        return false;
+    };
+    let is_known = |column: &usize| old[*column] != Value::Unchanged;
+    // An old key alone does not prove that the row existed: SQLite gives an insert one too.
+    change.old_row.is_some()
+        && !reach.uses_unlisted_columns
+        && reach.columns.iter().all(is_known)
+        && digest(reach, old) == digest(reach, new)
+}
+
 pub(super) fn key_term(reach: &Reach, row: &[Value]) -> u64 {
     let key = &reach.table.key;
     tuple_term(reach.id, key, key.iter().map(|column| &row[*column]))
@@ -433,9 +479,13 @@ pub(super) fn project(row: &[Value], columns: &[usize]) -> Row {
 /// Stands for the columns that matter. An omitted value counts as a value of its own: if the next
 /// change has the same digest, it omits that column too, and so has left it as it was.
 pub(super) fn digest(reach: &Reach, row: &[Value]) -> u64 {
+    digest_values(reach.columns.iter().map(|column| &row[*column]))
+}
+
+pub(crate) fn digest_values<'a>(values: impl IntoIterator<Item = &'a Value>) -> u64 {
     let mut hasher = hasher();
-    for column in &reach.columns {
-        match &row[*column] {
+    for value in values {
+        match value {
             // A statement can tell 1.0 from 1, and -0.0 from 0.0.
             Value::Float(float) => (u8::MAX, float.to_bits()).hash(&mut hasher),
             value => value.hash(&mut hasher),

@@ -11,6 +11,7 @@ use super::index::hash;
 use super::join::joins;
 use super::read_set::{Extent, ReadSet, digest, key_term, project};
 use super::store::{Entry, PartitionId, Role, WHOLE};
+use super::trace_digest::TraceDigest;
 use crate::limits::lowered_in_tests;
 use crate::results::record::Record;
 
@@ -49,6 +50,8 @@ pub(crate) struct Tracer {
     converted: usize,
     result_rows: usize,
     is_whole: bool,
+    /// Set if the rows that it lists must be compared with those of an earlier trace.
+    digest: Option<Box<TraceDigest>>,
 }
 
 /// A reach has proved too large, so the trace must start again without it.
@@ -66,7 +69,7 @@ pub(crate) struct Shown<'a> {
 
 impl Tracer {
     /// Starts to bring `set` up to date with a result.
-    pub(crate) fn start(set: &mut ReadSet, shown: Shown<'_>) -> Self {
+    pub(crate) fn start(set: &mut ReadSet, shown: Shown<'_>, keeps_digest: bool) -> Self {
         let plan = set.plan.clone();
         let partitioning = plan.partitioning.as_ref().filter(|_| shown.is_partitioned);
         if let Some(partitioning) = partitioning {
@@ -79,6 +82,7 @@ impl Tracer {
             converted: 0,
             result_rows: shown.records.len(),
             is_whole: set.extent == Extent::ReadSet || set.store.size() > set.size_max,
+            digest: keeps_digest.then(Box::default),
         };
         let mut dirty = std::mem::take(&mut set.dirty);
         set.extent = Extent::Partitions;
@@ -171,6 +175,13 @@ impl Tracer {
         Ok(())
     }
 
+    /// Takes the digest of its rows, if it keeps one and has no further level.
+    pub(crate) fn take_digest(&mut self, set: &ReadSet) -> Option<Box<TraceDigest>> {
+        let mut digest = self.digest.take_if(|_| self.pending.is_empty())?;
+        digest.is_partial |= !set.is_fully_traced();
+        Some(digest)
+    }
+
     /// Ends the trace, or returns it if there is a further level. If `set` is then not clean, it
     /// has taken another alternative of its plan, and needs a new trace.
     pub(crate) fn finish(self, set: &mut ReadSet) -> Option<Self> {
@@ -212,6 +223,9 @@ impl Tracer {
     ) {
         let plan = set.plan.clone();
         let reach = &plan.reaches[lookup.reach];
+        if let Some(digest) = &mut self.digest {
+            digest.add(reach, row);
+        }
         let own;
         let mut partitions = parents;
         if let Some(partitioning) = set.anchored_at(lookup.reach) {

@@ -13,6 +13,7 @@ use sql::{Partitioning, ReadPlan, Template, WindowPlan};
 
 use crate::limits::Limits;
 use crate::query::Query;
+use crate::recordings::Fingerprint;
 use crate::results::merge::Rows;
 use crate::results::record::Record;
 use crate::results::window::Window;
@@ -30,13 +31,16 @@ pub(crate) enum Target {
     Gate,
     /// The query without its policy, for the callers whose gate is open.
     Shared,
+    /// Only the trace of a recorded statement.
+    Trace,
 }
 
 impl Target {
     pub(crate) const fn plan(self, query: &Query) -> &Arc<ReadPlan> {
-        match (self, &query.plan.gate) {
-            (Self::Gate, Some(gate)) => &gate.verdict,
-            (Self::Shared, Some(gate)) => &gate.shared,
+        match (self, &query.plan.gate, &query.plan.recorded) {
+            (Self::Gate, Some(gate), _) => &gate.verdict,
+            (Self::Shared, Some(gate), _) => &gate.shared,
+            (Self::Trace, _, Some(recorded)) => &recorded.unbounded,
             _ => &query.plan.read,
         }
     }
@@ -88,6 +92,12 @@ pub(crate) struct Read {
     /// False if a window reads only the rows within its LIMIT.
     pub(crate) reads_spare_rows: bool,
     pub(crate) error: Option<Error>,
+    /// For a recorded statement, what is kept of its rows and its trace.
+    pub(crate) fingerprint: Option<Fingerprint>,
+    /// False if no change has affected its read set since the last read.
+    pub(crate) was_stale: bool,
+    /// Once it has ended, a position after which its snapshot includes nothing.
+    pub(crate) included_to: u64,
     inputs: Arc<[Row]>,
     step: Step,
 }
@@ -111,6 +121,9 @@ impl Read {
     ) -> Self {
         Self {
             id,
+            fingerprint: query.is_recorded().then(Fingerprint::default),
+            was_stale: false,
+            included_to: 0,
             query,
             target,
             contents,
@@ -126,10 +139,21 @@ impl Read {
 
     /// Chooses the first step, once the read set has every commit that the snapshot includes.
     pub(super) fn start(&mut self) {
-        let Contents { rows, read_set, .. } = &*self.contents;
-        if !read_set.is_clean() {
+        let read_set = &mut self.contents.read_set;
+        self.was_stale = !read_set.is_clean();
+        if self.was_stale {
             self.purpose = Purpose::Update;
         }
+        if self.fingerprint.is_some() {
+            // Only whole reads and traces can be compared.
+            read_set.invalidate();
+            let has_constants = read_set.constants.len() == read_set.plan.constants.len();
+            if self.target == Target::Trace && has_constants {
+                self.step = self.start_trace(None);
+            }
+            return;
+        }
+        let Contents { rows, read_set, .. } = &*self.contents;
         let count_max = (rows.records.len() / 4).clamp(1, PARTITIONS_MAX);
         if let Some(dirty) = read_set.dirty_partitions()
             && (1..=count_max).contains(&dirty.len())
@@ -165,7 +189,8 @@ impl Read {
                 dirty.iter().filter_map(statement).collect()
             }
             Step::Whole => {
-                let mut statements = vec![fill(self.select().0)];
+                let select = self.runs_statement().then(|| fill(self.select().0));
+                let mut statements = Vec::from_iter(select);
                 if let Ok(window) = &self.query.plan.window {
                     let capacity = self.capacity(window, limits);
                     statements[0].sql = format!("{} LIMIT {capacity}", statements[0].sql).into();
@@ -243,6 +268,11 @@ impl Read {
             && window.is_ok_and(|window| window.limit(&self.inputs) < usize::MAX)
     }
 
+    /// True if the current step runs the author's statement.
+    pub(crate) fn runs_statement(&self) -> bool {
+        self.target != Target::Trace && matches!(self.step, Step::Whole)
+    }
+
     /// The way of reading that might not give `error`, if there is one.
     pub(crate) fn fallback(&self, error: &Error) -> Option<Tracing> {
         let tracing = self.contents.tracing;
@@ -297,7 +327,10 @@ impl Read {
 
     fn load_whole(&mut self, results: Vec<Vec<Row>>, limits: &Limits) -> Result<Step, Error> {
         let mut results = results.into_iter();
-        let rows = results.next().unwrap_or_default();
+        let rows = match self.target {
+            Target::Trace => Vec::new(),
+            _ => results.next().unwrap_or_default(),
+        };
         let mut values = results.map(WindowPlan::subquery_values);
         if let Ok(window) = &self.query.plan.window {
             self.subqueries = values.by_ref().take(window.subqueries.len()).collect();
@@ -322,6 +355,12 @@ impl Read {
     fn load_rows(&mut self, rows: Vec<Row>, width: usize, limits: &Limits) -> Result<Step, Error> {
         check_width(&rows, width)?;
         let rows = Rows::new(Record::list(rows, &self.query));
+        if let (Some(fingerprint), Some(plan)) = (&mut self.fingerprint, &self.query.plan.recorded)
+            && self.target != Target::Trace
+        {
+            let is_exact = plan.is_exact(rows.records.len(), &self.inputs);
+            fingerprint.set_rows(&rows.records, &plan.ignored_outputs, is_exact);
+        }
         if self.purpose != Purpose::Update {
             let known = &self.contents.rows;
             if !known.is_equivalent(&rows, self.partitioning(), &self.inputs) {
@@ -361,11 +400,17 @@ impl Read {
                 is_partitioned,
                 evicted,
             },
+            self.fingerprint.is_some(),
         );
         self.continue_trace(tracer)
     }
 
-    fn continue_trace(&mut self, tracer: Tracer) -> Step {
+    fn continue_trace(&mut self, mut tracer: Tracer) -> Step {
+        if let Some(fingerprint) = &mut self.fingerprint
+            && let Some(digest) = tracer.take_digest(&self.contents.read_set)
+        {
+            fingerprint.set_trace(&digest);
+        }
         match tracer.finish(&mut self.contents.read_set) {
             Some(tracer) => Step::Trace(tracer),
             None if self.contents.read_set.is_clean() => Step::Done,

@@ -182,9 +182,14 @@ impl Recent {
         });
     }
 
+    /// The position at which a round began, unless its stream has ended.
+    pub(crate) fn began_at(&self, number: u64) -> Option<u64> {
+        self.rounds.get(&number).copied()
+    }
+
     /// The commits since a round began, unless its stream has ended.
     pub(crate) fn since(&self, number: u64) -> Option<Vec<Logged>> {
-        let from = *self.rounds.get(&number)?;
+        let from = self.began_at(number)?;
         let first = self
             .commits
             .partition_point(|logged| logged.commit.seq <= from);

@@ -184,6 +184,7 @@ impl Database {
             xid: 0,
             changes,
             invalidated,
+            ..Commit::default()
         }
     }
 
@@ -222,6 +223,7 @@ impl Database {
             xid: seq as u32,
             changes: listed.map(change).collect(),
             invalidated,
+            ..Commit::default()
         }
     }
 }

@@ -103,6 +103,8 @@ pub struct Reach {
     pub is_traced: bool,
     /// True if one of the plan's alternatives starts at its conditions.
     pub is_rival: bool,
+    /// True if its changes never count, because a recording ignores the table.
+    pub is_ignored: bool,
 }
 
 /// One way in which a row belongs to a reach.
@@ -215,6 +217,7 @@ impl Planner<'_> {
             uses_unlisted_columns: true,
             is_traced: false,
             is_rival: false,
+            is_ignored: false,
         }
     }
 
@@ -294,6 +297,7 @@ impl Planner<'_> {
                     || self.options.role.is_some() && member.table.definition.has_row_security,
                 is_traced: member.is_traced,
                 is_rival: member.is_rival,
+                is_ignored: false,
             }
         };
         let tables = Tables::new(

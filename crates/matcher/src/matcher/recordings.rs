@@ -1,0 +1,163 @@
+//! Connects the results of recorded statements to their [watches](crate::recordings).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use database::{TableId, Visibility};
+
+use super::instance::State;
+use super::{Matcher, get};
+use crate::query::Query;
+use crate::recordings::{Fingerprint, Reason, Signal, StartPosition, Trigger, WatchEvents};
+use crate::results::guard::OutputGuard;
+use crate::routing::Id;
+use crate::scheduling::Logged;
+
+/// A statement that has taken this long is not run again.
+const SLOW_STATEMENT: Duration = Duration::from_secs(1);
+
+/// Beyond this many, the slow statements are forgotten, and found again.
+const SLOW_STATEMENTS_MAX: usize = 10_000;
+
+impl Matcher {
+    /// Where a recording that begins now starts.
+    pub const fn start_position(&self) -> StartPosition {
+        self.commit_log.visible
+    }
+
+    /// The position of the last commit, unless it is known to be visible.
+    pub fn unconfirmed(&self) -> Option<u64> {
+        let head = self.position();
+        (self.is_running() && self.commit_log.visible.seq < head).then_some(head)
+    }
+
+    /// Changes whenever a stream starts or ends.
+    pub const fn stream_number(&self) -> u64 {
+        self.stream_number
+    }
+
+    /// Notes that the running stream's commits up to `seq` are visible to every new snapshot.
+    pub fn confirm_visible(&mut self, seq: u64) {
+        let visible = &mut self.commit_log.visible;
+        visible.seq = visible.seq.max(seq);
+        self.watches.release(visible.seq);
+    }
+
+    /// Follows a recording whose statements have these `results`, which must be kept meanwhile.
+    ///
+    /// The running stream must have covered their tables, and then delivered every commit that the
+    /// application can have seen.
+    pub fn watch(
+        &mut self,
+        start: StartPosition,
+        results: &[OutputGuard],
+        written: &BTreeSet<TableId>,
+    ) -> WatchEvents {
+        let ids = BTreeSet::from_iter(results.iter().map(|output| output.id));
+        let events = self.watches.add(start, &ids, written);
+        let head = self.position();
+        for id in ids {
+            let Some(instance) = self.instances.get(&id) else {
+                let signal = Signal::new(Reason::Expired, Trigger::Failure);
+                self.watches.expire(id, &signal);
+                continue;
+            };
+            for table in instance.query.plan.tables() {
+                self.commit_log.cover(table, head);
+            }
+            if instance.state == State::Idle {
+                self.set_baseline(id);
+            }
+        }
+        self.confirm_visible(0);
+        events
+    }
+
+    /// Takes a read of a recorded statement that includes no commit after `read_at`, and signals
+    /// the pages that have an earlier one.
+    pub(super) fn compare_read(
+        &mut self,
+        id: Id,
+        fingerprint: Fingerprint,
+        read_at: u64,
+        was_stale: bool,
+    ) {
+        let instance = get(&mut self.instances, id);
+        instance.is_new = false;
+        let query = &instance.query;
+        let recorded = instance.recorded.as_mut();
+        if let Some(signal) =
+            recorded.and_then(|recorded| recorded.load(fingerprint, read_at, was_stale, query))
+        {
+            self.published_changes += 1;
+            let signal = signal.of_query(query);
+            self.watches.signal_followers(id, &signal, read_at);
+        }
+    }
+
+    /// Ends the windows of the watches that wait for this result.
+    pub(super) fn set_baseline(&mut self, id: Id) {
+        let instance = &self.instances[&id];
+        let (Some(recorded), Some(contents)) = (&instance.recorded, &instance.contents) else {
+            return;
+        };
+        let head = self.position();
+        self.watches.set_baseline(id, head, |start| {
+            let signal = recorded.judge(start, &contents.read_set, &self.commit_log)?;
+            Some(signal.of_query(&instance.query))
+        });
+    }
+
+    /// Notes how long a recorded statement has taken.
+    pub(super) fn note_duration(&mut self, query: &Query, duration: Duration) {
+        if query.is_recorded() && duration >= SLOW_STATEMENT {
+            if self.slow_statements.len() >= SLOW_STATEMENTS_MAX {
+                self.slow_statements.clear();
+            }
+            self.slow_statements.insert(query.name.clone());
+        }
+    }
+
+    /// Before a read, leaves a statement that has proved slow to its trace.
+    pub(super) fn avoid_slow_statement(&mut self, id: Id) {
+        let instance = get(&mut self.instances, id);
+        if let Some(recorded) = &mut instance.recorded
+            && self.slow_statements.contains(&instance.query.name)
+            && !std::mem::replace(&mut recorded.is_trace_only, true)
+        {
+            instance.unregister(&mut self.index);
+        }
+    }
+}
+
+/// How far a snapshot reaches into `commits`, which follow the position `began`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SnapshotExtent {
+    /// It includes every commit up to this position.
+    pub(super) complete_to: u64,
+    /// It includes nothing of a later commit.
+    pub(super) last: u64,
+}
+
+impl SnapshotExtent {
+    pub(super) fn new(began: u64, commits: &[Logged], visibility: Option<&Visibility>) -> Self {
+        let Some(visibility) = visibility else {
+            return Self::default();
+        };
+        let mut extent = Self {
+            complete_to: began,
+            last: began,
+        };
+        for Logged { before, commit, .. } in commits {
+            let is_included = visibility.includes(commit.seq, commit.xid);
+            if is_included && extent.complete_to == *before {
+                extent.complete_to = commit.seq;
+            }
+            // SQLite's commit can merge transactions from both sides of the snapshot.
+            if is_included || matches!(visibility, Visibility::UpTo(seq) if seq > before) {
+                extent.last = commit.seq;
+            }
+        }
+        extent
+    }
+}

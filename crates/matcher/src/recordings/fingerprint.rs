@@ -1,0 +1,86 @@
+//! What is kept of a read of a recorded statement, in place of its rows.
+
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use database::TableId;
+
+use crate::results::record::Record;
+use crate::routing::{TraceDigest, digest_values, hasher};
+
+#[derive(Debug, Default)]
+pub(crate) struct Fingerprint {
+    /// A digest of the statement's rows, in their order.
+    rows: u64,
+    /// True if those are the rows that the application gets.
+    has_exact_rows: bool,
+    trace: u64,
+    /// True if the trace has every value that the result depends on.
+    has_exact_trace: bool,
+    /// A short digest of each traced column, after its table and index. They only explain a change.
+    columns: Box<[(u32, u16, u16)]>,
+}
+
+/// How two reads compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    Equal,
+    Different,
+    /// What was read is equal, but the application's result depends on more.
+    Unknown,
+}
+
+impl Fingerprint {
+    /// Notes the statement's rows, without the columns at the positions `ignored`.
+    pub(crate) fn set_rows(&mut self, records: &[Arc<Record>], ignored: &[usize], is_exact: bool) {
+        let mut hasher = hasher();
+        for record in records {
+            let values = record.values().iter().enumerate();
+            let counted = values.filter(|(position, _)| !ignored.contains(position));
+            digest_values(counted.map(|(_, value)| value)).hash(&mut hasher);
+        }
+        self.rows = hasher.finish();
+        self.has_exact_rows = is_exact;
+    }
+
+    /// Notes the rows that the trace has listed.
+    pub(crate) fn set_trace(&mut self, trace: &TraceDigest) {
+        let mut hasher = hasher();
+        trace.columns.hash(&mut hasher);
+        self.trace = hasher.finish();
+        self.has_exact_trace = !trace.is_partial;
+        let columns = trace.columns.iter();
+        self.columns = columns
+            .map(|((table, column), digest)| (*table as u32, *column as u16, *digest as u16))
+            .collect();
+    }
+
+    pub(super) const fn compare(&self, other: &Self) -> Comparison {
+        if self.rows != other.rows {
+            Comparison::Different
+        } else if self.has_exact_rows && other.has_exact_rows {
+            Comparison::Equal
+        } else if self.trace != other.trace {
+            Comparison::Different
+        } else if self.has_exact_trace && other.has_exact_trace {
+            Comparison::Equal
+        } else {
+            Comparison::Unknown
+        }
+    }
+
+    /// The traced columns whose values differ, each with its table.
+    pub(super) fn changed_columns(&self, other: &Self) -> Vec<(TableId, usize)> {
+        let own = self
+            .columns
+            .iter()
+            .filter(|own| !other.columns.contains(own));
+        let gone = other.columns.iter().filter(|(table, ..)| {
+            let mut own_tables = self.columns.iter().map(|(table, ..)| table);
+            own_tables.all(|own| own != table)
+        });
+        own.chain(gone)
+            .map(|(table, column, _)| (*table as usize, usize::from(*column)))
+            .collect()
+    }
+}

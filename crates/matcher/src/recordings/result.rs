@@ -1,0 +1,153 @@
+//! The result of one recorded statement: when it was touched, and whether a window affects it.
+
+use database::{Change, TableId};
+
+use super::commit_log::{CommitLog, StartPosition, Write};
+use super::fingerprint::{Comparison, Fingerprint};
+use super::signal::{Reason, Signal, Trigger};
+use crate::query::Query;
+use crate::routing::ReadSet;
+
+#[derive(Debug, Default)]
+pub(crate) struct RecordedResult {
+    /// True once the statement has failed or been too slow, so that only its trace is read.
+    pub(crate) is_trace_only: bool,
+    /// That of the last read.
+    fingerprint: Option<Fingerprint>,
+    /// The last read includes no later commit. Each of those has been routed to the read set.
+    read_at: u64,
+    /// The last commit that has made it stale, and the table of that change.
+    touch: Option<(u64, TableId)>,
+    /// True if the last read has found that touch to be a change.
+    has_changed: bool,
+    /// True if no read has followed that touch yet.
+    is_touch_pending: bool,
+}
+
+impl RecordedResult {
+    /// Notes that a change of `table` in the commit `seq` has made it stale.
+    pub(crate) const fn touch(&mut self, seq: u64, table: TableId) {
+        self.touch = Some((seq, table));
+        self.has_changed = false;
+        self.is_touch_pending = true;
+    }
+
+    /// Forgets its positions, which the next stream need not continue.
+    pub(crate) const fn interrupt(&mut self) {
+        self.touch = None;
+        self.is_touch_pending = false;
+    }
+
+    /// Takes a read that includes no commit after `read_at`. It `was_stale` unless only the time
+    /// has caused it. Returns the signal for the pages whose baseline is an earlier read.
+    pub(crate) fn load(
+        &mut self,
+        fingerprint: Fingerprint,
+        read_at: u64,
+        was_stale: bool,
+        query: &Query,
+    ) -> Option<Signal> {
+        self.read_at = read_at;
+        let is_touched = std::mem::take(&mut self.is_touch_pending);
+        let previous = self.fingerprint.replace(fingerprint)?;
+        let current = self.fingerprint.as_ref()?;
+        let trigger = match (current.compare(&previous), was_stale) {
+            (Comparison::Equal, _) | (Comparison::Unknown, false) => return None,
+            (Comparison::Different, false) => Trigger::Clock,
+            (_, true) if !is_touched => Trigger::Interruption,
+            (Comparison::Different, true) => Trigger::Write,
+            (Comparison::Unknown, true) => Trigger::CoarseWrite,
+        };
+        let mut signal = Signal::new(Reason::Changed, trigger);
+        if let Some((_, table)) = self.touch.filter(|_| is_touched) {
+            self.has_changed = true;
+            let changed = current.changed_columns(&previous).into_iter();
+            let changed = changed.filter(|(owner, _)| *owner == table);
+            signal.table_id = Some(table);
+            signal.columns = changed.map(|(_, column)| column).collect();
+            let is_in_key = |column: &usize| {
+                let table = query.catalog.tables.get(table);
+                table.is_none_or(|table| table.key.contains(column))
+            };
+            if signal.columns.iter().any(is_in_key) {
+                signal.columns.clear();
+            }
+        }
+        Some(signal)
+    }
+
+    /// Returns a signal unless the result has been the same ever since `start`. `read_set` is that
+    /// of the last read, and every later commit has been applied to it.
+    pub(crate) fn judge(
+        &self,
+        start: StartPosition,
+        read_set: &ReadSet,
+        log: &CommitLog,
+    ) -> Option<Signal> {
+        if start.history != log.visible.history {
+            return Some(Signal::new(Reason::Unsure, Trigger::Interruption));
+        }
+        let touch = self.touch.filter(|(seq, _)| *seq > start.seq);
+        if touch.is_some() || !read_set.is_clean() {
+            let reason = if touch.is_some() && self.has_changed {
+                Reason::Changed
+            } else {
+                Reason::Unsure
+            };
+            let table = self.touch.map(|(_, table)| table);
+            return Some(Signal::new(reason, Trigger::WriteDuringRequest).on_table(table));
+        }
+        let reaches = read_set.plan.reaches.iter().enumerate();
+        let signals =
+            reaches
+                .filter(|(_, reach)| !reach.is_ignored)
+                .filter_map(|(index, reach)| {
+                    let (reason, trigger) = self.judge_reach(start.seq, read_set, index, log)?;
+                    Some(Signal::new(reason, trigger).on_table(Some(reach.id)))
+                });
+        signals.max_by_key(|signal| signal.reason)
+    }
+
+    /// Looks for what routing has not seen: the commits before the last read, and hidden values.
+    ///
+    /// An inverse that does not touch a read set leaves it as it is. So all commits can be undone
+    /// against the same one, in any order.
+    fn judge_reach(
+        &self,
+        start: u64,
+        read_set: &ReadSet,
+        index: usize,
+        log: &CommitLog,
+    ) -> Option<(Reason, Trigger)> {
+        let table = read_set.plan.reaches[index].id;
+        let Some(log) = log.table(table).filter(|log| log.covered_since <= start) else {
+            return Some((Reason::Unsure, Trigger::FirstUse));
+        };
+        if self.read_at <= start && log.rewritten_at <= start {
+            return None;
+        }
+        let Some(entries) = log.after(start) else {
+            return Some((Reason::Unsure, Trigger::LongWindow));
+        };
+        let findings = entries.filter_map(|entry| match &entry.write {
+            Write::Rewrite(key) => {
+                let removal = Change {
+                    table,
+                    old_key: Some(key.clone()),
+                    old_row: None,
+                    row: None,
+                };
+                let is_touched = read_set.is_touched_by_inverse(index, &removal);
+                is_touched.then_some((Reason::Unsure, Trigger::RewrittenRow))
+            }
+            _ if entry.seq > self.read_at => None,
+            Write::Invalidation => Some((Reason::Changed, Trigger::WriteDuringRequest)),
+            Write::Change(change) if !read_set.is_touched_by_inverse(index, change) => None,
+            Write::Change(change) if change.old_key.is_some() && change.old_row.is_none() => {
+                Some((Reason::Unsure, Trigger::NoOldValues))
+            }
+            Write::Change(_) => Some((Reason::Changed, Trigger::WriteDuringRequest)),
+        });
+        findings.max()
+    }
+}

@@ -1,0 +1,107 @@
+//! Why a page must fetch its URL again.
+
+use std::sync::Arc;
+
+use database::{Table, TableId};
+
+use crate::query::Query;
+
+/// What a page is told. A later variant replaces an earlier one that is not delivered yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reason {
+    /// It may be out of date. It is still followed.
+    Unsure,
+    /// It is no longer followed.
+    Expired,
+    /// A write has changed what it read.
+    Changed,
+}
+
+impl Reason {
+    /// Its name in a frame.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Unsure => "unsure",
+            Self::Expired => "expired",
+            Self::Changed => "changed",
+        }
+    }
+}
+
+/// What has caused a signal. Only operators see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Trigger {
+    /// A write has changed a result.
+    Write,
+    /// A write has touched a result whose rows cannot be compared.
+    CoarseWrite,
+    /// A result that depends on the database's clock has changed without a write.
+    Clock,
+    /// The change stream was interrupted, or the schema has changed.
+    Interruption,
+    /// The request itself writes to the table.
+    OwnWrite,
+    /// A write has touched a result between the request's start and its subscription.
+    WriteDuringRequest,
+    /// A write in that window may have, but its old values are unknown.
+    NoOldValues,
+    /// SQLite has written one row several times in that window.
+    RewrittenRow,
+    /// The table's changes were not yet followed when the request started.
+    FirstUse,
+    /// The commits of the window are too many, or are no longer kept.
+    LongWindow,
+    /// A result could not be read or planned.
+    Failure,
+    /// The server has reached a limit.
+    Limit,
+    /// The recording has reached its `max_age`.
+    MaxAge,
+    /// The server does not know the recording.
+    Unknown,
+}
+
+/// A reason to refetch, and its cause.
+#[derive(Clone, Debug)]
+pub struct Signal {
+    /// What the page is told.
+    pub reason: Reason,
+    /// What has caused it.
+    pub trigger: Trigger,
+    /// The statement whose result is affected.
+    pub query: Option<Arc<Query>>,
+    /// The table that was written, in the catalog of `query`.
+    pub table_id: Option<TableId>,
+    /// The columns of that table that have changed. Empty if rows were added or removed, or if the
+    /// columns are unknown.
+    pub columns: Vec<usize>,
+}
+
+impl Signal {
+    /// A signal that concerns no particular statement.
+    pub const fn new(reason: Reason, trigger: Trigger) -> Self {
+        Self {
+            reason,
+            trigger,
+            query: None,
+            table_id: None,
+            columns: Vec::new(),
+        }
+    }
+
+    /// The table that was written.
+    pub fn table(&self) -> Option<&Arc<Table>> {
+        self.query.as_ref()?.catalog.tables.get(self.table_id?)
+    }
+
+    pub(crate) fn on_table(self, table_id: Option<TableId>) -> Self {
+        Self { table_id, ..self }
+    }
+
+    pub(crate) fn of_query(self, query: &Arc<Query>) -> Self {
+        Self {
+            query: Some(query.clone()),
+            ..self
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Tells a page when something that its request has read changes.
+//!
+//! ```text
+//! application ── POST ──▶ id                       holds the start position; nothing is stored
+//!             ── PUT ───▶ bodies                   the statements, for a minute; nothing is read
+//! page ── subscribe ────▶ follow ──▶ statements    plans them
+//!                           │    ──▶ matcher       judges the window, and compares later reads
+//! page ◀── subscribe ◀─── pacer ◀── page           keeps refetches within the budget
+//! ```
+//!
+//! Everything is in memory. An ID that the server does not know is `expired`, and its page makes a
+//! new recording, so a restart loses nothing.
+
+mod bodies;
+mod costs;
+mod follow;
+mod id;
+mod pacer;
+mod page;
+pub(crate) mod request;
+mod statements;
+pub(crate) mod stats;
+pub(crate) mod subscribe;
+mod tasks;
+
+use std::collections::HashMap;
+use std::fmt::Debug;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use mutex::lock;
+use prometheus_client::registry::Registry;
+use source::{Code, Fault};
+use tokio::sync::Notify;
+
+use self::bodies::Bodies;
+use self::costs::Costs;
+use self::follow::Following;
+use self::id::RecordingId;
+use self::pacer::Pacer;
+use self::page::Delivery;
+use self::request::RecordingRequest;
+use self::stats::RecordingStats;
+pub(crate) use self::tasks::run;
+use crate::config::RecordingsConfig;
+use crate::service::Rows;
+use crate::shared::Shared;
+
+/// The other nodes of a cluster. A recording's three calls can reach three of them.
+pub trait Peers: Debug + Send + Sync {
+    /// Asks for a recording. A node that [has it](Rows::recording_body) replies, and the reply is
+    /// passed to [`Rows::adopt_recording`]. It does not block, and the request can be lost.
+    fn request(&self, id: &str);
+
+    /// Has the others [charge](Rows::charge_refetches) their budgets for refetches of this node.
+    fn report_refetches(&self, cost: Duration);
+}
+
+/// The recordings of one server.
+#[derive(Debug)]
+pub(crate) struct Recordings {
+    pub(crate) stats: RecordingStats,
+    /// Notified when the stream has a commit that is not known to be visible.
+    pub(crate) has_unconfirmed: Notify,
+    bodies: Mutex<Bodies>,
+    costs: Mutex<Costs>,
+    /// By scope.
+    following: Mutex<HashMap<Arc<str>, Following>>,
+    pacer: Mutex<Pacer<Delivery>>,
+    has_deliveries: Notify,
+    peers: OnceLock<Box<dyn Peers>>,
+    /// When this server started, in milliseconds since 1970.
+    started_at_ms: i64,
+}
+
+impl Recordings {
+    pub(crate) fn new(registry: &mut Registry) -> Self {
+        Self {
+            stats: RecordingStats::register(registry),
+            has_unconfirmed: Notify::new(),
+            bodies: Mutex::default(),
+            costs: Mutex::default(),
+            following: Mutex::default(),
+            pacer: Mutex::new(Pacer::new(Instant::now())),
+            has_deliveries: Notify::new(),
+            peers: OnceLock::new(),
+            started_at_ms: Timestamp::now().as_millisecond(),
+        }
+    }
+}
+
+impl Shared {
+    /// Fails if recordings are off.
+    fn recordings_config(&self) -> Result<Arc<RecordingsConfig>, Fault> {
+        self.config.borrow().recordings.clone().ok_or_else(|| {
+            let detail = "recordings are off; add `[recordings]` to the configuration";
+            Fault::detailed(Code::NotFound, detail)
+        })
+    }
+}
+
+impl Rows {
+    /// Fails if recordings are off.
+    pub fn require_recordings(&self) -> Result<(), Fault> {
+        self.0.recordings_config().map(drop)
+    }
+
+    /// Returns the ID for a request to the route `name` that has not run a statement yet. The
+    /// caller must be authorised to record.
+    pub fn start_recording(&self, name: Option<&str>) -> Result<String, Fault> {
+        self.require_recordings()?;
+        let start = self.0.matcher(|matcher| matcher.start_position());
+        let route = name.map_or(0, costs::route_digest);
+        let cost = lock(&self.0.recordings.costs).estimate(route);
+        Ok(RecordingId::new(start, Timestamp::now(), route, cost).to_string())
+    }
+
+    /// Keeps the statements of a recording, as a [`RecordingRequest`] in JSON. The caller must be
+    /// authorised to record.
+    pub fn finish_recording(&self, id: &str, body: &[u8]) -> Result<(), Fault> {
+        self.require_recordings()?;
+        let id = RecordingId::parse(id).ok_or_else(|| {
+            let detail = "unknown recording; use the `id` from POST /v1/recordings";
+            Fault::detailed(Code::NotFound, detail)
+        })?;
+        let request = RecordingRequest::parse(body)?;
+        let recordings = &self.0.recordings;
+        // A copy, because an upload's buffer can be much larger than its contents.
+        let body = Bytes::copy_from_slice(body);
+        if lock(&recordings.bodies).insert(id, body, Instant::now())? {
+            let duration = request.duration().unwrap_or_else(|| id.age());
+            lock(&recordings.costs).record(costs::route_digest(request.route()), duration);
+            let route = recordings.stats.route(request.route());
+            route.record_request(&request, duration);
+        }
+        Ok(())
+    }
+
+    /// Shares recordings with the other nodes of a cluster.
+    pub fn share_recordings(&self, peers: impl Peers + 'static) {
+        self.0.recordings.peers.get_or_init(|| Box::new(peers));
+    }
+
+    /// The statements of a recording that this node has received, for another that asks for them.
+    pub fn recording_body(&self, id: &str) -> Option<Bytes> {
+        lock(&self.0.recordings.bodies).get(&RecordingId::parse(id)?)
+    }
+
+    /// Keeps what another node has returned from [`recording_body`](Self::recording_body).
+    pub fn adopt_recording(&self, id: &str, body: Bytes) {
+        if let Some(id) = RecordingId::parse(id) {
+            drop(lock(&self.0.recordings.bodies).insert(id, body, Instant::now()));
+        }
+    }
+
+    /// Counts the refetches that another node has caused against the budget.
+    pub fn charge_refetches(&self, cost: Duration) {
+        if let Ok(config) = self.0.recordings_config() {
+            let mut pacer = lock(&self.0.recordings.pacer);
+            pacer.charge(cost, config.refetch_budget, Instant::now());
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Subscriptions to `recording:ID` and `recording:ID/PART`.
+//!
+//! The ID is the whole capability, so they need no token. Their position is 0 at first, 1 after
+//! `unsure`, and 2 after the last item.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use feed::{Notifier, Outlet, Token};
+use matcher::Reason;
+use serde_json::json;
+use source::{
+    Access, Batch, Code, Decision, Fault, Item, Kind, Opened, Principal, ReadStatus, Reader,
+    Recheck, Replacement, ShareKey, Since, Snapshot, Start, Subscription,
+};
+use tokio::time::timeout;
+use wire::{Cursor, Epoch, Seq};
+
+use super::follow;
+use super::page::Subscriber;
+use super::request::PART_LEN_MAX;
+use crate::service::Rows;
+
+pub(crate) const PREFIX: &str = "recording:";
+
+const ID_LEN_MAX: usize = 128;
+
+/// A subscription whose results take longer to read is acknowledged before they are followed.
+const ACKNOWLEDGEMENT_WAIT: Duration = Duration::from_secs(5);
+
+const LAST_POSITION: u64 = 2;
+
+/// The ID and the part in a scope.
+pub(crate) fn parse(scope: &str) -> Result<(&str, Option<&str>), Fault> {
+    let target = scope.strip_prefix(PREFIX).unwrap_or_default();
+    let (id, part) = match target.split_once('/') {
+        Some((id, part)) => (id, Some(part)),
+        None => (target, None),
+    };
+    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let is_part =
+        |part: &str| (1..=PART_LEN_MAX).contains(&part.len()) && !part.contains(char::is_control);
+    if (1..=ID_LEN_MAX).contains(&id.len()) && id.bytes().all(is_base64) && part.is_none_or(is_part)
+    {
+        return Ok((id, part));
+    }
+    Err(Fault::detailed(
+        Code::BadScope,
+        "expected `recording:ID` or `recording:ID/PART`, with the `id` from POST /v1/recordings",
+    ))
+}
+
+pub(crate) fn authorize(
+    rows: &Rows,
+    scope: &str,
+    access: &Access,
+) -> Decision<Arc<dyn Subscription>> {
+    static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
+
+    rows.require_recordings()?;
+    let scope = Arc::from(scope);
+    let subscriber = follow::subscribe(&rows.0, &scope)?;
+    let is_dev = access.grants.is_dev();
+    Ok(Box::pin(async move {
+        let mut is_ready = subscriber.is_ready.clone();
+        drop(
+            timeout(
+                ACKNOWLEDGEMENT_WAIT,
+                is_ready.wait_for(|is_ready| *is_ready),
+            )
+            .await,
+        );
+        Ok(Arc::new(RecordingSubscription {
+            scope,
+            number: NEXT_NUMBER.fetch_add(1, Ordering::Relaxed),
+            subscriber,
+            is_dev,
+        }) as _)
+    }))
+}
+
+#[derive(Debug)]
+struct RecordingSubscription {
+    scope: Arc<str>,
+    /// Each subscriber has its own turn, and so its own cohort.
+    number: u64,
+    subscriber: Arc<Subscriber>,
+    is_dev: bool,
+}
+
+impl RecordingSubscription {
+    fn reader(&self, position: u64, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        let notifier = Arc::new(Notifier::new(outlet));
+        self.subscriber.add_reader(&notifier);
+        Box::new(RecordingReader {
+            subscriber: self.subscriber.clone(),
+            notifier,
+            position,
+        })
+    }
+
+    /// In development, the statements that are not followed.
+    fn warnings(&self) -> Option<Snapshot> {
+        let warnings = self.subscriber.page.warnings();
+        (self.is_dev && !warnings.is_empty()).then(|| Snapshot {
+            kind: "warnings",
+            data: json!({ "op": "warnings", "warnings": warnings })
+                .to_string()
+                .into(),
+            scope: 0,
+        })
+    }
+}
+
+impl Subscription for RecordingSubscription {
+    fn share_key(&self) -> ShareKey {
+        ShareKey::new([self.scope.clone()], self.number)
+    }
+
+    /// A cursor only keeps `unsure` from being repeated. The last item always is.
+    fn open(&self, since: &Since, outlet: &Arc<Outlet>) -> Opened {
+        let position = u64::from(since.cursor() == Some(&cursor(1)));
+        let mut start = Start::new(since, cursor(position), None);
+        start.is_resumed = since.cursor() == Some(&start.cursor);
+        start.snapshots.extend(self.warnings());
+        (self.reader(position, outlet), start)
+    }
+
+    fn open_shared(&self, outlet: &Arc<Outlet>) -> Box<dyn Reader> {
+        self.reader(self.subscriber.due().map_or(0, position_after), outlet)
+    }
+
+    fn reauthorize(&self, _: &Access) -> Recheck {
+        Recheck::Keep
+    }
+
+    fn change_principal(&self, _: &Principal, _: &Access) -> Replacement {
+        Ok(None)
+    }
+}
+
+#[derive(Debug)]
+struct RecordingReader {
+    subscriber: Arc<Subscriber>,
+    notifier: Arc<Notifier>,
+    position: u64,
+}
+
+impl Reader for RecordingReader {
+    fn read(&mut self, _: &Access, batch: &mut Batch) -> ReadStatus {
+        let due = self.subscriber.due();
+        if let Some(reason) = due.filter(|reason| position_after(*reason) > self.position) {
+            self.position = position_after(reason);
+            let cursor = self.position();
+            let item = json!({
+                "op": "refetch",
+                "reason": reason.as_str(),
+                "cursor": cursor.to_string(),
+            });
+            batch.push(Item {
+                kind: Kind::Change("refetch"),
+                cursor,
+                data: item.to_string().into(),
+                scope: 0,
+            });
+        }
+        if self.position == LAST_POSITION {
+            ReadStatus::Finished
+        } else {
+            ReadStatus::Idle
+        }
+    }
+
+    fn position(&self) -> Cursor {
+        cursor(self.position)
+    }
+
+    fn tokens(&self) -> Vec<Token> {
+        vec![self.notifier.token()]
+    }
+}
+
+const fn position_after(reason: Reason) -> u64 {
+    match reason {
+        Reason::Unsure => 1,
+        Reason::Changed | Reason::Expired => LAST_POSITION,
+    }
+}
+
+fn cursor(position: u64) -> Cursor {
+    Cursor::new(Epoch::from_random([0; 6]), Seq::new(position))
+}
