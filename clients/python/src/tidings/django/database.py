@@ -15,13 +15,14 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.utils import CursorWrapper
 
 from ..errors import UnsupportedQuery
-from ..orm.connection import describe_connection
+from ..orm.connection import commits_each_statement, describe_connection
 from ..orm.parameters import from_psycopg, from_sqlite, replace_placeholders
 from ..recording.recorder import warn_once
 from ..recording.sessions import (
     DESCRIPTION_MAX_AGE_S,
     Session,
     changes_session,
+    ends_transaction,
     forget_descriptions,
 )
 from ..recording.text import Kind, kind, split
@@ -92,7 +93,10 @@ def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -
     is_exact = is_exact and len(parts) == 1
     for part in parts:
         if changes_session(part):
-            _session(db).note_change(part, params, is_committed=is_exact and db.autocommit)
+            is_final = db.vendor != "postgresql" or commits_each_statement(db.connection)
+            _session(db).note_change(part, params, is_committed=is_exact and is_final)
+        elif ends_transaction(part):
+            _session(db).note_end_of_transaction()
         if visit and (part_kind := kind(part)) is not Kind.CONTROL:
             text, values = _convert(db, part, params, is_exact and part_kind is Kind.READ)
             visit.statements.add(text, values, db.vendor, _describe(visit, db))

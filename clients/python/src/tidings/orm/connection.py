@@ -110,9 +110,14 @@ def zone_name(zone: object) -> str:
     return "UTC" if name.removeprefix("ETC/") in ("UTC", "UCT", "GMT", "ZULU") else name
 
 
+def commits_each_statement(connection: Any) -> bool:
+    """True if a connection of psycopg or psycopg2 is in no transaction, and would begin none."""
+    return bool(connection.autocommit and connection.info.transaction_status == _POSTGRES_IDLE)
+
+
 @contextmanager
 def _savepoint(connection: Any, cursor: Any) -> Iterator[None]:
-    if connection.autocommit and connection.info.transaction_status == _POSTGRES_IDLE:
+    if commits_each_statement(connection):
         yield
         return
     cursor.execute("SAVEPOINT tidings")

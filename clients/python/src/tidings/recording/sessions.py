@@ -49,6 +49,11 @@ def changes_session(sql: str) -> bool:
     return "set_config" in sql.lower()
 
 
+def ends_transaction(sql: str) -> bool:
+    """True if this statement can undo a `SET`."""
+    return first_word(sql) in ("abort", "commit", "end", "rollback")
+
+
 def forget_descriptions() -> None:
     """Discards the shared descriptions, after a sign that the database may have restarted."""
     _shared.clear()
@@ -78,6 +83,10 @@ class Session:
             history = (*(earlier for earlier in self._history if earlier != change), change)
             is_known = is_assignment and is_committed and len(history) <= _HISTORY_LEN_MAX
             self._history = history if is_known else None
+
+    def note_end_of_transaction(self) -> None:
+        """Takes a statement for which `ends_transaction` is true."""
+        self._own.clear()
 
     def note_hidden_change(self) -> None:
         """Makes the next `describe` inspect the connection."""

@@ -76,6 +76,7 @@ from django.template.loader import render_to_string  # noqa: E402
 from django.template.response import TemplateResponse  # noqa: E402
 from django.urls import path  # noqa: E402
 from django.utils.decorators import sync_and_async_middleware  # noqa: E402
+from django.utils.functional import SimpleLazyObject  # noqa: E402
 from django.views.decorators.cache import cache_page  # noqa: E402
 from django.views.decorators.http import etag  # noqa: E402
 from tidings.django import database as recorder_hooks  # noqa: E402
@@ -88,6 +89,11 @@ class Note(models.Model):
     class Meta:
         app_label = "site"
         db_table = "note"
+
+
+class UnusedNonce(SimpleLazyObject):
+    def __bool__(self):
+        return False
 
 
 POOL = ThreadPoolExecutor(1)
@@ -110,6 +116,8 @@ def early_middleware(get_response):
     """Runs a statement before the URL is resolved, or responds without a view."""
 
     def respond(request):
+        if "nonce" in request.GET:
+            setattr(request, request.GET["nonce"], UnusedNonce(lambda: "abc"))
         if "early" in request.GET:
             read("early")
         return render(request, "page") if request.path == "/no-view" else None

@@ -256,6 +256,11 @@ def test_settings_are_noticed_also_in_later_requests(variant, cluster, tmp_path)
         assert connection_of(local, "inside")["search_path"] == ["acme", "public"]
         assert connection_of(local, "outside")["search_path"] == ["public"]
 
+        steps = [{"sql": "begin"}, {"sql": "set local search_path = acme"}, read, {"sql": "commit"}]
+        manual = site.run(*steps, {"sql": "select %s", "params": ["after"]})
+        assert connection_of(manual, "read")["search_path"] == ["acme"]
+        assert connection_of(manual, "after")["search_path"] == ["public"]
+
         tenant = site.run({"sql": "/* tenant */ SET app.tenant = 'hunter2'"}, read)
         assert connection_of(tenant, "read")["changed"]
         assert "hunter2" not in json.dumps(tenant)
@@ -396,6 +401,12 @@ def test_the_application_serves_the_loader(site):
     assert '"https://tidings.example/v1/recordings/script.js"' in loader.text
     assert loader.headers["Content-Type"].startswith("text/javascript")
     assert "immutable" in loader.headers["Cache-Control"]
+
+
+@variants("sqlite-wsgi")
+@pytest.mark.parametrize("attribute", ["csp_nonce", "_csp_nonce"], ids=["django-csp", "Django 6"])
+def test_the_loader_has_the_nonce_of_the_request(site, attribute):
+    assert ' nonce="abc"></script>' in site.get("/page", nonce=attribute).text
 
 
 @variants("sqlite-wsgi", "sqlite-asgi")
