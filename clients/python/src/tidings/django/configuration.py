@@ -1,10 +1,14 @@
 """The recorder's settings."""
 
 import os
+from functools import cache
 
 from django.conf import settings
 
 from ..recording.recorder import DEFAULT_TIMEOUT_S, DEFAULT_URL, Recorder
+
+# Django's test client creates a middleware for each test.
+_shared_recorder = cache(Recorder)
 
 
 def setting(name: str) -> str:
@@ -12,10 +16,11 @@ def setting(name: str) -> str:
     return str(getattr(settings, name, None) or os.environ.get(name, ""))
 
 
-def new_recorder() -> Recorder:
-    """Returns a client for `TIDINGS_URL`, which has not connected yet."""
+def configured_recorder() -> Recorder:
+    """Returns the client for `TIDINGS_URL`."""
+    url = setting("TIDINGS_URL") or DEFAULT_URL
     timeout_s = float(setting("TIDINGS_TIMEOUT_S") or DEFAULT_TIMEOUT_S)
-    return Recorder(setting("TIDINGS_URL") or DEFAULT_URL, setting("TIDINGS_TOKEN"), timeout_s)
+    return _shared_recorder(url, setting("TIDINGS_TOKEN"), timeout_s)
 
 
 def public_url() -> str:

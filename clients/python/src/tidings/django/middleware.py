@@ -10,7 +10,7 @@ from ..recording.context import propagate_to_threads, working_for
 from ..recording.recorder import PLACEHOLDER
 from . import refetch
 from .caches import observe_caches
-from .configuration import new_recorder
+from .configuration import configured_recorder
 from .database import observe_statements
 from .script import loader_path, loader_response, remove_tag
 from .visit import Visit, current_visit
@@ -27,7 +27,7 @@ class LiveMiddleware:
 
     def __init__(self, get_response: Callable[[Any], Any]) -> None:
         self._get_response = get_response
-        self._recorder = new_recorder()
+        self._recorder = configured_recorder()
         self._pages: dict[str | None, bool] = {}
         self._is_async = iscoroutinefunction(get_response)
         # Django would call a plain function in a thread, even for requests that are not recorded.
