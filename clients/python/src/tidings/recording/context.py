@@ -10,6 +10,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache, partial, wraps
+from types import MethodType
 from typing import Any
 
 current: ContextVar[object] = ContextVar("tidings.request", default=None)
@@ -34,7 +35,9 @@ def propagate_to_threads() -> None:
     @wraps(start)
     def start_for_request(thread: Any) -> None:
         if (request := current.get()) is not None:
-            thread.run = partial(_call, request, thread.run)
+            run = thread.run
+            # Tracing libraries wrap `run` too, and expect a method.
+            thread.run = MethodType(lambda _thread: _call(request, run), thread)
         start(thread)
 
     @wraps(submit)
