@@ -20,6 +20,8 @@ pub(crate) struct RecordedResult {
     touch: Option<(u64, TableId)>,
     /// True if the last read has found that touch to be a change.
     has_changed: bool,
+    /// The columns of that change, as in [`Signal::columns`].
+    changed_columns: Box<[usize]>,
     /// True if no read has followed that touch yet.
     is_touch_pending: bool,
 }
@@ -72,6 +74,7 @@ impl RecordedResult {
             if signal.columns.iter().any(is_in_key) {
                 signal.columns.clear();
             }
+            self.changed_columns = signal.columns.as_slice().into();
         }
         Some(signal)
     }
@@ -95,7 +98,11 @@ impl RecordedResult {
                 Reason::Unsure
             };
             let table = self.touch.map(|(_, table)| table);
-            return Some(Signal::new(reason, Trigger::WriteDuringRequest).on_table(table));
+            let mut signal = Signal::new(reason, Trigger::WriteDuringRequest).on_table(table);
+            if reason == Reason::Changed {
+                signal.columns = self.changed_columns.to_vec();
+            }
+            return Some(signal);
         }
         let reaches = read_set.plan.reaches.iter().enumerate();
         let signals =
