@@ -31,8 +31,8 @@ use sql::QueryPlan;
 
 use self::collector::StatsCollector;
 use self::history::{INTERVAL, INTERVALS_KEPT};
-use self::recorder::title_by_tables;
-pub(crate) use self::recorder::{Details, Example, Recorder};
+pub(crate) use self::observer::REPAIRED;
+pub(crate) use self::recorder::{Details, Example, Recorder, table_name, title_by_tables};
 pub use self::recorder::{QueryActivity, QueryStats};
 use crate::metrics::Metrics;
 use crate::schema::Schema;

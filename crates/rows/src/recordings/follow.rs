@@ -207,7 +207,7 @@ fn watch(
         }
         let mut guards = Vec::with_capacity(results.len());
         for (query, inputs, identity) in results {
-            let observer = || shared.recordings.stats.observer(query);
+            let observer = || shared.recordings.stats.observer();
             let (guard, _) = matcher.acquire(query, inputs.clone(), identity, caller, observer)?;
             guards.push(guard);
         }

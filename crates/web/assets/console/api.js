@@ -84,13 +84,48 @@
  * @typedef {Declaration & { events: string[], history: number | null, presence: boolean }} Channel
  */
 
+/** @typedef {{ recent: number, total: number }} Count In the last five minutes, and in all. */
+
+/**
+ * @typedef {object} RouteActivity
+ * @property {string} name
+ * @property {Count} requests
+ * @property {number} open_pages
+ * @property {number | null} mean_duration_seconds
+ * @property {Count} cache_hits
+ * @property {Count} changed
+ * @property {Count} unsure
+ * @property {Count} expired
+ * @property {Count} delayed
+ * @property {number} mean_delay_seconds
+ * @property {boolean} is_restless
+ * @property {number} unfollowed_statements
+ * @property {number} coarse_statements
+ */
+
+/**
+ * @typedef {{ cause: string, table: string | null, columns: string[], refetches: Count }} Cause
+ * @typedef {{ precision: string, sql: string, cause: string, fix: string, seen_seconds_ago: number }} Statement
+ * @typedef {{ title: string, text: string, fix: string | null, statement: string | null }} Advice
+ * @typedef {RouteActivity & { causes: Cause[], statements: Statement[], advice: Advice[] }} RouteReport
+ */
+
+/**
+ * @typedef {object} Activity
+ * @property {Health | null} health
+ * @property {string[]} disabled
+ * @property {QueryActivity[]} queries
+ * @property {RouteActivity[] | null} routes Null if recordings are off.
+ */
+
 /**
  * @typedef {object} Reports
- * @property {{ health: Health | null, disabled: string[], queries: QueryActivity[] }} activity
+ * @property {Activity} activity
  * @property {{ queries: Query[], mutations: Mutation[], channels: Channel[] }} declarations
  * @property {Record<string, MissingIndex[]>} indexes
  * @property {string[]} plan
  * @property {QueryReport} query
+ * @property {RouteReport} route
  */
 
 /** The root of the API, with a trailing slash. */

@@ -108,6 +108,14 @@ export function facts(entries) {
   return element("dl", "facts", ...pairs);
 }
 
+/** @param {[label: string, value: string, note: string][]} entries */
+export function tiles(entries) {
+  const children = entries.map(([label, value, note]) =>
+    element("div", "", element("span", "soft", label), element("b", "", value), note),
+  );
+  return element("div", "card tiles", ...children);
+}
+
 /**
  * @param {string} href
  * @param {Child[]} children

@@ -10,6 +10,7 @@ import { Chart } from "./chart.js";
 import { badge, card, element, facts, link, notice, prose, table, update } from "./dom.js";
 import { bytes, clock, count, duration } from "./format.js";
 import { queryNotices, queryTable, refreshIndexes } from "./query-table.js";
+import { routeNotices } from "./route-table.js";
 import { open, poll, showState, view } from "./shell.js";
 
 /**
@@ -234,6 +235,7 @@ function showActivity(activity) {
     disabled.length > 0 && notice("bad", "Disabled until they fit the database", ...disabled),
     health?.memory?.over && notice("bad", "Memory is short", prose(memory)),
     ...(hasCause ? [] : queryNotices(activity.queries)),
+    ...(hasCause ? [] : routeNotices(activity.routes ?? [])),
   );
   const all = link(urlOf("console/queries"), "All queries");
   update(

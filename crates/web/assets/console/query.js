@@ -2,7 +2,7 @@
 
 import { describe, report, urlOf } from "./api.js";
 import { Chart } from "./chart.js";
-import { badge, card, element, facts, link, notice, prose, table, update } from "./dom.js";
+import { badge, card, element, facts, link, notice, prose, table, tiles, update } from "./dom.js";
 import { findingsOf } from "./findings.js";
 import { clock, count, duration, percent, plural } from "./format.js";
 import { open, poll, view } from "./shell.js";
@@ -76,7 +76,7 @@ export function showQuery(name) {
     document.title = `${heading.textContent} · Tidings`;
     if (!summary.isConnected) view.replaceChildren(summary, grid, plan.element, details);
     plan.onChange = () => {
-      update(summary, about(name, query), ...notices(query, plan.missingIndexes), tiles(query));
+      update(summary, about(name, query), ...notices(query, plan.missingIndexes), figures(query));
     };
     plan.onChange();
     plan.loadOnce(query.totals.reads + query.totals.failures > 0);
@@ -196,20 +196,16 @@ function lastError({ totals, database_message }) {
 }
 
 /** @param {QueryReport} query */
-function tiles({ totals, recent }) {
+function figures({ totals, recent }) {
   const lag = recent.lag_sum_seconds / recent.lag_count;
   const unchanged = percent(recent.unchanged_reads / recent.reads || 0);
   const perRead = duration(recent.database_seconds / recent.reads);
-  const entries = [
+  return tiles([
     ["Database time, 5 min", duration(recent.database_seconds), `${perRead} per read`],
     ["Reads, 5 min", count(recent.reads), `${unchanged} changed nothing`],
     ["Mean lag, 5 min", duration(lag), `longest ${duration(recent.lag_max_seconds)}`],
     ["Subscribers", count(totals.subscribers), `to ${plural(totals.results, "result")}`],
-  ];
-  const children = entries.map(([label, value, note]) =>
-    element("div", "", element("span", "soft", label), element("b", "", value), note),
-  );
-  return element("div", "card tiles", ...children);
+  ]);
 }
 
 /** @param {QueryReport} query */

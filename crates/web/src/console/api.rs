@@ -17,7 +17,7 @@ use crate::app::{Call, Route};
 pub(crate) const ROUTES: &[Route] = &[Route {
     template: "/v1/console/{report}",
     id: "consoleReport",
-    parameters: &[Parameter::query("name", Shape::Text, "The query's name.")],
+    parameters: &[Parameter::query("name", Shape::Text, "A query or a route.")],
     handler: |call| Box::pin(serve(call)),
     ..Route::BLANK
 }];
@@ -31,6 +31,7 @@ async fn serve(call: Call) -> Result<Answer, Fault> {
         "indexes" => json!(call.app.rows()?.missing_indexes().await?),
         "plan" => json!(call.app.rows()?.database_plan(name).await?),
         "query" => json!(call.app.rows()?.report(name)?),
+        "route" => json!(call.app.rows()?.route_report(name)?),
         _ => return Err(Code::NotFound.into()),
     };
     let body = report.to_string().into();
@@ -61,6 +62,7 @@ fn activity(call: &Call) -> Value {
         "health": readiness.map(|readiness| readiness.details()),
         "disabled": rows.map(rows::Rows::declaration_problems).unwrap_or_default(),
         "queries": rows.map(rows::Rows::activity).unwrap_or_default(),
+        "routes": rows.and_then(rows::Rows::route_activity),
     })
 }
 

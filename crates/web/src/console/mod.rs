@@ -14,8 +14,9 @@ use crate::app::{Call, Route};
 use crate::{library, navigation};
 
 /// The path and title of each view, in the order of the sidebar, and the script that renders it.
-const VIEWS: [(&str, &str, &str); 6] = [
+const VIEWS: [(&str, &str, &str); 7] = [
     ("/console", "Overview", "overview.js"),
+    ("/console/pages", "Live pages", "pages.js"),
     ("/console/queries", "Queries", "queries.js"),
     ("/queries", "Live results", "results.js"),
     ("/console/mutations", "Mutations", "mutations.js"),
@@ -42,10 +43,12 @@ const FILES: &[(&str, &str)] = embed![
     "inputs.js",
     "mutations.js",
     "overview.js",
+    "pages.js",
     "queries.js",
     "query.js",
     "query-table.js",
     "results.js",
+    "route-table.js",
     "shell.js",
     "sql.js",
 ];
@@ -75,7 +78,7 @@ pub(crate) const PAGES: &[Route] = &[
         summary: "View a part of the console",
         parameters: &[Parameter::path(
             "view",
-            "`queries`, `mutations`, `channels` or `events`.",
+            "`pages`, `queries`, `mutations`, `channels` or `events`.",
         )],
         open_query: true,
         errors: &[Code::NotFound],

@@ -12,9 +12,9 @@ use super::recorder::{Example, Recorder};
 use crate::diagnosis::redact::redact;
 use crate::fault;
 
-const REPAIRED: &str = "repaired a result that differed from the database; check that the query's \
-    LIMITs and aggregates have a complete ORDER BY and that its IMMUTABLE functions read no table, \
-    and otherwise report this as a bug";
+pub(crate) const REPAIRED: &str = "repaired a result that differed from the database; check that \
+    the query's LIMITs and aggregates have a complete ORDER BY and that its IMMUTABLE functions \
+    read no table, and otherwise report this as a bug";
 
 impl Observer for Recorder {
     fn observe(&self, event: Event<'_>) {

@@ -464,7 +464,7 @@ impl TableStats {
     }
 }
 
-pub(super) fn title_by_tables(query: &Query) -> Arc<str> {
+pub(crate) fn title_by_tables(query: &Query) -> Arc<str> {
     title::by_tables(table_names(&query.plan, &query.catalog))
 }
 
@@ -473,7 +473,7 @@ fn table_names(plan: &QueryPlan, catalog: &Catalog) -> impl Iterator<Item = Stri
     tables.filter(|table| table.view.is_none()).map(table_name)
 }
 
-fn table_name(table: &Table) -> String {
+pub(crate) fn table_name(table: &Table) -> String {
     if table.is_visible {
         table.name.clone()
     } else {

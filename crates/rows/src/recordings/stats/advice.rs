@@ -1,0 +1,218 @@
+//! Turns the recent causes of a route's refetches into what an operator can do about them.
+//!
+//! | In the last five minutes | Advice |
+//! |---|---|
+//! | the route's own writes to `users.last_seen` woke it | `ignore = ["users.last_seen"]` |
+//! | 12 pages were unsure about an update of `issues` | `ALTER TABLE … REPLICA IDENTITY FULL` |
+//! | writes to `issues.title` changed 3 pages | none: that is what the pages are for |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use matcher::Trigger;
+use serde::Serialize;
+
+use super::route::{Cause, CauseReport, RouteReport, RouteSummary};
+use crate::config::RecordingsConfig;
+
+/// From this many recent refetches, it is worth asking whether pages need their cause.
+const FREQUENT_REFETCHES_MIN: u64 = 10;
+
+const IGNORE_EFFECT: &str = "That applies to every route. An ignored column still counts where a \
+    statement filters, joins or sorts by it. Set this under `[recordings]`, and run \
+    `tidings reload`:";
+
+#[derive(Debug, Serialize)]
+pub(super) struct Advice {
+    title: &'static str,
+    /// Backticks mark code.
+    text: String,
+    /// SQL, or a line of the configuration, to copy.
+    fix: Option<String>,
+    /// The statement that it is about.
+    statement: Option<String>,
+}
+
+impl Advice {
+    const fn new(title: &'static str, text: String) -> Self {
+        Self {
+            title,
+            text,
+            fix: None,
+            statement: None,
+        }
+    }
+}
+
+pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<Advice> {
+    let causes = report.causes.iter();
+    let recent = Vec::from_iter(causes.filter(|cause| cause.refetches.recent > 0));
+    let summary = &report.summary;
+    let mut advice = Vec::from_iter(own_writes(&recent, config));
+    for cause in recent {
+        advice.extend(for_cause(cause, summary.is_restless, config));
+    }
+    advice.extend(delays(summary, config));
+    advice.extend(cache_hits(summary));
+    advice
+}
+
+/// One line for all of the route's own writes. A table is named only if none of its columns is
+/// known, because the first recording of a loop cannot tell them, and the later ones can.
+fn own_writes(recent: &[&CauseReport], config: &RecordingsConfig) -> Option<Advice> {
+    let mut tables = BTreeMap::<&str, BTreeSet<&String>>::new();
+    let mut count = 0;
+    for CauseReport { cause, refetches } in recent {
+        if let (Trigger::OwnWrite, Some(table)) = (cause.trigger, &cause.table) {
+            tables.entry(table).or_default().extend(&cause.columns);
+            count += refetches.total;
+        }
+    }
+    let tables = tables.into_iter();
+    let entries = tables.flat_map(|(table, columns)| ignore_entries(table, columns));
+    let entries = Vec::from_iter(entries);
+    let text = format!(
+        "Changes to tables that this route itself writes have caused {}. Skip such a write when \
+         the request has the header `Tidings-Refetch`. Or, if no page must show changes to {}, \
+         ignore them. {IGNORE_EFFECT}",
+        plural(count, "refetch", "refetches"),
+        code_list(&entries),
+    );
+    Some(Advice {
+        fix: Some(ignore_line(&entries, config)?),
+        ..Advice::new("Writes what it reads", text)
+    })
+}
+
+fn for_cause(report: &CauseReport, is_restless: bool, config: &RecordingsConfig) -> Option<Advice> {
+    let cause = &report.cause;
+    let table = cause.table.as_deref().unwrap_or_default();
+    let is_frequent = is_restless || report.refetches.recent >= FREQUENT_REFETCHES_MIN;
+    let count = plural(report.refetches.total, "refetch", "refetches");
+    let (title, text) = match cause.trigger {
+        Trigger::Write if is_frequent && (is_restless || !cause.columns.is_empty()) => {
+            return frequent_writes(cause, &count, config);
+        }
+        Trigger::NoOldValues if cause.old_values_sql.is_some() => (
+            "Old values are missing",
+            format!(
+                "Rows of `{table}` were updated or deleted while pages loaded, and Postgres sent \
+                 only their keys. Old values would have saved up to {count}, at the cost of more \
+                 WAL for each update and delete. This briefly locks the table; if it is \
+                 partitioned, run it on each partition:"
+            ),
+        ),
+        Trigger::CoarseWrite => (
+            "Rows cannot be compared",
+            format!(
+                "Writes to `{table}` have caused {count}, although the result of this statement \
+                 may have stayed the same. If it is listed below, apply the fix there. Otherwise \
+                 give its `LIMIT` a unique order, or narrow it by an equality on `{table}`."
+            ),
+        ),
+        Trigger::RewrittenRow if is_frequent => (
+            "Rows are rewritten quickly",
+            format!(
+                "A row of `{table}` was written several times while pages loaded, and SQLite does \
+                 not report the values in between. That has caused {count}. Write such a row less \
+                 often, or move its busy columns to a table that this route does not read."
+            ),
+        ),
+        Trigger::LongWindow if is_frequent => (
+            "Too many writes while pages load",
+            format!(
+                "`{table}` had too many changes between a request's start and its page's \
+                 subscription to examine them all, which has caused {count}. Make the request \
+                 faster, or run bulk writes when few pages are opened."
+            ),
+        ),
+        Trigger::Limit => (
+            "A limit was reached",
+            format!(
+                "The server had no room for the recording, which has caused {count}. Raise the \
+                 limits of recordings under `[limits.queries]`, or `limits.memory_bytes` if the \
+                 overview reports that memory is short."
+            ),
+        ),
+        Trigger::Failure => (
+            "Reads have failed",
+            format!(
+                "A statement could not be planned or read, which has caused {count}. The overview \
+                 reports an unavailable database, and the server's log other errors."
+            ),
+        ),
+        _ => return None,
+    };
+    Some(Advice {
+        fix: cause.old_values_sql.clone(),
+        statement: cause.statement.clone(),
+        ..Advice::new(title, text)
+    })
+}
+
+fn frequent_writes(cause: &Cause, count: &str, config: &RecordingsConfig) -> Option<Advice> {
+    let entries = ignore_entries(cause.table.as_deref()?, &cause.columns);
+    let text = format!(
+        "Changes to {} have caused {count}. If no page must show them, ignore them. \
+         {IGNORE_EFFECT}",
+        code_list(&entries)
+    );
+    Some(Advice {
+        fix: Some(ignore_line(&entries, config)?),
+        ..Advice::new("Frequent writes", text)
+    })
+}
+
+fn delays(summary: &RouteSummary, config: &RecordingsConfig) -> Option<Advice> {
+    let text = format!(
+        "In the last five minutes, {} waited {:.1} s on average, because the refetches of all \
+         routes may take only {} s of the application's time per second. If it has room for more, \
+         raise `recordings.refetch_budget`. Otherwise make the busiest routes faster, or their \
+         refetches rarer.",
+        plural(summary.delayed.recent, "refetch", "refetches"),
+        summary.mean_delay_seconds,
+        config.refetch_budget,
+    );
+    (summary.delayed.recent > 0).then(|| Advice::new("Delayed by the budget", text))
+}
+
+fn cache_hits(summary: &RouteSummary) -> Option<Advice> {
+    let text = format!(
+        "In the last five minutes, first views had {} in a page or fragment cache. The statements \
+         behind a hit are not recorded, so their changes show only with the next refetch, which \
+         bypasses those caches. Name their tables in the recording's `tables` (in Django, with \
+         `follow`), or stop caching that part.",
+        plural(summary.cache_hits.recent, "hit", "hits"),
+    );
+    (summary.cache_hits.recent > 0).then(|| Advice::new("A cache hides statements", text))
+}
+
+/// The entries of `recordings.ignore` for these columns or, without any, for the whole table.
+fn ignore_entries<'a>(table: &str, columns: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+    let columns = columns.into_iter();
+    let mut entries = Vec::from_iter(columns.map(|column| format!("{table}.{column}")));
+    if entries.is_empty() {
+        entries.push(table.to_owned());
+    }
+    entries
+}
+
+/// The present setting with `entries` added, or `None` if it has them all.
+fn ignore_line(entries: &[String], config: &RecordingsConfig) -> Option<String> {
+    let present = &config.ignore;
+    let added = Vec::from_iter(entries.iter().filter(|entry| !present.contains(entry)));
+    if added.is_empty() {
+        return None;
+    }
+    // TOML has the escapes of JSON.
+    let all = present.iter().chain(added);
+    let all = all.map(|entry| serde_json::Value::from(entry.as_str()).to_string());
+    Some(format!("ignore = [{}]", Vec::from_iter(all).join(", ")))
+}
+
+fn code_list(names: &[String]) -> String {
+    format!("`{}`", names.join("`, `"))
+}
+
+fn plural(count: u64, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}

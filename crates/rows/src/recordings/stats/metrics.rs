@@ -1,0 +1,185 @@
+//! The metrics and log lines of all recordings together. No label comes from a backend.
+
+use std::collections::HashSet;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+
+use database::Error;
+use database::identity::Digest;
+use matcher::{Event, Observer, Query, Reason, Signal, Trigger};
+use mutex::lock;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::{Metric, Registry};
+use source::Code;
+use tracing::warn;
+
+use crate::diagnosis::stats::{REPAIRED, title_by_tables};
+use crate::fault;
+use crate::recordings::statements::Finding;
+
+/// A backend can send any number of distinct statements.
+const LOGGED_STATEMENTS_MAX: usize = 1_000;
+
+/// One error can end thousands of results.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+type CounterByLabel = Family<[(&'static str, &'static str); 1], Counter>;
+
+/// Defines the label of each trigger once, for a `match` and for the list of all.
+macro_rules! trigger_labels {
+    ($($trigger:ident => $label:literal,)*) => {
+        const TRIGGER_LABELS: &[&str] = &[$($label),*];
+
+        pub(super) const fn trigger_label(trigger: Trigger) -> &'static str {
+            match trigger {
+                $(Trigger::$trigger => $label,)*
+            }
+        }
+    };
+}
+
+trigger_labels! {
+    Write => "write",
+    CoarseWrite => "coarse-write",
+    Clock => "clock",
+    Interruption => "interruption",
+    OwnWrite => "own-write",
+    WriteDuringRequest => "write-during-request",
+    NoOldValues => "no-old-values",
+    RewrittenRow => "rewritten-row",
+    FirstUse => "first-use",
+    LongWindow => "long-window",
+    Failure => "failure",
+    Limit => "limit",
+    MaxAge => "max-age",
+    Unknown => "unknown",
+}
+
+#[derive(Debug)]
+pub(super) struct Totals {
+    pub(super) requests: Counter,
+    pub(super) followed: Gauge,
+    pub(super) open_pages: Gauge,
+    pub(super) unfollowed: Counter,
+    pub(super) restless_routes: Gauge,
+    pub(super) waiting_signals: Gauge,
+    pub(super) longest_wait: Gauge<f64, AtomicU64>,
+    refetches: CounterByLabel,
+    causes: CounterByLabel,
+    results: Gauge,
+    reads: Counter,
+    database_seconds: Counter<f64, AtomicU64>,
+    failures: Counter,
+    repairs: Counter,
+    logged_statements: Mutex<HashSet<u64>>,
+    failure_logged_at: Mutex<Option<Instant>>,
+}
+
+fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
+impl Totals {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let registry = registry.sub_registry_with_prefix("tidings_recordings");
+        let totals = Self {
+            requests: add(registry, "requests", "Recordings received"),
+            followed: add(registry, "followed", "Recordings that are followed"),
+            open_pages: add(registry, "open_pages", "Subscriptions to recordings"),
+            unfollowed: add(registry, "unfollowed", "Recordings that can miss a write"),
+            restless_routes: add(registry, "restless_routes", "Routes that keep refetching"),
+            waiting_signals: add(registry, "waiting_signals", "Signals waiting for budget"),
+            longest_wait: add(registry, "longest_wait_seconds", "Age of the oldest one"),
+            refetches: add(registry, "refetches", "Signals sent to pages"),
+            causes: add(registry, "refetch_causes", "The same signals, by cause"),
+            results: add(registry, "results", "Distinct results that are followed"),
+            reads: add(registry, "reads", "Database reads for results"),
+            database_seconds: add(registry, "database_seconds", "Time spent on reads"),
+            failures: add(registry, "failures", "Results ended by an error"),
+            repairs: add(registry, "repairs", "Checks that found a difference"),
+            logged_statements: Mutex::default(),
+            failure_logged_at: Mutex::default(),
+        };
+        for reason in [Reason::Changed, Reason::Unsure, Reason::Expired] {
+            let labels = [("reason", reason.as_str())];
+            drop(totals.refetches.get_or_create(&labels));
+        }
+        for label in TRIGGER_LABELS {
+            drop(totals.causes.get_or_create(&[("cause", *label)]));
+        }
+        totals
+    }
+
+    pub(super) fn count_refetch(&self, signal: &Signal) {
+        let reason = [("reason", signal.reason.as_str())];
+        self.refetches.get_or_create(&reason).inc();
+        let cause = [("cause", trigger_label(signal.trigger))];
+        self.causes.get_or_create(&cause).inc();
+    }
+
+    /// Logs a statement that is not followed, unless that was done before.
+    pub(super) fn log_unfollowed(&self, route: &str, finding: &Finding) {
+        let digest = Digest::new()
+            .string(&finding.sql)
+            .string(&finding.cause)
+            .finish();
+        let mut logged = lock(&self.logged_statements);
+        let is_new = logged.len() < LOGGED_STATEMENTS_MAX && logged.insert(digest);
+        drop(logged);
+        if is_new {
+            warn!(
+                route,
+                cause = finding.cause.as_str(),
+                fix = finding.fix.as_str(),
+                sql = finding.sql.as_str(),
+                "a recorded statement is not followed, so its pages can be out of date"
+            );
+        }
+    }
+
+    fn report_failure(&self, query: &Query, error: &Error, now: Instant) {
+        self.failures.inc();
+        let fault = matcher::fault::failed(error, Code::QueryFailed, &query.plan.inputs, &[]);
+        let mut logged_at = lock(&self.failure_logged_at);
+        let is_due = logged_at.is_none_or(|time| now - time >= FAILURE_LOG_INTERVAL);
+        if is_due && fault.code == Code::QueryFailed {
+            *logged_at = Some(now);
+            // A word that the statement contains would stay in the message, but can be a literal.
+            let title = title_by_tables(query);
+            fault::log(&fault, error, &query.name, Some(&title), &[]);
+        }
+    }
+}
+
+impl Observer for Totals {
+    fn observe(&self, event: Event<'_>) {
+        match event {
+            Event::Added(_) => _ = self.results.inc(),
+            Event::Removed(_) => _ = self.results.dec(),
+            Event::Read { .. } => _ = self.reads.inc(),
+            Event::RoundEnded { elapsed, .. } => {
+                self.database_seconds.inc_by(elapsed.as_secs_f64());
+            }
+            Event::Repaired(query) => {
+                self.repairs.inc();
+                let title = title_by_tables(query);
+                warn!(name = query.name, title = &*title, "{REPAIRED}");
+            }
+            Event::Failed {
+                query, error, now, ..
+            } => self.report_failure(query, error, now),
+            Event::Subscribed
+            | Event::Unsubscribed
+            | Event::MadeStale { .. }
+            | Event::Checked
+            | Event::Overflowed
+            | Event::TraceFailed { .. }
+            | Event::Untraced => {}
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Why pages refetch, by route.
+//!
+//! `route` counts, `advice` turns the counts into fixes, and `metrics` has the totals. Backends
+//! choose the names of routes and their statements, so every collection and text is bounded.
+//! Nothing here contains a parameter, a literal or the ID of a recording.
+
+mod advice;
+mod count;
+mod metrics;
+mod route;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use matcher::{Observer, Signal};
+use mutex::lock;
+use prometheus_client::registry::Registry;
+use serde::Serialize;
+use source::{Code, Fault};
+
+use self::metrics::Totals;
+use self::route::RouteReport;
+pub(super) use self::route::{OpenPage, RouteStats};
+use crate::service::Rows;
+
+/// The most routes that have statistics of their own.
+const ROUTES_MAX: usize = 200;
+
+/// After this long without a request or an open page, a route makes room for another.
+const ROUTE_RETENTION: Duration = Duration::from_mins(15);
+
+/// Counts the routes beyond [`ROUTES_MAX`].
+const OTHER_ROUTES: &str = "(other routes)";
+
+/// Counts the refetches of pages whose statements this node has never received.
+const UNKNOWN_ROUTE: &str = "(unknown recordings)";
+
+const NAME_BYTES_MAX: usize = 200;
+
+#[derive(Debug)]
+pub(crate) struct RecordingStats {
+    routes: Mutex<BTreeMap<Arc<str>, Arc<RouteStats>>>,
+    totals: Arc<Totals>,
+}
+
+impl RecordingStats {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        Self {
+            routes: Mutex::default(),
+            totals: Arc::new(Totals::register(registry)),
+        }
+    }
+
+    pub(super) fn route(&self, name: &str) -> Arc<RouteStats> {
+        let name = route::shorten(name, NAME_BYTES_MAX);
+        let mut routes = lock(&self.routes);
+        let has_room = routes.len() < ROUTES_MAX || *name == *UNKNOWN_ROUTE;
+        let name: Arc<str> = match routes.get(&*name) {
+            Some(route) => return route.clone(),
+            None if has_room => name.into(),
+            None => OTHER_ROUTES.into(),
+        };
+        let create = |name: &Arc<str>| RouteStats::new(name.clone(), self.totals.clone());
+        routes.entry(name).or_insert_with_key(create).clone()
+    }
+
+    /// Receives the events of every recorded result, under the matcher's lock.
+    pub(super) fn observer(&self) -> Arc<dyn Observer> {
+        self.totals.clone()
+    }
+
+    /// Counts a signal that is delivered after it has `waited` for the budget. An unknown recording
+    /// has no route.
+    pub(super) fn record_refetch(
+        &self,
+        route: Option<&RouteStats>,
+        signal: &Signal,
+        waited: Duration,
+    ) {
+        self.totals.count_refetch(signal);
+        match route {
+            Some(route) => route.record_refetch(signal, waited),
+            None => self.route(UNKNOWN_ROUTE).record_refetch(signal, waited),
+        }
+    }
+
+    /// Called every second, with the recordings that have a task and the signals that wait.
+    pub(super) fn sample(&self, followed: usize, waiting: usize, longest_wait: Duration) {
+        let now = Instant::now();
+        let mut routes = lock(&self.routes);
+        if routes.len() >= ROUTES_MAX {
+            routes.retain(|_, route| route.idle_time(now) < ROUTE_RETENTION);
+        }
+        let restless = routes.values().filter(|route| route.is_restless(now));
+        let totals = &self.totals;
+        totals.restless_routes.set(restless.count() as i64);
+        totals.followed.set(followed as i64);
+        totals.waiting_signals.set(waiting as i64);
+        totals.longest_wait.set(longest_wait.as_secs_f64());
+    }
+}
+
+impl Rows {
+    /// A summary of each route that has sent recordings, or `None` if they are off.
+    pub fn route_activity(&self) -> Option<impl Serialize + use<>> {
+        self.require_recordings().ok()?;
+        let routes = Vec::from_iter(lock(&self.0.recordings.stats.routes).values().cloned());
+        let now = Instant::now();
+        let summaries = routes.iter().map(|route| route.summary(now));
+        Some(Vec::from_iter(summaries))
+    }
+
+    /// Why the pages of the route `name` refetch, and what would make that rarer.
+    pub fn route_report(&self, name: &str) -> Result<impl Serialize + use<>, Fault> {
+        let config = self.0.recordings_config()?;
+        let route = lock(&self.0.recordings.stats.routes).get(name).cloned();
+        let route = route.ok_or_else(|| {
+            Fault::detailed(Code::NotFound, "this node has no recording of that route")
+        })?;
+        let mut report: RouteReport = route.report(Instant::now());
+        report.advice = advice::for_route(&report, &config);
+        Ok(report)
+    }
+}

@@ -1,0 +1,383 @@
+//! The statistics of one route: its requests, its refetches with their causes, and its findings.
+
+use std::borrow::Cow;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use database::{Dialect, Table};
+use matcher::{Query, Reason, Signal, Trigger};
+use mutex::lock;
+use serde::{Serialize, Serializer};
+
+use super::advice::Advice;
+use super::count::{Count, Counter, Minute};
+use super::metrics::{Totals, trigger_label};
+use crate::diagnosis::stats::{table_name, title_by_tables};
+use crate::recordings::request::RecordingRequest;
+use crate::recordings::statements::{Finding, Precision};
+
+/// Beyond this many, the cause with the fewest recent refetches is dropped.
+const CAUSES_MAX: usize = 50;
+
+/// Beyond this many, the most precisely followed statement is dropped.
+const FINDINGS_MAX: usize = 20;
+
+/// A write that changes more columns is counted for its table alone.
+const COLUMNS_MAX: usize = 10;
+
+const TEXT_BYTES_MAX: usize = 2_000;
+
+/// A finding is dropped when the route's recordings have been without it for this long.
+const FINDING_RETENTION: Duration = Duration::from_mins(15);
+
+/// A shorter wait can be a busy moment of the machine, rather than the budget.
+const DELAY_MIN: Duration = Duration::from_millis(250);
+
+/// Fewer recent refetches than this are no pattern. A page whose `unsure` keeps repeating slows to
+/// one per minute, which makes four or five.
+const RESTLESS_REFETCHES_MIN: u64 = 4;
+
+/// A page with this many recent refetches has had one about every ten seconds.
+const RESTLESS_REFETCHES_PER_PAGE: u64 = 30;
+
+#[derive(Debug)]
+pub(crate) struct RouteStats {
+    name: Arc<str>,
+    created_at: Instant,
+    totals: Arc<Totals>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    used_at: Option<Instant>,
+    requests: Counter,
+    /// The requests whose pages have subscribed on this node.
+    followed: Counter,
+    open_pages: u64,
+    duration_sum: Duration,
+    cache_hits: Counter,
+    changed: Counter,
+    unsure: Counter,
+    expired: Counter,
+    /// The refetches whose cause can recur in the very next recording.
+    repeating: Counter,
+    delayed: Counter,
+    delay_sum_ms: Counter,
+    causes: BTreeMap<Cause, Counter>,
+    /// Each with the last time that a recording had it.
+    findings: BTreeMap<Finding, Instant>,
+}
+
+/// Why a page was signalled.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Cause {
+    #[serde(rename = "cause", serialize_with = "serialize_trigger")]
+    pub(super) trigger: Trigger,
+    /// As `recordings.ignore` names it.
+    pub(super) table: Option<String>,
+    /// Empty if rows were added or removed, or if the columns are unknown.
+    pub(super) columns: Vec<String>,
+    /// Set if the statement is the cause, rather than the write.
+    pub(super) statement: Option<String>,
+    /// The SQL that would give the table's changes their old values.
+    #[serde(skip)]
+    pub(super) old_values_sql: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct RouteSummary {
+    name: Arc<str>,
+    requests: Count,
+    open_pages: u64,
+    mean_duration_seconds: Option<f64>,
+    pub(super) cache_hits: Count,
+    changed: Count,
+    unsure: Count,
+    expired: Count,
+    /// The refetches that have waited for the budget, and their mean recent wait.
+    pub(super) delayed: Count,
+    pub(super) mean_delay_seconds: f64,
+    pub(super) is_restless: bool,
+    unfollowed_statements: usize,
+    coarse_statements: usize,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct RouteReport {
+    #[serde(flatten)]
+    pub(super) summary: RouteSummary,
+    /// The most frequent first.
+    pub(super) causes: Vec<CauseReport>,
+    /// The worst first.
+    statements: Vec<StatementReport>,
+    pub(super) advice: Vec<Advice>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct CauseReport {
+    #[serde(flatten)]
+    pub(super) cause: Cause,
+    pub(super) refetches: Count,
+}
+
+#[derive(Debug, Serialize)]
+struct StatementReport {
+    precision: &'static str,
+    sql: String,
+    cause: String,
+    fix: String,
+    seen_seconds_ago: u64,
+}
+
+/// Counts as an open page of a route until it is dropped.
+#[derive(Debug)]
+pub(crate) struct OpenPage(Arc<RouteStats>);
+
+impl RouteStats {
+    pub(super) fn new(name: Arc<str>, totals: Arc<Totals>) -> Arc<Self> {
+        Arc::new(Self {
+            name,
+            created_at: Instant::now(),
+            totals,
+            state: Mutex::default(),
+        })
+    }
+
+    /// Counts a PUT.
+    pub(crate) fn record_request(&self, request: &RecordingRequest, duration: Duration) {
+        self.totals.requests.inc();
+        self.update(|state, minute| {
+            state.requests.add(1, minute);
+            state.duration_sum = state.duration_sum.saturating_add(duration);
+            state.cache_hits.add(request.cache_hits.into(), minute);
+        });
+    }
+
+    /// Takes the findings of a recording that is now followed.
+    pub(crate) fn record_findings(&self, findings: &[Finding]) {
+        let findings = Vec::from_iter(findings.iter().map(|finding| Finding {
+            precision: finding.precision,
+            sql: shorten(&finding.sql, TEXT_BYTES_MAX).into(),
+            cause: shorten(&finding.cause, TEXT_BYTES_MAX).into(),
+            fix: shorten(&finding.fix, TEXT_BYTES_MAX).into(),
+        }));
+        let is_incomplete = findings.iter().any(Finding::is_unfollowed);
+        self.totals.unfollowed.inc_by(is_incomplete.into());
+        for finding in findings.iter().filter(|finding| finding.is_unfollowed()) {
+            self.totals.log_unfollowed(&self.name, finding);
+        }
+        let now = Instant::now();
+        self.update(|state, minute| {
+            state.followed.add(1, minute);
+            let known = &mut state.findings;
+            known.retain(|_, seen_at| now - *seen_at < FINDING_RETENTION);
+            known.extend(findings.into_iter().map(|finding| (finding, now)));
+            while known.len() > FINDINGS_MAX {
+                known.pop_last();
+            }
+        });
+    }
+
+    pub(crate) fn open_page(self: &Arc<Self>) -> OpenPage {
+        self.totals.open_pages.inc();
+        self.update(|state, _| state.open_pages += 1);
+        OpenPage(self.clone())
+    }
+
+    pub(super) fn record_refetch(&self, signal: &Signal, waited: Duration) {
+        let cause = Cause::of(signal);
+        self.update(|state, minute| {
+            let by_reason = match signal.reason {
+                Reason::Changed => &mut state.changed,
+                Reason::Unsure => &mut state.unsure,
+                Reason::Expired => &mut state.expired,
+            };
+            by_reason.add(1, minute);
+            let repeats = can_repeat(signal.trigger);
+            state.repeating.add(repeats.into(), minute);
+            if waited >= DELAY_MIN {
+                state.delayed.add(1, minute);
+                state.delay_sum_ms.add(waited.as_millis() as u64, minute);
+            }
+            let causes = &mut state.causes;
+            if causes.len() >= CAUSES_MAX && !causes.contains_key(&cause) {
+                let rarest = causes.iter().min_by_key(|(_, count)| count.get(minute));
+                if let Some(rarest) = rarest.map(|(cause, _)| cause.clone()) {
+                    causes.remove(&rarest);
+                }
+            }
+            causes.entry(cause).or_default().add(1, minute);
+        });
+    }
+
+    /// How long it has had no request and no open page.
+    pub(super) fn idle_time(&self, now: Instant) -> Duration {
+        let state = lock(&self.state);
+        let idle_since = state.used_at.filter(|_| state.open_pages == 0);
+        idle_since.map_or(Duration::ZERO, |time| now - time)
+    }
+
+    pub(super) fn is_restless(&self, now: Instant) -> bool {
+        lock(&self.state).is_restless(Minute::between(self.created_at, now))
+    }
+
+    pub(super) fn summary(&self, now: Instant) -> RouteSummary {
+        let minute = Minute::between(self.created_at, now);
+        let state = lock(&self.state);
+        let requests = state.requests.get(minute);
+        let delayed = state.delayed.get(minute);
+        let delay_sum_seconds = state.delay_sum_ms.get(minute).recent as f64 / 1000.0;
+        let findings = state.findings.keys();
+        let unfollowed = findings.filter(|finding| finding.is_unfollowed()).count();
+        RouteSummary {
+            name: self.name.clone(),
+            requests,
+            open_pages: state.open_pages,
+            mean_duration_seconds: (requests.total > 0)
+                .then(|| state.duration_sum.as_secs_f64() / requests.total as f64),
+            cache_hits: state.cache_hits.get(minute),
+            changed: state.changed.get(minute),
+            unsure: state.unsure.get(minute),
+            expired: state.expired.get(minute),
+            delayed,
+            mean_delay_seconds: delay_sum_seconds / delayed.recent.max(1) as f64,
+            is_restless: state.is_restless(minute),
+            unfollowed_statements: unfollowed,
+            coarse_statements: state.findings.len() - unfollowed,
+        }
+    }
+
+    /// Its report, without advice.
+    pub(super) fn report(&self, now: Instant) -> RouteReport {
+        let summary = self.summary(now);
+        let minute = Minute::between(self.created_at, now);
+        let state = lock(&self.state);
+        let mut causes = Vec::from_iter(state.causes.iter().map(|(cause, count)| CauseReport {
+            cause: cause.clone(),
+            refetches: count.get(minute),
+        }));
+        causes.sort_by_key(|cause| Reverse(cause.refetches));
+        let findings = state.findings.iter();
+        let statements = findings.map(|(finding, seen_at)| StatementReport {
+            precision: match finding.precision {
+                Precision::Unfollowed => "unfollowed",
+                Precision::Tables => "tables",
+                Precision::Touch => "touch",
+            },
+            sql: finding.sql.clone(),
+            cause: finding.cause.clone(),
+            fix: finding.fix.clone(),
+            seen_seconds_ago: (now - *seen_at).as_secs(),
+        });
+        RouteReport {
+            summary,
+            causes,
+            statements: statements.collect(),
+            advice: Vec::new(),
+        }
+    }
+
+    fn update(&self, change: impl FnOnce(&mut State, Minute)) {
+        let mut state = lock(&self.state);
+        let now = Instant::now();
+        state.used_at = Some(now);
+        change(&mut state, Minute::between(self.created_at, now));
+    }
+}
+
+impl Drop for OpenPage {
+    fn drop(&mut self) {
+        self.0.totals.open_pages.dec();
+        self.0.update(|state, _| state.open_pages -= 1);
+    }
+}
+
+impl State {
+    /// True if three in four of its recordings lead straight to another, or if its pages refetch
+    /// about every ten seconds for any reason.
+    fn is_restless(&self, now: Minute) -> bool {
+        let followed = self.followed.get(now).recent;
+        let repeating = self.repeating.get(now).recent;
+        let is_looping = repeating >= RESTLESS_REFETCHES_MIN && 4 * repeating >= 3 * followed;
+        let refetches = self.changed.get(now).recent + self.unsure.get(now).recent;
+        let first_views = followed.saturating_sub(refetches);
+        let pages = self.open_pages.max(first_views).max(1);
+        is_looping || refetches >= RESTLESS_REFETCHES_PER_PAGE * pages
+    }
+}
+
+/// True if the recording of a refetch can get the same signal, although its page is current.
+const fn can_repeat(trigger: Trigger) -> bool {
+    match trigger {
+        Trigger::OwnWrite
+        | Trigger::WriteDuringRequest
+        | Trigger::RewrittenRow
+        | Trigger::LongWindow
+        | Trigger::Failure
+        | Trigger::Limit => true,
+        // The refetch finds its results followed, which ends these two.
+        Trigger::NoOldValues | Trigger::FirstUse => false,
+        Trigger::Write
+        | Trigger::CoarseWrite
+        | Trigger::Clock
+        | Trigger::Interruption
+        | Trigger::MaxAge
+        | Trigger::Unknown => false,
+    }
+}
+
+impl Cause {
+    fn of(signal: &Signal) -> Self {
+        let table = signal.table().map(|table| &**table);
+        let query = signal.query.as_deref();
+        let names_columns = signal.columns.len() <= COLUMNS_MAX;
+        let columns = signal.columns.iter().filter(|_| names_columns);
+        let columns = columns.filter_map(|index| Some(table?.columns.get(*index)?.name.clone()));
+        let names_statement = matches!(
+            signal.trigger,
+            Trigger::CoarseWrite | Trigger::Clock | Trigger::Failure
+        );
+        let lacks_old_values = signal.trigger == Trigger::NoOldValues;
+        let source = query.zip(table).filter(|_| lacks_old_values);
+        Self {
+            trigger: signal.trigger,
+            table: table.map(table_name),
+            columns: columns.collect(),
+            statement: query.filter(|_| names_statement).map(statement_text),
+            old_values_sql: source
+                .and_then(|(query, table)| old_values_sql(table, query.catalog.dialect)),
+        }
+    }
+}
+
+fn statement_text(query: &Query) -> String {
+    shorten(&title_by_tables(query), TEXT_BYTES_MAX).into()
+}
+
+/// `None` if the database cannot send them. With `FULL` and a generated column that is not
+/// published, Postgres 18 would refuse the application's updates.
+fn old_values_sql(table: &Table, dialect: Dialect) -> Option<String> {
+    let is_possible = match dialect {
+        Dialect::Postgres => table.columns.iter().all(|column| column.is_captured),
+        Dialect::Sqlite => false,
+    };
+    is_possible.then(|| format!("ALTER TABLE {} REPLICA IDENTITY FULL;", table.sql_name()))
+}
+
+fn serialize_trigger<S: Serializer>(trigger: &Trigger, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(trigger_label(*trigger))
+}
+
+/// Keeps `bytes_max` of a longer text, from its start and its end. An ORM's statements on one table
+/// all start with the same columns.
+pub(super) fn shorten(text: &str, bytes_max: usize) -> Cow<'_, str> {
+    if text.len() <= bytes_max {
+        return text.into();
+    }
+    let start = &text[..text.floor_char_boundary(bytes_max / 2)];
+    let end = &text[text.ceil_char_boundary(text.len() - bytes_max / 2)..];
+    format!("{start}…{end}").into()
+}

@@ -1,0 +1,128 @@
+/** The routes whose pages are live, or the one that the URL names: why its pages refetch. */
+
+import { report, urlOf } from "./api.js";
+import { badge, card, element, link, notice, prose, table, tiles, update } from "./dom.js";
+import { count, duration, plural } from "./format.js";
+import { RESTLESS, recentRefetches, routeTable } from "./route-table.js";
+import { open, pageParams, poll, view } from "./shell.js";
+import { sqlBlock } from "./sql.js";
+
+/** @import { RouteReport } from "./api.js" */
+
+const OFF = "Recordings are off. Add `[recordings]` to the configuration to make pages live.";
+const EMPTY = "No request has been recorded yet. Open a page that has the script.";
+const LEGEND =
+  "A page refetches when what it read has `changed`, when the server is `unsure` of that, or when " +
+  "its recording has `expired`. Each node counts its own.";
+
+/** @type {Record<string, string>} */
+const CAUSES = {
+  write: "A write changed a result",
+  "coarse-write": "A write may have changed a result",
+  clock: "The database's clock changed a result",
+  interruption: "The change stream was interrupted, or the schema changed",
+  "own-write": "A write to a table that the route itself writes",
+  "write-during-request": "A write while the page loaded",
+  "no-old-values": "A write while the page loaded, without old values",
+  "rewritten-row": "Several writes to one row while the page loaded",
+  "first-use": "The table was not followed yet",
+  "long-window": "Too many writes while the page loaded",
+  failure: "A statement could not be planned or read",
+  limit: "A limit of the server",
+  "max-age": "The recording reached its maximum age",
+  unknown: "The server had restarted, or had forgotten or never received the recording",
+};
+
+/** @type {Record<string, [import("./dom.js").Tone, string]>} */
+const PRECISIONS = {
+  unfollowed: ["bad", "Not followed"],
+  tables: ["warning", "Refetches after any write to its tables"],
+  touch: ["plain", "Refetches after a write to rows that it may read"],
+};
+
+function showList() {
+  open("Live pages");
+  poll(async () => {
+    const { routes } = await report("activity");
+    if (!routes?.length) return update(view, prose(routes ? EMPTY : OFF, "empty"));
+    update(view, card("Last five minutes", "", routeTable(routes)), prose(LEGEND, "soft"));
+  });
+}
+
+/** @param {string} name */
+function showRoute(name) {
+  open(link(urlOf("console/pages"), "Live pages"), element("span", "soft", " / "), name);
+  poll(async () => {
+    const route = await report("route", { name });
+    const advice = route.advice.map(({ title, text, fix, statement }) =>
+      notice(
+        "warning",
+        title,
+        prose(text),
+        fix && element("pre", "", fix),
+        statement && sqlBlock(statement),
+      ),
+    );
+    const restless = route.is_restless && notice("bad", RESTLESS.title, prose(RESTLESS.text));
+    update(view, restless, ...advice, figures(route), causes(route), statements(route));
+  });
+}
+
+/** @param {RouteReport} route */
+function figures(route) {
+  const { requests, changed, unsure, expired, delayed } = route;
+  const reasons = Object.entries({ changed, unsure, expired }).map(
+    ([reason, { recent }]) => `${count(recent)} ${reason}`,
+  );
+  const mean = duration(route.mean_duration_seconds ?? Number.NaN);
+  return tiles([
+    ["Open pages", count(route.open_pages), "on this node"],
+    ["Requests, 5 min", count(requests.recent), `${mean} on average`],
+    ["Refetches, 5 min", count(recentRefetches(route)), reasons.join(", ")],
+    [
+      "Delayed, 5 min",
+      count(delayed.recent),
+      `by ${duration(route.mean_delay_seconds)} on average`,
+    ],
+  ]);
+}
+
+/** @param {RouteReport} route */
+function causes({ causes }) {
+  const rows = causes.map(({ cause, table, columns, refetches }) => [
+    CAUSES[cause] ?? cause,
+    table && element("code", "", table),
+    element("code", "excerpt", columns.join(", ")),
+    count(refetches.recent),
+    count(refetches.total),
+  ]);
+  const list = table(
+    [["Cause", "excerpt"], ["Table"], ["Columns"], ["5 min", "number"], ["In all", "number"]],
+    rows,
+  );
+  const none = prose("None of its pages has had to refetch.", "empty");
+  return card("Why its pages refetch", "since the server started", rows.length ? list : none);
+}
+
+/** @param {RouteReport} route */
+function statements({ statements }) {
+  const items = statements.map(({ precision, sql, cause, fix, seen_seconds_ago }) => {
+    const [tone, title] = PRECISIONS[precision] ?? ["plain", precision];
+    const seen = element("span", "soft", `last seen ${duration(seen_seconds_ago)} ago`);
+    const heading = element("div", "title", badge(tone, title), seen_seconds_ago >= 60 && seen);
+    return element(
+      "div",
+      "stack",
+      heading,
+      prose(`Cause: ${cause}`),
+      prose(`Fix: ${fix}`),
+      sqlBlock(sql),
+    );
+  });
+  const title = "Statements that are followed coarsely or not at all";
+  return items.length > 0 && card(title, plural(items.length, "statement"), ...items);
+}
+
+const name = pageParams.get("name");
+if (name === null) showList();
+else showRoute(name);

@@ -1,0 +1,102 @@
+/** The table that ranks routes by their recent refetches, and their notices for the overview. */
+
+import { urlOf } from "./api.js";
+import { badge, element, link, notice, prose, table } from "./dom.js";
+import { count, duration } from "./format.js";
+
+/** @import { RouteActivity } from "./api.js" */
+/** @typedef {{ tone: import("./dom.js").Tone, title: string, text: string }} Problem */
+
+const NOTICES_MAX = 3;
+
+/** @type {Problem} */
+export const RESTLESS = {
+  tone: "bad",
+  title: "Does not come to rest",
+  text: "Its pages keep refetching, and each refetch costs the application a request.",
+};
+
+/** @param {RouteActivity} route */
+export function recentRefetches({ changed, unsure, expired }) {
+  return changed.recent + unsure.recent + expired.recent;
+}
+
+/**
+ * What its users or the application can notice, the worst first.
+ * @param {RouteActivity} route
+ */
+function problemsOf(route) {
+  /** @type {(Problem | false)[]} */
+  const problems = [
+    route.unfollowed_statements > 0 && {
+      tone: "bad",
+      title: "Not fully followed",
+      text: "Its pages can be out of date, because a statement is not followed.",
+    },
+    route.is_restless && RESTLESS,
+    route.delayed.recent > 0 && {
+      tone: "warning",
+      title: "Delayed",
+      text: `Refetches waited ${duration(route.mean_delay_seconds)} for \`refetch_budget\`.`,
+    },
+  ];
+  return problems.filter((problem) => problem !== false);
+}
+
+/** @param {RouteActivity[]} routes */
+function ranked(routes) {
+  return routes.toSorted(
+    (left, right) =>
+      Math.sign(problemsOf(right).length) - Math.sign(problemsOf(left).length) ||
+      recentRefetches(right) - recentRefetches(left) ||
+      right.open_pages - left.open_pages,
+  );
+}
+
+/** @param {RouteActivity[]} routes */
+export function routeNotices(routes) {
+  const notices = ranked(routes).flatMap((route) => {
+    const [problem] = problemsOf(route);
+    if (!problem) return [];
+    const page = link(urlOf("console/pages", { name: route.name }), "See the cause and the fix");
+    const heading = `${route.name}: ${problem.title}`;
+    return [notice(problem.tone, heading, prose(problem.text), element("p", "", page))];
+  });
+  return notices.slice(0, NOTICES_MAX);
+}
+
+/** @param {RouteActivity[]} routes */
+export function routeTable(routes) {
+  return table(
+    [
+      ["Route"],
+      ["Open pages", "number"],
+      ["Requests", "number optional"],
+      ["Duration", "number optional"],
+      ["Changed", "number optional"],
+      ["Unsure", "number optional"],
+      ["Expired", "number optional"],
+    ],
+    ranked(routes).map(cellsOf),
+  );
+}
+
+/** @param {RouteActivity} route */
+function cellsOf(route) {
+  const { name, requests, changed, unsure, expired } = route;
+  const title = element(
+    "div",
+    "title",
+    link(urlOf("console/pages", { name }), name || '""'),
+    ...problemsOf(route).map(({ tone, title }) => badge(tone, title)),
+    route.cache_hits.recent > 0 && badge("warning", "Cache hits"),
+    route.coarse_statements > 0 && badge("plain", "Coarse statements"),
+  );
+  return [
+    title,
+    count(route.open_pages),
+    count(requests.recent),
+    duration(route.mean_duration_seconds ?? Number.NaN),
+    ...[changed, unsure, expired].map(({ recent }) => count(recent)),
+  ];
+}
