@@ -66,6 +66,8 @@ pub(crate) struct Token {
     pub(crate) read: Vec<Pattern>,
     /// True if it can post SQL.
     pub(crate) sql: bool,
+    /// True if it can make recordings.
+    pub(crate) record: bool,
     /// True if it can use the console.
     pub(crate) console: bool,
     pub(crate) expires: Option<Timestamp>,
@@ -265,6 +267,14 @@ impl Grants {
     /// True if the caller can post SQL. No path pattern implies this.
     pub fn allows_sql(&self, caller: &Caller, now: Timestamp) -> bool {
         self.is_dev() || self.live_token(caller, now).is_some_and(|token| token.sql)
+    }
+
+    /// True if the caller can make recordings. No other permission implies this.
+    pub fn allows_recording(&self, caller: &Caller, now: Timestamp) -> bool {
+        self.is_dev()
+            || self
+                .live_token(caller, now)
+                .is_some_and(|token| token.record)
     }
 
     /// True if the caller can use the console. No other permission implies this.

@@ -59,6 +59,8 @@ pub struct NewToken {
     pub publish: Vec<Pattern>,
     /// True if it can post SQL.
     pub sql: bool,
+    /// True if it can make recordings.
+    pub record: bool,
     /// True if it can use the console.
     pub console: bool,
     /// The instant it ends.
@@ -94,6 +96,8 @@ pub struct Listed {
     pub publish: Vec<Pattern>,
     /// True if it can post SQL.
     pub sql: bool,
+    /// True if it can make recordings.
+    pub record: bool,
     /// True if it can use the console.
     pub console: bool,
     /// The instant it ends.
@@ -158,7 +162,8 @@ pub enum EditError {
     Load(#[from] LoadError),
     /// A token would be good for nothing.
     #[error(
-        "token has no permissions; pass --read GLOB, --publish GLOB or both, --sql or --console"
+        "token has no permissions; pass --read GLOB, --publish GLOB or both, --sql, --record or \
+         --console"
     )]
     Nothing,
     /// A label that can't stand in the file as it is.
@@ -204,7 +209,8 @@ pub struct Keyring {
 impl Keyring {
     /// Makes a token and closes what it may read.
     pub fn add(&self, new: &NewToken) -> Result<Added, EditError> {
-        if new.read.is_empty() && new.publish.is_empty() && !new.sql && !new.console {
+        let has_paths = !new.read.is_empty() || !new.publish.is_empty();
+        if !has_paths && !new.sql && !new.record && !new.console {
             return Err(EditError::Nothing);
         }
         if new.read.len().max(new.publish.len()) > tokens::PATTERNS_PER_TOKEN_MAX {
@@ -257,6 +263,7 @@ impl Keyring {
             read: token.read,
             publish: token.publish,
             sql: token.sql,
+            record: token.record,
             console: token.console,
             expires: token.expires,
         };
@@ -416,6 +423,9 @@ fn entry(digest: TokenDigest, new: &NewToken) -> Table {
     }
     if new.sql {
         table.insert("sql", value(true));
+    }
+    if new.record {
+        table.insert("record", value(true));
     }
     if new.console {
         table.insert("console", value(true));

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! `read_paths` adds places that may be read and not published to; other servers of the format
-//! don't know it. `sql = true` allows posting SQL, and `console = true` using the console.
+//! don't know it. `sql = true` allows posting SQL, `record = true` making recordings, and
+//! `console = true` using the console.
 //!
 //! A file is taken whole or not at all, and a fault is named by its line and never by what stands
 //! there: people paste raw tokens into the wrong place. A file without a `[tokens]` table is a
@@ -86,7 +87,7 @@ pub enum Fault {
     Unknown(&'static str),
 }
 
-const TOKEN_FIELDS: &str = "hash, paths, operations, read_paths, expires, sql, console";
+const TOKEN_FIELDS: &str = "hash, paths, operations, read_paths, expires, sql, record, console";
 
 /// A text and where it stands.
 type Placed<'a> = (&'a str, Option<Range<usize>>);
@@ -174,6 +175,7 @@ impl Reader<'_> {
             publish: Vec::new(),
             read: Vec::new(),
             sql: self.flag(fields, "sql")?,
+            record: self.flag(fields, "record")?,
             console: self.flag(fields, "console")?,
             expires: fields
                 .get("expires")

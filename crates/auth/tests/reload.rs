@@ -68,6 +68,7 @@ impl Desk {
             read: patterns(read),
             publish: patterns(publish),
             sql: false,
+            record: false,
             console: false,
             expires,
         });

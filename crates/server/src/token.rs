@@ -69,6 +69,10 @@ struct AddArgs {
     /// Allow `POST /v1/live`, and so reading every table in `live.tables`. Only for a backend.
     #[arg(long)]
     sql: bool,
+    /// Allow making recordings, and so learning when a table in `recordings.tables` changes. Only
+    /// for a backend.
+    #[arg(long)]
+    record: bool,
     /// Allow the console, and so running queries and mutations as any user, and reading every
     /// channel and the event log. Only for an operator.
     #[arg(long)]
@@ -133,6 +137,7 @@ fn add(settings: &Settings, args: &AddArgs, now: Timestamp) -> anyhow::Result<()
         read: patterns::parse("--read", &args.read, settings)?,
         publish: patterns::parse("--publish", &args.publish, settings)?,
         sql: args.sql,
+        record: args.record,
         console: args.console,
         expires: args.expires.map(|expiry| expiry.instant(now)).transpose()?,
     };
@@ -226,7 +231,7 @@ fn warn(listing: &Listing, path: &Path) {
     }
 }
 
-/// Tab-separated lines: `token LABEL READ PUBLISH EXPIRES [sql] [console]`, then
+/// Tab-separated lines: `token LABEL READ PUBLISH EXPIRES [sql] [console] [record]`, then
 /// `closed GLOB READERS`.
 fn as_lines(listing: &Listing, now: Timestamp) -> String {
     let mut text = String::new();
@@ -237,12 +242,13 @@ fn as_lines(listing: &Listing, now: Timestamp) -> String {
             Some(expires) => expires.to_string(),
         };
         text += &format!(
-            "token\t{}\tread {}\tpublish {}\texpires {ends}{}{}\n",
+            "token\t{}\tread {}\tpublish {}\texpires {ends}{}{}{}\n",
             token.label,
             joined(&token.read),
             joined(&token.publish),
             if token.sql { "\tsql" } else { "" },
             if token.console { "\tconsole" } else { "" },
+            if token.record { "\trecord" } else { "" },
         );
     }
     for place in &listing.places {
@@ -279,6 +285,7 @@ fn as_json(listing: &Listing, now: Timestamp) -> String {
                 "read": texts(&token.read),
                 "publish": texts(&token.publish),
                 "sql": token.sql,
+                "record": token.record,
                 "console": token.console,
                 "expires": token.expires.map(|expires| expires.to_string()),
                 "expired": token.has_expired(now),

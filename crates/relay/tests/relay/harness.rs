@@ -224,6 +224,7 @@ impl Origin {
             read: vec![read.parse().unwrap()],
             publish: Vec::new(),
             sql: false,
+            record: false,
             console: false,
             expires: None,
         };
