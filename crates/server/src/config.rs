@@ -20,6 +20,7 @@ mod live;
 mod location;
 mod queries;
 mod read;
+mod recordings;
 mod relay;
 mod row_security;
 mod secret;
@@ -112,6 +113,7 @@ pub(crate) struct Settings {
     pub(crate) database_values: rows::Values,
     pub(crate) key_secret: Option<Secret>,
     pub(crate) live: live::LiveSettings,
+    pub(crate) recordings: rows::RecordingsConfig,
     /// The cookie that pages have their token in.
     pub(crate) token_cookie: Option<String>,
     pub(crate) ring_len: usize,
@@ -198,6 +200,7 @@ impl Default for Settings {
             database_values: rows::Values::default(),
             key_secret: None,
             live: live::LiveSettings::default(),
+            recordings: recordings::off(),
             token_cookie: None,
             ring_len: documents::Config::default().ring_len,
             documents_required: true,
@@ -302,7 +305,8 @@ impl Settings {
     /// The full name of a declaration that needs a database.
     fn database_user(&self) -> Option<String> {
         let live = self.live.tables.first().map(|_| "live.tables".to_owned());
-        let declared = self.queries.first_name().or(live);
+        let recorded = self.recordings().map(|_| "recordings.tables".to_owned());
+        let declared = self.queries.first_name().or(live).or(recorded);
         declared.or_else(|| self.channels.first_database_key())
     }
 
@@ -345,6 +349,7 @@ impl Settings {
             settings: self.row_security.settings()?,
             bypass_row_security: self.row_security.bypassed_tables.clone(),
             handle_keys: self.live.keys(self.bus.is_enabled())?,
+            recordings: self.recordings(),
             ..self.queries.config.clone()
         })
     }

@@ -20,6 +20,7 @@ mod issuer;
 mod memory;
 mod notify;
 mod queries;
+mod recordings;
 mod relay;
 mod reload;
 #[cfg(target_os = "linux")]
@@ -211,7 +212,16 @@ fn run_with<'a>(
     more: &dyn Fn() -> Vec<Flag<'a>>,
     watcher: Option<Watcher>,
 ) -> anyhow::Result<()> {
-    let load = || args.settings(front, more());
+    let is_dev_command = watcher.is_some();
+    let load = || -> Result<Settings, ConfigError> {
+        let mut settings = args.settings(front, more())?;
+        // A file that names the database also decides this, as it does in production.
+        let needs_no_file = args.database.is_some() || settings.file.is_none();
+        if is_dev_command && needs_no_file && settings.database_url.is_some() {
+            settings.record_by_default("`tidings dev`")?;
+        }
+        Ok(settings)
+    };
     let mut settings = load()?;
     let access = Access::decide(&settings);
     if matches!(access, Ok(Access::Dev | Access::Unconfigured(_))) {

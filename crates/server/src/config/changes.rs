@@ -2,31 +2,35 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::json;
 use toml::{Table, Value};
 use wire::ContentHash;
 
 use super::Settings;
 
-/// The ordinary keys that a reload applies begin with this.
-const LIVE: &str = "live.";
+/// True for the ordinary keys that a reload applies.
+fn is_reloadable(key: &str) -> bool {
+    key.starts_with("live.") || key.starts_with("recordings.")
+}
 
 impl Settings {
     /// These settings, with the parts of `loaded` that a reload applies.
     pub(crate) fn reloaded(&self, loaded: &Self) -> Self {
         let mut values = self.values.clone();
-        values.retain(|key, _| !key.starts_with(LIVE));
+        values.retain(|key, _| !is_reloadable(key));
         values.extend(
             loaded
                 .values
                 .clone()
                 .into_iter()
-                .filter(|(key, _)| key.starts_with(LIVE)),
+                .filter(|(key, _)| is_reloadable(key)),
         );
         Self {
             file: loaded.file.clone(),
             channels: loaded.channels.clone(),
             queries: loaded.queries.clone(),
             live: loaded.live.clone(),
+            recordings: loaded.recordings.clone(),
             values,
             ..self.clone()
         }
@@ -40,10 +44,21 @@ impl Settings {
         changes
     }
 
-    /// Equal on the nodes that have the same declarations and `live.tables`.
+    /// Equal on the nodes that have the same declarations, `live.tables` and `[recordings]`.
     pub(crate) fn declarations_digest(&self) -> String {
-        let declared = serde_json::json!([self.declared(), self.live.tables]);
-        ContentHash::of(declared.to_string().as_bytes()).hex()
+        let mut text = json!([self.declared(), self.live.tables]).to_string();
+        // Without recordings, it equals the digest of a release that has none.
+        text.extend(self.recordings().map(|config| {
+            let max_age_s = config.max_age.as_secs_f64();
+            json!([
+                config.tables,
+                config.ignore,
+                max_age_s,
+                config.refetch_budget
+            ])
+            .to_string()
+        }));
+        ContentHash::of(text.as_bytes()).hex()
     }
 
     /// The table of each declaration, by its full name.

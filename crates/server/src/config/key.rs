@@ -31,6 +31,8 @@ pub(super) enum Kind {
     Count64(u64, u64, Field<u64>),
     Format(Field<LogFormat>),
     Flag(Field<bool>),
+    /// A duration with its unit, and its minimum.
+    Interval(Duration, Field<Duration>),
     /// Texts: a list in the file, with commas elsewhere.
     List(Field<Vec<String>>),
     /// An address, or `off`.
@@ -38,6 +40,7 @@ pub(super) enum Kind {
     /// A table of strings, written as an inline table in a variable.
     Map(Field<BTreeMap<String, String>>),
     Millis(u64, u64, Field<Duration>),
+    Number(f64, f64, Field<f64>),
     OptionalCount(u64, u64, Field<Option<u64>>),
     /// One string or a list, kept comma-separated.
     OptionalList(Field<Option<String>>),
@@ -120,7 +123,9 @@ impl Key {
             }
             Kind::Address(_) | Kind::Listener(_) => value::address(word),
             Kind::Flag(_) | Kind::Switch(_) => value::boolean(word).map(|it| it.to_string()),
-            Kind::Format(_) | Kind::Values(_) => Some(word.to_ascii_lowercase()),
+            Kind::Format(_) | Kind::Interval(..) | Kind::Number(..) | Kind::Values(_) => {
+                Some(word.to_ascii_lowercase())
+            }
             Kind::List(_) | Kind::OptionalList(_) => value::list(line),
             Kind::OptionalPath(_) | Kind::Path(_) | Kind::Root(_) => Some(value::path(typed)),
             Kind::Millis(..) => value::milliseconds(word).map(|it| it.to_string()),
@@ -182,12 +187,17 @@ impl Key {
         match &self.kind {
             Kind::Address(field) => *field(settings) = value.parse().ok()?,
             Kind::Count(min, max, field) => {
-                *field(settings) = usize::try_from(whole(value, *min, *max)?).ok()?;
+                *field(settings) = usize::try_from(within(value, *min, *max)?).ok()?;
             }
-            Kind::Count32(min, max, field) => *field(settings) = whole(value, *min, *max)?,
-            Kind::Count64(min, max, field) => *field(settings) = whole(value, *min, *max)?,
+            Kind::Count32(min, max, field) => *field(settings) = within(value, *min, *max)?,
+            Kind::Count64(min, max, field) => *field(settings) = within(value, *min, *max)?,
             Kind::Flag(field) => *field(settings) = value.parse().ok()?,
             Kind::Format(field) => *field(settings) = value.parse().ok()?,
+            Kind::Interval(min, field) => {
+                let interval = Duration::try_from(value::duration(value)?).ok()?;
+                *field(settings) = (interval >= *min).then_some(interval)?;
+            }
+            Kind::Number(min, max, field) => *field(settings) = within(value, *min, *max)?,
             Kind::List(field) => {
                 let texts = value.split(',').map(str::trim);
                 let given = texts.filter(|text| !text.is_empty());
@@ -202,10 +212,10 @@ impl Key {
                 *field(settings) = value.parse::<toml::Value>().ok()?.try_into().ok()?;
             }
             Kind::Millis(min, max, field) => {
-                *field(settings) = Duration::from_millis(whole(value, *min, *max)?);
+                *field(settings) = Duration::from_millis(within(value, *min, *max)?);
             }
             Kind::OptionalCount(min, max, field) => {
-                *field(settings) = Some(whole(value, *min, *max)?);
+                *field(settings) = Some(within(value, *min, *max)?);
             }
             Kind::OptionalPath(field) => *field(settings) = Some(path(value)?),
             Kind::OptionalList(field) | Kind::OptionalText(field) => {
@@ -213,7 +223,7 @@ impl Key {
             }
             Kind::Path(field) => *field(settings) = path(value)?,
             Kind::PowerOfTwo(min, max, field) => {
-                let number = whole(value, *min, *max).filter(|number| number.is_power_of_two())?;
+                let number = within(value, *min, *max).filter(|number| number.is_power_of_two())?;
                 *field(settings) = usize::try_from(number).ok()?;
             }
             Kind::Root(field) => {
@@ -261,6 +271,8 @@ impl Key {
             Kind::Count64(_, _, field) => field(settings).to_string(),
             Kind::Flag(field) => field(settings).to_string(),
             Kind::Format(field) => quoted(field(settings).as_str().to_owned()),
+            Kind::Interval(_, field) => quoted(value::print_duration(*field(settings))),
+            Kind::Number(_, _, field) => format!("{:?}", field(settings)),
             Kind::List(field) => toml::Value::from(field(settings).clone()).to_string(),
             Kind::Listener(field) => {
                 let address = field(settings).map(|address| address.to_string());
@@ -308,6 +320,11 @@ impl Key {
             }
             Kind::Count32(min, max, _) => format!("an integer from {min} to {max}"),
             Kind::Format(_) | Kind::Values(_) => "\"text\" or \"json\"".to_owned(),
+            Kind::Interval(min, _) => format!(
+                "a duration of at least {}, such as \"90s\" or \"1h\"",
+                value::print_duration(*min)
+            ),
+            Kind::Number(min, max, _) => format!("a number from {min} to {max}"),
             Kind::List(_) => "a list of strings (comma-separated in a variable)".to_owned(),
             Kind::Listener(_) => format!("{ADDRESS}, or \"{OFF}\""),
             Kind::Map(_) => "a table of strings".to_owned(),
@@ -371,7 +388,7 @@ impl Key {
     }
 }
 
-fn whole<T: FromStr + PartialOrd>(text: &str, min: T, max: T) -> Option<T> {
+fn within<T: FromStr + PartialOrd>(text: &str, min: T, max: T) -> Option<T> {
     let number = text.parse().ok()?;
     (min..=max).contains(&number).then_some(number)
 }

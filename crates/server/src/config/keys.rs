@@ -28,6 +28,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Key> {
         channels::KEYS,
         database::KEYS,
         super::live::KEYS,
+        super::recordings::KEYS,
         events::KEYS,
         bus::KEYS,
         bucket::KEYS,

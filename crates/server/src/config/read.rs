@@ -12,7 +12,7 @@ use super::queries::{self, QueryTables};
 use super::{
     ChannelTables, ConfigError, DEFAULT_FILE, DatabaseUrl, LOG_VARIABLE, Secret, Settings,
 };
-use super::{channels, database_url, keys, suggest, value};
+use super::{channels, database_url, keys, recordings, suggest, value};
 
 impl Settings {
     pub(super) fn read_file(&mut self, named: Option<&Path>) -> Result<(), ConfigError> {
@@ -53,6 +53,9 @@ impl Settings {
                 self.read_channels(entries)?;
             } else if keys::is_section(section) {
                 self.read_section(section, entries)?;
+            }
+            if section == recordings::SECTION {
+                self.record_by_default(&location)?;
             }
         }
         self.queries = QueryTables::read(file, text, &document)?;

@@ -2,8 +2,11 @@
 //!
 //! Each conversion returns `None` for a string that it does not recognise.
 
+use std::time::Duration;
+
 use bytesize::ByteSize;
 pub(crate) use commands::value::{duration, path, without_line_ending};
+use jiff::SignedDuration;
 
 pub(super) fn boolean(text: &str) -> Option<bool> {
     match &*text.to_ascii_lowercase() {
@@ -29,6 +32,12 @@ pub(super) fn milliseconds(text: &str) -> Option<u64> {
             .ok()
             .filter(|_| is_whole)
     })
+}
+
+/// Prints a duration in a form that [`duration`] reads, such as `1h 30m`.
+pub(super) fn print_duration(duration: Duration) -> String {
+    let duration = SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX);
+    format!("{duration:#}")
 }
 
 /// Returns `IP:PORT`. A missing host is loopback, so that a shorthand never exposes a listener.

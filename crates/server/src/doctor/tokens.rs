@@ -22,6 +22,9 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
         let fix = "copy .tidings/closed.toml there, or unset `auth.protected`";
         found.push(Finding::bad(SUBJECT, text, fix));
     }
+    if settings.recordings().is_some() && settings.dev != Some(true) {
+        found.extend(missing_recorder(&keyring, &data.to_string(), around.now));
+    }
     if !keyring.tokens.exists() {
         found.push(absent(&keyring.tokens, settings.tokens.is_some()));
         if !keyring.closed.exists() {
@@ -41,6 +44,14 @@ pub(super) fn examine(around: &Surroundings<'_>, found: &mut Vec<Finding>) {
             found.push(Finding::bad(SUBJECT, error.to_string(), mend));
         }
     }
+}
+
+fn missing_recorder(keyring: &Keyring, data: &str, now: Timestamp) -> Option<Finding> {
+    let tokens = keyring.list().map(|listing| listing.tokens);
+    let can_record = |token: &Listed| token.record && !token.has_expired(now);
+    let text = "recordings are on, but no valid token can make one outside `tidings dev`";
+    let fix = format!("tidings token --data '{data}' add --record");
+    (!tokens.iter().flatten().any(can_record)).then(|| Finding::warn(SUBJECT, text, fix))
 }
 
 fn absent(path: &Path, is_named: bool) -> Finding {

@@ -85,6 +85,16 @@ fn text(settings: &Settings, access: &Access, addresses: Addresses) -> String {
     page.extend(web.map(|web| format!("  library    {scheme}://{web}/library/\n")));
     page.extend(web.map(|web| format!("  MCP        {scheme}://{web}/mcp\n")));
     page.extend(database_lines(settings, addresses));
+    if let Some(web) = web.filter(|_| settings.recordings().is_some()) {
+        let token = match access {
+            Access::Dev | Access::Unconfigured(_) => "",
+            Access::Tokens(_) => ", and TIDINGS_TOKEN from `tidings token add --record`",
+        };
+        let _ = writeln!(
+            page,
+            "  live pages give the application TIDINGS_URL={scheme}://{web}{token}"
+        );
+    }
     if let Some(front) = front {
         let scheme = if settings.front.tls { "https" } else { "http" };
         let of = match &settings.front.to[..] {

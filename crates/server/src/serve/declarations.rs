@@ -1,4 +1,4 @@
-//! Applies changed queries, mutations, entities, channels and `[live]` to the running server.
+//! Applies changed declarations, `[live]` and `[recordings]` to the running server.
 //!
 //! Everything that can fail comes before the first change, so an invalid file changes nothing.
 

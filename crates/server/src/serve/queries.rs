@@ -79,6 +79,9 @@ pub(super) async fn start(
     drop(File::create(
         settings.private_dir().join(SETTINGS_CHECKED_FILE),
     ));
+    if let Some(bus) = bus {
+        super::recordings::share(&rows, bus).await?;
+    }
     let follower = rows.clone();
     tokio::spawn(async move { follower.run().await });
     match tokio::time::timeout(START_WAIT, rows.started()).await {

@@ -37,6 +37,10 @@ const QUERIES: &str = r#"
 # [mutations.finish_task]
 # sql = ["update tasks set done = true where id = :id and owner = claims.sub"]
 # policy = "claims.sub != null"
+#
+# To make the pages that your application renders live, without any query here:
+#
+# [recordings]
 "#;
 
 /// `Display` writes it as TOML.

@@ -19,6 +19,12 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "limits.queries",
+        "recordings",
+        Kind::Count(1, MANY, |s| &mut s.query_limits.recordings),
+        "Maximum recordings that are followed. Those without a subscriber are dropped first.",
+    ),
+    key(
+        "limits.queries",
         "result_bytes",
         Kind::Count(1, MANY, |s| &mut s.query_limits.database.result_bytes),
         "Maximum size of one result.",
