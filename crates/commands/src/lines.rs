@@ -67,7 +67,7 @@ pub(super) async fn run(
         match update {
             Ok(Update::Item(item)) => {
                 print(&mut output, &item, scopes)?;
-                changes_left -= u64::from(item.op != "presence");
+                changes_left -= u64::from(!matches!(&*item.op, "presence" | "warnings"));
             }
             Ok(Update::Gap(gap)) => {
                 print(&mut output, &gap, scopes)?;
@@ -81,6 +81,7 @@ pub(super) async fn run(
             Ok(Update::Interrupted(ApiError::Closed(_) | ApiError::Disconnected)) => {}
             Ok(Update::Interrupted(error)) => say!("tidings: {}; retrying", Failure::from(error)),
             Ok(_) => {}
+            Err(ApiError::Closed(reason)) if reason == "finished" => break,
             Err(ApiError::Malformed(_)) => {
                 say!("tidings: malformed line from the server; reconnecting");
             }
@@ -108,7 +109,7 @@ fn print(output: &mut Output, item: &Item, scopes: &[String]) -> Result<(), Fail
     let topic = line.topic.or(scope).unwrap_or_default();
     let mut fields = vec![&*cursor, &*item.op];
     match &*item.op {
-        "snapshot" | "patch" | "records" => {
+        "snapshot" | "patch" | "records" | "warnings" => {
             let json = str::from_utf8(&item.json).unwrap_or_default();
             fields.extend([&*line.entity, &*version, "", json]);
         }

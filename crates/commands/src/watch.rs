@@ -29,8 +29,8 @@ use crate::stderr::say;
 #[derive(Args, Debug)]
 pub struct WatchArgs {
     /// Scopes to watch: a directory tree (/notes/), a document (/notes/tea.md), a channel
-    /// (channel:room?id=42), a query (query:open_tasks?team=7), a handle (live:HANDLE), a hold
-    /// channel (hold:news) or aggregates (events:acme/orders).
+    /// (channel:room?id=42), a query (query:open_tasks?team=7), a handle (live:HANDLE), a
+    /// recording (recording:ID), a hold channel (hold:news) or aggregates (events:acme/orders).
     #[arg(required = true, value_name = "SCOPE", value_parser = parse_scope)]
     scopes: Vec<String>,
     /// Resume after this cursor [default: the current position].
@@ -66,11 +66,11 @@ pub(super) struct Until {
     pub(super) fail_on_gap: bool,
 }
 
-/// Returns the canonical form of a scope. The server validates those of queries and events.
+/// Returns the canonical form of a scope. The server validates those that `Scope` lacks.
 fn parse_scope(text: &str) -> Result<String, wire::ScopeError> {
-    match wire::is_result_scope(text) || text.starts_with("events:") {
-        true => Ok(text.to_owned()),
-        false => Ok(text.parse::<Scope>()?.to_string()),
+    match text.parse::<Scope>() {
+        Err(wire::ScopeError::Unserved) => Ok(text.to_owned()),
+        scope => Ok(scope?.to_string()),
     }
 }
 

@@ -178,9 +178,8 @@ impl<'a> Client<'a> {
                 self.0.send_gap(watch, Gap::new(*reason, cursor, delay));
             }
             ReadStatus::Denied(code) => self.revoke(watch, *code),
-            ReadStatus::Ended(_) | ReadStatus::Finished => {
-                self.disconnect(Disconnect::new("closed", None))
-            }
+            ReadStatus::Ended(_) => self.disconnect(Disconnect::new("closed", None)),
+            ReadStatus::Finished => self.finish(watch),
             ReadStatus::Closed => {
                 let delay = context
                     .window(Instant::now())
@@ -208,6 +207,18 @@ impl<'a> Client<'a> {
         let result = run(&mut socket, &mut self.0);
         self.0.connection.state_mut().websocket = Some(socket);
         Some(result)
+    }
+
+    /// Drops a subscription after its last item. A WebSocket stays open, and gets no frame.
+    fn finish(&mut self, watch: Key) {
+        if self.0.connection.is_closing() {
+            return;
+        }
+        let forgotten = self.with_websocket(|socket, _| socket.session.handle_finished(watch));
+        if forgotten.is_none() {
+            self.disconnect(Disconnect::new("finished", None));
+        }
+        self.0.remove(watch);
     }
 
     /// Ends one subscription of a WebSocket, or a whole stream.

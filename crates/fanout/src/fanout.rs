@@ -50,6 +50,10 @@ pub struct Fanout {
     backpressure: Backpressure,
 }
 
+/// Limits a WebSocket to one kind of scope, whatever its token allows.
+#[derive(Debug)]
+pub struct Restriction(Arc<sync::Config>);
+
 impl Fanout {
     /// Spawns the workers, which end when the listener stops or this is dropped.
     pub fn start(context: Arc<Context>, sources: Sources, registry: &mut Registry) -> Arc<Self> {
@@ -130,12 +134,14 @@ impl Fanout {
     pub fn websocket(
         self: &Arc<Self>,
         principal: Principal,
+        restriction: Option<&Restriction>,
         build: Option<&str>,
         headers: HeaderMap,
         admitted: Admitted,
     ) -> Answer {
         let is_compressed = headers.contains_key(SEC_WEBSOCKET_EXTENSIONS);
-        let protocol = self.session("websocket", is_compressed, principal, build);
+        let config = restriction.map_or(&self.sessions, |restriction| &restriction.0);
+        let protocol = self.session(config, "websocket", is_compressed, principal, build);
         let (status, permits) = (StatusCode::SWITCHING_PROTOCOLS, self.permits(admitted));
         self.take_socket(status, headers, Bytes::new(), protocol, permits)
     }
@@ -158,7 +164,7 @@ impl Fanout {
             },
             input: Bytes::new(),
             output: Vec::new(),
-            protocol: self.session("webtransport", false, principal, build),
+            protocol: self.session(&self.sessions, "webtransport", false, principal, build),
             permits: self.permits(admitted),
         });
         let _ = dropped.await;
@@ -177,6 +183,14 @@ impl Fanout {
         &self.sessions.sources
     }
 
+    /// Allows only scopes of `kind`. Other subscriptions, and publishing, fail with `fault`.
+    pub fn restriction(&self, kind: &str, fault: &Fault) -> Restriction {
+        Restriction(Arc::new(sync::Config {
+            sources: self.sessions.sources.only(kind, fault),
+            ..sync::Config::clone(&self.sessions)
+        }))
+    }
+
     /// The `tidings_stream_*` metrics.
     pub fn metrics(&self) -> &StreamMetrics {
         &self.shared.metrics
@@ -184,6 +198,7 @@ impl Fanout {
 
     fn session(
         &self,
+        config: &Arc<sync::Config>,
         transport: &'static str,
         is_compressed: bool,
         principal: Principal,
@@ -199,7 +214,7 @@ impl Fanout {
             transport,
             is_compressed,
             decoder,
-            session: Session::new(self.sessions.clone(), client, build, Instant::now()),
+            session: Session::new(config.clone(), client, build, Instant::now()),
         });
         Protocol::WebSocket(socket, credential)
     }

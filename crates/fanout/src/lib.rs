@@ -35,7 +35,7 @@ mod worker;
 mod writer;
 
 pub use arrival::Stream;
-pub use fanout::Fanout;
+pub use fanout::{Fanout, Restriction};
 pub use format::{Format, Gap, Opening, Records};
 pub use lifetime::{Disconnect, Lifetime};
 pub use metrics::{End, FrameKind, StreamMetrics};

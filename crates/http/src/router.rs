@@ -11,8 +11,8 @@ use bytes::Bytes;
 use gate::{Network, spread};
 use hyper::body::Incoming;
 use hyper::header::{
-    ACCEPT, ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap,
-    HeaderValue, TRANSFER_ENCODING,
+    ACCEPT, ACCESS_CONTROL_ALLOW_ORIGIN, ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_ENCODING,
+    CONTENT_TYPE, HeaderMap, HeaderValue, TRANSFER_ENCODING,
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
@@ -39,6 +39,12 @@ pub trait Routed: Sized + 'static {
 
     /// The routes, in order of precedence.
     fn routes(&self) -> &[&'static Route<Self>];
+
+    /// True for a GET that a page of any origin may send, also to a development server. Its
+    /// credentials are ignored, and the route must give it only what anyone may have.
+    fn is_public(_route: &Route<Self>, _head: &Parts) -> bool {
+        false
+    }
 }
 
 /// Routes a request and responds to it.
@@ -55,11 +61,15 @@ pub async fn serve<S: Routed>(
     let (head, body) = request.into_parts();
     let body = RequestBody::new(body, &head, context.limits.request_timeout);
     let wants_sse = wants_sse(&head.method, &head.headers);
-    if context.origins.blocks(&head) {
+    let is_public = is_public(&*app, &head);
+    if is_public {
+        let any = HeaderValue::from_static("*");
+        common.entry(ACCESS_CONTROL_ALLOW_ORIGIN).or_insert(any);
+    } else if context.origins.blocks(&head) {
         context.refused_origins.warn(&head, &context.origins);
     }
     let is_private = login::has_cookie(context, &head.headers);
-    let result = answer(&app, peer, head, body, &common, &mut route).await;
+    let result = answer(&app, peer, head, body, is_public, &common, &mut route).await;
     let wants_sse = wants_sse && route.is_none_or(|route| route.has_event_errors);
     let mut answer = result.unwrap_or_else(|fault| error_response(context, &fault, wants_sse));
     if is_private {
@@ -143,11 +153,12 @@ async fn answer<S: Routed>(
     peer: Peer,
     head: Parts,
     body: RequestBody,
+    is_public: bool,
     common: &HeaderMap,
     matched: &mut Option<&'static Route<S>>,
 ) -> Result<Answer, Fault> {
     let context = app.context().clone();
-    admit(&context, &head)?;
+    admit(&context, &head, is_public)?;
     let wanted = |route: &Route<S>| {
         route.method == head.method || head.method == Method::HEAD && route.method == Method::GET
     };
@@ -182,9 +193,12 @@ async fn answer<S: Routed>(
     };
     let in_query = query.one("token")?.filter(|_| route.admit.is_some());
     let challenge = oauth::Challenge::new(&context, &head, peer, route);
-    let principal = principal::from_request(&context, &head, in_query, route.serves_channels);
-    let mut principal = principal.await.map_err(|fault| challenge.add_to(fault))?;
-    if principal.token.is_none() && !route.is_probe {
+    let mut principal = Principal::anonymous();
+    if !is_public {
+        let presented = principal::from_request(&context, &head, in_query, route.serves_channels);
+        principal = presented.await.map_err(|fault| challenge.add_to(fault))?;
+    }
+    if principal.token.is_none() && !route.is_probe && !is_public {
         login::authenticate(&context, &head, peer.client, &mut principal).await?;
     }
     principal.address = Some(peer.client);
@@ -201,6 +215,20 @@ async fn answer<S: Routed>(
     };
     let result = (route.handler)(call).await;
     result.map_err(|fault| challenge.add_to(fault))
+}
+
+/// True for a request, or the preflight of one, that [any origin](Routed::is_public) may send.
+fn is_public<S: Routed>(app: &S, head: &Parts) -> bool {
+    let path = head.uri.path();
+    // It spares other requests a second search, but a document can have such a path too.
+    let is_candidate =
+        |route: &&Route<S>| path.ends_with(route.template) && S::is_public(route, head);
+    matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS)
+        && app.routes().iter().any(is_candidate)
+        && find_all(app, path).is_ok_and(|fits| {
+            let get = fits.iter().find(|(route, _)| route.method == Method::GET);
+            get.is_some_and(|(route, _)| S::is_public(route, head))
+        })
 }
 
 fn parse_query<S>(route: &Route<S>, head: &Parts) -> Result<Query, Fault> {
@@ -244,7 +272,7 @@ fn find_all<S: Routed>(app: &S, encoded: &str) -> Result<Vec<Fit<S>>, Fault> {
 }
 
 /// What is refused whatever it asks for.
-fn admit(context: &Context, head: &Parts) -> Result<(), Fault> {
+fn admit(context: &Context, head: &Parts, is_public: bool) -> Result<(), Fault> {
     if head.headers.len() > context.limits.head_fields {
         context.metrics.refused(Limit::HeadFields);
         return Err(Code::HeadTooLarge.into());
@@ -253,6 +281,10 @@ fn admit(context: &Context, head: &Parts) -> Result<(), Fault> {
     context.authority.refresh();
     if context.authority.current().is_dev() {
         origin::guard_dev(host.as_ref(), &head.headers, &context.origins)
+            .or_else(|fault| match fault.code {
+                Code::ForeignOrigin if is_public => Ok(()),
+                _ => Err(fault),
+            })
             .inspect_err(|_| _ = context.metrics.foreign.inc())?;
         if origin::is_forwarded(&head.headers) && !context.authority.is_explicit_dev() {
             context.metrics.foreign.inc();

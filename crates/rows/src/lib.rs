@@ -54,7 +54,7 @@ pub use matcher::{
 };
 pub use mutations::{Action, KeyedRow, Mutated, MutationRequest};
 pub use recordings::Peers;
-pub use recordings::request::{RECORDING_BYTES_MAX, RecordingRequest};
+pub use recordings::request::{RECORDING_BYTES_MAX, RecordingRequest, StartRequest};
 pub use reload::ReloadError;
 pub use schema::{Problem, Schema};
 pub use service::{QueryResult, Rows};

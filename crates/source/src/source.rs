@@ -124,6 +124,15 @@ impl Sources {
         self.disabled.push((kind, fault));
     }
 
+    /// These sources, with every kind except `kind` rejected with `fault`.
+    pub fn only(&self, kind: &str, fault: &Fault) -> Self {
+        let mut only = self.clone();
+        let others = only.enabled.extract_if(.., |(own, _)| *own != kind);
+        only.disabled
+            .extend(others.map(|(other, _)| (other, fault.clone())));
+        only
+    }
+
     /// The kind of `scope`. A bare path is short for `doc:PATH`.
     pub fn kind(scope: &str) -> &str {
         match scope.starts_with('/') {

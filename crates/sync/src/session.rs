@@ -22,7 +22,7 @@ use crate::transport::{Close, Exceeded, Transport};
 const SERVER: &str = concat!("tidings/", env!("CARGO_PKG_VERSION"));
 
 /// The settings that all sessions of a listener share.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Config {
     /// What clients can subscribe to.
     pub sources: Sources,
@@ -191,6 +191,11 @@ impl Session {
             }
             send_error(&fault, Subject::Ended(&scope), io);
         }
+    }
+
+    /// Forgets a subscription whose last item has told the client that it is over.
+    pub fn handle_finished(&mut self, watch: Key) {
+        self.active.retain(|(_, own)| *own != watch);
     }
 
     /// Reports a token error and closes the connection.

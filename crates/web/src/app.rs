@@ -3,7 +3,8 @@
 use std::sync::{Arc, OnceLock};
 
 use channels::ChannelSource;
-use fanout::Fanout;
+use fanout::{Fanout, Restriction};
+use hyper::http::request::Parts;
 use idempotency::Keys;
 use rows::{RecordChannels, Rows};
 use shapes::Shapes;
@@ -13,6 +14,7 @@ use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
 use crate::auth_client::HttpClient;
+use crate::live::recordings;
 use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;
@@ -32,6 +34,8 @@ pub(crate) struct App {
     pub(crate) library: library::Library,
     pub(crate) mcp: mcp::Endpoint,
     pub(crate) record_channels: Option<RecordChannels>,
+    /// For the sockets that any origin can open.
+    pub(crate) recordings_only: Restriction,
     pub(crate) rows: Option<Rows>,
     pub(crate) routes: Vec<&'static Route>,
     pub(crate) shapes: Option<Shapes>,
@@ -62,5 +66,14 @@ impl Routed for App {
 
     fn routes(&self) -> &[&'static Route] {
         &self.routes
+    }
+
+    fn is_public(route: &Route, head: &Parts) -> bool {
+        match route.id {
+            "pageScript" => true,
+            "socket" => recordings::is_restricted_socket(head),
+            "watch" => recordings::is_restricted_watch(head),
+            _ => false,
+        }
     }
 }

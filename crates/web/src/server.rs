@@ -46,6 +46,7 @@ use tracing::{debug, info, warn};
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
 use crate::handshake_queue::HandshakeQueue;
+use crate::live::recordings;
 use crate::webtransport::{WebTransport, WebTransportConfig};
 use crate::{queries, routes, status};
 
@@ -112,6 +113,7 @@ impl OptionalSources {
         if let Some(rows) = &self.rows {
             sources.register("query", Arc::new(rows.clone()));
             sources.register("live", Arc::new(rows.clone()));
+            sources.register(recordings::KIND, Arc::new(rows.clone()));
         }
         if let Some(events) = &self.events {
             sources.register("events", Arc::new(events.clone()));
@@ -489,6 +491,7 @@ fn assemble(
         context,
         documents,
         events: optional.events,
+        recordings_only: recordings::restriction(&fanout),
         fanout,
         holds: streams.holds,
         keys,

@@ -11,6 +11,7 @@ use tidings_http::websocket::{accept, accept_compression, upgrade_required};
 use tidings_http::{Context, origin};
 
 use crate::app::{Call, Route};
+use crate::live::recordings;
 use crate::watch::TOKEN;
 use crate::webtransport::Discovery;
 
@@ -23,6 +24,12 @@ const SOCKET: Route = Route {
     about: "Carries many subscriptions on one connection, and lets the client publish events.",
     parameters: &[
         Parameter::query("build", Shape::Text, "The client application's build."),
+        Parameter::query(
+            "only",
+            Shape::Matching("^recordings$"),
+            "With `recordings`, the socket serves only `recording:` scopes. A page of any origin \
+             can open it, and its cookies and `Authorization` are ignored.",
+        ),
         TOKEN,
     ],
     answers: &[Reply {
@@ -31,8 +38,18 @@ const SOCKET: Route = Route {
         content: &[],
         headers: &[],
     }],
-    errors: &[Code::ForeignOrigin, Code::UpgradeRequired],
-    admit: Some(admit),
+    errors: &[
+        Code::BadParameter,
+        Code::ForeignOrigin,
+        Code::UpgradeRequired,
+    ],
+    admit: Some(|context, head| {
+        if recordings::is_restricted_socket(head) {
+            context.admit_stream().map(Some)
+        } else {
+            admit(context, head)
+        }
+    }),
     serves_channels: true,
     handler: |call| Box::pin(async move { open(call) }),
     ..Route::BLANK
@@ -68,6 +85,11 @@ fn admit(context: &Context, head: &Parts) -> Result<Option<Admitted>, Fault> {
 }
 
 fn open(mut call: Call) -> Result<Answer, Fault> {
+    let is_restricted = recordings::is_restricted_socket(&call.head);
+    if call.query.one("only")?.is_some() && !is_restricted {
+        let detail = "`only` must be `recordings`, or be left out";
+        return Err(Fault::detailed(Code::BadParameter, detail));
+    }
     if !call.can_be_held() {
         return Err(upgrade_required());
     }
@@ -75,7 +97,8 @@ fn open(mut call: Call) -> Result<Answer, Fault> {
     accept_compression(call.headers(), &mut headers);
     let admitted = call.admitted.take().ok_or(Code::Internal)?;
     let (fanout, build) = (&call.app.fanout, call.query.one("build")?);
-    Ok(fanout.websocket(call.principal, build, headers, admitted))
+    let restriction = is_restricted.then_some(&call.app.recordings_only);
+    Ok(fanout.websocket(call.principal, restriction, build, headers, admitted))
 }
 
 fn discover(call: &Call) -> Result<Answer, Fault> {

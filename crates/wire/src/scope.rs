@@ -88,7 +88,7 @@ impl FromStr for Scope {
                 "channel" => return rest.parse().map(Self::Channel),
                 "hold" if is_hold_name(rest) => return Ok(Self::Hold(rest.into())),
                 "hold" => return Err(ScopeError::Hold),
-                "events" | "live" | "query" => return Err(ScopeError::Unserved),
+                "events" | "live" | "query" | "recording" => return Err(ScopeError::Unserved),
                 _ => return Err(ScopeError::Kind),
             }
         };

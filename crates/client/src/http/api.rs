@@ -135,7 +135,8 @@ impl ApiError {
         match self {
             Self::Request(_) | Self::Malformed(_) | Self::Rpc(_) => false,
             Self::Closed(code) | Self::Rejected { code, .. } if code == "log-damaged" => false,
-            Self::Transport(_) | Self::Disconnected | Self::Closed(_) => true,
+            Self::Closed(reason) => reason != "finished",
+            Self::Transport(_) | Self::Disconnected => true,
             Self::Rejected { status, .. } | Self::Status(status, _) => {
                 status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS
             }

@@ -155,8 +155,9 @@ impl Subscription {
         self.pending.is_some()
     }
 
-    /// Waits for the next update. Fails only on a permanent error, such as a loss of permission.
-    /// Another call then tries again. Cancel-safe.
+    /// Waits for the next update. Fails only on a permanent error, such as a loss of permission,
+    /// or with `Closed("finished")` after a recording's last item. Another call then tries again.
+    /// Cancel-safe.
     pub async fn next(&mut self) -> Result<Update, ApiError> {
         let error = match self.receive().await {
             Ok(update) => return Ok(update),

@@ -1,20 +1,39 @@
-//! The body of `PUT /v1/recordings/ID`.
+//! The bodies of `POST /v1/recordings` and `PUT /v1/recordings/ID`.
+//!
+//! Unknown members are ignored, so that a newer recorder works with this server. An error never
+//! repeats a value of the body, since parameters and literals can be secrets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 use source::{Code, Fault};
 
 /// The size of a recording.
 pub const RECORDING_BYTES_MAX: usize = 2 << 20;
 
-pub(super) const PART_LEN_MAX: usize = 200;
+/// The entries in each of `statements`, `connections` and `tables`.
+const LIST_LEN_MAX: usize = 1_000;
+
+/// Room for a route that is written as a regular expression.
+const NAME_LEN_MAX: usize = 1_000;
+
+const PART_LEN_MAX: usize = 200;
+
+/// A request that is about to run its first statement.
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(expecting = "an object")]
+pub struct StartRequest {
+    /// The route's pattern. It keeps the pacing of refetches fair after a restart.
+    pub name: Option<String>,
+}
 
 /// The statements that one request has run.
 #[derive(Debug, Deserialize, JsonSchema)]
+#[serde(expecting = "an object with `statements`")]
 pub struct RecordingRequest {
     /// Its statements, in any order.
     pub(super) statements: Vec<RecordedStatement>,
@@ -36,6 +55,7 @@ pub struct RecordingRequest {
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
+#[serde(expecting = "an object with `sql`")]
 pub(super) struct RecordedStatement {
     /// One statement, with the placeholders `$1` on Postgres and `?` on SQLite.
     pub(super) sql: String,
@@ -48,7 +68,7 @@ pub(super) struct RecordedStatement {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(default)]
+#[serde(default, expecting = "an object")]
 pub(super) struct RecordedConnection {
     /// Identifies the database.
     pub(super) id: Option<String>,
@@ -68,11 +88,57 @@ pub(super) struct RecordedConnection {
     pub(super) collations: Vec<String>,
 }
 
+impl StartRequest {
+    /// Decodes and validates a body, which can be empty.
+    pub fn parse(json: &[u8]) -> Result<Self, Fault> {
+        if json.trim_ascii().is_empty() {
+            return Ok(Self::default());
+        }
+        let request: Self = decode(json)?;
+        check_name(request.name.as_deref()).map(|()| request)
+    }
+}
+
 impl RecordingRequest {
     /// Decodes and validates a body.
     pub fn parse(json: &[u8]) -> Result<Self, Fault> {
-        serde_json::from_slice(json)
-            .map_err(|error| Fault::detailed(Code::BadBody, error.to_string()))
+        let request: Self = decode(json)?;
+        request.check_lengths()?;
+        check_name(request.name.as_deref())?;
+        if request.max_age_s.is_some_and(|seconds| seconds <= 0.0) {
+            return Err(invalid("`max_age_s` must be positive, or be left out"));
+        }
+        if request.duration_ms.is_some_and(|millis| millis < 0.0) {
+            return Err(invalid("`duration_ms` is negative; use a monotonic clock"));
+        }
+        for (index, statement) in request.statements.iter().enumerate() {
+            statement.check(index, request.connections.len())?;
+        }
+        Ok(request)
+    }
+
+    fn check_lengths(&self) -> Result<(), Fault> {
+        let lists = [
+            (
+                "statements",
+                self.statements.len(),
+                "send a repeated statement once, without `params`",
+            ),
+            (
+                "connections",
+                self.connections.len(),
+                "describe equal sessions once",
+            ),
+            ("tables", self.tables.len(), "name each table once"),
+        ];
+        for (name, len, fix) in lists {
+            if len > LIST_LEN_MAX {
+                let detail =
+                    format!("`{name}` has {len} entries, of at most {LIST_LEN_MAX}; {fix}");
+                return Err(Fault::detailed(Code::TooLarge, detail));
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn route(&self) -> &str {
@@ -87,4 +153,54 @@ impl RecordingRequest {
     pub(super) fn max_age(&self) -> Option<Duration> {
         Duration::try_from_secs_f64(self.max_age_s?).ok()
     }
+}
+
+impl RecordedStatement {
+    fn check(&self, index: usize, connections: usize) -> Result<(), Fault> {
+        if self.connection.unwrap_or(0) >= connections.max(1) {
+            return Err(invalid(format!(
+                "`statements[{index}].connection` must be an index into `connections`, which has \
+                 {connections} entries"
+            )));
+        }
+        if !self.part.as_deref().is_none_or(is_part) {
+            return Err(invalid(format!(
+                "`statements[{index}].part` must have 1 to {PART_LEN_MAX} bytes, without control \
+                 characters"
+            )));
+        }
+        Ok(())
+    }
+}
+
+/// True if `text` can name a part of a recording.
+pub(super) fn is_part(text: &str) -> bool {
+    (1..=PART_LEN_MAX).contains(&text.len()) && !text.contains(char::is_control)
+}
+
+fn check_name(name: Option<&str>) -> Result<(), Fault> {
+    let name = name.unwrap_or_default();
+    if name.len() > NAME_LEN_MAX || name.contains(char::is_control) {
+        return Err(invalid(format!(
+            "`name` can have at most {NAME_LEN_MAX} bytes, without control characters; send the \
+             route's pattern"
+        )));
+    }
+    Ok(())
+}
+
+fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Fault> {
+    let json = json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json);
+    serde_json::from_slice(json).map_err(|error| {
+        let message = error.to_string();
+        // serde writes `invalid type: string "VALUE", expected a sequence at line 1 column 9`.
+        match message.rsplit_once(", expected ") {
+            Some((_, expected)) => invalid(format!("expected {expected}")),
+            None => invalid(message),
+        }
+    })
+}
+
+fn invalid(detail: impl Into<String>) -> Fault {
+    Fault::detailed(Code::BadBody, detail.into())
 }

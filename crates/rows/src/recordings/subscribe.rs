@@ -19,7 +19,7 @@ use wire::{Cursor, Epoch, Seq};
 
 use super::follow;
 use super::page::Subscriber;
-use super::request::PART_LEN_MAX;
+use super::request::is_part;
 use crate::service::Rows;
 
 pub(crate) const PREFIX: &str = "recording:";
@@ -39,8 +39,6 @@ pub(crate) fn parse(scope: &str) -> Result<(&str, Option<&str>), Fault> {
         None => (target, None),
     };
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-    let is_part =
-        |part: &str| (1..=PART_LEN_MAX).contains(&part.len()) && !part.contains(char::is_control);
     if (1..=ID_LEN_MAX).contains(&id.len()) && id.bytes().all(is_base64) && part.is_none_or(is_part)
     {
         return Ok((id, part));

@@ -1,0 +1,141 @@
+//! `/v1/recordings`: the statements of an application's request (`docs/protocol/recordings.md`).
+
+use fanout::{Fanout, Restriction};
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, Method, StatusCode};
+use rows::{RECORDING_BYTES_MAX, RecordingRequest, Rows, StartRequest};
+use schemars::JsonSchema;
+use serde::Serialize;
+use source::{Code, Fault, Sources};
+use tidings_http::answer::{self, Answer};
+use tidings_http::query::Query;
+use tidings_http::route::{Content, Parameter, Reply};
+use tidings_http::upload;
+
+use crate::app::{Call, Route};
+
+/// The kind of a recording's scope.
+pub(crate) const KIND: &str = "recording";
+
+/// Room for the longest `name`, with every character escaped.
+const START_BYTES_MAX: usize = 8 << 10;
+
+const ERRORS: &[Code] = &[
+    Code::BadBody,
+    Code::NotFound,
+    Code::NotPermitted,
+    Code::TooLarge,
+];
+
+pub(crate) const START: Route = Route {
+    method: Method::POST,
+    template: "/v1/recordings",
+    id: "startRecording",
+    summary: "Start a recording",
+    about: "For a backend with a token from `tidings token add --record`. Call it before the \
+            request's first statement or transaction. The body can be empty.",
+    body: Some(Content::of::<StartRequest>()),
+    answers: &[Reply {
+        status: 201,
+        about: "The recording's ID.",
+        content: &[Content::of::<StartResponse>()],
+        headers: &[],
+    }],
+    errors: ERRORS,
+    handler: |call| Box::pin(start(call)),
+    ..Route::BLANK
+};
+
+pub(crate) const FINISH: Route = Route {
+    method: Method::PUT,
+    template: "/v1/recordings/{id}",
+    id: "finishRecording",
+    summary: "Send the statements of a recording",
+    about: "Call it after the request's last statement. The page watches `recording:ID`, and \
+            is told to refetch when one of their results changes.",
+    parameters: &[Parameter::path("id", "The recording's ID.")],
+    body: Some(Content::of::<RecordingRequest>()),
+    answers: &[Reply {
+        status: 204,
+        about: "The statements are kept for a page to subscribe to.",
+        content: &[],
+        headers: &[],
+    }],
+    errors: ERRORS,
+    handler: |call| Box::pin(finish(call)),
+    ..Route::BLANK
+};
+
+#[derive(Serialize, JsonSchema)]
+struct StartResponse {
+    /// Anyone who has it can subscribe.
+    id: String,
+}
+
+async fn start(mut call: Call) -> Result<Answer, Fault> {
+    let rows = authorize(&call)?;
+    let upload = upload::receive(&mut call, START_BYTES_MAX).await?;
+    let request = StartRequest::parse(&upload.bytes)?;
+    let id = rows.start_recording(request.name.as_deref())?;
+    Ok(answer::json(StatusCode::CREATED, &StartResponse { id }).into())
+}
+
+async fn finish(mut call: Call) -> Result<Answer, Fault> {
+    let rows = authorize(&call)?;
+    let upload = upload::receive(&mut call, RECORDING_BYTES_MAX).await;
+    let upload = upload.map_err(advise_on_size)?;
+    upload::admit_json(&call.context, &upload.bytes).map_err(advise_on_size)?;
+    rows.finish_recording(call.param("id"), &upload.bytes)?;
+    Ok(answer::bare(StatusCode::NO_CONTENT, HeaderMap::new()).into())
+}
+
+fn authorize(call: &Call) -> Result<Rows, Fault> {
+    let rows = call.app.rows()?;
+    rows.require_recordings()?;
+    let access = call.context.access();
+    let caller = &call.principal.caller;
+    if !access.grants.allows_recording(caller, access.now) {
+        let code = if access.grants.knows(caller, access.now) {
+            Code::NotPermitted
+        } else {
+            Code::Unauthorized
+        };
+        let detail = "recording needs a token from `tidings token add --record`";
+        return Err(Fault::detailed(code, detail));
+    }
+    // Two calls for every page view would use up the rate that the backend's other calls need.
+    call.refund_rate();
+    Ok(rows.clone())
+}
+
+fn advise_on_size(mut fault: Fault) -> Fault {
+    if fault.code == Code::TooLarge {
+        fault.detail = Some(format!(
+            "a recording is limited to {RECORDING_BYTES_MAX} bytes, and in the number of its \
+             values; send the largest statements without `params`"
+        ));
+    }
+    fault
+}
+
+/// What a socket of any origin is limited to.
+pub(crate) fn restriction(fanout: &Fanout) -> Restriction {
+    let detail = "this socket was opened with `only=recordings`; open another one without it";
+    fanout.restriction(KIND, &Fault::detailed(Code::NotPermitted, detail))
+}
+
+/// True if a request to `/v1/socket` asks for that restriction.
+pub(crate) fn is_restricted_socket(head: &Parts) -> bool {
+    has_only(head, "only", |only| only == "recordings")
+}
+
+/// True if a request to `/v1/watch` names recordings and nothing else.
+pub(crate) fn is_restricted_watch(head: &Parts) -> bool {
+    has_only(head, "scope", |scope| Sources::kind(scope) == KIND)
+}
+
+/// True if the request has the query parameter `name`, and each of its values passes `is_allowed`.
+fn has_only(head: &Parts, name: &str, is_allowed: impl Fn(&str) -> bool) -> bool {
+    let query = Query::parse(head.uri.query().unwrap_or_default()).unwrap_or_default();
+    query.all(name).next().is_some() && query.all(name).all(is_allowed)
+}
