@@ -196,6 +196,30 @@ groups:
           summary: "Subscriptions to {{ $labels.query }} keep ending with an error."
           description: /queries on the admin listener has the last error.
 
+      - alert: TidingsRefetchesDelayed
+        expr: max by (job) (tidings_recordings_longest_wait_seconds{job="tidings"}) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Live pages wait up to {{ $value | humanizeDuration }} for `recordings.refetch_budget`."
+          description: /console/pages shows which routes use the budget, and why.
+
+      - alert: TidingsPagesRestless
+        expr: max by (job) (tidings_recordings_restless_routes{job="tidings"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The live pages of {{ $value }} routes keep refetching."
+          description: /console/pages names the routes, the cause and the fix.
+
+      - alert: TidingsStatementsNotFollowed
+        expr: sum by (job) (increase(tidings_recordings_unfollowed_total{job="tidings"}[15m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Live pages can be out of date, because recorded statements are not followed.
+          description: /console/pages and the log name the statements and the fix.
+
       - alert: TidingsCertificateExpiring
         expr: tidings_certificate_not_after_seconds{job="tidings"} - time() < 14 * 86400
         for: 1h

@@ -117,3 +117,23 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         exp_samples:
           - {labels: '{alertname="TidingsChannelEventsLost", instance="a"}', value: 1}
+  # The live pages of `a` have lasting problems. Those of `b` recover.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="tidings"}', values: 1x60}
+      - {series: 'tidings_recordings_longest_wait_seconds{job="tidings", instance="a"}', values: 30x35 0x24}
+      - {series: 'tidings_recordings_longest_wait_seconds{job="tidings", instance="b"}', values: 0x54 90x5}
+      - {series: 'tidings_recordings_restless_routes{job="tidings", instance="a"}', values: 1x35 0x24}
+      - {series: 'tidings_recordings_restless_routes{job="tidings", instance="b"}', values: 0x54 1x5}
+      - {series: 'tidings_recordings_unfollowed_total{job="tidings", instance="a"}', values: 0+1x35 35x24}
+      - {series: 'tidings_recordings_unfollowed_total{job="tidings", instance="b"}', values: 0x54 1x5}
+    promql_expr_test:
+      - eval_time: 35m
+        expr: count by (alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{alertname="TidingsRefetchesDelayed"}', value: 1}
+          - {labels: '{alertname="TidingsPagesRestless"}', value: 1}
+          - {labels: '{alertname="TidingsStatementsNotFollowed"}', value: 1}
+      - eval_time: 60m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples: []
