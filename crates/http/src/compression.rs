@@ -20,7 +20,8 @@ pub fn json(json: Bytes, request: &HeaderMap, compressor: &Compressor) -> Respon
     response
 }
 
-fn accepts_gzip(request: &HeaderMap) -> bool {
+/// True if a request with these headers accepts a response in gzip.
+pub fn accepts_gzip(request: &HeaderMap) -> bool {
     let headers = request.get_all(ACCEPT_ENCODING).iter();
     let lists = headers.filter_map(|header| header.to_str().ok());
     lists.flat_map(|list| list.split(',')).any(|entry| {

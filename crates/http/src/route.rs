@@ -49,7 +49,7 @@ pub struct Route<S> {
     /// Serves channels, and so accepts the application's own credentials and, from an allowed
     /// origin, a cookie with any method.
     pub serves_channels: bool,
-    /// A health check, which no rate limit applies to.
+    /// A health check or a static file, which has no rate limit and looks up no login.
     pub is_probe: bool,
     /// An EventSource gets a temporary error as an event, because an error status ends its retries.
     pub has_event_errors: bool,

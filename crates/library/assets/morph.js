@@ -1,73 +1,290 @@
-/** Updates a DOM tree in place, so that scroll positions, focus and selections survive. */
+/**
+ * Updates a DOM tree in place, so that scroll positions, focus and selections survive.
+ *
+ * It merges three trees: the *live* one, the *base* that the server rendered for it, and the *next*
+ * rendering. Only what differs between base and next is touched, so the work of scripts stays.
+ *
+ *     base              live                      next              result
+ *     <h1 class=a>      <h1 class="a sticky">     <h1 class=b>      <h1 class="sticky b">
+ *                       <input type=search>                         <input type=search>
+ *     <time>9:00        <time>an hour ago         <time>9:00        <time>an hour ago
+ *     <time>9:30        <time>30 minutes ago      <time>9:45        <time>9:45
+ *
+ * Where both have changed a node, the server wins: that can cost a widget, but never an update.
+ */
+
+import {
+  attributeNames,
+  childrenOf,
+  containerOf,
+  createDigest,
+  isBlank,
+  Pairing,
+  shapeOf,
+} from "./pairing.js";
+
+export const KEPT = "[data-keep], [data-turbo-permanent], [hx-preserve]";
 
 /**
- * Makes the children of `target` equal to those of `source`, whose nodes it may take. An element
- * with `data-keep` keeps its children.
+ * @typedef {object} Hooks
+ * @property {(element: Element, isNew: boolean) => void} [onChange] Receives each element that is
+ *   new or different.
+ * @property {(live: Element, next: Element) => boolean} [isHeld] True to postpone an update.
+ * @property {(live: Node) => boolean} [isNeeded] True to postpone the update of the parent, rather
+ *   than remove this node.
+ * @property {(live: Node, next: Node, isCertain: boolean) => boolean} [isSame] False to replace a
+ *   node, rather than update it.
+ * @property {(live: Element, next: Element) => boolean} [delegate] Is offered each element that no
+ *   script has changed, and returns true if it has updated the children.
+ */
+
+/** @typedef {{next: Node, base?: Node | undefined, live?: Node | undefined}} Child */
+
+/**
+ * Makes the children of `target` equal to those of `source`. An element with `data-keep` stays as
+ * it is.
  * @param {Element} target
  * @param {Element | DocumentFragment} source
  * @param {(element: Element) => void} onChange Receives each element that is new or different.
  */
 export function morph(target, source, onChange = () => {}) {
-  const present = new Set(Array.from(target.children, (child) => child.outerHTML));
-  const wanted = new Set(Array.from(source.children, (child) => child.outerHTML));
-  let old = target.firstChild;
-  const removeOld = () => {
-    const removed = /** @type {ChildNode} */ (old);
-    old = removed.nextSibling;
-    removed.remove();
-  };
-  for (const next of [...source.childNodes]) {
-    if (isIn(present, next)) {
-      while (old && !isIn(wanted, old)) removeOld();
+  new Morph({ onChange }).updateChildren(target, target, source);
+}
+
+/** One update. The live tree can serve as its own base, which makes it equal to the next. */
+export class Morph {
+  digest = createDigest();
+  /** @type {Map<Element, Element>} The base of each next element whose update was postponed. */
+  postponed = new Map();
+  #hooks;
+
+  /** @param {Hooks} hooks */
+  constructor(hooks) {
+    this.#hooks = hooks;
+  }
+
+  /**
+   * @param {Node} live
+   * @param {Node} base
+   * @param {Node} next
+   */
+  update(live, base, next) {
+    if (this.digest(base) === this.digest(next)) return;
+    if (!(live instanceof Element && base instanceof Element && next instanceof Element)) {
+      if (live instanceof CharacterData) updateText(live, next.nodeValue ?? "");
+      return;
     }
-    if (old?.isEqualNode(next)) {
-      old = old.nextSibling;
-    } else if (old?.nodeName === next.nodeName && !isIn(wanted, old) && id(old) === id(next)) {
-      update(old, next, onChange);
-      old = old.nextSibling;
+    if (live.matches(KEPT)) return;
+    const { isHeld, delegate, onChange } = this.#hooks;
+    const isUpdated =
+      !isHeld?.(live, next) &&
+      (this.#content(base) === this.#content(next) ||
+        (this.#content(live) === this.#content(base) && delegate?.(live, next)) ||
+        this.updateChildren(live, base, next));
+    if (isUpdated) {
+      updateAttributes(live, base, next);
+      onChange?.(live, false);
     } else {
-      target.insertBefore(next, old);
-      if (next instanceof Element) onChange(next);
+      this.postponed.set(next, base);
     }
   }
-  while (old) removeOld();
+
+  /** @param {Node} node */
+  #content(node) {
+    return childrenOf(node).map(this.digest).join();
+  }
+
+  /**
+   * Returns false, and changes nothing, if a node that is needed would be removed.
+   * @param {Node} live
+   * @param {Node} base
+   * @param {Node} next
+   */
+  updateChildren(live, base, next) {
+    const { children, added } = this.#plan(childrenOf(live), childrenOf(base), childrenOf(next));
+    const staying = new Set([...added, ...children.map((child) => child.live)]);
+    const removed = childrenOf(live).filter((node) => !staying.has(node));
+    if (removed.some((node) => this.#hooks.isNeeded?.(node))) return false;
+    const parent = containerOf(live);
+    const nodes = children.map((child) => child.live ?? document.importNode(child.next, true));
+    for (const node of removed) parent.removeChild(node);
+    arrange(parent, withAdded(nodes, childrenOf(live), added));
+    children.forEach((child, index) => {
+      const node = nodes[index];
+      if (child.live) this.update(child.live, child.base ?? child.live, child.next);
+      else if (node instanceof Element) this.#hooks.onChange?.(node, true);
+    });
+    return true;
+  }
+
+  /**
+   * Returns the server's children that are to be shown, and the nodes of scripts that stay.
+   * @param {Node[]} lives
+   * @param {Node[]} bases
+   * @param {Node[]} nexts
+   */
+  #plan(lives, bases, nexts) {
+    const { digest } = this;
+    const shown = new Pairing(bases, lives, digest).partners;
+    for (const [base, live] of shown) {
+      if (base.nodeValue !== live.nodeValue) shown.delete(base);
+    }
+    const history = new Pairing(nexts, bases, digest);
+    /** @type {Child[]} */
+    const children = nexts.map((next) => {
+      const base = history.partners.get(next);
+      const live = base && shown.get(base);
+      const isOther = live && this.#hooks.isSame?.(live, next, history.certain.has(next)) === false;
+      return isOther ? { next } : { next, base, live };
+    });
+    const added = new Set(lives);
+    for (const live of shown.values()) added.delete(live);
+    this.#adopt(children, added);
+
+    const unchanged = new Set(
+      children.map(({ base, next }) => base && digest(base) === digest(next) && base),
+    );
+    const missing = bases.filter((base) => !shown.has(base) && !isBlank(base));
+    // What a script has added may stand for a node that it removed, and that is now outdated.
+    const isOutdated = missing.some((base) => !unchanged.has(base));
+    // Or it may be a row of the server's list. A bare tag such as <div> is too weak a sign of that.
+    const absent = children.filter((child) => !child.live).map((child) => child.next);
+    const shapes = [...bases, ...nexts].map(shapeOf).filter((shape) => / |^(LI|TR)$/.test(shape));
+    const rowShapes = new Set([...shapes, ...absent.filter(isNew).map(shapeOf)]);
+    let isReset = isOutdated;
+    for (const node of added) {
+      if (!isOutdated && !isBlank(node) && !rowShapes.has(shapeOf(node))) continue;
+      added.delete(node);
+      isReset ||= !isBlank(node);
+    }
+    const isShown = (/** @type {Child} */ { base, live, next }) =>
+      live || !base || isReset || isBlank(next);
+    return { children: children.filter(isShown), added };
+
+    /** @param {Node} next */
+    function isNew(next) {
+      return !isBlank(next) && !history.partners.has(next);
+    }
+  }
+
+  /**
+   * Finds the nodes that a script has added before the server rendered them.
+   * @param {Child[]} children
+   * @param {Set<Node>} added Loses those nodes.
+   */
+  #adopt(children, added) {
+    const absent = children.filter((child) => !child.live);
+    const nexts = absent.map((child) => child.next);
+    const { partners, certain } = new Pairing(nexts, [...added], this.digest);
+    for (const child of absent) {
+      const live = certain.has(child.next) && partners.get(child.next);
+      if (!live || this.#hooks.isSame?.(live, child.next, true) === false) continue;
+      added.delete(live);
+      child.live = live;
+      child.base = live;
+    }
+  }
 }
 
 /**
- * @param {Set<string>} markup
- * @param {Node} node
+ * Puts each added node after the sibling that it follows now, or at the end if it is there.
+ * @param {Node[]} nodes
+ * @param {Node[]} present
+ * @param {Set<Node>} added
  */
-function isIn(markup, node) {
-  return node instanceof Element && markup.has(node.outerHTML);
+function withAdded(nodes, present, added) {
+  const result = [...nodes];
+  const siblings = present.filter((node) => !isBlank(node));
+  const lastIndex = siblings.findLastIndex((node) => !added.has(node));
+  siblings.forEach((node, index) => {
+    if (!added.has(node)) return;
+    const previous = siblings[index - 1];
+    if (index > lastIndex) result.push(node);
+    else result.splice(previous ? result.indexOf(previous) + 1 : 0, 0, node);
+  });
+  return result;
 }
 
 /**
- * An element of the page's own is only ever updated from its successor.
- * @param {Node} node
+ * Makes `nodes` the children of `parent`, which has no others.
+ * @param {Node & {moveBefore?: (node: Node, before: Node | null) => void}} parent
+ * @param {Node[]} nodes
  */
-function id(node) {
-  return node instanceof Element && node.id.startsWith("ui:") ? node.id : "";
+function arrange(parent, nodes) {
+  const unmoved = longestRun(parent, nodes);
+  /** @type {Node | null} */
+  let before = parent.firstChild;
+  for (const node of nodes) {
+    if (unmoved.has(node) || node === before) before = node.nextSibling;
+    // Unlike insertBefore, this keeps the state of frames, dialogs and animations.
+    else if (node.parentNode && parent.moveBefore) parent.moveBefore(node, before);
+    else parent.insertBefore(node, before);
+  }
 }
 
 /**
- * @param {Node} old
- * @param {Node} next
- * @param {(element: Element) => void} onChange
+ * Returns the most nodes that are already in order. They include the one that has the focus or the
+ * selection, which a move would lose.
+ * @param {Node} parent
+ * @param {Node[]} nodes
  */
-function update(old, next, onChange) {
-  if (!(old instanceof Element && next instanceof Element)) {
-    old.nodeValue = next.nodeValue;
-    return;
+function longestRun(parent, nodes) {
+  const positions = new Map(Array.from(parent.childNodes, (node, index) => [node, index]));
+  const present = nodes.flatMap((node) => {
+    const position = isBlank(node) ? undefined : positions.get(/** @type {ChildNode} */ (node));
+    return position === undefined ? [] : { node, position };
+  });
+  const pivot = [document.activeElement, getSelection()?.anchorNode ?? null]
+    .map((target) => present.findIndex(({ node }) => node.contains(target)))
+    .find((index) => index >= 0);
+  /** @typedef {{node: Node, position: number, previous: Run | undefined}} Run */
+  /** @type {Run[]} For each length, the run that ends earliest. */
+  const runs = [];
+  present.forEach(({ node, position }, index) => {
+    const pivotPosition = present[pivot ?? -1]?.position ?? 0;
+    if (pivot !== undefined && index < pivot !== position < pivotPosition) return;
+    const length = runs.findLastIndex((run) => run.position < position) + 1;
+    runs[length] = { node, position, previous: runs[length - 1] };
+  });
+  const result = new Set();
+  for (let run = runs.at(-1); run; run = run.previous) result.add(run.node);
+  return result;
+}
+
+/**
+ * Replaces only the part that differs, so that a selection in the rest stays.
+ * @param {CharacterData} node
+ * @param {string} text
+ */
+function updateText(node, text) {
+  const { data } = node;
+  const limit = Math.min(data.length, text.length);
+  let start = 0;
+  while (start < limit && data[start] === text[start]) start++;
+  let end = 0;
+  while (start + end < limit && data.at(-1 - end) === text.at(-1 - end)) end++;
+  node.replaceData(start, data.length - start - end, text.slice(start, text.length - end));
+}
+
+/**
+ * @param {Element} live
+ * @param {Element} base
+ * @param {Element} next
+ */
+function updateAttributes(live, base, next) {
+  for (const name of new Set([...attributeNames(base), ...attributeNames(next)])) {
+    const attribute = next.getAttributeNode(name);
+    const old = base.getAttribute(name);
+    // The reader decides what is open.
+    if (old === attribute?.value || (name === "open" && live.matches("details, dialog"))) continue;
+    if (name === "class" && live.getAttribute(name) !== old) {
+      live.classList.remove(...[...base.classList].filter((own) => !next.classList.contains(own)));
+      live.classList.add(...[...next.classList].filter((own) => !base.classList.contains(own)));
+    } else if (attribute) {
+      // setAttribute rejects names such as `@click`, and loses the namespace.
+      live.setAttributeNodeNS(/** @type {Attr} */ (attribute.cloneNode()));
+    } else {
+      live.removeAttribute(name);
+    }
   }
-  // The reader decides whether a <details> is open.
-  if (old instanceof HTMLDetailsElement) next.toggleAttribute("open", old.open);
-  if (old.hasAttribute("data-keep") || old.isEqualNode(next)) return;
-  for (const name of old.getAttributeNames()) {
-    if (!next.hasAttribute(name)) old.removeAttribute(name);
-  }
-  for (const { name, value } of next.attributes) {
-    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  }
-  morph(old, next, onChange);
-  onChange(old);
 }

@@ -20,6 +20,7 @@ mod mcp;
 mod mutations;
 mod navigation;
 mod openapi;
+mod page_script;
 mod queries;
 mod routes;
 mod schema;

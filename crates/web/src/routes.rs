@@ -3,7 +3,7 @@
 use crate::app::Route;
 use crate::{
     channel, console, documents, events, health, holds, library, live, mcp, mutations, openapi,
-    queries, shape, socket, status, watch, whoami,
+    page_script, queries, shape, socket, status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -35,9 +35,14 @@ pub(crate) fn all() -> Vec<&'static Route> {
     TABLES.iter().copied().flatten().collect()
 }
 
-/// Those, the routes that another specification describes, and the console's own.
+/// Those, the routes that another specification describes, and those of our own scripts.
 pub(crate) fn served() -> Vec<&'static Route> {
-    let undocumented = [mcp::ROUTES, console::ASSETS, console::api::ROUTES];
+    let undocumented = [
+        mcp::ROUTES,
+        console::ASSETS,
+        console::api::ROUTES,
+        page_script::ROUTES,
+    ];
     let undocumented = undocumented.into_iter().flatten();
     all().into_iter().chain(undocumented).collect()
 }

@@ -1,0 +1,210 @@
+/**
+ * Protects what the user has entered during one update.
+ *
+ * A *unit* is a form, or a control that has none. An edited unit is not updated at all: a new
+ * hidden `lock_version` under the old text would overwrite a colleague's edit. It is updated again
+ * once the edits are undone, or the server renders the same values.
+ */
+
+import { keyOf, shapeOf } from "../../../library/assets/pairing.js";
+
+const CONTROLS = "input, select, textarea, [contenteditable]";
+const TICKS = "[type=checkbox], [type=radio]";
+/** Widgets write to these, and the browser keeps no default for them. */
+const WITHOUT_DEFAULT = "[type=hidden], [contenteditable]";
+
+/** @type {WeakMap<Element, string>} Their states when the user first touched the unit. */
+const initialStates = new WeakMap();
+/** @type {WeakSet<Element>} Forms that were not edited since they were submitted. */
+const submitted = new WeakSet();
+
+/** Starts to note what cannot be read from the DOM later. */
+export function watchEdits() {
+  for (const type of ["pointerdown", "focusin", "beforeinput", "input", "submit", "reset"]) {
+    addEventListener(type, noteEvent, true);
+  }
+}
+
+/** @param {Event} event */
+function noteEvent({ type, target }) {
+  if (!(target instanceof Element)) return;
+  const unit = unitOf(target.closest(CONTROLS) ?? target);
+  if (!unit.matches(`form, ${CONTROLS}`)) return;
+  if (type === "submit") submitted.add(unit);
+  if (type === "input") submitted.delete(unit);
+  for (const control of selectWithin(unit, WITHOUT_DEFAULT)) {
+    if (type === "submit" || type === "reset") initialStates.delete(control);
+    else if (!initialStates.has(control)) initialStates.set(control, stateOf(control));
+  }
+}
+
+export class Edits {
+  /** @type {Map<Element, Element[]>} The changed controls of each edited unit. */
+  #units = new Map();
+  /** @type {Map<Node, Element[]>} The edited units of each row. */
+  #rows = new Map();
+  /** @type {Element[]} */
+  #unchanged = [];
+  /** @type {HTMLInputElement[]} */
+  #chosen = [];
+
+  constructor() {
+    for (const control of document.querySelectorAll(CONTROLS)) {
+      if (!isChanged(control)) this.#unchanged.push(control);
+      else append(this.#units, unitOf(control), control);
+    }
+    for (const [unit, controls] of this.#units) {
+      const row = rowOf(unit);
+      if (row) append(this.#rows, row, unit);
+      for (const control of controls) {
+        if (control instanceof HTMLInputElement && control.checked) this.#chosen.push(control);
+      }
+    }
+  }
+
+  /** The changed controls and their units. */
+  get elements() {
+    return [...this.#units].flat(2);
+  }
+
+  /**
+   * True if `live` is an edited unit or one of its controls, and `next` lacks an edit.
+   * @param {Element} live
+   * @param {Element} next
+   */
+  isHeld = (live, next) => {
+    const changed = live.matches(`form, ${CONTROLS}`) && this.#units.get(unitOf(live));
+    if (!changed) return false;
+    const unit = unitOf(next);
+    const all = unit.matches("form") ? next.ownerDocument.querySelectorAll(CONTROLS) : [unit];
+    const entryOf = (/** @type {Element} */ control) => `${keyOf(control)} ${stateOf(control)}`;
+    const rendered = new Set([...all].filter((control) => unitOf(control) === unit).map(entryOf));
+    return !changed.every((control) => rendered.has(entryOf(control)));
+  };
+
+  /**
+   * True if `node` holds text that the user would lose. A tick goes with its row.
+   * @param {Node} node
+   */
+  isNeeded = (node) =>
+    [...this.#units].some(([unit, controls]) => {
+      const isUnsaved = unit.matches("form") ? !submitted.has(unit) : unit.matches(":focus");
+      const hasText = controls.some((control) => !control.matches(`${TICKS}, select`));
+      return isUnsaved && hasText && node.contains(unit);
+    });
+
+  /**
+   * False if `live` is a row with edits, and `next` may show another record.
+   * @param {Node} live
+   * @param {Node} next
+   * @param {boolean} isCertain
+   */
+  isSame(live, next, isCertain) {
+    return (this.#rows.get(live) ?? []).every((unit) => {
+      if (!isCertain || !(next instanceof Element)) return false;
+      return selectWithin(next, unit.localName).some((other) => keyOf(other) === keyOf(unit));
+    });
+  }
+
+  /** Call after the update. A control that was ever edited ignores its new default by itself. */
+  finish() {
+    // A new default in a group of radio buttons takes the tick.
+    for (const control of this.#chosen) control.checked = true;
+    const groups = new Set(this.#chosen.map((control) => control.name));
+    for (const control of this.#unchanged) {
+      if (initialStates.has(control)) initialStates.set(control, stateOf(control));
+      const isOutvoted = control.matches("[type=radio]") && groups.has(nameOf(control));
+      if (!isOutvoted && isChanged(control)) reset(control);
+    }
+  }
+}
+
+/** @param {Element} control */
+function nameOf(control) {
+  return control.getAttribute("name") ?? "";
+}
+
+/**
+ * @param {Element} element
+ * @returns {Element}
+ */
+function unitOf(element) {
+  const owner = "form" in element && element.form;
+  return owner instanceof HTMLFormElement ? owner : (element.closest("form") ?? element);
+}
+
+/**
+ * Returns the item of a list that `unit` belongs to.
+ * @param {Element} unit
+ */
+function rowOf(unit) {
+  const item = unit.closest("li, tr");
+  if (item) return item;
+  // Only its text tells what a checkbox without a value is for.
+  const isAnonymous = unit.matches(TICKS) && !unit.matches("[value], [id]");
+  let labelled;
+  for (let row = unit; row.parentElement; row = row.parentElement) {
+    if (row !== unit && !row.textContent?.trim()) continue;
+    if (isAnonymous && row !== unit) labelled ??= row;
+    const isAlike = (/** @type {Element} */ sibling) =>
+      sibling !== row &&
+      shapeOf(sibling) === shapeOf(row) &&
+      selectWithin(sibling, unit.localName).length;
+    if (row !== unit && [...row.parentElement.children].some(isAlike)) return row;
+  }
+  return labelled;
+}
+
+/** @param {Element} control */
+function stateOf(control) {
+  if (control instanceof HTMLSelectElement) {
+    return Array.from(control.selectedOptions, (option) => option.value).join();
+  }
+  const input = /** @type {HTMLInputElement} */ (control);
+  return String(control.matches(TICKS) ? input.checked : (input.value ?? control.textContent));
+}
+
+/** @param {Element} control */
+function isChanged(control) {
+  const state = stateOf(control);
+  if (control.matches(WITHOUT_DEFAULT)) return state !== (initialStates.get(control) ?? state);
+  const input = /** @type {HTMLInputElement} */ (control);
+  if (control.matches(TICKS)) return input.checked !== input.defaultChecked;
+  if (state === input.defaultValue) return false;
+  // The browser derives some defaults, such as a first option or the middle of a range.
+  const copy = /** @type {Element} */ (control.cloneNode(true));
+  const form = document.createElement("form");
+  form.append(copy);
+  HTMLFormElement.prototype.reset.call(form);
+  return state !== stateOf(copy);
+}
+
+/** @param {Element} control */
+function reset(control) {
+  const input = /** @type {HTMLInputElement} */ (control);
+  if (control instanceof HTMLSelectElement) {
+    for (const option of control.options) option.selected = option.defaultSelected;
+  } else if (control.matches(TICKS)) {
+    input.checked = input.defaultChecked;
+  } else {
+    input.value = input.defaultValue;
+  }
+}
+
+/**
+ * @param {Element} root Is included if it matches.
+ * @param {string} selector
+ */
+function selectWithin(root, selector) {
+  return [...(root.matches(selector) ? [root] : []), ...root.querySelectorAll(selector)];
+}
+
+/**
+ * @template K, V
+ * @param {Map<K, V[]>} lists
+ * @param {K} key
+ * @param {V} value
+ */
+function append(lists, key, value) {
+  lists.get(key)?.push(value) ?? lists.set(key, [value]);
+}

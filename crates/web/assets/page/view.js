@@ -1,0 +1,221 @@
+/** Shows responses in the live regions of one page. */
+
+import { KEPT, Morph } from "../../../library/assets/morph.js";
+import { childrenOf, isBlank } from "../../../library/assets/pairing.js";
+import { Edits } from "./edits.js";
+import { activate, libraryMorph } from "./libraries.js";
+
+const META = 'meta[name="tidings-recording"]';
+/** A library would reset these, run them or take them out of the page. */
+const NOT_FOR_LIBRARIES = `${KEPT}, [open], script, [hx-swap-oob]`;
+
+/** @typedef {{createHTML: (html: string) => string}} Policy */
+/** @type {Policy | undefined} */
+let policy;
+
+/**
+ * The ID that a document names. It is empty if the page is known to have no recording.
+ * @param {ParentNode} root
+ */
+export function recordingOf(root) {
+  return [...root.querySelectorAll(META)].at(-1)?.getAttribute("content") ?? undefined;
+}
+
+/**
+ * Keeps the ID with the content, which Turbo and htmx store for the Back button.
+ * @param {string} id
+ */
+export function setRecording(id) {
+  if (id && recordingOf(document) === undefined) {
+    const meta = document.createElement("meta");
+    meta.name = "tidings-recording";
+    document.head.append(meta);
+  }
+  for (const meta of document.querySelectorAll(META)) meta.setAttribute("content", id);
+}
+
+/**
+ * Reads the HTML of a response. The nonces that it declares become those of this document.
+ * @param {Response} response
+ */
+export async function htmlOf(response) {
+  const charset = /charset="?([\w-]+)/i.exec(response.headers.get("Content-Type") ?? "")?.[1];
+  let html = new TextDecoder(charset ?? document.characterSet).decode(await response.arrayBuffer());
+  const holder = document.querySelector("style[nonce]") ?? document.querySelector("[nonce]");
+  const own = /** @type {HTMLElement | null} */ (holder)?.nonce;
+  const declared = response.headers.get("Content-Security-Policy") ?? "";
+  for (const [, nonce] of own ? declared.matchAll(/'nonce-(.+?)'/g) : []) {
+    html = html.replaceAll(`nonce="${nonce}"`, `nonce="${own}"`);
+  }
+  return html;
+}
+
+/** @param {string} html A response of the page's own URL, and so as trusted as the page. */
+export function parse(html) {
+  const { trustedTypes } = /** @type {{trustedTypes?: Record<string, Function>}} */ (globalThis);
+  if (!policy) {
+    policy = { createHTML: (text) => text };
+    try {
+      policy = /** @type {Policy} */ (trustedTypes?.createPolicy?.("tidings", policy) ?? policy);
+    } catch {
+      console.warn("Tidings: add `tidings` to the trusted-types directive of the page's CSP");
+    }
+  }
+  const parsed = new DOMParser().parseFromString(policy.createHTML(html), "text/html");
+  // This parser has scripting off, and so makes elements of what the page has as text.
+  for (const element of parsed.querySelectorAll("noscript")) element.replaceChildren();
+  return parsed;
+}
+
+export class View {
+  /** What the server rendered for the content that is shown. */
+  #base = document.implementation.createHTMLDocument();
+  /** @type {string | undefined} The first response, if it is known and not yet parsed. */
+  #original;
+  /** @type {string | undefined} The latest response, if edits have kept out a part of it. */
+  #postponed;
+  #isUpdated = false;
+
+  /**
+   * Starts from a copy of the page, in which the work of scripts so far looks like the server's.
+   * @param {Element} root
+   */
+  constructor(root = document.documentElement) {
+    this.#base.documentElement.replaceWith(this.#base.importNode(root, true));
+  }
+
+  /** @param {string} html The response that the page was made from. */
+  setOriginal(html) {
+    if (!this.#isUpdated) this.#original = html;
+  }
+
+  /**
+   * Returns true if the content differs from that of the previous response.
+   * @param {string} html
+   * @param {Document} next The same, parsed. It is consumed.
+   */
+  show(html, next = parse(html)) {
+    const isCopy = !this.#isUpdated && !this.#original;
+    if (this.#original) this.#base = parse(this.#original);
+    this.#original = undefined;
+    this.#isUpdated = true;
+    const base = this.#base;
+    const regions = alignRegions(base, next);
+    const edits = new Edits();
+    /** @type {Element[]} */
+    const inserted = [];
+    const morph = new Morph({
+      isHeld: edits.isHeld,
+      isNeeded: edits.isNeeded,
+      isSame: (live, other, isCertain) =>
+        edits.isSame(live, other, isCertain) && !(isCopy && wouldEmptyComponent(live, other)),
+      delegate: createDelegate(edits, isCopy),
+      onChange: (element, isNew) => isNew && inserted.push(element),
+    });
+    // The base lags behind the previous response where an update was postponed.
+    const previous = this.#postponed ? parse(this.#postponed) : base;
+    const [before, after] = [previous, next].map((root) =>
+      [root.title, ...[...regionsOf(root).values()].map(morph.digest)].join(),
+    );
+    for (const region of regions) morph.update(region.live, region.base, region.next);
+    edits.finish();
+    if (base.title !== next.title) document.title = base.title = next.title;
+
+    for (const region of regions) region.base.replaceWith(region.next);
+    for (const [element, old] of morph.postponed) element.replaceWith(base.importNode(old, true));
+    this.#postponed = morph.postponed.size ? html : undefined;
+    activate(
+      regions.map((region) => region.live),
+      inserted,
+    );
+    return before !== after;
+  }
+
+  /** Applies the postponed updates of forms that are no longer edited. Returns false if none. */
+  catchUp() {
+    const html = this.#postponed;
+    if (html) this.show(html);
+    return Boolean(html) && !this.#postponed;
+  }
+}
+
+/** Removes the content of the live regions. */
+export function clearRegions() {
+  for (const region of regionsOf(document).values()) region.replaceChildren();
+}
+
+/**
+ * Returns the outermost `data-live` elements by their ID or number, or else the body.
+ * @param {Document} root
+ * @returns {Map<string | number, Element>}
+ */
+export function regionsOf(root) {
+  const regions = [...root.querySelectorAll("[data-live]:not([data-live] *)")];
+  if (!regions.length) return new Map([["", root.body]]);
+  let count = 0;
+  return new Map(regions.map((region) => [region.getAttribute("id") || count++, region]));
+}
+
+/**
+ * Returns each region in all three documents. If a region has come or gone, that is the body.
+ * @param {Document} base
+ * @param {Document} next
+ */
+function alignRegions(base, next) {
+  const lives = regionsOf(document);
+  const bases = regionsOf(base);
+  const nexts = regionsOf(next);
+  const regions = [...nexts].flatMap(([key, region]) => {
+    const live = lives.get(key);
+    const old = bases.get(key);
+    return live && old?.nodeName === region.nodeName ? { live, base: old, next: region } : [];
+  });
+  const isAligned = regions.length === nexts.size && regions.length === bases.size;
+  return isAligned ? regions : [{ live: document.body, base: base.body, next: next.body }];
+}
+
+/**
+ * True if `live` is a custom element that may have rendered its own children. A new one does so
+ * again, whereas the old one would stay empty.
+ * @param {Node} live
+ * @param {Node} next
+ */
+function wouldEmptyComponent(live, next) {
+  return customElements.get(live.nodeName.toLowerCase()) && childrenOf(next).every(isBlank);
+}
+
+/**
+ * Leaves to the page's library every subtree in which the user has nothing to lose. The libraries
+ * reset edited controls, and reuse a row without an ID for another record.
+ * @param {Edits} edits
+ * @param {boolean} isCopy True if the base includes what custom elements have rendered.
+ * @returns {(live: Element, next: Element) => boolean}
+ */
+function createDelegate(edits, isCopy) {
+  const morphChildren = libraryMorph();
+  if (!morphChildren) return () => false;
+  const selection = getSelection();
+  const hasState = (/** @type {Element} */ element) =>
+    element.matches(NOT_FOR_LIBRARIES) ||
+    (isCopy && customElements.get(element.localName)) ||
+    element.scrollTop ||
+    element.scrollLeft ||
+    (element.hasAttribute("popover") && element.getClientRects().length);
+  const withState = [
+    ...edits.elements,
+    ...[...document.body.querySelectorAll("*")].filter(hasState),
+    document.activeElement,
+    selection?.isCollapsed ? null : selection?.anchorNode,
+    selection?.isCollapsed ? null : selection?.focusNode,
+  ];
+  const pinned = new Set();
+  for (const start of withState) {
+    for (let node = start; node && !pinned.has(node); node = node.parentNode) pinned.add(node);
+  }
+  return (live, next) => {
+    const isPlain = live instanceof HTMLElement && !live.matches("select, textarea, template");
+    if (!isPlain || pinned.has(live) || next.querySelector(NOT_FOR_LIBRARIES)) return false;
+    morphChildren(live, next);
+    return true;
+  };
+}
