@@ -18,13 +18,17 @@ export function registerChangeReaders(): void {
   changeEvents.read = (event, scope, fields) => {
     const change = changeOf(scope, fields);
     if (change) return { t: "changes", scope, cursor: change.cursor, changes: [change] };
-    const isChange = CHANGE_EVENTS.includes(event) || "op" in fields;
+    const isChange = CHANGE_EVENTS.includes(event) || ("op" in fields && event !== "warnings");
     return isChange ? malformedGap(scope) : undefined;
   };
 }
 
 /** A notification of the event log keeps its members, which depend on the operation. */
 function changeOf(scope: string, item: unknown): Change | undefined {
+  if (scope.startsWith("recording:")) {
+    const change = { name: "", version: 0, ...(item as object) } as Change;
+    return readChange(change) && change;
+  }
   const change = readChange(item);
   return change && scope.startsWith("events:") ? (item as Change) : change;
 }

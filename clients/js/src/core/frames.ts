@@ -73,6 +73,8 @@ export interface Change {
   readonly agent?: string;
   readonly at?: string | number;
   readonly data?: unknown;
+  /** Of a recording's `refetch`: `unsure`, or `changed` or `expired`, after which nothing comes. */
+  readonly reason?: string;
 }
 
 /** One event of a channel. */

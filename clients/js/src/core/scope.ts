@@ -7,7 +7,7 @@ import { jsonOf } from "./limits.js";
 /** Parameters of a channel; numbers and booleans are sent as their text. */
 export type Params = Readonly<Record<string, string | number | boolean>>;
 
-const KINDS = ["doc:", "events:", "query:", "live:", "channel:", "hold:"];
+const KINDS = ["doc:", "events:", "query:", "live:", "recording:", "channel:", "hold:"];
 
 /** Returns the full spelling of `text`; a bare path is a document or a prefix. */
 export function canonical(text: string): string {

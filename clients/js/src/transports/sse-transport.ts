@@ -263,6 +263,7 @@ export class StreamTransport implements Transport {
 
   #handleClosing(feed: Feed, fields: Fields, delayMs: number | undefined): void {
     const { reason } = fields;
+    if (reason === "finished") return void this.#drop(feed);
     if (reason === "revoked" && feed instanceof ChannelFeed && feed.mayReopen) {
       // The new request continues the remaining channels, or is refused with the reason.
       feed.mayReopen = false;
