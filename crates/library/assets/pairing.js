@@ -109,6 +109,8 @@ export function keyOf(node) {
       parts.push(node.getAttribute(name));
     }
   }
+  // Changing the text of a script could run it.
+  if (node.matches("script")) parts.push(node.textContent);
   if (node.matches("form")) {
     parts.push(...Array.from(node.querySelectorAll("[type=hidden]"), recordOf).filter(Boolean));
   }

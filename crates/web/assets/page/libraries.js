@@ -61,6 +61,11 @@ export function isTurboVisiting() {
   return Boolean(libraries.Turbo) && document.documentElement.hasAttribute("aria-busy");
 }
 
+/** True while Turbo or htmx waits for a response, which may lead to another page. */
+export function isSubmitting() {
+  return document.querySelector("form[aria-busy=true], .htmx-request") !== null;
+}
+
 /**
  * @param {(url: string) => object | undefined} headersFor Returns the headers to add to a GET.
  * @param {(swap: Swap) => void} onSwap

@@ -3,7 +3,7 @@
  * starts anew when Turbo, htmx or the History API has made it another page.
  */
 
-import { isTurboVisiting, watchLibraries } from "./libraries.js";
+import { isSubmitting, isTurboVisiting, watchLibraries } from "./libraries.js";
 import { Scheduler } from "./scheduler.js";
 import { RecordingSocket } from "./socket.js";
 import { clearRegions, htmlOf, parse, recordingOf, regionsOf, setRecording, View } from "./view.js";
@@ -11,6 +11,8 @@ import { clearRegions, htmlOf, parse, recordingOf, regionsOf, setRecording, View
 const REFETCH_TIMEOUT_MS = 60_000;
 /** How long a page that has cancelled `tidings:refetch` has to load a new recording. */
 const TAKEOVER_TIMEOUT_MS = 10_000;
+/** How long a navigation pauses refetching. No event tells that it was cancelled, or a download. */
+const LEAVING_MS = 10_000;
 const RETRY_AFTER_MAX_MS = 600_000;
 /** A page that a refusal has reloaded is not reloaded again within this time. */
 const RELOAD_INTERVAL_MS = 30_000;
@@ -38,6 +40,7 @@ export class LivePage {
   #request = new AbortController();
   /** @type {((result: Result) => void) | undefined} Set while the page refreshes itself. */
   #endTakeover;
+  #leavingUntil = 0;
   #timer = 0;
 
   /** @param {string} socketUrl */
@@ -66,13 +69,24 @@ export class LivePage {
     document.addEventListener("visibilitychange", step);
     // An open socket would keep the page out of the back/forward cache.
     addEventListener("pagehide", () => this.#socket.disconnect());
-    for (const type of ["pageshow", "online"]) addEventListener(type, () => this.#socket.connect());
-    const catchUp = () => this.#view?.catchUp() && announce();
-    for (const type of ["change", "reset"]) addEventListener(type, () => setTimeout(catchUp), true);
+    addEventListener("online", () => this.#socket.connect());
+    addEventListener("beforeunload", () => {
+      this.#leavingUntil = performance.now() + LEAVING_MS;
+    });
+    addEventListener("pageshow", ({ persisted }) => {
+      if (!persisted) return;
+      this.#leavingUntil = 0;
+      this.#socket.connect();
+      step();
+    });
+    const catchUp = () => this.#view?.catchUp() && announce(this.#view);
+    for (const type of ["change", "reset", "submit"]) {
+      addEventListener(type, () => setTimeout(catchUp), true);
+    }
     watchLibraries(
       (url) => (this.#isTakenOver(url) ? { ...HEADERS, "Tidings-Record": "1" } : undefined),
       ({ url, id, html, isWholePage }) => {
-        if (isWholePage) this.#open(id, html);
+        if (isWholePage) this.#open(pageUrl(url) === pageUrl() ? id : "", html);
         else if (id && this.#isTakenOver(url)) this.#open(id, "");
       },
     );
@@ -86,7 +100,7 @@ export class LivePage {
     this.#noticeNavigation();
     const dueAt = this.#scheduler.dueAt;
     if (dueAt === undefined || document.hidden) return;
-    const delayMs = dueAt - performance.now();
+    const delayMs = Math.max(dueAt, this.#leavingUntil) - performance.now();
     if (delayMs > 0) this.#timer = setTimeout(() => this.#step(), delayMs);
     else this.#refetch();
   }
@@ -200,13 +214,15 @@ export class LivePage {
     }
     const next = isPage ? parse(html) : undefined;
     const id = next && (response.headers.get("Tidings-Recording") ?? recordingOf(next));
-    if (!this.#isConfirmed && !id && (ok || status === 404)) {
+    if (!this.#isConfirmed && !id && (ok || [400, 404, 405].includes(status))) {
       // The URL means something only to the page's own scripts.
       this.#open("");
       return { outcome: "unchanged" };
     }
     if (!next) {
-      if (!ok && mayReload(this.#url)) this.#reload();
+      // The user may have deleted this very record, and a reload would cancel the redirect.
+      const isLeaving = performance.now() < this.#leavingUntil || isSubmitting();
+      if (!ok && !isLeaving && mayReload(this.#url)) this.#reload();
       return { outcome: "failed" };
     }
     const isChanged = view.show(html, next);
@@ -218,7 +234,7 @@ export class LivePage {
       this.#socket.unsubscribeAll();
       this.#scheduler.signal("expired", performance.now());
     }
-    if (isChanged) announce();
+    if (isChanged) announce(view);
     return { outcome: isChanged ? "changed" : "unchanged" };
   }
 
@@ -231,8 +247,10 @@ export class LivePage {
   }
 }
 
-function announce() {
-  document.dispatchEvent(new CustomEvent("tidings:updated", { bubbles: true }));
+/** @param {View} view */
+function announce({ isPostponed }) {
+  const options = { detail: { isPostponed }, bubbles: true };
+  document.dispatchEvent(new CustomEvent("tidings:updated", options));
 }
 
 /** Returns an absolute URL without its fragment. */

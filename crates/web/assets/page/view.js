@@ -72,7 +72,7 @@ export class View {
   #base = document.implementation.createHTMLDocument();
   /** @type {string | undefined} The first response, if it is known and not yet parsed. */
   #original;
-  /** @type {string | undefined} The latest response, if edits have kept out a part of it. */
+  /** @type {{html: string, count: number} | undefined} A response that edits keep out in part. */
   #postponed;
   #isUpdated = false;
 
@@ -113,7 +113,7 @@ export class View {
       onChange: (element, isNew) => isNew && inserted.push(element),
     });
     // The base lags behind the previous response where an update was postponed.
-    const previous = this.#postponed ? parse(this.#postponed) : base;
+    const previous = this.#postponed ? parse(this.#postponed.html) : base;
     const [before, after] = [previous, next].map((root) =>
       [root.title, ...[...regionsOf(root).values()].map(morph.digest)].join(),
     );
@@ -123,7 +123,8 @@ export class View {
 
     for (const region of regions) region.base.replaceWith(region.next);
     for (const [element, old] of morph.postponed) element.replaceWith(base.importNode(old, true));
-    this.#postponed = morph.postponed.size ? html : undefined;
+    const count = morph.postponed.size;
+    this.#postponed = count ? { html, count } : undefined;
     activate(
       regions.map((region) => region.live),
       inserted,
@@ -133,9 +134,14 @@ export class View {
 
   /** Applies the postponed updates of forms that are no longer edited. Returns false if none. */
   catchUp() {
-    const html = this.#postponed;
-    if (html) this.show(html);
-    return Boolean(html) && !this.#postponed;
+    if (!this.#postponed) return false;
+    const { html, count } = this.#postponed;
+    this.show(html);
+    return (this.#postponed?.count ?? 0) < count;
+  }
+
+  get isPostponed() {
+    return this.#postponed !== undefined;
   }
 }
 
