@@ -5,6 +5,7 @@ import logging
 import os
 import socket
 import threading
+from functools import partial
 
 import pytest
 from recordings_mock import RecordingsMock
@@ -74,9 +75,8 @@ def test_an_outline_has_no_values(sql, expected):
 
 def collect(executions):
     statements = Statements()
-    statements.add("select 1 from page where id = ?", [7], "sqlite", {})
-    for sql, params in executions:
-        statements.add(sql, params, "sqlite", {})
+    for execution in [("select 1 from page where id = ?", [7]), *executions]:
+        statements.add(partial(tuple, execution), "sqlite", {})
     body = statements.encode({})
     items = json.loads(body)["statements"]
     assert len(body) <= BODY_BYTES_MAX
@@ -146,7 +146,7 @@ def test_calls_reuse_a_connection_and_survive_its_loss(mock, caplog):
     assert [recorder.start("/"), recorder.start(None)] == ["id-1", "id-2"]
     assert len(mock.sockets) == 1
     mock.close_connections()
-    recorder.finish(recorder.start("/"), "/", b'{"statements":[]}')
+    recorder.finish(recorder.start("/"), "/", lambda: b'{"statements":[]}')
     assert mock.body("id-3") == {"statements": []}
     assert not warnings(caplog)
 
@@ -205,7 +205,7 @@ def test_the_next_node_takes_over(mock):
 
 def test_a_child_process_has_its_own_connections_threads_and_breaker(mock):
     recorder = Recorder(mock.url, "", PATIENCE_S)
-    recorder.finish(recorder.start("/"), "/", b"1")
+    recorder.finish(recorder.start("/"), "/", lambda: b"1")
     assert mock.body("id-1") == 1
     reader, writer = os.pipe()
     mock.refusal = 401
@@ -213,7 +213,7 @@ def test_a_child_process_has_its_own_connections_threads_and_breaker(mock):
     mock.refusal = None
     if not (child := os.fork()):
         try:
-            recorder.finish(recorder.start("/"), "/", b"2")
+            recorder.finish(recorder.start("/"), "/", lambda: b"2")
             os.read(reader, 1)
         finally:
             os._exit(0)

@@ -5,9 +5,12 @@ connections of every thread, and sees the SQL after the application's own wrappe
 """
 
 from collections.abc import Callable
-from functools import cache, partial, wraps
+from datetime import date
+from decimal import Decimal
+from functools import cache, lru_cache, partial, wraps
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
+from uuid import UUID
 from weakref import WeakKeyDictionary
 
 from django.db import InterfaceError, OperationalError
@@ -25,14 +28,27 @@ from ..recording.sessions import (
     ends_transaction,
     forget_descriptions,
 )
+from ..recording.statements import Converted
 from ..recording.text import Kind, kind, split
 from ..transport import Json
 from .visit import Visit, current_visit
 
 _CONNECTION_OPTIONS = ("HOST", "PORT", "NAME", "USER")
+_IMMUTABLE = (int, str, date, float, Decimal, UUID, bytes, type(None))
+# With 1,024 entries, the cache of classified statements stays within about 8 MiB.
+_CACHED_SQL_CHARS_MAX = 8192
 
 # A pool passes a physical connection, with its settings, from one thread's wrapper to another's.
 _postgres_sessions: WeakKeyDictionary[Any, Session] = WeakKeyDictionary()
+
+
+class _Part(NamedTuple):
+    """One of the statements that a call runs."""
+
+    sql: str
+    kind: Kind
+    changes_session: bool
+    ends_transaction: bool
 
 
 @cache
@@ -89,31 +105,54 @@ def _observe(
 def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -> None:
     if not isinstance(sql, str):
         sql = sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection)
-    parts = split(sql)
+    parts = _classify_cached(sql) if len(sql) <= _CACHED_SQL_CHARS_MAX else _classify(sql)
     is_exact = is_exact and len(parts) == 1
     for part in parts:
-        if changes_session(part):
+        if part.changes_session:
             is_final = db.vendor != "postgresql" or commits_each_statement(db.connection)
-            _session(db).note_change(part, params, is_committed=is_exact and is_final)
-        elif ends_transaction(part):
+            _session(db).note_change(part.sql, params, is_committed=is_exact and is_final)
+        elif part.ends_transaction:
             _session(db).note_end_of_transaction()
-        if visit and (part_kind := kind(part)) is not Kind.CONTROL:
-            text, values = _convert(db, part, params, is_exact and part_kind is Kind.READ)
-            visit.statements.add(text, values, db.vendor, _describe(visit, db))
+        if visit and part.kind is not Kind.CONTROL:
+            convert = _converter(db, part.sql, params, is_exact and part.kind is Kind.READ)
+            visit.statements.add(convert, db.vendor, _describe(visit, db))
 
 
-def _convert(db: Any, sql: str, params: Any, has_values: bool) -> tuple[str, list[object] | None]:
-    """Returns the SQL with the server's placeholders, and its values if they are to be sent."""
+def _classify(sql: str) -> list[_Part]:
+    return [
+        _Part(part, kind(part), changes_session(part), ends_transaction(part))
+        for part in split(sql)
+    ]
+
+
+_classify_cached = lru_cache(maxsize=1024)(_classify)
+
+
+def _converter(db: Any, sql: str, params: Any, has_values: bool) -> Callable[[], Converted]:
+    """Returns a function that another thread can call after the request has ended."""
     has_values = has_values and db.vendor in ("postgresql", "sqlite")
     if params is None:
-        return sql, [] if has_values else None
+        return lambda: (sql, [] if has_values else None)
+    if not has_values:
+        return partial(_without_values, sql)
+    driver: Callable[[str, Any], Converted] = from_sqlite
+    if db.vendor == "postgresql":
+        driver = partial(from_psycopg, are_inlined=not db.features.uses_server_side_binding)
+    if isinstance(params, tuple) and all(isinstance(value, _IMMUTABLE) for value in params):
+        return partial(_convert, driver, sql, params)
+    # The application can change these values after the call.
+    converted = _convert(driver, sql, params)
+    return lambda: converted
+
+
+def _convert(driver: Callable[[str, Any], Converted], sql: str, params: Any) -> Converted:
     try:
-        if has_values and db.vendor == "sqlite":
-            return from_sqlite(sql, params)
-        if has_values:
-            return from_psycopg(sql, params, are_inlined=not db.features.uses_server_side_binding)
+        return driver(sql, params)
     except (UnsupportedQuery, LookupError, TypeError, ValueError):
-        pass
+        return _without_values(sql)
+
+
+def _without_values(sql: str) -> Converted:
     return replace_placeholders(sql, "$1"), None
 
 

@@ -33,6 +33,15 @@
     document.head.append(script);
   }
 
+  // The script loads late. With this copy it can tell the server's markup from that of other
+  // scripts, even if the browser's cache does not have the page.
+  function copyPage() {
+    const inert = document.implementation.createHTMLDocument();
+    window[Symbol.for("tidings.copy")] = inert.importNode(document.documentElement, true);
+  }
+  if (document.readyState !== "loading") copyPage();
+  else document.addEventListener("readystatechange", copyPage, { once: true });
+
   // A script that is added earlier would delay the `load` event while Tidings hangs.
   if (document.readyState === "complete") load(0);
   else addEventListener("load", () => setTimeout(load, 0, 0), { once: true });

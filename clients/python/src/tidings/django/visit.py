@@ -7,7 +7,7 @@ have so far lacked the tag. If that guess is wrong, the page gets the placeholde
 
 import threading
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from time import monotonic
 from typing import Any, TypeVar, cast
 
@@ -18,7 +18,6 @@ from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder, warn_once
 from ..recording.sessions import forget_descriptions
 from ..recording.statements import Statements
-from ..transport import Json
 
 _View = TypeVar("_View", bound=Callable[..., Any])
 
@@ -124,7 +123,8 @@ class Visit:
             self._pages.setdefault(self._decided_route, False)
         if (self._id or self.is_from_page_cache) and self.is_live:
             name = self._route()
-            self._recorder.finish(self._id, name, self.statements.encode(self._members(name)))
+            duration_ms = max(1, round((monotonic() - self.started_at) * 1000))
+            self._recorder.finish(self._id, name, partial(self._body, name, duration_ms))
 
     def _decide(self) -> None:
         self._decided_route = self._route()
@@ -134,7 +134,8 @@ class Visit:
             forget_descriptions()
         self._is_decided = True
 
-    def _members(self, name: str | None) -> Json:
+    def _body(self, name: str | None, duration_ms: int) -> bytes:
+        self.statements.flush()
         if not self.statements.is_complete:
             self.limit_age(_INCOMPLETE_MAX_AGE_S)
             warn_once(
@@ -143,12 +144,12 @@ class Visit:
             )
         members = {
             "name": name,
-            "duration_ms": max(1, round((monotonic() - self.started_at) * 1000)),
+            "duration_ms": duration_ms,
             "tables": sorted(self.tables),
             "max_age_s": self._max_age_s,
             "cache_hits": self.cache_hits,
         }
-        return {key: value for key, value in members.items() if value}
+        return self.statements.encode({key: value for key, value in members.items() if value})
 
     def _match(self) -> Any:
         """Django resolves the URL only after the middleware, which can run statements."""

@@ -14,6 +14,7 @@ import ssl
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
@@ -50,6 +51,8 @@ _FIXES = {
     404: "check TIDINGS_URL, and that tidings.toml has a `[recordings]` section",
 }
 
+_Body = Callable[[], bytes]
+
 _logger = logging.getLogger("tidings")
 _warnings: set[str] = set()
 
@@ -81,8 +84,8 @@ class Recorder:
         with working_for(None):
             return self._link.get().start(name)
 
-    def finish(self, recording_id: str | None, name: str | None, body: bytes) -> None:
-        """Sends the statements in the background. Without an ID, it first starts a recording."""
+    def finish(self, recording_id: str | None, name: str | None, body: _Body) -> None:
+        """Calls `body` and sends it, in the background. Without an ID, it starts a recording."""
         with working_for(None):
             self._link.get().finish(recording_id, name, body)
 
@@ -107,7 +110,7 @@ class _Link:
             self._open_breaker(error)
             return PLACEHOLDER
 
-    def finish(self, recording_id: str | None, name: str | None, body: bytes) -> None:
+    def finish(self, recording_id: str | None, name: str | None, body: _Body) -> None:
         if recording_id == PLACEHOLDER:
             return
         if not self._queue.acquire(blocking=False):
@@ -132,18 +135,21 @@ class _Link:
                 return match[0]
         raise _CallFailed(f"the response of {server.address} is not from Tidings; set TIDINGS_URL")
 
-    def _put(self, recording_id: str | None, name: str | None, body: bytes) -> None:
+    def _put(self, recording_id: str | None, name: str | None, body: _Body) -> None:
         recording_id = recording_id or self.start(name)
         if recording_id == PLACEHOLDER or self._outage.locked():
             return
         try:
-            self._servers[0].call("PUT", f"/v1/recordings/{recording_id}", body, _PUT_TIMEOUT_S)
+            self._servers[0].call("PUT", f"/v1/recordings/{recording_id}", body(), _PUT_TIMEOUT_S)
         except _CallFailed as error:
             if error.status is None:
                 self._open_breaker(error)
             # A server forgets its recordings in a restart, and their pages refetch.
             elif error.status != 404:
                 warn_once(f"the recording of {name or 'a request'} was not accepted: {error}")
+        except Exception as error:
+            # Its message could quote a parameter.
+            warn_once(f"the recording of {name or 'a request'} failed with {type(error).__name__}")
 
     def _open_breaker(self, error: _CallFailed) -> None:
         if not self._outage.acquire(blocking=False):

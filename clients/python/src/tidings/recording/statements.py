@@ -7,8 +7,8 @@ by its tables. Its later executions add nothing, and the other 3 keep their para
 
 import json
 import threading
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import defaultdict, deque
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from ..live import encode_parameter
@@ -18,6 +18,10 @@ from .text import outline
 STATEMENTS_MAX = 1000
 # The server accepts 2 MiB. The remainder is for the other members of the body.
 BYTES_MAX = 2 * 1024 * 1024 - 64 * 1024
+# Bounds the parameters that a request keeps alive.
+_DEFERRED_LEN_MAX = 256
+
+Converted = tuple[str, Sequence[object] | None]
 
 _to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
@@ -35,35 +39,54 @@ class Statements:
         self.is_complete = True
         """False if a statement is missing."""
         self._lock = threading.Lock()
+        self._deferred: deque[tuple[Callable[[], Converted], str, Json]] = deque()
         self._connections: list[Json] = []
         self._entries: dict[bytes, _Text] = {}
         self._bytes = 0
         self._outlines: dict[_Text, _Text] = {}
         self._coarse: set[_Text] = set()
 
-    def add(self, sql: str, params: Sequence[object] | None, vendor: str, connection: Json) -> None:
-        """Notes a statement that has the server's placeholders, or without `params` its outline."""
+    def add(self, convert: Callable[[], Converted], vendor: str, connection: Json) -> None:
+        """Notes a statement. The work is left to `flush`, which need not delay the response.
+
+        `convert` returns its SQL with the server's placeholders, and its values. Without values,
+        its outline is sent.
+        """
+        self._deferred.append((convert, vendor, connection))
+        if len(self._deferred) >= _DEFERRED_LEN_MAX:
+            self.flush()
+
+    def flush(self) -> None:
+        """Converts the statements so far, after which `is_complete` covers them."""
         with self._lock:
-            if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
-                return
-            if connection not in self._connections:
-                self._connections.append(connection)
-                self._bytes += len(_to_json(connection).encode())
-            text = _Text(sql, vendor, self._connections.index(connection))
-            if self._coarse and self._outline(text) in self._coarse:
-                return
-            if params is not None and (entry := _exact_entry(text, params)):
-                self._insert(entry, text)
-            else:
-                self._insert_outline(self._outline(text))
-            if self._load() > 1:
-                self._shrink()
+            while self._deferred:
+                convert, vendor, connection = self._deferred.popleft()
+                self._add(*convert(), vendor, connection)
 
     def encode(self, members: Json) -> bytes:
         """Returns the body of the `PUT`, with these further members."""
+        self.flush()
         with self._lock:
             rest = _to_json(members | {"connections": self._connections}).encode()
             return b'{"statements":[%b],%b' % (b",".join(self._entries), rest[1:])
+
+    def _add(
+        self, sql: str, params: Sequence[object] | None, vendor: str, connection: Json
+    ) -> None:
+        if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
+            return
+        if connection not in self._connections:
+            self._connections.append(connection)
+            self._bytes += len(_to_json(connection).encode())
+        text = _Text(sql, vendor, self._connections.index(connection))
+        if self._coarse and self._outline(text) in self._coarse:
+            return
+        if params is not None and (entry := _exact_entry(text, params)):
+            self._insert(entry, text)
+        else:
+            self._insert_outline(self._outline(text))
+        if self._load() > 1:
+            self._shrink()
 
     def _load(self) -> float:
         return _load(len(self._entries), self._bytes)

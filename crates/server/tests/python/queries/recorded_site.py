@@ -217,6 +217,9 @@ def values(request):
         cursor.execute("select %s, %s, %s", [date(2026, 1, 2), Decimal("1.50"), b"\x00\xff"])
         cursor.execute("select %s, %s", [moment, 2**60])
         cursor.execute("select id from note where 0.5 < %s", [float("inf")])
+        reused = ["before"]
+        cursor.execute("select %s", reused)
+        reused[0] = "after"
     return render(request, "page")
 
 

@@ -186,6 +186,7 @@ def test_raw_statements_are_converted_and_sent_once(site):
 
 def test_values_have_the_forms_of_the_protocol(site):
     params = [params for _, params in texts(site.record("/values"))]
+    assert params.pop() == ["before"]
     large = {"$int": str(2**60)}
     if site.app.is_postgres:
         assert params[0] == ["2026-01-02", "1.50", "\\x00ff"]
