@@ -4,7 +4,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use auth::Operation;
-use gate::Network;
 use hyper::header::HeaderMap;
 use hyper::http::request::Parts;
 use hyper::{Method, Version};
@@ -16,9 +15,9 @@ use wire::DocPath;
 use crate::admission::Admitted;
 use crate::context::Context;
 use crate::limits::Limit;
+use crate::origin;
 use crate::query::Query;
 use crate::request_body::RequestBody;
-use crate::{origin, principal};
 
 /// Who is at the other end.
 #[derive(Clone, Copy, Debug)]
@@ -98,13 +97,6 @@ impl<S> Call<S> {
         grants
             .check(&self.principal.caller, operation, path, self.context.now())
             .map_err(Fault::from)
-    }
-
-    /// Takes this request off its sender's rate limit.
-    pub fn refund_rate(&self) {
-        let sender = principal::sender(&self.context, self.headers());
-        let network = Network::of(self.peer.client);
-        self.context.rates.refund(sender, network);
     }
 
     /// Waits for a turn among the requests that are worked on.

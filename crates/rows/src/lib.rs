@@ -54,7 +54,8 @@ pub use matcher::{
 };
 pub use mutations::{Action, KeyedRow, Mutated, MutationRequest};
 pub use recordings::Peers;
-pub use recordings::request::{RECORDING_BYTES_MAX, RecordingRequest, StartRequest};
+pub use recordings::fuzz::fuzz_recording;
+pub use recordings::request::{NewRecording, RECORDING_BYTES_MAX, RecordingRequest};
 pub use reload::ReloadError;
 pub use schema::{Problem, Schema};
 pub use service::{QueryResult, Rows};

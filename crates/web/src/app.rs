@@ -14,7 +14,7 @@ use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
 use crate::auth_client::HttpClient;
-use crate::live::recordings;
+use crate::recordings;
 use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;

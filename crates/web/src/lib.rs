@@ -22,6 +22,7 @@ mod navigation;
 mod openapi;
 mod page_script;
 mod queries;
+mod recordings;
 mod routes;
 mod schema;
 mod server;

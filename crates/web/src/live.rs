@@ -1,7 +1,5 @@
 //! `/v1/live`: makes a backend's own statement live.
 
-pub(crate) mod recordings;
-
 use hyper::{Method, StatusCode};
 use rows::{LIVE_REQUEST_BYTES_MAX, LiveHandle, LiveRequest};
 use schemars::JsonSchema;
@@ -13,9 +11,7 @@ use tidings_http::upload;
 use crate::app::{Call, Route};
 use crate::queries::Snapshot;
 
-pub(crate) const ROUTES: &[Route] = &[CREATE, recordings::START, recordings::FINISH];
-
-const CREATE: Route = Route {
+pub(crate) const ROUTES: &[Route] = &[Route {
     method: Method::POST,
     template: "/v1/live",
     id: "createLiveQuery",
@@ -43,7 +39,7 @@ const CREATE: Route = Route {
     ],
     handler: |call| Box::pin(create(call)),
     ..Route::BLANK
-};
+}];
 
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "it describes the object that `rows` encodes")]

@@ -3,7 +3,7 @@
 use crate::app::Route;
 use crate::{
     channel, console, documents, events, health, holds, library, live, mcp, mutations, openapi,
-    page_script, queries, shape, socket, status, watch, whoami,
+    page_script, queries, recordings, shape, socket, status, watch, whoami,
 };
 
 /// The rows by the noun they are about.
@@ -23,6 +23,7 @@ const TABLES: &[&[Route]] = &[
     mutations::ROUTES,
     openapi::ROUTES,
     queries::ROUTES,
+    recordings::ROUTES,
     shape::ROUTES,
     socket::ROUTES,
     status::ROUTES,

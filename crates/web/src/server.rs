@@ -46,9 +46,8 @@ use tracing::{debug, info, warn};
 use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
 use crate::handshake_queue::HandshakeQueue;
-use crate::live::recordings;
 use crate::webtransport::{WebTransport, WebTransportConfig};
-use crate::{queries, routes, status};
+use crate::{queries, recordings, routes, status};
 
 /// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;

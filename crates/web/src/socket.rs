@@ -11,7 +11,7 @@ use tidings_http::websocket::{accept, accept_compression, upgrade_required};
 use tidings_http::{Context, origin};
 
 use crate::app::{Call, Route};
-use crate::live::recordings;
+use crate::recordings;
 use crate::watch::TOKEN;
 use crate::webtransport::Discovery;
 

@@ -86,7 +86,7 @@ impl RecordingId {
     }
 }
 
-fn checksum(fields: &[u8]) -> [u8; CHECKSUM_LEN] {
+pub(super) fn checksum(fields: &[u8]) -> [u8; CHECKSUM_LEN] {
     let hash = ContentHash::of(fields);
     std::array::from_fn(|index| hash.as_bytes()[index])
 }

@@ -14,6 +14,7 @@
 mod bodies;
 mod costs;
 mod follow;
+pub(crate) mod fuzz;
 mod id;
 mod pacer;
 mod page;

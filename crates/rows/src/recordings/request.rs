@@ -26,7 +26,7 @@ const PART_LEN_MAX: usize = 200;
 /// A request that is about to run its first statement.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(expecting = "an object")]
-pub struct StartRequest {
+pub struct NewRecording {
     /// The route's pattern. It keeps the pacing of refetches fair after a restart.
     pub name: Option<String>,
 }
@@ -88,7 +88,7 @@ pub(super) struct RecordedConnection {
     pub(super) collations: Vec<String>,
 }
 
-impl StartRequest {
+impl NewRecording {
     /// Decodes and validates a body, which can be empty.
     pub fn parse(json: &[u8]) -> Result<Self, Fault> {
         if json.trim_ascii().is_empty() {

@@ -296,9 +296,10 @@ mod tests {
              DatabasePosition Declaration Disconnect DocumentLinks Error Event EventBatch Hash \
              History HoldEvent HoldPublished KeyedRow ListPage Listed Listing LiveColumn \
              LiveConnection LiveRequest LiveResponse LogEntry LogPage LogStats Matches Mutated \
-             NewBatch NewEvent \
+             NewBatch NewEvent NewRecording \
              ParamInfo Parameters Published PublishedBatch Queries QueryInfo Reading RecordOrigin \
-             Roster SearchResults ShardStats Snapshot StoredEvent StringOrInteger Subset \
+             RecordedConnection RecordedStatement RecordingRequest Roster SearchResults \
+             ShardStats Snapshot StartedRecording StoredEvent StringOrInteger Subset \
              TopicPage TopicRecords WebTransport WhoAmI Written"
         );
     }

@@ -11,7 +11,7 @@ use super::{described_path, document, errors, samples};
 use crate::app::Route;
 
 /// The title of each chapter, and how its routes' paths start. The first match counts.
-const CHAPTERS: [(&str, &[&str]); 8] = [
+const CHAPTERS: [(&str, &[&str]); 9] = [
     (
         "Queries and mutations",
         &["/v1/queries", "/v1/mutations", "/v1/cursor", "/v1/shape"],
@@ -20,6 +20,7 @@ const CHAPTERS: [(&str, &[&str]); 8] = [
         "Subscribing",
         &["/v1/live", "/v1/watch", "/v1/socket", "/v1/webtransport"],
     ),
+    ("Recordings", &["/v1/recordings"]),
     ("Channels", &["/v1/channels", "/v1/disconnect"]),
     ("Event log", &["/v1/event"]),
     ("Documents", &["/v1/documents", "/v1/lookup", "/v1/search"]),

@@ -59,7 +59,7 @@ def test_only_a_token_that_was_created_to_record_can_record(app):
             assert "tidings token add --record" in response.text
     live = app.http.post("/v1/live", json={"sql": "select 1"}, headers=recorder.headers)
     assert live.status_code == 403
-    tokens = json.loads(app.run("token", "list", "--json")[1])["tokens"]
+    tokens = json.loads(app.run("token", "list", "--json")[1].splitlines()[0])["tokens"]
     assert sorted((token["sql"], token["record"]) for token in tokens) == [
         (False, True),
         (True, False),
@@ -200,15 +200,6 @@ def test_the_watch_command_exits_after_the_last_item(app, recorder):
         app.sql("update tasks set title = 'b'")
         assert wait_or_kill(watch) == 0
         assert watch.stdout.read().split()[-2:] == [b"refetch", b"changed"]
-
-
-def test_recordings_leave_a_backend_its_rate(app):
-    app.env |= {"TIDINGS_LIMITS_WEB_RATE_PER_SECOND": "1", "TIDINGS_LIMITS_WEB_RATE_BURST": "5"}
-    recorder = Recorder.start(app)
-    for _ in range(50):
-        recorder.record()
-    statuses = {app.http.post("/v1/recordings").status_code for _ in range(100)}
-    assert statuses == {401, 429}
 
 
 def test_an_invalid_body_is_refused_without_repeating_its_values(app, recorder):

@@ -3,7 +3,7 @@
 use fanout::{Fanout, Restriction};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, StatusCode};
-use rows::{RECORDING_BYTES_MAX, RecordingRequest, Rows, StartRequest};
+use rows::{NewRecording, RECORDING_BYTES_MAX, RecordingRequest, Rows};
 use schemars::JsonSchema;
 use serde::Serialize;
 use source::{Code, Fault, Sources};
@@ -27,18 +27,20 @@ const ERRORS: &[Code] = &[
     Code::TooLarge,
 ];
 
-pub(crate) const START: Route = Route {
+pub(crate) const ROUTES: &[Route] = &[START, FINISH];
+
+const START: Route = Route {
     method: Method::POST,
     template: "/v1/recordings",
     id: "startRecording",
     summary: "Start a recording",
     about: "For a backend with a token from `tidings token add --record`. Call it before the \
             request's first statement or transaction. The body can be empty.",
-    body: Some(Content::of::<StartRequest>()),
+    body: Some(Content::of::<NewRecording>()),
     answers: &[Reply {
         status: 201,
         about: "The recording's ID.",
-        content: &[Content::of::<StartResponse>()],
+        content: &[Content::of::<StartedRecording>()],
         headers: &[],
     }],
     errors: ERRORS,
@@ -46,7 +48,7 @@ pub(crate) const START: Route = Route {
     ..Route::BLANK
 };
 
-pub(crate) const FINISH: Route = Route {
+const FINISH: Route = Route {
     method: Method::PUT,
     template: "/v1/recordings/{id}",
     id: "finishRecording",
@@ -67,7 +69,7 @@ pub(crate) const FINISH: Route = Route {
 };
 
 #[derive(Serialize, JsonSchema)]
-struct StartResponse {
+struct StartedRecording {
     /// Anyone who has it can subscribe.
     id: String,
 }
@@ -75,9 +77,9 @@ struct StartResponse {
 async fn start(mut call: Call) -> Result<Answer, Fault> {
     let rows = authorize(&call)?;
     let upload = upload::receive(&mut call, START_BYTES_MAX).await?;
-    let request = StartRequest::parse(&upload.bytes)?;
+    let request = NewRecording::parse(&upload.bytes)?;
     let id = rows.start_recording(request.name.as_deref())?;
-    Ok(answer::json(StatusCode::CREATED, &StartResponse { id }).into())
+    Ok(answer::json(StatusCode::CREATED, &StartedRecording { id }).into())
 }
 
 async fn finish(mut call: Call) -> Result<Answer, Fault> {
@@ -103,8 +105,6 @@ fn authorize(call: &Call) -> Result<Rows, Fault> {
         let detail = "recording needs a token from `tidings token add --record`";
         return Err(Fault::detailed(code, detail));
     }
-    // Two calls for every page view would use up the rate that the backend's other calls need.
-    call.refund_rate();
     Ok(rows.clone())
 }
 
