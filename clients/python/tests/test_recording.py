@@ -4,11 +4,15 @@ import json
 import logging
 import os
 import socket
+import ssl
+import subprocess
 import threading
+from contextlib import closing
 from functools import partial
 
 import pytest
 from recordings_mock import RecordingsMock
+from tidings.recording.connection import Connection
 from tidings.recording.recorder import PLACEHOLDER, Recorder
 from tidings.recording.sessions import Session, changes_session, forget_descriptions
 from tidings.recording.statements import Statements
@@ -194,6 +198,59 @@ def test_malformed_settings_raise_nothing(mock, caplog, monkeypatch, url, token)
     [warning] = warnings(caplog)
     assert "TIDINGS_URL must be" in warning
     assert "ter2" not in warning
+
+
+def exchange(response):
+    """Returns what a connection makes of these bytes, and whether it can be used again."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        connection = Connection(*listener.getsockname(), None, PATIENCE_S)
+        with closing(connection), listener.accept()[0] as server:
+            server.sendall(response)
+            server.shutdown(socket.SHUT_WR)
+            return *connection.exchange(b"request", PATIENCE_S), connection.is_reusable
+
+
+@pytest.mark.parametrize(
+    "rest, is_reusable",
+    [
+        (b"Content-Length: 2\r\n\r\n{}", True),
+        (b"transfer-encoding: chunked\r\n\r\n1;x\r\n{\r\n1\r\n}\r\n0\r\nA: b\r\n\r\n", True),
+        (b"Connection: Close\r\nContent-Length: 2\r\n\r\n{}", False),
+        (b"\r\n{}", False),
+    ],
+)
+def test_each_framing_of_a_response_is_read(rest, is_reusable):
+    assert exchange(b"HTTP/1.1 201 Created\r\n" + rest) == (201, b"{}", is_reusable)
+
+
+@pytest.mark.parametrize(
+    "response",
+    [b"", b"SSH-2.0\r\n", b"HTTP/1.1 200 OK\r\n" + b"A: b\r\n" * 200 + b"\r\n"]
+    + [
+        b"HTTP/1.1 200 OK\r\nContent-Length: %b\r\n\r\n{}" % n
+        for n in [b"3", b"-1", b"x", b"9" * 20]
+    ],
+)
+def test_a_malformed_response_is_a_connection_error(response):
+    with pytest.raises(OSError):
+        exchange(response)
+
+
+def test_tls_needs_a_trusted_certificate(mock, caplog, monkeypatch, tmp_path):
+    pem = tmp_path / "server.pem"
+    command = ["openssl", "req", "-x509", "-nodes", "-subj", "/CN=tidings", "-newkey", "ed25519"]
+    command += ["-addext", "subjectAltName=IP:127.0.0.1", "-keyout", "-"]
+    pem.write_bytes(subprocess.run(command, check=True, capture_output=True).stdout)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pem)
+    accept = mock.get_request
+    mock.get_request = lambda: (tls.wrap_socket(accept()[0], server_side=True), None)
+    url = mock.url.replace("http", "https")
+    monkeypatch.setattr("tidings.recording.recorder._Link._probe", lambda *_args: None)
+    assert Recorder(url, "", PATIENCE_S).start("/") == PLACEHOLDER
+    assert "certificate verify failed" in warnings(caplog)[0]
+    monkeypatch.setenv("SSL_CERT_FILE", str(pem))
+    assert Recorder(url, "", PATIENCE_S).start("/") == "id-1"
 
 
 def test_the_next_node_takes_over(mock):

@@ -7,4 +7,5 @@
 | `sessions` | Describes the application's connections, without a statement per request |
 | `statements` | Collects one request's statements, within the limits of a recording |
 | `recorder` | Makes the two calls, and stops making them while Tidings is down |
+| `connection` | Sends a call over HTTP |
 """

@@ -3,8 +3,6 @@
 A request waits only for the `POST`. After one failure, requests get the placeholder at once, and a
 background thread repeats the call until it succeeds. The `PUT` is sent in the background; if it is
 lost, the page's subscription expires, and the page refetches.
-
-This uses `http.client`, because httpx would take most of the time that a recorder may add.
 """
 
 import json
@@ -15,15 +13,15 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
 import httpx
 
 from ..process_local import ProcessLocal
+from .connection import Connection
 from .context import working_for
 
 PLACEHOLDER = "unavailable"
@@ -40,9 +38,9 @@ _QUEUE_LEN_MAX = 128
 _IDLE_CONNECTIONS_MAX = 32
 # A firewall can drop an idle connection without notice, which would look like a server that hangs.
 _IDLE_MAX_S = 30.0
-_RESPONSE_BYTES_MAX = 64 * 1024
 _WARNINGS_MAX = 256
 _ID = re.compile(r"[A-Za-z0-9_-]{1,128}")
+_WORD = re.compile(r"[!-~]*")
 _TOKEN_FIX = "set TIDINGS_TOKEN to a token from `tidings token add --record`"
 _URL_FIX = "check that Tidings runs there, or set TIDINGS_URL"
 _FIXES = {
@@ -185,10 +183,8 @@ class _Server:
     def __init__(self, url: str, token: str) -> None:
         self._url = url
         self.address = url.rpartition("@")[2]
-        self._headers = {"Content-Type": "application/json"}
-        if token:
-            self._headers["Authorization"] = f"Bearer {token}"
-        self._idle: deque[tuple[HTTPConnection, float]] = deque()
+        self._token = token
+        self._idle: deque[tuple[Connection, float]] = deque()
 
     def call(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
         """Returns the body of a successful response, or raises `_CallFailed`."""
@@ -199,11 +195,10 @@ class _Server:
                 f"{self.address} did not respond within {timeout_s:g} s; {_URL_FIX} or "
                 "TIDINGS_TIMEOUT_S"
             ) from None
-        except (OSError, HTTPException, RuntimeError) as error:
+        except (OSError, RuntimeError) as error:
             cause = getattr(error, "strerror", None) or type(error).__name__
             raise _CallFailed(f"cannot reach {self.address} ({cause}); {_URL_FIX}") from None
         except ValueError:
-            # The original message can quote the token.
             raise _CallFailed(
                 "TIDINGS_URL must be an http:// or https:// URL, and TIDINGS_TOKEN one ASCII word"
             ) from None
@@ -216,14 +211,30 @@ class _Server:
         raise _CallFailed(f"{self.address} responded with {status}; {fix or _URL_FIX}", status)
 
     def _send(self, method: str, path: str, body: bytes, timeout_s: float) -> tuple[int, bytes]:
-        request = (method, urlsplit(self._url).path.rstrip("/") + path, body, timeout_s)
+        url = urlsplit(self._url)
+        is_valid = url.scheme in ("http", "https") and _WORD.fullmatch(self._url + self._token)
+        if not (is_valid and url.hostname):
+            raise ValueError
+        authorization = f"Authorization: Bearer {self._token}\r\n" if self._token else ""
+        head = (
+            f"{method} {url.path.rstrip('/')}{path} HTTP/1.1\r\n"
+            f"Host: {url.netloc.rpartition('@')[2]}\r\n{authorization}"
+            f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+        )
+        request = head.encode() + body
         if connection := self._take_idle():
             # The server may have closed it. Both calls are safe to repeat.
             with suppress(ConnectionError, ssl.SSLError):
-                return self._exchange(connection, *request)
-        return self._exchange(self._connect(timeout_s), *request)
+                return self._exchange(connection, request, timeout_s)
+        tls = self._tls if url.scheme == "https" else None
+        connection = Connection(url.hostname, url.port or (443 if tls else 80), tls, timeout_s)
+        return self._exchange(connection, request, timeout_s)
 
-    def _take_idle(self) -> HTTPConnection | None:
+    @cached_property
+    def _tls(self) -> ssl.SSLContext:
+        return httpx.create_ssl_context()
+
+    def _take_idle(self) -> Connection | None:
         with suppress(IndexError):
             while True:
                 connection, used_at = self._idle.pop()
@@ -232,46 +243,16 @@ class _Server:
                 connection.close()
         return None
 
-    @cached_property
-    def _tls(self) -> ssl.SSLContext:
-        return httpx.create_ssl_context()
-
-    def _connect(self, timeout_s: float) -> HTTPConnection:
-        """Connects in another thread, because a socket's timeout does not limit a DNS lookup."""
-        url = urlsplit(self._url)
-        if url.scheme not in ("http", "https") or not url.hostname:
-            raise ValueError
-        connection = (
-            HTTPSConnection(url.hostname, url.port or 443, timeout=timeout_s, context=self._tls)
-            if url.scheme == "https"
-            else HTTPConnection(url.hostname, url.port or 80, timeout=timeout_s)
-        )
-        connected: Future[None] = Future()
-
-        def connect() -> None:
-            try:
-                connection.connect()
-                connected.set_result(None)
-            except Exception as error:
-                connected.set_exception(error)
-
-        threading.Thread(target=connect, name="tidings-connect", daemon=True).start()
-        connected.result(timeout_s)
-        return connection
-
     def _exchange(
-        self, connection: HTTPConnection, method: str, path: str, body: bytes, timeout_s: float
+        self, connection: Connection, request: bytes, timeout_s: float
     ) -> tuple[int, bytes]:
         try:
-            connection.sock.settimeout(timeout_s)
-            connection.request(method, path, body, self._headers)
-            response = connection.getresponse()
-            content = response.read(_RESPONSE_BYTES_MAX)
+            response = connection.exchange(request, timeout_s)
         except BaseException:
             connection.close()
             raise
-        if connection.sock and response.isclosed() and len(self._idle) < _IDLE_CONNECTIONS_MAX:
+        if connection.is_reusable and len(self._idle) < _IDLE_CONNECTIONS_MAX:
             self._idle.append((connection, time.monotonic()))
         else:
             connection.close()
-        return response.status, content
+        return response
