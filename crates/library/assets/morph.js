@@ -34,8 +34,8 @@ export const KEPT = "[data-keep], [data-turbo-permanent], [hx-preserve]";
  *   than remove this node.
  * @property {(live: Node, next: Node, isCertain: boolean) => boolean} [isSame] False to replace a
  *   node, rather than update it.
- * @property {(live: Element, next: Element) => boolean} [delegate] Is offered each element that no
- *   script has changed, and returns true if it has updated the children.
+ * @property {((live: Element, next: Element) => boolean) | undefined} [delegate] Is offered each
+ *   element that no script has changed, and returns true if it has updated the children.
  */
 
 /** @typedef {{next: Node, base?: Node | undefined, live?: Node | undefined}} Child */
@@ -57,6 +57,8 @@ export class Morph {
   /** @type {Map<Element, Element>} The base of each next element whose update was postponed. */
   postponed = new Map();
   #hooks;
+  /** A move would lose the focus or the selection. Read once, because reading forces a layout. */
+  #anchors = [document.activeElement, getSelection()?.anchorNode ?? null];
 
   /** @param {Hooks} hooks */
   constructor(hooks) {
@@ -79,7 +81,7 @@ export class Morph {
     const isUpdated =
       !isHeld?.(live, next) &&
       (this.#content(base) === this.#content(next) ||
-        (this.#content(live) === this.#content(base) && delegate?.(live, next)) ||
+        (delegate && this.#content(live) === this.#content(base) && delegate(live, next)) ||
         this.updateChildren(live, base, next));
     if (isUpdated) {
       updateAttributes(live, base, next);
@@ -108,7 +110,7 @@ export class Morph {
     const parent = containerOf(live);
     const nodes = children.map((child) => child.live ?? document.importNode(child.next, true));
     for (const node of removed) parent.removeChild(node);
-    arrange(parent, withAdded(nodes, childrenOf(live), added));
+    arrange(parent, withAdded(nodes, childrenOf(live), added), this.#anchors);
     children.forEach((child, index) => {
       const node = nodes[index];
       if (child.live) this.update(child.live, child.base ?? child.live, child.next);
@@ -209,9 +211,10 @@ function withAdded(nodes, present, added) {
  * Makes `nodes` the children of `parent`, which has no others.
  * @param {Node & {moveBefore?: (node: Node, before: Node | null) => void}} parent
  * @param {Node[]} nodes
+ * @param {(Node | null)[]} anchors
  */
-function arrange(parent, nodes) {
-  const unmoved = longestRun(parent, nodes);
+function arrange(parent, nodes, anchors) {
+  const unmoved = longestRun(parent, nodes, anchors);
   /** @type {Node | null} */
   let before = parent.firstChild;
   for (const node of nodes) {
@@ -223,19 +226,19 @@ function arrange(parent, nodes) {
 }
 
 /**
- * Returns the most nodes that are already in order. They include the one that has the focus or the
- * selection, which a move would lose.
+ * Returns the most nodes that are already in order. They include the one that contains an anchor.
  * @param {Node} parent
  * @param {Node[]} nodes
+ * @param {(Node | null)[]} anchors
  */
-function longestRun(parent, nodes) {
+function longestRun(parent, nodes, anchors) {
   const positions = new Map(Array.from(parent.childNodes, (node, index) => [node, index]));
   const present = nodes.flatMap((node) => {
     const position = isBlank(node) ? undefined : positions.get(/** @type {ChildNode} */ (node));
     return position === undefined ? [] : { node, position };
   });
-  const pivot = [document.activeElement, getSelection()?.anchorNode ?? null]
-    .map((target) => present.findIndex(({ node }) => node.contains(target)))
+  const pivot = anchors
+    .map((anchor) => present.findIndex(({ node }) => node.contains(anchor)))
     .find((index) => index >= 0);
   /** @typedef {{node: Node, position: number, previous: Run | undefined}} Run */
   /** @type {Run[]} For each length, the run that ends earliest. */

@@ -50,10 +50,10 @@ export function createDigest() {
 
 /** @param {Element} element */
 function stableAttributes(element) {
-  const field = element.matches("meta, [type=hidden]") ? element.getAttribute("name") : "";
   return attributeNames(element).map((name) => {
     const value = element.getAttribute(name) ?? "";
-    if (VOLATILE.test(/^(value|content)$/.test(name) ? `${field}` : name)) return name;
+    const isField = /^(value|content)$/.test(name) && element.matches("meta, [type=hidden]");
+    if (VOLATILE.test(isField ? `${element.getAttribute("name")}` : name)) return name;
     const hasToken = /hx-(headers|vals)/.test(name) && VOLATILE.test(value);
     return [name, hasToken ? value.replace(/[\w+/=-]{32,}/g, "") : value];
   });
@@ -75,7 +75,12 @@ export function containerOf(node) {
 
 /** @param {Node} node */
 export function childrenOf(node) {
-  return [...containerOf(node).childNodes];
+  // Several times as fast as iterating over `childNodes`.
+  const children = [];
+  for (let child = containerOf(node).firstChild; child; child = child.nextSibling) {
+    children.push(child);
+  }
+  return children;
 }
 
 /** @param {Node} node */
@@ -149,7 +154,11 @@ export class Pairing {
     this.#left = left;
     this.#right = right;
     // Equal siblings, such as the cells of a row, stay in their places.
-    if (left.length === right.length) this.#byValue((node, index) => `${index} ${digest(node)}`);
+    for (const [index, node] of left.length === right.length ? left.entries() : []) {
+      const other = /** @type {Node} */ (right[index]);
+      if (node.isEqualNode(other) || digest(node) === digest(other)) this.#pair(node, other, true);
+    }
+    if (this.partners.size === left.length) return;
     this.#byValue(digest);
     this.#byValue((node) => node instanceof Element && node.hasAttribute("id") && keyOf(node));
     for (const clue of CLUES) this.#byClue(clue, clue !== CLUES.at(-1));
@@ -172,19 +181,19 @@ export class Pairing {
 
   /**
    * Pairs nodes with equal values, in order.
-   * @param {(node: Node, index: number) => unknown} valueFor Returns false to skip a node.
+   * @param {(node: Node) => unknown} valueFor Returns false to skip a node.
    */
   #byValue(valueFor, isCertain = true) {
     /** @type {Map<unknown, Node[]>} */
     const waiting = new Map();
-    this.#right.forEach((node, index) => {
-      const value = !this.#paired.has(node) && valueFor(node, index);
+    for (const node of this.#right) {
+      const value = !this.#paired.has(node) && valueFor(node);
       if (value !== false) waiting.get(value)?.push(node) ?? waiting.set(value, [node]);
-    });
-    this.#left.forEach((node, index) => {
-      const partner = !this.#paired.has(node) && waiting.get(valueFor(node, index))?.shift();
+    }
+    for (const node of this.#left) {
+      const partner = !this.#paired.has(node) && waiting.get(valueFor(node))?.shift();
       if (partner) this.#pair(node, partner, isCertain);
-    });
+    }
   }
 
   /**

@@ -166,17 +166,29 @@ function stateOf(control) {
 
 /** @param {Element} control */
 function isChanged(control) {
+  if (control instanceof HTMLSelectElement) {
+    const defaults = defaultOptions(control);
+    return [...control.options].some((option) => option.selected !== defaults.includes(option));
+  }
   const state = stateOf(control);
   if (control.matches(WITHOUT_DEFAULT)) return state !== (initialStates.get(control) ?? state);
   const input = /** @type {HTMLInputElement} */ (control);
   if (control.matches(TICKS)) return input.checked !== input.defaultChecked;
   if (state === input.defaultValue) return false;
-  // The browser derives some defaults, such as a first option or the middle of a range.
+  // The browser derives some defaults, such as the middle of a range.
   const copy = /** @type {Element} */ (control.cloneNode(true));
   const form = document.createElement("form");
   form.append(copy);
   HTMLFormElement.prototype.reset.call(form);
   return state !== stateOf(copy);
+}
+
+/** @param {HTMLSelectElement} select */
+function defaultOptions({ options, multiple, size }) {
+  const marked = [...options].filter((option) => option.defaultSelected);
+  if (multiple) return marked;
+  const first = [...options].find((option) => !option.matches("[disabled], optgroup[disabled] *"));
+  return [marked.at(-1) ?? (size > 1 ? undefined : first)];
 }
 
 /** @param {Element} control */

@@ -195,11 +195,11 @@ function wouldEmptyComponent(live, next) {
  * reset edited controls, and reuse a row without an ID for another record.
  * @param {Edits} edits
  * @param {boolean} isCopy True if the base includes what custom elements have rendered.
- * @returns {(live: Element, next: Element) => boolean}
+ * @returns {((live: Element, next: Element) => boolean) | undefined}
  */
 function createDelegate(edits, isCopy) {
   const morphChildren = libraryMorph();
-  if (!morphChildren) return () => false;
+  if (!morphChildren) return;
   const selection = getSelection();
   const hasState = (/** @type {Element} */ element) =>
     element.matches(NOT_FOR_LIBRARIES) ||
