@@ -10,6 +10,12 @@
   const hangTimeoutMs = 10_000;
   const delayMaxMs = 10_000;
   let isLoaded = false;
+  let policy = { createScriptURL: (text) => text };
+  try {
+    policy = trustedTypes.createPolicy("tidings-loader", policy);
+  } catch {
+    // The browser lacks Trusted Types, or the page does not allow this policy.
+  }
 
   function load(attempt) {
     if (isLoaded) return;
@@ -29,7 +35,7 @@
     };
     if (nonce) script.nonce = nonce;
     // A browser would queue a request for the same URL behind the one that hangs.
-    script.src = attempt ? `${url}?attempt=${attempt}` : url;
+    script.src = policy.createScriptURL(attempt ? `${url}?attempt=${attempt}` : url);
     document.head.append(script);
   }
 
