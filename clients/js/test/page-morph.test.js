@@ -1,0 +1,344 @@
+/** What an update of a live page changes, and what it keeps, with and without a library. */
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+
+import { launch, skip } from "./support/browser.js";
+import { bundlePage, librarySource } from "./support/page-site.js";
+
+const ROUNDS = Number(process.env.TIDINGS_MORPH_ROUNDS ?? 150);
+const SEED = Number(process.env.TIDINGS_MORPH_SEED ?? 1);
+
+/** Runs in the page. `load` shows the first response, and `show` a later one. */
+function installHelpers(seed) {
+  const page = (html) => `<!doctype html><main data-live>${html}</main>`;
+  globalThis.load = (html) => {
+    document.body.innerHTML = page(html);
+    globalThis.view = new script.View();
+    view.setOriginal(page(html));
+  };
+  globalThis.show = (html) => view.show(page(html));
+  globalThis.$ = (selector) => document.querySelector(selector);
+  let state = seed;
+  globalThis.below = (limit) => {
+    state = (state * 48_271) % 2_147_483_647;
+    return state % limit;
+  };
+  globalThis.pick = (items) => items[below(items.length)];
+}
+
+/** Edits random trees, and returns the first that differs from a fresh parse after its update. */
+function morphRandomTrees(rounds) {
+  const leaves = ["a", "b c", " ", "\n", "<br>", "<input name=e value=f>"];
+  // htmx drops comments.
+  if (!globalThis.htmx) leaves.push("<!--d-->");
+  leaves.push("<input type=checkbox value=1>", "<svg><use xlink:href=#g /></svg>");
+  const tags = ["div", "span", "section", "x-y", "ul", "li", "template", "details"];
+  const attribute = () => `${pick(["class", "title", "href", "data-id"])}=v${below(4)}`;
+  let ids = 0;
+  const tree = (depth) => {
+    if (!depth || !below(3)) return pick(leaves);
+    const children = Array.from({ length: below(5) }, () => tree(depth - 1));
+    return {
+      tag: pick(tags),
+      id: below(5) ? "" : `id=i${ids++}`,
+      attribute: attribute(),
+      children,
+    };
+  };
+  const html = (node) => {
+    const { tag, id, attribute, children } = node;
+    return tag ? `<${tag} ${id} ${attribute}>${children.map(html).join("")}</${tag}>` : node;
+  };
+  const edit = (node) => {
+    const { children } = node;
+    const at = below(children.length + 1);
+    if (children[at]?.tag && below(2)) return edit(children[at]);
+    pick([
+      () => children.splice(at, 0, tree(3)),
+      () => children.splice(at, 1),
+      () => children.splice(below(children.length + 1), 0, ...children.splice(at, 1)),
+      () => children.reverse(),
+      () => Object.assign(node, { attribute: attribute() }),
+    ])();
+  };
+  const root = { tag: "div", id: "", attribute: "", children: [tree(4), tree(4), tree(4)] };
+  load(html(root));
+  for (let round = 0; round < rounds; round++) {
+    const previous = html(root);
+    for (let count = below(4); count >= 0; count--) edit(root);
+    show(html(root));
+    const fresh = script.parse(`<main data-live>${html(root)}</main>`).querySelector("main");
+    const { digest } = new script.Morph({});
+    // htmx leaves empty class attributes.
+    for (const element of document.querySelectorAll('[class=""]')) element.removeAttribute("class");
+    // isEqualNode ignores the content of templates.
+    const isEqual = $("main").isEqualNode(fresh) && digest($("main")) === digest(fresh);
+    if (!isEqual) return [previous, html(root), $("main").innerHTML];
+  }
+}
+
+/** Ticks rows of a list that changes at random, and returns the first that is wrong. */
+function moveRandomRows(rounds) {
+  const tick = "<input type=checkbox>";
+  const kinds = {
+    value: (id, text) => `<li><input type=checkbox name=ids value=${id}> ${text}</li>`,
+    counter: (id, text, at) => `<li><input type=checkbox id=c${at} value=${id}> ${text}</li>`,
+    link: (id, text) =>
+      `<li>${tick} <a href=/${id}>Open</a> <a href=/u${id % 3}>By</a> ${text}</li>`,
+    id: (id, text) => `<div id=r${id}><label>${tick} Done</label> ${text}</div>`,
+    form: (id, text) =>
+      `<div><p>${text}</p><form><input type=hidden name=id value=${id}>${tick}</form></div>`,
+    anonymous: (_id, text) => `<div><span>${tick}</span><b>${text}</b></div>`,
+  };
+  for (const [kind, rowHtml] of Object.entries(kinds)) {
+    let count = 0;
+    const rows = [];
+    const textOf = (row) => `<i>#${row.id}</i> <i>${row.state}</i>`;
+    const list = () => rows.map((row, at) => rowHtml(row.id, textOf(row), at)).join("\n");
+    load("<ul></ul>");
+    for (let round = 0; round < rounds; round++) {
+      for (let edits = below(3); edits >= 0; edits--) {
+        const at = below(rows.length + 1);
+        const action = below(4);
+        const row = rows[at];
+        if (action === 0 && rows.length < 6) rows.splice(at, 0, { id: ++count, state: "new" });
+        if (action === 1 && below(2)) rows.splice(at, 1);
+        if (action === 2) rows.splice(below(rows.length + 1), 0, ...rows.splice(at, 1));
+        if (action === 3 && row) Object.assign(row, { state: pick(["a", "b"]), isEdited: true });
+      }
+      const previous = $("ul").innerHTML;
+      show(`<ul>${list()}</ul>`);
+      for (const [at, row] of rows.entries()) {
+        const element = $("ul").children[at];
+        const box = element.querySelector("[type=checkbox]");
+        // Nothing tells that a row without any key is the same after it has changed.
+        if (kind === "anonymous" && row.isEdited && !box.checked) row.isTicked = false;
+        const isRight = element.innerHTML.includes(textOf(row)) && box.checked === !!row.isTicked;
+        if (!isRight) return [kind, row, previous, list()];
+        row.isEdited = false;
+        if (!below(3)) box.click();
+        row.isTicked = box.checked;
+      }
+    }
+    if (count < 5) return [kind, "too few rows"];
+  }
+}
+
+describe("the update of a live page", { skip }, () => {
+  let browser;
+  before(async () => {
+    browser = await launch();
+  });
+  after(() => browser.close());
+
+  for (const library of ["", "turbo", "htmx4", "idiomorph"]) {
+    describe(library || "without a library", () => {
+      let page;
+      const run = (code, argument) => page.evaluate(code, argument);
+      const load = (html) => run((html) => globalThis.load(html), html);
+      const show = (html) => run((html) => globalThis.show(html), html);
+      const markup = () => run(() => $("main").innerHTML.replaceAll(' class=""', ""));
+
+      before(async () => {
+        page = await browser.newPage();
+        await page.route("**", (route) => route.fulfill({ contentType: "text/html", body: "" }));
+        await page.goto("http://127.0.0.1/");
+        const modules = ["view.js", "edits.js", "../../../library/assets/morph.js"];
+        const bundle = await bundlePage(...modules);
+        await page.addScriptTag({ content: `${bundle}; script.watchEdits()` });
+        if (library) await page.addScriptTag({ content: librarySource(library) });
+        await run(installHelpers, SEED);
+      });
+      after(() => page.close());
+
+      test("a random tree equals a fresh parse", async () => {
+        assert.equal(await run(morphRandomTrees, ROUNDS), undefined);
+      });
+
+      test("a tick stays with its row", async () => {
+        assert.equal(await run(moveRandomRows, ROUNDS), undefined);
+      });
+
+      const form = (version, title, other = "") => `<p>${version}</p><form>
+        <input type=hidden name=lock_version value=${version}>
+        <input name=title value=${title}>${other}</form>`;
+      const values = () => run(() => [$("p").textContent, ...new FormData($("form")).values()]);
+
+      test("an edited form waits, with its hidden fields, until the edit is undone", async () => {
+        await load(form(1, "tea"));
+        await page.fill("[name=title]", "mine");
+        assert.equal(await show(form(2, "theirs")), true);
+        assert.equal(await show(form(2, "theirs")), false);
+        assert.deepEqual(await values(), ["2", "1", "mine"]);
+        await page.fill("[name=title]", "tea");
+        assert.equal(await run(() => view.catchUp()), true);
+        assert.deepEqual(await values(), ["2", "2", "theirs"]);
+      });
+
+      test("a form is live again once the server renders its edits", async () => {
+        await load(form(1, "tea"));
+        await page.fill("[name=title]", "mine");
+        await show(form(2, "mine"));
+        await show(form(3, "theirs"));
+        assert.deepEqual(await values(), ["3", "3", "theirs"]);
+      });
+
+      test("every kind of control counts as an edit, but no derived default does", async () => {
+        const controls = `<select name=s><option>a<option>b</select><input type=range name=r>
+          <input type=color name=c><textarea name=t></textarea><div contenteditable>x</div>
+          <input type=hidden name=stars value=1>
+          <button type=button onclick="this.form.stars.value = 5">5</button>`;
+        const outside = "<input id=outside name=o form=f>";
+        const html = (version) => form(version, "tea", controls).replace("<form", "<form id=f");
+        const edits = [
+          () => page.selectOption("select", "b"),
+          () => page.fill("textarea", "a"),
+          () => page.fill("[contenteditable]", "a"),
+          () => page.click("button"),
+          () => page.fill("#outside", "a"),
+        ];
+        for (const edit of [undefined, ...edits]) {
+          await load(html(1) + outside);
+          await (edit ?? (() => page.click("[name=title]")))();
+          await show(html(2) + outside);
+          assert.equal((await values())[1], edit ? "1" : "2", String(edit));
+        }
+      });
+
+      test("typed text is not removed until it is submitted", async () => {
+        await load(`<h1>1</h1><div>${form(1, "tea")}</div>`);
+        await page.fill("[name=title]", "mine");
+        await show("<h1>2</h1><div>Closed</div>");
+        assert.equal(await page.innerText("h1"), "2");
+        assert.deepEqual(await values(), ["1", "1", "mine"]);
+        await run(() => $("form").addEventListener("submit", (event) => event.preventDefault()));
+        await page.press("[name=title]", "Enter");
+        await show("<h1>2</h1><div>Closed</div>");
+        assert.equal(await markup(), "<h1>2</h1><div>Closed</div>");
+      });
+
+      test("a radio button without a form keeps the user's choice", async () => {
+        const radio = (value, chosen) =>
+          `<input type=radio name=r value=${value} ${value === chosen ? "checked" : ""}>`;
+        const group = (chosen) => [1, 2, 3].map((value) => radio(value, chosen)).join("");
+        await load(group(1));
+        await page.check('[value="2"]');
+        await show(group(3));
+        assert.equal(await run(() => $(":checked").value), "2");
+      });
+
+      test("focus, selection, scroll and open elements survive a reordering", async () => {
+        const row = (id, count) => `<li><a href=/${id}>Row</a><p>Text ${id}, seen ${count}</p>
+          <details><summary>More</summary>${count}</details><dialog>${count}</dialog>
+          <div popover=manual>${count}</div>
+          <pre style="height: 20px; overflow: auto">${count}${"\n.".repeat(20)}</pre></li>`;
+        await load([1, 2, 3, 4].map((id) => row(id, 0)).join(""));
+        await run(() => {
+          const rows = document.querySelectorAll("li");
+          rows[1].querySelector("details").open = true;
+          rows[1].querySelector("dialog").show();
+          rows[2].querySelector("[popover]").showPopover();
+          rows[3].querySelector("pre").scrollTop = 30;
+          rows[0].querySelector("a").focus();
+          const text = rows[0].querySelector("p").firstChild;
+          getSelection().setBaseAndExtent(text, 0, text, 6);
+        });
+        await show([5, 4, 2, 3, 1].map((id) => row(id, 1)).join(""));
+        const state = await run(() => {
+          const rowsOf = (elements) => elements.map((own) => own.closest("li").firstChild.pathname);
+          const all = (selector) => [...document.querySelectorAll(selector)];
+          const scrolled = all("pre").filter((element) => element.scrollTop === 30);
+          const open = all("details[open], dialog[open], :popover-open");
+          return [`${getSelection()}`, ...rowsOf([document.activeElement, ...open, ...scrolled])];
+        });
+        assert.deepEqual(state, ["Text 1", "/1", "/2", "/2", "/3", "/4"]);
+        assert.doesNotMatch(await markup(), /seen 0/);
+        await run(() => getSelection().empty());
+      });
+
+      test("the work of scripts stays where the server has changed nothing", async () => {
+        await load('<h1 class="a">1</h1><time>9:00</time><time>9:30</time><aside>Hi</aside>');
+        await run(() => {
+          $("h1").classList.add("sticky");
+          $("h1").insertAdjacentHTML("afterend", "<div><input></div>");
+          for (const time of document.querySelectorAll("time")) time.innerHTML = "<b>ago</b>";
+          $("aside").remove();
+        });
+        await show('<h1 class="b">2</h1><time>9:00</time><time>9:45</time><aside>Hi</aside>');
+        const times = "<time><b>ago</b></time><time>9:45</time>";
+        assert.equal(await markup(), `<h1 class="sticky b">2</h1><div><input></div>${times}`);
+      });
+
+      test("rows that a script has added or wrapped are never doubled or outdated", async () => {
+        await load("<ul><li>a</li></ul><ol><li>a</li></ol><b></b>");
+        await run(() => {
+          $("ul").insertAdjacentHTML("beforeend", "<li>b</li><li>saving c</li><li>deleted</li>");
+          const wrapper = document.createElement("div");
+          $("ol").before(wrapper);
+          wrapper.append($("ol"));
+          $("b").append("3");
+        });
+        const next = "<ul><li>a</li><li>b</li><li>c</li></ul><ol><li>b</li></ol><b>4</b>";
+        await show(next);
+        assert.equal(await markup(), next);
+      });
+
+      test("no script runs", async () => {
+        await load("<script></script>");
+        await show("<script>globalThis.ran = 1</script><p><script>globalThis.ran = 2</script></p>");
+        assert.equal(await run(() => globalThis.ran), undefined);
+      });
+
+      test("tokens and nonces are no change", async () => {
+        const html = (token) => `<form hx-headers='{"X-CSRFToken": "${token.repeat(64)}"}'>
+          <input type=hidden name=csrfmiddlewaretoken value=${token}></form>
+          <style nonce=${token}></style><meta name=tidings-recording content=${token}>`;
+        await load(html("a"));
+        assert.equal(await show(html("b")), false);
+      });
+
+      test("a component that renders itself works, even without the first response", async () => {
+        const text = await run(() => {
+          class Search extends HTMLElement {
+            connectedCallback() {
+              this.innerHTML = "<input placeholder=search>";
+            }
+          }
+          customElements.define("x-search", Search);
+          load("<x-search></x-search>1");
+          view = new script.View();
+          show("<x-search></x-search>2");
+          const input = $("input");
+          show("<x-search></x-search>3");
+          return input.isConnected && $("main").textContent;
+        });
+        assert.equal(text, "3");
+      });
+
+      if (!library) return;
+      test("the page's library updates what the user has not touched", async () => {
+        const result = await run((library) => {
+          const [owner, method] = {
+            turbo: [globalThis.Turbo, "morphChildren"],
+            htmx4: [globalThis.htmx, "swap"],
+            idiomorph: [globalThis.Idiomorph, "morph"],
+          }[library];
+          const original = owner[method];
+          const targets = [];
+          owner[method] = (...args) => {
+            targets.push((args[0].target ?? args[0]).localName);
+            return original.apply(owner, args);
+          };
+          load("<p>1</p><input>");
+          show("<p>2</p><input>");
+          $("input").value = "mine";
+          show("<p>3</p><input>");
+          owner[method] = original;
+          return [...targets, $("p").textContent, $("input").value];
+        }, library);
+        assert.deepEqual(result, ["main", "p", "3", "mine"]);
+      });
+    });
+  }
+});

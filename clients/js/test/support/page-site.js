@@ -1,0 +1,156 @@
+/** An application whose pages have the page's script, and a Tidings whose frames a test chooses. */
+
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { fileURLToPath } from "node:url";
+
+import { build } from "esbuild";
+import { WebSocketServer } from "ws";
+
+import { until } from "./clock.js";
+
+const LIBRARIES = {
+  turbo: "@hotwired/turbo/dist/turbo.es2017-umd.js",
+  htmx2: "htmx.org-2/dist/htmx.js",
+  htmx4: "htmx.org/dist/htmx.js",
+  idiomorph: "idiomorph/dist/idiomorph.js",
+};
+
+/** Bundles modules of the page's script, with their exports in the global `script`. */
+export async function bundlePage(...names) {
+  const folder = new URL("../../../../crates/web/assets/page/", import.meta.url);
+  const contents = names.map((name) => `export * from "./${name}";`).join("");
+  const stdin = { contents, resolveDir: fileURLToPath(folder) };
+  // The repository's package.json would declare `main.js` free of side effects.
+  const options = { bundle: true, ignoreAnnotations: true, globalName: "script", write: false };
+  const { outputFiles } = await build({ stdin, ...options });
+  return outputFiles[0].text;
+}
+
+export function librarySource(name) {
+  return readFileSync(new URL(`../../node_modules/${LIBRARIES[name]}`, import.meta.url), "utf8");
+}
+
+async function listen(handler) {
+  const server = createServer(handler).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return [server, `http://127.0.0.1:${server.address().port}`];
+}
+
+export class Site {
+  /** The requests for pages, each with `method`, `path`, `headers` and the `id` that it got. */
+  requests = [];
+  /**
+   * Returns a page's body, or `{body, head, nonce, status, headers, isLive}`.
+   * @type {(request: object) => unknown}
+   */
+  render = () => "";
+  /** Scripts by their path. */
+  scripts = {};
+  /** Has a `url`, and `record`, which runs a function and returns its result and recording. */
+  tidings;
+  #server;
+
+  async start() {
+    [this.#server, this.url] = await listen((request, response) => this.#serve(request, response));
+    return this;
+  }
+
+  stop() {
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+
+  get refetches() {
+    return this.requests.filter(({ headers }) => headers["tidings-refetch"] === "1");
+  }
+
+  async #serve({ method, url: path, headers }, response) {
+    const library = /^\/lib\/(\w+)/.exec(path)?.[1];
+    const script = library ? librarySource(library) : this.scripts[path];
+    if (script) return response.writeHead(200, { "Content-Type": "text/javascript" }).end(script);
+    if (path === "/favicon.ico") return response.writeHead(204).end();
+    const request = { method, path, headers };
+    this.requests.push(request);
+    const [rendered, id] = await this.tidings.record(() => this.render(request));
+    const page = typeof rendered === "string" ? { body: rendered } : rendered;
+    const { status = 200, isLive = status === 200 && method === "GET", head = "" } = page;
+    const nonce = page.nonce ? `nonce="${page.nonce}"` : "";
+    const tag = `<meta name="tidings-recording" content="${id}">
+      <script async ${nonce} src="${this.tidings.url}/v1/recordings/script.js"></script>`;
+    if (isLive) request.id = id;
+    response.writeHead(status, {
+      "Content-Type": "text/html; charset=utf-8",
+      ...(isLive && { "Tidings-Recording": id }),
+      ...page.headers,
+    });
+    const whole = `<!doctype html><head>${head}${isLive ? tag : ""}</head><body>${page.body ?? ""}`;
+    response.end(page.fragment ?? whole);
+  }
+}
+
+export class ScriptedTidings {
+  /** Every connection so far. */
+  sockets = [];
+  /** The recordings that the latest connection is subscribed to. */
+  subscribed = new Set();
+  /** Set to false to acknowledge with `ack`. */
+  isAcknowledging = true;
+  #count = 0;
+  #server;
+
+  async start() {
+    const script = await bundlePage("main.js");
+    [this.#server, this.url] = await listen((_request, response) =>
+      response.writeHead(200, { "Content-Type": "text/javascript" }).end(script),
+    );
+    const sockets = new WebSocketServer({ server: this.#server, path: "/v1/socket" });
+    sockets.on("connection", (socket) => {
+      const subscribed = new Set();
+      this.subscribed = subscribed;
+      this.sockets.push(socket);
+      socket.on("close", () => subscribed.clear());
+      socket.on("message", (text) => this.#receive(JSON.parse(text), subscribed));
+    });
+    return this;
+  }
+
+  stop() {
+    for (const socket of this.sockets) socket.terminate();
+    this.#server.close();
+    this.#server.closeAllConnections();
+  }
+
+  async record(run) {
+    const id = `recording-${++this.#count}-`;
+    return [await run(), id];
+  }
+
+  send(frame) {
+    this.sockets.at(-1).send(JSON.stringify(frame));
+  }
+
+  ack(id) {
+    this.send({ t: "ack", id: "subscribe", scope: `recording:${id}` });
+  }
+
+  /** Waits until the page follows `id` alone. */
+  follows(id) {
+    return until(() => [...this.subscribed].join() === id, `the page follows only ${id}`);
+  }
+
+  async signal(id, reason = "changed") {
+    await until(() => this.subscribed.has(id), `the page follows ${id}`);
+    if (reason !== "unsure") this.subscribed.delete(id);
+    this.send({ t: "changes", scope: `recording:${id}`, changes: [{ op: "refetch", reason }] });
+  }
+
+  #receive({ t, scope }, subscribed) {
+    const id = scope?.replace("recording:", "");
+    if (t === "hello") this.send({ t, v: 1, heartbeat_ms: 3_600_000 });
+    if (t === "unsubscribe") subscribed.delete(id);
+    if (t === "subscribe") subscribed.add(id);
+    if (t === "subscribe" && this.isAcknowledging) this.ack(id);
+  }
+}
