@@ -28,7 +28,7 @@ function installHelpers(seed) {
 }
 
 /** Edits random trees, and returns the first that differs from a fresh parse after its update. */
-function morphRandomTrees(rounds) {
+function morphRandomTrees({ rounds, hasWidgets }) {
   const leaves = ["a", "b c", " ", "\n", "<br>", "<input name=e value=f>"];
   // htmx drops comments.
   if (!globalThis.htmx) leaves.push("<!--d-->");
@@ -67,14 +67,24 @@ function morphRandomTrees(rounds) {
   for (let round = 0; round < rounds; round++) {
     const previous = html(root);
     for (let count = below(4); count >= 0; count--) edit(root);
+    if (hasWidgets) {
+      const elements = [...document.querySelectorAll("main :is(div, span, section, ul, li)")];
+      pick(elements).classList.add("marked");
+      pick(elements).insertAdjacentHTML(pick(["afterbegin", "afterend"]), "<aside>a</aside>");
+    }
+    const shown = $("main").innerHTML;
     show(html(root));
     const fresh = script.parse(`<main data-live>${html(root)}</main>`).querySelector("main");
+    const result = $("main").cloneNode(true);
+    for (const widget of result.querySelectorAll("aside")) widget.remove();
+    for (const element of result.querySelectorAll("[class]")) {
+      element.classList.remove("marked");
+      if (!element.className) element.removeAttribute("class");
+    }
     const { digest } = new script.Morph({});
-    // htmx leaves empty class attributes.
-    for (const element of document.querySelectorAll('[class=""]')) element.removeAttribute("class");
     // isEqualNode ignores the content of templates.
-    const isEqual = $("main").isEqualNode(fresh) && digest($("main")) === digest(fresh);
-    if (!isEqual) return [previous, html(root), $("main").innerHTML];
+    const isEqual = result.isEqualNode(fresh) && digest(result) === digest(fresh);
+    if (!isEqual) return [previous, shown, html(root), $("main").innerHTML];
   }
 }
 
@@ -153,7 +163,11 @@ describe("the update of a live page", { skip }, () => {
       after(() => page.close());
 
       test("a random tree equals a fresh parse", async () => {
-        assert.equal(await run(morphRandomTrees, ROUNDS), undefined);
+        assert.equal(await run(morphRandomTrees, { rounds: ROUNDS }), undefined);
+      });
+
+      test("it does so apart from what scripts have added", async () => {
+        assert.equal(await run(morphRandomTrees, { rounds: ROUNDS, hasWidgets: true }), undefined);
       });
 
       test("a tick stays with its row", async () => {
