@@ -73,7 +73,7 @@ pub trait Database: Debug + Send + Sync {
     }
 
     /// What the described SELECT reads when it [runs as](ReadTransaction::run_as) the session's
-    /// role. Fails with [`Error::Sql`] if it cannot.
+    /// role. Fails with [`Error::Sql`] if the role may not run it.
     async fn reads_as(&self, _: &Session, _sql: &str, _: &Description) -> Result<RoleReads, Error> {
         Err(no_row_security())
     }

@@ -48,6 +48,8 @@ pub struct RoleReads {
     pub conditions: BTreeMap<(String, String), String>,
     /// The reason, if the role is exempt from the policies of one of the statement's tables.
     pub exemption: Option<String>,
+    /// The reason and the fix, if Tidings may not assume the role.
+    pub refusal: Option<String>,
 }
 
 /// A call of a function, which may be behind an operator, a cast or an aggregate.

@@ -198,7 +198,20 @@ pub(crate) async fn probe(
 ) -> Result<RoleReads, Failure> {
     let [rows] = pool.read([find_role(session)]).await?;
     let context = context(session, &rows)?;
-    check_assumable(session, &rows[0])?;
+    let reads = Box::pin(inspect(pool, session, context, sql, description)).await;
+    match (reads, refusal(session, &rows[0])) {
+        (Err(_), Some(refusal)) => Err(Error::Sql(refusal).into()),
+        (reads, refusal) => Ok(RoleReads { refusal, ..reads? }),
+    }
+}
+
+async fn inspect(
+    pool: &Pool,
+    session: &Session,
+    context: Context,
+    sql: &str,
+    description: &Description,
+) -> Result<RoleReads, Failure> {
     let mut opaque = BTreeSet::new();
     let (mut connection, objects) = loop {
         let mut connection = probe::begin(pool).await?;
@@ -227,6 +240,7 @@ pub(crate) async fn probe(
         policies,
         conditions,
         exemption,
+        refusal: None,
     })
 }
 
@@ -309,7 +323,8 @@ fn context(session: &Session, rows: &[Row]) -> Result<Context, Error> {
     Ok([row.text(0), path.as_deref().unwrap_or_else(|| row.text(1))].map(Value::from))
 }
 
-fn check_assumable(session: &Session, row: &Row) -> Result<(), Error> {
+/// See [`RoleReads::refusal`].
+fn refusal(session: &Session, row: &Row) -> Option<String> {
     let role = quoted_role(session);
     let user = row.text(4);
     let problem = if !row.flag(2) {
@@ -324,9 +339,9 @@ fn check_assumable(session: &Session, row: &Row) -> Result<(), Error> {
             row.text(5)
         )
     } else {
-        return Ok(());
+        return None;
     };
-    Err(Error::Sql(problem))
+    Some(problem)
 }
 
 /// Creates a function whose names are resolved as in `context`.

@@ -11,6 +11,8 @@ use source::{Code, Fault};
 use crate::capture::covers;
 use crate::fault;
 use crate::live::cache::{PlanCache, Planned};
+use crate::live::handle::Statement;
+use crate::live::recorded::Recorded;
 use crate::schema::Schema;
 use crate::shared::Stream;
 
@@ -139,13 +141,21 @@ impl Plans {
     }
 
     /// Evicts statements without subscribers, if a further one would exceed the limit.
-    pub(crate) fn make_room_for(&mut self, matcher: &mut Matcher, name: &str) -> Result<(), Fault> {
+    pub(crate) fn make_room_for(
+        &mut self,
+        matcher: &mut Matcher,
+        statement: &Statement,
+        name: &str,
+    ) -> Result<(), Fault> {
         let limit = self.statements_max;
-        if self.posted.len() < limit || self.posted.last(name).is_some() {
+        let is_recorded = statement.recorded.is_some();
+        // Statements beyond the limit fall back to these, of which there is one for each table.
+        let is_exempt = matches!(statement.recorded, Some(Recorded::Relation { .. }));
+        if is_exempt || self.posted.len(is_recorded) < limit || self.posted.last(name).is_some() {
             return Ok(());
         }
         let used = HashSet::from_iter(matcher.used_queries().map(|query| &*query.name));
-        let evicted = self.posted.evictable(&used);
+        let evicted = self.posted.evictable(is_recorded, &used);
         if evicted.is_empty() {
             let detail = format!(
                 "at most {limit} distinct statements can be live (`limits.queries.statements`); \

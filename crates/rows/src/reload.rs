@@ -135,12 +135,13 @@ async fn prepare(
 fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
     let posted = shared.plans(|plans, _| Vec::from_iter(plans.posted.queries().cloned()));
     let is_disallowed = |query: &&Arc<Query>| {
-        tables::check(
-            &config.live_tables,
-            &query.plan.source_tables,
-            &query.catalog,
-        )
-        .is_err()
+        !query.is_recorded()
+            && tables::check(
+                &config.live_tables,
+                &query.plan.source_tables,
+                &query.catalog,
+            )
+            .is_err()
     };
     let disallowed: HashSet<_> = posted
         .iter()
@@ -148,6 +149,11 @@ fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
         .map(|query| &query.name)
         .collect();
     let previous_keys = shared.handle_keys().unwrap_or_default();
+    let recorded_tables = |config: &Config| {
+        let recordings = config.recordings.as_ref();
+        recordings.map(|recordings| (recordings.tables.clone(), recordings.ignore.clone()))
+    };
+    let has_other_tables = recorded_tables(&shared.config.borrow()) != recorded_tables(&config);
     shared.config.send_replace(config);
     let keys = shared.handle_keys().unwrap_or_default();
     let is_key_removed = previous_keys
@@ -164,10 +170,16 @@ fn apply(shared: &Shared, config: Config, stream: Arc<Stream>) {
             |query| disallowed.contains(&query.name),
             &Code::NotPermitted.into(),
         );
-        // Each handle is opened again when its page resubscribes.
+        // Each handle is opened again when its page resubscribes. A recording expires.
         plans.retire(
             matcher,
-            |query| query.is_posted() && is_key_removed,
+            |query| {
+                if query.is_recorded() {
+                    has_other_tables
+                } else {
+                    query.is_posted() && is_key_removed
+                }
+            },
             &crate::fault::unavailable(),
         );
         plans.reload(matcher, &stream.schema);

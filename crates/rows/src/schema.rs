@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
-use database::{Capture, Database, Error, TableId};
+use database::{Capture, Catalog, Database, Error, TableId};
 use matcher::{KeySecret, Query};
 use sql::MutationPlan;
 use wire::ChannelScope;
@@ -36,8 +36,8 @@ pub struct Schema {
     pub(crate) key_secret: Option<KeySecret>,
     /// The number of declarations that were left out, because a table of theirs was locked.
     pub(crate) locked: usize,
-    /// The tables that posted statements can read.
-    live_tables: BTreeSet<TableId>,
+    /// The tables that posted and recorded statements can read, each with the key that lists it.
+    listed_tables: BTreeMap<TableId, &'static str>,
     entities: BTreeMap<TableId, String>,
     /// The columns of each declared entity.
     exposed: BTreeMap<TableId, Vec<usize>>,
@@ -80,14 +80,19 @@ pub(crate) struct Mutation {
 }
 
 impl Schema {
-    /// What the stream covers once posted statements have used every table that they can.
+    /// What the stream covers once statements have used every table that they can.
     pub fn possible_capture(&self) -> Capture {
-        self.capture_with(&self.live_tables)
+        self.capture_with(&self.listed_tables.keys().copied().collect())
     }
 
-    /// The tables of `live.tables` that cannot be captured until their problem is fixed.
+    /// The configuration key that lists the table `id`, such as `live.tables`.
+    pub fn listing_key(&self, id: TableId) -> &'static str {
+        self.listed_tables.get(&id).unwrap_or(&"live.tables")
+    }
+
+    /// The listed tables that cannot be captured until their problem is fixed.
     pub fn unusable_tables(&self) -> impl Iterator<Item = (TableId, &str)> {
-        self.live_tables.iter().filter_map(|&id| {
+        self.listed_tables.keys().filter_map(|&id| {
             let table = &self.capture.catalog.tables[id];
             let is_table = table.view.is_none() && !table.is_placeholder();
             Some((id, table.problem.as_deref().filter(|_| is_table)?))
@@ -105,10 +110,13 @@ impl Schema {
         database.unused_tables(&wanted).await
     }
 
-    /// Its capture, and those of `tables` that posted statements can read.
+    /// Its capture, and those of `tables` that the configuration lists.
     pub(crate) fn capture_with(&self, tables: &BTreeSet<TableId>) -> Capture {
         let mut capture = self.capture.clone();
-        for &id in self.live_tables.intersection(tables) {
+        for &id in tables
+            .iter()
+            .filter(|id| self.listed_tables.contains_key(id))
+        {
             let table = &self.capture.catalog.tables[id];
             if table.view.is_none() && table.problem.is_none() && !table.is_placeholder() {
                 capture.tables.insert(id);
@@ -225,6 +233,19 @@ impl Schema {
             .iter()
             .find_map(|(id, name)| (name == entity).then_some(*id))
     }
+}
+
+/// The tables that are captured on their first use, each with the key that lists it.
+fn listed_tables(config: &Config, catalog: &Catalog) -> BTreeMap<TableId, &'static str> {
+    let mut listed = BTreeMap::new();
+    if let Some(recordings) = &config.recordings {
+        let ignored = tables::ignored(&recordings.ignore, catalog).tables;
+        let followed = &tables::allowed(&recordings.tables, catalog) - &ignored;
+        listed.extend(followed.into_iter().map(|id| (id, "recordings.tables")));
+    }
+    let posted = tables::allowed(&config.live_tables, catalog);
+    listed.extend(posted.into_iter().map(|id| (id, "live.tables")));
+    listed
 }
 
 /// The name in `{name}`.

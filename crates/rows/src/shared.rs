@@ -172,7 +172,7 @@ impl Shared {
     pub(crate) fn plans<T>(&self, run: impl FnOnce(&mut Plans, &mut Matcher) -> T) -> T {
         let (plans, matcher) = &mut *lock(&self.matcher);
         let result = run(plans, matcher);
-        self.metrics.statements.set(plans.posted.len() as i64);
+        self.metrics.statements.set(plans.posted.len(false) as i64);
         if matcher.take_has_work() {
             self.has_work.notify_one();
         }

@@ -72,6 +72,8 @@ impl Planner<'_> {
             }
         };
         audit.is_filtered = reads.is_filtered && self.options.role.is_none();
+        self.review_reads(&reads);
+        self.review_reads(&policies.policies);
         for call in &reads.calls {
             self.check_call(call)?;
             if call.volatility == Volatility::KnownTables {
@@ -85,17 +87,12 @@ impl Planner<'_> {
             || clock::may_convert_now(&prepared.text, tree);
         self.compare(prepared, &reads, &mut audit)?;
         self.note_functions(&prepared.text, &reads);
-        self.add_settings(&reads, &policies.policies)?;
-        self.add_policies(policies, &mut audit)?;
-        for name in self.options.reads.unwrap_or_default() {
-            audit.tables.insert(
-                self.declared_table(name)
-                    .map_err(|error| error.at("reads"))?,
-            );
-            audit
-                .fallback
-                .get_or_insert_with(|| "it declares `reads`".to_owned());
+        if self.options.recorded.is_none() {
+            self.add_settings(&reads, &policies.policies)?;
         }
+        self.add_policies(policies, &mut audit)?;
+        self.add_declared_tables(&mut audit)?;
+        self.review_tables(&mut audit);
         let captured = audit.tables.union(&audit.policy_tables);
         audit.names.extend(self.capturable_names(captured)?);
         self.check_texts(prepared, &audit.tables).await?;
@@ -170,6 +167,12 @@ impl Planner<'_> {
             reads.map(|reads| (reads, RoleReads::default()))
         };
         let (reads, policies) = account.map_err(PlanError::from_database)?;
+        if self.options.recorded.is_some() {
+            return Ok((reads, policies));
+        }
+        if let Some(refusal) = policies.refusal {
+            return Err(refusal.into());
+        }
         let stated_role = self.options.posted.and_then(|posted| posted.stated_role);
         if let Some(exemption) = &policies.exemption
             && self.options.role != stated_role
@@ -287,6 +290,7 @@ impl Planner<'_> {
     fn check_call(&self, call: &Call) -> Result<(), String> {
         let function = format!("{}()", call.function);
         let message = match call.volatility {
+            _ if self.options.recorded.is_some() => return Ok(()),
             Volatility::Clock if !self.options.follows_clock => reads_clock(&function),
             Volatility::UnknownTables if self.options.posted.is_some() => {
                 format!("`{function}` may read tables that Tidings cannot see; {INLINE_FUNCTION}")
@@ -324,6 +328,18 @@ impl Planner<'_> {
         if self.options.follows_clock {
             return Ok(());
         }
+        match self.check_clock(prepared, &texts).await {
+            Err(PlanError::Invalid(..)) if self.options.recorded.is_some() => {
+                self.options.follows_clock = true;
+                Ok(())
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Refuses text that becomes the current time. `texts` are the statement and its views.
+    async fn check_clock(&mut self, prepared: &Prepared, texts: &[Text]) -> Result<(), PlanError> {
+        let dialect = self.catalog.dialect;
         let literal = clock::parsed_literal(self.database, &prepared.text, &mut self.inputs).await;
         if let Some(literal) = literal.map_err(PlanError::Database)? {
             return Err(reads_clock(&literal).into());
@@ -332,7 +348,7 @@ impl Planner<'_> {
         let domains = clock::domain_conversions(self.database, &prepared.tree, dialect).await;
         conversions.extend(domains.map_err(PlanError::Database)?);
         if prepared.tree.unresolved.is_some() {
-            conversions.extend(clock::possible_conversions(&texts));
+            conversions.extend(clock::possible_conversions(texts));
         }
         for (sql, sources) in conversions {
             for source in sources {
@@ -372,6 +388,17 @@ impl Planner<'_> {
             calls: calls.collect(),
             ..Reads::default()
         }
+    }
+
+    fn add_declared_tables(&self, audit: &mut Audit) -> Result<(), PlanError> {
+        for name in self.options.reads.unwrap_or_default() {
+            let id = self.declared_table(name);
+            audit.tables.insert(id.map_err(|error| error.at("reads"))?);
+            audit
+                .fallback
+                .get_or_insert_with(|| "it declares `reads`".to_owned());
+        }
+        Ok(())
     }
 
     fn declared_table(&self, name: &str) -> Result<TableId, PlanError> {

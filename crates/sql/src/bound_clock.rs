@@ -244,7 +244,7 @@ impl ClockCheck<'_> {
 }
 
 /// True if the placeholder identifies a row, as in `created = $1` or `created in ($1, $2)`.
-fn is_in_equality(text: &Text, position: usize) -> bool {
+pub(crate) fn is_in_equality(text: &Text, position: usize) -> bool {
     const OPERATORS: &str = "=|==|<>|!=";
     let is_list = |open: usize| text.follows(open, "in (") && text.level_end(open) > position;
     let opening = (0..=position).rev().find(|open| text.follows(*open, "("));

@@ -38,6 +38,17 @@ pub(crate) fn is_relative(text: &str, dialect: Dialect) -> bool {
     }
 }
 
+/// True if `text` starts like `2026-01-31 12:00`.
+pub(crate) fn is_timestamp(text: &str) -> bool {
+    let is_like = |(letter, pattern): (u8, u8)| match pattern {
+        b'0' => letter.is_ascii_digit(),
+        b' ' => letter == b' ' || letter == b'T',
+        _ => letter == pattern,
+    };
+    let pattern = "0000-00-00 00:00";
+    text.len() >= pattern.len() && text.bytes().zip(pattern.bytes()).all(is_like)
+}
+
 pub(crate) fn is_time_type(name: &str) -> bool {
     POSTGRES_TYPES
         .split('|')

@@ -15,6 +15,9 @@
 //!    disagree, they are skipped, and every change to a table counts.
 //! 6. `gate` separates the policy again, if callers can then share a result.
 //! 7. `query::policy_first` writes a statement that no row which the policy denies can fail.
+//!
+//! For a statement that an application has already run, `recorded` turns the refusals of `audit`
+//! into coarser ways of following it.
 
 mod audit;
 mod bind;
@@ -63,7 +66,10 @@ pub use policy::CallerPolicy;
 pub use posted::{ParamClass, Posted, by_name};
 pub use predicate::{Bindings, Predicate, Undecidable};
 pub use query::QueryPlan;
-pub use recorded::{Recorded, RecordedPlan};
+pub use recorded::{
+    Advice, ForeignSession, Ignored, MovingBounds, Outline, Recorded, RecordedPlan, RelationName,
+    StatementKind, has_clock_word,
+};
 pub use routing::{
     Alternative, Conversion, Link, Partitioning, Path, Reach, ReadPlan, Selectivity, Trace,
     can_look_up,

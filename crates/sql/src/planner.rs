@@ -14,7 +14,7 @@ use crate::input::{Input, Inputs, Source, Template};
 use crate::output::Values;
 use crate::policy::{self, CallerPolicy};
 use crate::posted::Posted;
-use crate::recorded::Recorded;
+use crate::recorded::{Recorded, Review};
 use crate::text::Text;
 use crate::value_type::{Structure, ValueType};
 use crate::{clause, placeholder};
@@ -31,6 +31,7 @@ pub struct Planner<'a> {
     pub(crate) warnings: BTreeSet<String>,
     pub(crate) resolved_objects: BTreeSet<String>,
     pub(crate) is_query: bool,
+    pub(crate) review: Review,
     limit_max: i64,
 }
 
@@ -56,7 +57,7 @@ pub struct Options<'a> {
     /// Set if a backend has posted the statement.
     pub posted: Option<Posted<'a>>,
     /// Set if the application has run the statement, and only a change of its result matters.
-    pub recorded: Option<Recorded>,
+    pub recorded: Option<Recorded<'a>>,
 }
 
 /// A statement that is bound, and that the database has accepted.
@@ -123,6 +124,7 @@ impl<'a> Planner<'a> {
             warnings: BTreeSet::new(),
             resolved_objects: BTreeSet::new(),
             is_query: false,
+            review: Review::default(),
             limit_max: limit_max.try_into().unwrap_or(i64::MAX),
         }
     }

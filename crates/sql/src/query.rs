@@ -91,7 +91,7 @@ impl Planner<'_> {
         let declared = self.select(sql).await?;
         let restricted = self.apply_policy(policy, &declared.text).await;
         let (callers, restricted) = restricted.map_err(|error| error.at("policy"))?;
-        let audit = self
+        let mut audit = self
             .audit_with_policy(&declared, restricted.as_ref())
             .await?;
         let source_tables = source_tables(&declared.tree, &audit);
@@ -104,6 +104,7 @@ impl Planner<'_> {
         let input_count = self.inputs.all.len();
         let prepared = self.accept_text_too(restricted.unwrap_or(declared)).await?;
         let unrestricted = unrestricted.filter(|_| self.inputs.all.len() == input_count);
+        self.review_statement(&prepared, &mut audit);
         let mut plan = QueryPlan {
             inputs: self.inputs.clone(),
             callers,
@@ -147,17 +148,20 @@ impl Planner<'_> {
         let read = Arc::make_mut(&mut plan.read);
         read.select = plan.select.clone();
         read.width = plan.columns.len() + plan.hidden.len();
-        plan.recorded = self.options.recorded.map(|_| RecordedPlan::new(&plan));
+        plan.recorded = self.recorded_plan(&plan, &prepared);
         Ok(plan)
     }
 
     /// Prepares the statement as its author wrote it.
     async fn select(&mut self, sql: &str) -> Result<Prepared, PlanError> {
-        if let Some(role) = self.options.role {
+        let is_recorded = self.options.recorded.is_some();
+        // A recorded statement is never run as the application's role.
+        if let Some(role) = self.options.role.filter(|_| !is_recorded) {
             let index = self.inputs.add(Source::Identity(role.to_owned()));
             self.inputs.all[index].is_bound = true;
         }
         let mut text = self.text(sql)?;
+        self.make_analysable(&mut text)?;
         clause::check_select(&text)?;
         if let Some(posted) = &self.options.posted {
             self.resolved_objects = posted.qualify(&mut text, self.catalog)?;
@@ -169,7 +173,7 @@ impl Planner<'_> {
                 // It names a column without an alias by its text, which the form can have changed.
                 Dialect::Sqlite => is_form && names.any(|name| name.contains('?')),
             };
-            if may_rename_column {
+            if may_rename_column && !is_recorded {
                 return Err("give each column that has a value in its SQL a name with AS".into());
             }
             return Ok(prepared);
@@ -199,10 +203,13 @@ impl Planner<'_> {
         if scan.iter().zip(&key).any(|(scan, key)| scan.key != *key) {
             scan = Err("`key` is not the primary key".to_owned());
         }
+        if self.options.recorded.is_some() {
+            // The key at the end of a scan's order would exclude tied rows from the boundary.
+            scan = Err("it is recorded".to_owned());
+        }
         if plan.audit.fallback.is_none() {
             plan.window = match &mut scan {
                 Err(reason) => Err(reason.clone()),
-                Ok(_) if self.options.recorded.is_some() => Err("it is recorded".to_owned()),
                 Ok(_) if self.options.follows_clock => Err("it has `refresh`".to_owned()),
                 Ok(_) if self.options.role.is_some() => {
                     Err("it is under row-level security".to_owned())

@@ -16,14 +16,14 @@ const SCHEMA: &str = "
     create table members (team integer, login text, primary key (team, login));
     create view titled as select id, title as team from docs where title is not null";
 
-struct Fixture {
-    database: Sqlite,
-    catalog: Catalog,
+pub(crate) struct Fixture {
+    pub(crate) database: Sqlite,
+    pub(crate) catalog: Catalog,
     _folder: tempfile::TempDir,
 }
 
 impl Fixture {
-    async fn new(more_schema: &str) -> Self {
+    pub(crate) async fn new(more_schema: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let database = Sqlite::create(&folder.path().join("db"), Default::default()).unwrap();
         database

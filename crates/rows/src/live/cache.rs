@@ -1,11 +1,16 @@
-//! The plans of posted statements, by name.
+//! The plans of posted and recorded statements, by name.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use matcher::Query;
 
 use super::handle::Statement;
+
+/// A recording acquires its results only when all its statements are planned. Until then, those
+/// that it has must not be evicted for the others.
+const RECORDED_GRACE: Duration = Duration::from_secs(30);
 
 /// A posted statement and its plan.
 #[derive(Clone, Debug)]
@@ -32,28 +37,31 @@ enum State {
 struct Entry {
     planned: Planned,
     state: State,
-    last_use: u64,
+    last_use: Instant,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct PlanCache {
     entries: HashMap<String, Entry>,
-    /// Counts uses, in order to find the least recent ones.
-    uses: u64,
+    recorded_len: usize,
     /// The statements to plan again.
     pub(crate) requests: Vec<Planned>,
 }
 
 impl PlanCache {
-    pub(crate) fn len(&self) -> usize {
-        self.entries.len()
+    /// The number of plans that are recorded, or of the others. Each kind has a quota of its own.
+    pub(crate) fn len(&self, is_recorded: bool) -> usize {
+        if is_recorded {
+            self.recorded_len
+        } else {
+            self.entries.len() - self.recorded_len
+        }
     }
 
     /// A plan that the running stream can use.
     pub(crate) fn current(&mut self, name: &str) -> Option<&Planned> {
         let entry = self.entries.get_mut(name)?;
-        self.uses += 1;
-        entry.last_use = self.uses;
+        entry.last_use = Instant::now();
         (entry.state == State::Current).then_some(&entry.planned)
     }
 
@@ -69,7 +77,8 @@ impl PlanCache {
     /// Adds a plan, which is outdated unless the stream `is_running`.
     pub(crate) fn insert(&mut self, planned: Planned, is_running: bool) {
         let name = planned.query.name.clone();
-        self.uses += 1;
+        let is_new = !self.entries.contains_key(&name);
+        self.recorded_len += usize::from(is_new && planned.query.is_recorded());
         self.entries.insert(
             name,
             Entry {
@@ -79,7 +88,7 @@ impl PlanCache {
                 } else {
                     State::Outdated
                 },
-                last_use: self.uses,
+                last_use: Instant::now(),
             },
         );
     }
@@ -87,6 +96,7 @@ impl PlanCache {
     pub(crate) fn remove_if(&mut self, is_removed: impl Fn(&Query) -> bool) {
         self.entries
             .retain(|_, entry| !is_removed(&entry.planned.query));
+        self.recorded_len = self.queries().filter(|query| query.is_recorded()).count();
     }
 
     /// Notes that the stream has ended.
@@ -135,13 +145,13 @@ impl PlanCache {
         }
     }
 
-    /// The less recently used half of the statements that are not `in_use`.
-    pub(crate) fn evictable(&self, in_use: &HashSet<&str>) -> HashSet<String> {
-        let mut unused = Vec::from_iter(
-            self.entries
-                .iter()
-                .filter(|(name, _)| !in_use.contains(name.as_str())),
-        );
+    /// The less recently used half of the statements of one kind that are not `in_use`.
+    pub(crate) fn evictable(&self, is_recorded: bool, in_use: &HashSet<&str>) -> HashSet<String> {
+        let mut unused = Vec::from_iter(self.entries.iter().filter(|(name, entry)| {
+            entry.planned.query.is_recorded() == is_recorded
+                && !in_use.contains(name.as_str())
+                && (!is_recorded || entry.last_use.elapsed() > RECORDED_GRACE)
+        }));
         unused.sort_unstable_by_key(|(_, entry)| entry.last_use);
         unused.truncate(unused.len().div_ceil(2));
         unused.into_iter().map(|(name, _)| name.clone()).collect()

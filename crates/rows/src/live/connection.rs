@@ -82,32 +82,13 @@ impl Connection {
 
     /// Returns `None` for SQLite, which has no such state.
     pub(super) fn shared_state(&self, catalog: &Catalog) -> Result<Option<SharedState>, Fault> {
-        match catalog.dialect {
-            Dialect::Postgres => {}
-            Dialect::Sqlite => return Ok(None),
+        let search_path = self.search_path.clone();
+        let state = SharedState::new(self.role.clone(), search_path, &self.settings, catalog);
+        if state.is_some() {
+            let names = SHARED_SETTINGS.iter().map(|(name, _)| *name);
+            self.require(names.chain([CLAIMS_SETTING]))?;
         }
-        let names = SHARED_SETTINGS.iter().map(|(name, _)| *name);
-        self.require(names.chain([CLAIMS_SETTING]))?;
-        let differing = SHARED_SETTINGS.iter().filter_map(|&(name, fallback)| {
-            let value = self
-                .settings
-                .get(name)?
-                .as_deref()
-                .filter(|value| !value.is_empty());
-            let value = value.unwrap_or(fallback).to_owned();
-            let is_own = value.is_empty() || catalog.session.settings.get(name) == Some(&value);
-            (!is_own).then(|| (name.to_owned(), value))
-        });
-        let search_path = match self.search_path.clone() {
-            // An empty list would stand for our own path.
-            Some(path) if path.is_empty() => vec!["pg_catalog".to_owned()],
-            path => path.unwrap_or_default(),
-        };
-        Ok(Some(SharedState {
-            role: self.role.clone(),
-            search_path,
-            settings: differing.collect(),
-        }))
+        Ok(state)
     }
 
     /// The claims that the application has set for its row policies.
@@ -202,6 +183,38 @@ impl Connection {
 }
 
 impl SharedState {
+    /// Returns `None` for SQLite, which has no such state. Missing `settings` count as ours.
+    pub(crate) fn new(
+        role: Option<String>,
+        search_path: Option<Vec<String>>,
+        settings: &Settings,
+        catalog: &Catalog,
+    ) -> Option<Self> {
+        match catalog.dialect {
+            Dialect::Postgres => {}
+            Dialect::Sqlite => return None,
+        }
+        let differing = SHARED_SETTINGS.iter().filter_map(|&(name, fallback)| {
+            let value = settings
+                .get(name)?
+                .as_deref()
+                .filter(|value| !value.is_empty());
+            let value = value.unwrap_or(fallback).to_owned();
+            let is_own = value.is_empty() || catalog.session.settings.get(name) == Some(&value);
+            (!is_own).then(|| (name.to_owned(), value))
+        });
+        let search_path = match search_path {
+            // An empty list would stand for our own path.
+            Some(path) if path.is_empty() => vec!["pg_catalog".to_owned()],
+            path => path.unwrap_or_default(),
+        };
+        Some(Self {
+            role,
+            search_path,
+            settings: differing.collect(),
+        })
+    }
+
     /// How the connection differs from ours, with `first_schemas` before its search path.
     pub(super) fn session(&self, first_schemas: &[String], catalog: &Catalog) -> Session {
         match catalog.dialect {

@@ -15,6 +15,7 @@ use wire::ContentHash;
 
 use super::connection::SharedState;
 use super::packing::{PackedList, deflate, inflate, to_json};
+use super::recorded::Recorded;
 
 /// A handle has the oldest format that expresses it, so that older nodes of a cluster accept it
 /// unless they would overlook one of its restrictions.
@@ -27,7 +28,7 @@ pub(crate) const HANDLE_LEN_MAX: usize = 16_000;
 pub const LIVE_REQUEST_BYTES_MAX: usize = 256 << 10;
 
 /// Everything that determines a plan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Statement {
     pub(crate) sql: String,
     pub(crate) params: Vec<ParamClass>,
@@ -41,6 +42,9 @@ pub(crate) struct Statement {
     /// Not empty if it is a [form](sql::Form) with lists or former literals. Since format 3.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) substitutions: Vec<Substitution>,
+    /// Set if it belongs to a recording, and so to no handle.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub(crate) recorded: Option<Recorded>,
 }
 
 /// Which result of a statement a handle grants, to whom, and for how long.
@@ -92,7 +96,12 @@ impl Grant {
 impl Statement {
     /// The name of its query, which no declared one can have.
     pub(crate) fn name(&self) -> String {
-        format!("live:{}", &ContentHash::of(&to_json(self)).hex()[..32])
+        let kind = if self.recorded.is_some() {
+            "recorded"
+        } else {
+            "live"
+        };
+        format!("{kind}:{}", &ContentHash::of(&to_json(self)).hex()[..32])
     }
 
     /// The indexes of the parameters that are lists.
@@ -219,6 +228,7 @@ mod tests {
             role: Some("authenticated".into()),
             connection: None,
             substitutions: Vec::new(),
+            recorded: None,
         };
         let grant = Grant {
             params,

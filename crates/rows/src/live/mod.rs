@@ -12,12 +12,13 @@
 
 pub(crate) mod cache;
 mod clock;
-mod connection;
+pub(crate) mod connection;
 mod form;
 pub(crate) mod handle;
 mod packing;
 pub(crate) mod plan;
 pub(crate) mod post;
+pub(crate) mod recorded;
 pub(crate) mod subscribe;
 pub(crate) mod tables;
 pub(crate) mod turns;

@@ -3,21 +3,22 @@
 //! Several statements are analysed at once, without the [capture lock](crate::capture). A plan is
 //! then accepted only if it fits the catalog and the configuration that are current by then.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use database::identity::Digest;
-use database::{Capture, Catalog, Error};
+use database::{Capture, Catalog, Error, TableId};
 use matcher::{ERROR_GRACE, Query, QueryKind, RecordOrigin};
 use source::{Code, Fault, RETRY_SOON};
-use sql::{Options, PlanError, Planner, Posted, QueryPlan, Values};
+use sql::{Options, PlanError, Planner, Posted, QueryPlan, Recorded, Values};
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::cache::Planned;
 use super::handle::Statement;
-use super::tables;
+use super::{recorded, tables};
 use crate::capture::covers;
 use crate::config::QuerySpec;
 use crate::fault;
@@ -55,7 +56,7 @@ impl From<Failure> for Fault {
 }
 
 /// Returns the statement's plan, whose tables the stream covers. Cancel-safe.
-pub(super) async fn planned(
+pub(crate) async fn planned(
     shared: &Arc<Shared>,
     statement: Arc<Statement>,
 ) -> Result<Planned, Fault> {
@@ -83,6 +84,7 @@ pub(super) fn resolution(query: &Query) -> Option<u64> {
 /// Plans a statement that has results again, or ends their subscriptions.
 pub(crate) async fn replan(shared: Arc<Shared>, statement: Arc<Statement>) {
     let name = statement.name();
+    let is_recorded = statement.recorded.is_some();
     let mut outcome = planned(&shared, statement.clone()).await;
     if outcome
         .as_ref()
@@ -96,12 +98,15 @@ pub(crate) async fn replan(shared: Arc<Shared>, statement: Arc<Statement>) {
         Err(fault) if fault.retry_after.is_none() => {
             let last = shared.plans(|plans, _| plans.posted.last(&name).cloned());
             let title = last.map(|last| shared.stats.title(&last.query));
-            warn!(
-                name,
-                title = title.as_deref(),
-                detail = fault.detail.as_deref(),
-                "a posted statement no longer fits the database schema"
-            );
+            // A recording expires, and the next one reports the cause without its literals.
+            if !is_recorded {
+                warn!(
+                    name,
+                    title = title.as_deref(),
+                    detail = fault.detail.as_deref(),
+                    "a posted statement no longer fits the database schema"
+                );
+            }
             shared.plans(|plans, matcher| {
                 plans.retire(
                     matcher,
@@ -128,7 +133,7 @@ async fn plan_in_turn(
         if let Some(planned) = shared.plans(|plans, _| plans.posted.current(name).cloned()) {
             return Ok(planned);
         }
-        shared.plans(|plans, matcher| plans.make_room_for(matcher, name))?;
+        shared.plans(|plans, matcher| plans.make_room_for(matcher, statement, name))?;
         let last = shared.plans(|plans, _| plans.posted.last(name).cloned());
         let query = match last {
             Some(last) if last.query.fits(&tried) => Ok(Query::clone(&last.query)),
@@ -193,7 +198,9 @@ async fn accept(
     is_reloaded: impl Fn() -> bool + Send + Sync,
     deadline: Instant,
 ) -> Result<Option<Planned>, Failure> {
-    check(shared, statement, &query).map_err(Failure::Invalid)?;
+    if !query.is_recorded() {
+        check(shared, statement, &query).map_err(Failure::Invalid)?;
+    }
     let needed = query.capture();
     let is_valid = |catalog: &Arc<Catalog>| query.fits(catalog) && !is_reloaded();
     let add_if_covered = |capture: &Capture| {
@@ -233,16 +240,18 @@ fn add(
     let name = planned.query.name.as_str();
     shared.plans(|plans, matcher| -> Result<(), Failure> {
         // Other statements may have taken the room during the analysis.
-        let room = plans.make_room_for(matcher, name);
+        let room = plans.make_room_for(matcher, statement, name);
         room.map_err(Failure::Invalid)?;
         let last = plans.posted.last(name);
         if last.is_some_and(|last| resolution(&last.query) != resolution(&planned.query)) {
-            warn!(
-                name,
-                title = &*shared.stats.title(&planned.query),
-                "the search path of a posted statement now finds another table or function, so \
-                 its earlier handles have ended; pages must renew them"
-            );
+            if !planned.query.is_recorded() {
+                warn!(
+                    name,
+                    title = &*shared.stats.title(&planned.query),
+                    "the search path of a posted statement now finds another table or function, \
+                     so its earlier handles have ended; pages must renew them"
+                );
+            }
             let fault = Code::QueryFailed.into();
             plans.retire(matcher, |query| query.name == name, &fault);
         }
@@ -257,7 +266,12 @@ async fn plan(
     statement: &Statement,
     catalog: Arc<Catalog>,
 ) -> Result<Query, Failure> {
-    let mut plan = plan_for_connection(shared, statement, &catalog)
+    if let Some(recorded) = &statement.recorded {
+        let query = Box::pin(recorded::plan(shared, statement, recorded, catalog.clone())).await;
+        return query.map_err(|error| Failure::new(error, &catalog));
+    }
+    let allowed_tables = tables::allowed(&shared.config.borrow().live_tables, &catalog);
+    let mut plan = plan_for_connection(shared, statement, &catalog, &allowed_tables, None)
         .await
         .map_err(|error| Failure::new(error, &catalog))?;
     plan.record_table = None;
@@ -287,12 +301,13 @@ async fn plan(
 
 /// Assumes the role of the application's connection only where that changes the rows, because
 /// a plan without a role can be incremental, and is shared among users.
-async fn plan_for_connection(
+pub(super) async fn plan_for_connection(
     shared: &Shared,
     statement: &Statement,
     catalog: &Catalog,
+    allowed_tables: &BTreeSet<TableId>,
+    recorded: Option<Recorded<'_>>,
 ) -> Result<QueryPlan, PlanError> {
-    let allowed_tables = tables::allowed(&shared.config.borrow().live_tables, catalog);
     let settings = shared.config.borrow().settings.clone();
     let connection = statement.connection.clone().unwrap_or_default();
     let session = connection.session(&statement.search_path, catalog);
@@ -306,7 +321,7 @@ async fn plan_for_connection(
         },
         session: &session,
         stated_role: connection.role.as_deref(),
-        allowed_tables: &allowed_tables,
+        allowed_tables,
     };
     let plan_as = |role| {
         let options = Options {
@@ -315,6 +330,7 @@ async fn plan_for_connection(
             role,
             settings: Some(&settings),
             posted: Some(posted),
+            recorded,
             ..Options::default()
         };
         let planner = Planner::new(&*shared.database, catalog, shared.limits.result_rows);

@@ -288,6 +288,7 @@ impl LiveRequest {
             role: self.role,
             connection: None,
             substitutions: Vec::new(),
+            recorded: None,
         };
         let grant = Grant {
             params: self.params,

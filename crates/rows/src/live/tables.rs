@@ -1,9 +1,12 @@
-//! The tables that posted statements may read: `live.tables`.
+//! Resolves the lists of tables in the configuration, such as `live.tables`.
 
 use std::collections::BTreeSet;
 
 use database::{Catalog, TableId};
 use source::{Code, Fault};
+use sql::Ignored;
+
+use crate::config::Config;
 
 /// The tables that any of `patterns` names.
 pub(crate) fn allowed(patterns: &[String], catalog: &Catalog) -> BTreeSet<TableId> {
@@ -13,14 +16,71 @@ pub(crate) fn allowed(patterns: &[String], catalog: &Catalog) -> BTreeSet<TableI
         .collect()
 }
 
-/// A warning for each of `patterns` that names a table which cannot be read.
-pub(crate) fn warnings(patterns: &[String], catalog: &Catalog) -> Vec<String> {
-    let problems = patterns
-        .iter()
-        .filter_map(|pattern| problem(pattern, catalog));
-    problems
-        .map(|error| format!("live.tables: {error}"))
-        .collect()
+/// What never signals, given `recordings.ignore`.
+pub(crate) fn ignored(patterns: &[String], catalog: &Catalog) -> Ignored {
+    let mut ignored = Ignored::sessions(catalog);
+    for pattern in patterns {
+        for (id, column) in find_ignored(pattern, catalog).unwrap_or_default() {
+            match column {
+                Some(column) => ignored.columns.insert((id, column)),
+                None => ignored.tables.insert(id),
+            };
+        }
+    }
+    ignored
+}
+
+/// A warning for each name in the lists of `config` that has no effect.
+pub(crate) fn warnings(config: &Config, catalog: &Catalog) -> Vec<String> {
+    let mut warnings = Vec::new();
+    let mut check =
+        |key: &str, patterns: &[String], problem: fn(&str, &Catalog) -> Option<String>| {
+            let problems = patterns
+                .iter()
+                .filter_map(|pattern| problem(pattern, catalog));
+            warnings.extend(problems.map(|error| format!("{key}: {error}")));
+        };
+    check("live.tables", &config.live_tables, problem);
+    if let Some(recordings) = &config.recordings {
+        check("recordings.tables", &recordings.tables, problem);
+        check(
+            "recordings.ignore",
+            &recordings.ignore,
+            |pattern, catalog| find_ignored(pattern, catalog).err(),
+        );
+    }
+    warnings
+}
+
+/// Resolves a pattern for tables, which `.COLUMN` can follow.
+fn find_ignored(pattern: &str, catalog: &Catalog) -> Result<Vec<(TableId, Option<usize>)>, String> {
+    let pattern = pattern.trim();
+    let is_table = |id: &TableId| catalog.tables[*id].view.is_none();
+    let found = match (find(pattern, catalog), pattern.rsplit_once('.')) {
+        (Ok(ids), _) if !ids.is_empty() => Vec::from_iter(ids.into_iter().map(|id| (id, None))),
+        (_, Some((tables, name))) if let Ok(ids) = find(tables, catalog) => {
+            let position = |id: TableId| {
+                let names = || catalog.tables[id].columns.iter().map(|column| &column.name);
+                let exact = names().position(|own| own == name.trim_matches('"'));
+                exact.or_else(|| names().position(|own| own.eq_ignore_ascii_case(name)))
+            };
+            let columns = ids
+                .into_iter()
+                .filter_map(|id| Some((id, Some(position(id)?))));
+            let columns = Vec::from_iter(columns);
+            if columns.is_empty() {
+                return Err(format!(
+                    "`{tables}` has no column `{name}`; correct the name, or remove it"
+                ));
+            }
+            columns
+        }
+        (unknown, _) => return unknown.map(|_| Vec::new()),
+    };
+    if !found.iter().any(|(id, _)| is_table(id)) {
+        return Err(format!("`{pattern}` names a view; list its tables instead"));
+    }
+    Ok(found.into_iter().filter(|(id, _)| is_table(id)).collect())
 }
 
 /// Why the table that `pattern` names cannot be read. A wildcard may cover such tables.

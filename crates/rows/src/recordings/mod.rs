@@ -43,6 +43,7 @@ use self::id::RecordingId;
 use self::pacer::Pacer;
 use self::page::Delivery;
 use self::request::RecordingRequest;
+use self::statements::StatementCache;
 use self::stats::RecordingStats;
 pub(crate) use self::tasks::run;
 use crate::config::RecordingsConfig;
@@ -67,6 +68,7 @@ pub(crate) struct Recordings {
     pub(crate) has_unconfirmed: Notify,
     bodies: Mutex<Bodies>,
     costs: Mutex<Costs>,
+    statements: StatementCache,
     /// By scope.
     following: Mutex<HashMap<Arc<str>, Following>>,
     pacer: Mutex<Pacer<Delivery>>,
@@ -83,6 +85,7 @@ impl Recordings {
             has_unconfirmed: Notify::new(),
             bodies: Mutex::default(),
             costs: Mutex::default(),
+            statements: StatementCache::default(),
             following: Mutex::default(),
             pacer: Mutex::new(Pacer::new(Instant::now())),
             has_deliveries: Notify::new(),

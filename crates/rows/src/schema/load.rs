@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use wire::{ChannelScope, is_channel_name};
 
 use super::names::names;
-use super::{Mutation, Pins, Problem, Schema, placeholder};
+use super::{Mutation, Pins, Problem, Schema, listed_tables, placeholder};
 use crate::config::{ChannelSpec, Config, EntitySpec, MutationSpec, PublishSpec, QuerySpec};
 use crate::live::tables;
 use crate::shape::ShapeEntity;
@@ -59,7 +59,7 @@ impl Schema {
         pins: Option<&Pins>,
         earlier: Option<&Self>,
     ) -> Result<Self, Error> {
-        let warnings = tables::warnings(&config.live_tables, &catalog);
+        let warnings = tables::warnings(config, &catalog);
         let capture = Capture {
             names: names(config, &catalog),
             catalog,
@@ -70,7 +70,7 @@ impl Schema {
         let schema = Self {
             problems,
             warnings,
-            live_tables: tables::allowed(&config.live_tables, &capture.catalog),
+            listed_tables: listed_tables(config, &capture.catalog),
             key_secret: config.key_secret.clone(),
             capture,
             queries,

@@ -15,10 +15,11 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
         if let Some(checked) = Checked::open(settings).await? {
             checked.diagnose().await?;
             let unusable = Vec::from_iter(checked.schema.unusable_tables());
-            let exception = match unusable.len() {
-                0 => String::new(),
-                count => format!(", except for {count} of the tables in `live.tables`"),
-            };
+            let key = |id| checked.schema.listing_key(id);
+            let exception = unusable.first().map_or_else(String::new, |(id, _)| {
+                let count = unusable.len();
+                format!(", except for {count} of the tables in `{}`", key(*id))
+            });
             let text = format!(
                 "{} is ready for live queries{exception}",
                 settings.database()?
@@ -29,8 +30,8 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
                 found.push(Finding::advice(SUBJECT, warning));
             }
             // The warnings include only the tables that are listed without a wildcard.
-            for (_, problem) in unusable {
-                let warning = format!("live.tables: {problem}");
+            for (id, problem) in unusable {
+                let warning = format!("{}: {problem}", key(id));
                 if !warnings.contains(&warning) {
                     found.push(Finding::advice(SUBJECT, &warning));
                 }
@@ -43,9 +44,9 @@ pub(super) fn examine(settings: &Settings, found: &mut Vec<Finding>) {
             found.extend(missing_indexes(&checked).await?);
             // The server starts without these tables, and captures each on its first use.
             let possible = checked.schema.possible_capture();
-            if possible.tables != checked.schema.capture.tables {
+            if let Some(&id) = (&possible.tables - &checked.schema.capture.tables).first() {
                 for problem in checked.database.diagnose(&possible).await? {
-                    found.push(Finding::advice(SUBJECT, &format!("live.tables: {problem}")));
+                    found.push(Finding::advice(SUBJECT, &format!("{}: {problem}", key(id))));
                 }
             }
             let unused = checked.schema.unused_tables(&*checked.database).await?;

@@ -307,6 +307,11 @@ pub(crate) enum Op {
 }
 
 impl Expr {
+    /// Identifies it within its tree.
+    pub(crate) fn address(&self) -> usize {
+        std::ptr::from_ref(self).addr()
+    }
+
     pub(crate) const fn column(&self) -> Option<ColumnRef> {
         match self.op {
             Op::Column(column) => Some(column),

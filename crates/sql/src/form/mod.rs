@@ -51,6 +51,8 @@ pub struct Form {
     pub substitutions: Vec<Substitution>,
     /// The number in the form of each of the author's parameters, unless it is in a list.
     pub numbers: Vec<Option<usize>>,
+    /// For each placeholder, the indexes of the author's parameters that give its value.
+    sources: Vec<Vec<usize>>,
 }
 
 /// What the author wrote in place of a form's placeholder. By default, a parameter.
@@ -84,33 +86,76 @@ type ListKey = (ListSyntax, Vec<usize>);
 impl Form {
     /// The form of a posted statement. Planning reports what is wrong with one that has none.
     pub fn of(sql: &str, params: &[Json], dialect: Dialect) -> Result<Option<Self>, String> {
+        let reader = Reader::new(sql, params, dialect);
+        let form = reader.map(|reader| Self::read(sql, &reader, reader.variable_literals()));
+        form.transpose()
+    }
+
+    /// Like [`of`](Self::of), but every literal that can be a reading of the clock is a value.
+    pub fn of_recorded(
+        sql: &str,
+        params: &[Json],
+        dialect: Dialect,
+    ) -> Result<Option<Self>, String> {
         let Some(reader) = Reader::new(sql, params, dialect) else {
             return Ok(None);
         };
-        let mut lists = lists::find(&reader);
+        let mut literals = reader.timestamps();
+        literals.extend(reader.variable_literals());
+        literals.sort_by_key(|(range, _)| range.end);
+        literals.dedup_by_key(|(range, _)| range.end);
+        Self::read(sql, &reader, literals).map(Some)
+    }
+
+    /// The form of the same text with other `params` of the same classes, without reading it again.
+    /// Returns `None` if the form can depend on their values.
+    pub fn with_values(&self, params: &[Json]) -> Option<Self> {
+        let mut form = self.clone();
+        for (index, sources) in self.sources.iter().enumerate() {
+            let mut values = sources.iter().map(|source| params.get(*source).cloned());
+            let is_list = self
+                .substitutions
+                .get(index)
+                .is_some_and(|written| written.is_list());
+            form.params[index] = match (is_list, self.classes[index]) {
+                _ if sources.is_empty() => continue,
+                (true, ParamClass::Real) => return None,
+                (true, _) => values.collect::<Option<_>>()?,
+                (false, _) => values.next()??,
+            };
+        }
+        Some(form)
+    }
+
+    /// `literals` are those that become values, unless they must stay.
+    fn read(
+        sql: &str,
+        reader: &Reader<'_>,
+        mut literals: Vec<(Range<usize>, (Literal, Json))>,
+    ) -> Result<Self, String> {
+        let mut lists = lists::find(reader);
         if let Some(list) = lists.iter().find(|list| list.len() > LIST_LEN_MAX) {
             return Err(format!(
                 "a list has {} items, and the limit is {LIST_LEN_MAX}; use a join or a subquery",
                 list.len()
             ));
         }
-        let mut literals = reader.variable_literals();
         literals.retain(|(range, _)| !lists.iter().any(|list| list.range.contains(&range.start)));
         let list_ranges = lists.iter().filter(|list| list.has_literals());
         let list_ranges = list_ranges.map(|list| &list.range);
         let repeated = reader.repeated(literals.iter().map(|(range, _)| range).chain(list_ranges));
         literals.retain(|(range, _)| !repeated.contains(&range.start));
         lists.retain(|list| !repeated.contains(&list.range.start));
-        while drop_entangled(&mut lists, &reader) {}
+        while drop_entangled(&mut lists, reader) {}
 
-        let mut builder = Builder::new(&reader, &lists);
+        let mut builder = Builder::new(reader, &lists);
         for list in &lists {
             builder.add_list(list);
         }
         for (range, (literal, value)) in literals {
             builder.add_literal(range, literal, value);
         }
-        builder.finish(sql).map(Some)
+        builder.finish(sql)
     }
 
     /// True if a statement that has a form cannot be planned without it.
@@ -162,6 +207,7 @@ impl<'a> Builder<'a> {
                 classes: Vec::new(),
                 substitutions: Vec::new(),
                 numbers: vec![None; reader.params.len()],
+                sources: Vec::new(),
             },
             edits: Vec::new(),
             lists: BTreeMap::new(),
@@ -173,6 +219,7 @@ impl<'a> Builder<'a> {
             let value = reader.params[index].clone();
             let number = builder.add(value, reader.class(index), Substitution::default());
             builder.form.numbers[index] = Some(number);
+            builder.form.sources[number - 1] = vec![index];
         }
         for (position, index) in kept {
             let number = builder.form.numbers[index].expect("each kept parameter has a number");
@@ -191,7 +238,13 @@ impl<'a> Builder<'a> {
             list: None,
         };
         let number = self.add(value, literal.class(), substitution);
-        self.edits.push((range, format!("${number}")));
+        let text = &self.reader.text;
+        let placeholder = if text.is(range.start, "timestamp|timestamptz") {
+            format!("${number}::{}", text.lexemes[range.start].spelling)
+        } else {
+            format!("${number}")
+        };
+        self.edits.push((range, placeholder));
     }
 
     fn add_list(&mut self, list: &List) {
@@ -219,13 +272,17 @@ impl<'a> Builder<'a> {
             list: Some(syntax),
         };
         let number = self.add(values.collect(), column.class, substitution);
-        self.lists.extend(key.map(|key| (key, number)));
+        if let Some(key) = key {
+            self.form.sources[number - 1].clone_from(&key.1);
+            self.lists.insert(key, number);
+        }
         number
     }
 
     /// Returns the new placeholder's number.
     fn add(&mut self, value: Json, class: ParamClass, substitution: Substitution) -> usize {
         self.form.params.push(value);
+        self.form.sources.push(Vec::new());
         self.form.classes.push(class);
         self.form.substitutions.push(substitution);
         self.form.params.len()

@@ -126,6 +126,19 @@ impl<'a> Reader<'a> {
         (0..text.len()).filter_map(variable).collect()
     }
 
+    /// The strings that are times of day with their dates, wherever they are. One that follows the
+    /// name of its type has the position of that name.
+    pub(super) fn timestamps(&self) -> Vec<(Range<usize>, (Literal, Json))> {
+        let timestamp = |position: usize| {
+            let (literal, end) = self.literal(position)?;
+            let has_type = self.text.follows(position, "timestamp|timestamptz");
+            let is_timestamp = literal.1.as_str().is_some_and(clock::is_timestamp);
+            (is_timestamp && !self.text.follows(position, "zone"))
+                .then(|| (position - usize::from(has_type)..end, literal))
+        };
+        (0..self.text.len()).filter_map(timestamp).collect()
+    }
+
     /// The starts of those `candidates` that must stay, because Postgres matches an expression of
     /// GROUP BY or DISTINCT with its copies by their text.
     pub(super) fn repeated<'r>(

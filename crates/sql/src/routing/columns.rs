@@ -10,9 +10,14 @@ use database::{Catalog, TableId};
 
 use crate::bind::{Expr, Op, Select, Tree};
 
-/// For each table, its key and the columns of a change that the statement depends on.
-pub(super) fn used(tree: &Tree, catalog: &Catalog) -> BTreeMap<TableId, Vec<usize>> {
-    let read = read_columns(tree);
+/// For each table, its key and the columns of a change that the statement depends on. The
+/// expressions at the addresses `unread` do not count.
+pub(super) fn used(
+    tree: &Tree,
+    catalog: &Catalog,
+    unread: &BTreeSet<usize>,
+) -> BTreeMap<TableId, Vec<usize>> {
+    let read = read_columns(tree, unread);
     let mut used = BTreeMap::<_, BTreeSet<usize>>::new();
     for (occurrence, read) in tree.occurrences.iter().zip(read) {
         let Some(id) = occurrence.table else { continue };
@@ -36,7 +41,7 @@ pub(super) fn used(tree: &Tree, catalog: &Catalog) -> BTreeMap<TableId, Vec<usiz
 }
 
 /// The columns of each occurrence that something reads.
-fn read_columns(tree: &Tree) -> Vec<BTreeSet<usize>> {
+fn read_columns(tree: &Tree, unread: &BTreeSet<usize>) -> Vec<BTreeSet<usize>> {
     let mut read = Vec::new();
     // The items of select lists that matter only if one of these columns of occurrences does.
     let mut consumers = BTreeMap::<*const Expr, Vec<_>>::new();
@@ -74,6 +79,7 @@ fn read_columns(tree: &Tree) -> Vec<BTreeSet<usize>> {
     for expr in tree.exprs.iter().rev() {
         let is_read = |(id, column): &(usize, usize)| read[*id].contains(column);
         if let Some(column) = expr.column()
+            && !unread.contains(&expr.address())
             && consumers
                 .get(&Arc::as_ptr(expr))
                 .is_none_or(|columns| columns.iter().any(is_read))

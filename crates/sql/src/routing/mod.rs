@@ -187,10 +187,16 @@ impl ReadPlan {
 impl Planner<'_> {
     /// The plan in which every change to a table affects every result.
     pub(crate) fn table_wide(&self, prepared: &Prepared, audit: &Audit) -> ReadPlan {
+        let width = prepared.description.columns.len();
+        self.whole_tables(prepared.template.clone(), width, audit)
+    }
+
+    /// Like [`table_wide`](Self::table_wide), for a `select` that has `width` columns.
+    pub(crate) fn whole_tables(&self, select: Template, width: usize, audit: &Audit) -> ReadPlan {
         ReadPlan {
             dialect: self.catalog.dialect,
-            select: prepared.template.clone(),
-            width: prepared.description.columns.len(),
+            select,
+            width,
             reaches: audit
                 .tables
                 .iter()
@@ -255,7 +261,12 @@ impl Planner<'_> {
         plan.is_analyzed = true;
         if let Some((anchor, placement)) = anchor.zip(alternatives[0].placement) {
             let partitioning = self.partition(prepared, &graph, &anchor, placement).await;
-            plan.partitioning = optional(partitioning)?;
+            // A trace cannot assign rows by a column that a recording ignores.
+            let traced = &plan.reaches[placement.anchor].columns;
+            plan.partitioning = optional(partitioning)?.filter(|plan| {
+                plan.columns.iter().all(|column| traced.contains(column))
+                    || self.review.unread.is_empty()
+            });
         }
         if alternatives.len() > 1 {
             plan.alternatives = alternatives.into();
@@ -272,7 +283,7 @@ impl Planner<'_> {
         anchor: Option<&Anchor<'_>>,
         callers: &[(TableId, Node)],
     ) -> Vec<Alternative> {
-        let used = columns::used(&prepared.tree, self.catalog);
+        let used = columns::used(&prepared.tree, self.catalog, &self.review.unread);
         let reach = |member: &Member<'_>| {
             let occurrence = &prepared.tree.occurrences[member.table.occurrence];
             let reads_unlisted_columns = match self.catalog.dialect {
@@ -297,7 +308,7 @@ impl Planner<'_> {
                     || self.options.role.is_some() && member.table.definition.has_row_security,
                 is_traced: member.is_traced,
                 is_rival: member.is_rival,
-                is_ignored: false,
+                is_ignored: self.ignores(member.table.id),
             }
         };
         let tables = Tables::new(
@@ -309,19 +320,23 @@ impl Planner<'_> {
         let mut alternatives = Vec::new();
         for forest in forest::grow(&tables) {
             let policies = audit.policy_tables.iter().map(|id| self.whole_table(*id));
+            let mut placement = anchor.map(|anchor| anchor.placement(graph, &forest.members));
+            if let Some(placement) = &mut placement {
+                placement.is_display_only &= !self.review.has_ties();
+            }
             alternatives.push(Alternative {
                 is_last_resort: forest.is_last_resort,
                 reaches: forest.members.iter().map(reach).chain(policies).collect(),
-                placement: anchor.map(|anchor| anchor.placement(graph, &forest.members)),
+                placement,
             });
         }
         alternatives
     }
 
-    /// False if results are always read whole, and by each caller: they depend on the clock, or
-    /// the plan is made for one request.
+    /// False if results are always read whole, and by each caller: they depend on the clock, the
+    /// plan is made for one request, or the statement is never run.
     pub(crate) const fn derives_statements(&self) -> bool {
-        !self.options.follows_clock && self.options.audit.is_none()
+        !self.options.follows_clock && self.options.audit.is_none() && self.review.is_run()
     }
 
     /// Compiles the tests that can be evaluated outside the database, and returns their constants.
@@ -339,9 +354,13 @@ impl Planner<'_> {
             occurrence: 0,
             column: None,
             // A constant such as `'today'::date` would not stay constant.
-            subqueries: (!self.options.follows_clock).then(Vec::new),
+            subqueries: (!self.options.follows_clock && !self.has_foreign_settings())
+                .then(Vec::new),
         };
         for test in tests {
+            if self.review.excludes(&test.expr) {
+                continue;
+            }
             let count = constants.len();
             compiler.occurrence = test.occurrence;
             compiler.column = test.column.map(|(_, column)| column);

@@ -1,17 +1,51 @@
-//! Decides how each statement of a recording is followed.
+//! Decides how each statement of a recording is followed. None is dropped without a finding.
+//!
+//! 1. `texts` reduces the statements to their forms, and `session` compares their connections
+//!    with ours. Together they give the `groups` that share a plan.
+//! 2. `scope` finds their tables, and says which of those are followed.
+//! 3. `capture` has the stream cover all of them in one step.
+//! 4. `follow` plans each group, or falls back to its tables.
+//!
+//! Once its forms are planned, a recording needs neither the tokenizer nor the database.
+
+mod capture;
+mod follow;
+mod groups;
+mod scope;
+mod session;
+mod texts;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use database::{Row, TableId};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use matcher::Query;
+use mutex::lock;
 use source::Fault;
+use sql::{Advice, MovingBounds};
 
+use self::follow::{Outcome, follow, follow_relation};
+use self::groups::Group;
+use self::scope::Scope;
+use self::texts::Texts;
 use super::request::RecordingRequest;
 use crate::config::RecordingsConfig;
+use crate::fault;
 use crate::shared::Shared;
+
+/// The statements of one recording that are planned at once. More would only wait for a turn.
+const PLANNING_MAX: usize = 4;
+
+/// What is kept from one recording to the next, besides the plans.
+#[derive(Debug, Default)]
+pub(super) struct StatementCache {
+    texts: Texts,
+    moving_bounds: Mutex<MovingBounds>,
+    scope: Mutex<Option<Arc<Scope>>>,
+}
 
 /// What the matcher must follow for a recording.
 #[derive(Debug, Default)]
@@ -59,11 +93,75 @@ impl fmt::Display for Finding {
 /// Plans the statements of `part`, or all, for a request that started at `started_at`. A fault
 /// with `retry_after` means that the database is busy or unreachable. Cancel-safe.
 pub(super) async fn resolve(
-    _shared: &Arc<Shared>,
-    _config: &RecordingsConfig,
-    _request: &RecordingRequest,
-    _part: Option<&str>,
-    _started_at: Timestamp,
+    shared: &Arc<Shared>,
+    config: &RecordingsConfig,
+    request: &RecordingRequest,
+    part: Option<&str>,
+    started_at: Timestamp,
 ) -> Result<Resolved, Fault> {
-    Err(source::Code::Internal.into())
+    let mut scope = current_scope(shared, config).await?;
+    let groups = groups::of(shared, &scope.catalog, request, part, started_at);
+    let locate = |scope: &Scope| Vec::from_iter(groups.iter().map(|group| group.reads(scope)));
+    let mut reads = locate(&scope);
+    if scope.may_be_outdated(&reads) {
+        capture::refresh(shared).await?;
+        scope = current_scope(shared, config).await?;
+        reads = locate(&scope);
+    }
+    if reads
+        .iter()
+        .any(|relations| scope.has_locked_view(relations))
+    {
+        return Err(fault::unavailable());
+    }
+    capture::cover(shared, &scope, &reads).await?;
+
+    let pairs = groups.iter().zip(&reads);
+    let tasks = Vec::from_iter(pairs.map(|(group, reads)| follow(shared, &scope, group, reads)));
+    let outcomes: Vec<Outcome> = stream::iter(tasks)
+        .buffered(PLANNING_MAX)
+        .try_collect()
+        .await?;
+    let mut resolved = Resolved::default();
+    let mut whole = Vec::new();
+    for (group, outcome) in groups.iter().zip(outcomes) {
+        resolved.written.extend(group.writes(&scope).ids);
+        resolved.results.extend(outcome.results);
+        whole.extend(outcome.whole.into_iter().map(|id| (id, group)));
+        for (precision, advice) in outcome.findings {
+            resolved.report(precision, group, advice);
+        }
+    }
+    whole.sort_by_key(|(id, _)| *id);
+    whole.dedup_by_key(|(id, _)| *id);
+    for (id, group) in whole {
+        match follow_relation(shared, &scope, id).await? {
+            Ok(query) => resolved.results.push((query, Vec::new())),
+            Err(advice) => resolved.report(Precision::Unfollowed, group, advice),
+        }
+    }
+    resolved.findings.sort();
+    resolved.findings.dedup();
+    Ok(resolved)
+}
+
+impl Resolved {
+    fn report(&mut self, precision: Precision, group: &Group, advice: Advice) {
+        self.findings.push(Finding {
+            precision,
+            sql: group.outline.redacted.clone(),
+            cause: advice.cause,
+            fix: advice.fix,
+        });
+    }
+}
+
+/// The scope for the running stream's catalog.
+async fn current_scope(shared: &Shared, config: &RecordingsConfig) -> Result<Arc<Scope>, Fault> {
+    let catalog = capture::catalog(shared).await?;
+    let mut known = lock(&shared.recordings.statements.scope);
+    known.take_if(|scope| !scope.is_for(&catalog, config));
+    Ok(known
+        .get_or_insert_with(|| Scope::new(catalog, config).into())
+        .clone())
 }

@@ -1,0 +1,85 @@
+//! Plans a statement of a recording. It is kept and planned again like a posted one, but has a
+//! quota of its own, and no handle can name it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use database::Catalog;
+use database::identity::Digest;
+use matcher::{Query, QueryKind};
+use serde::Serialize;
+use sql::{ForeignSession, PlanError, Planner};
+
+use super::handle::Statement;
+use super::plan::plan_for_connection;
+use super::tables;
+use crate::shared::Shared;
+
+/// How often a statement that calls the database's clock is read.
+pub(crate) const CLOCK_REFRESH: Duration = Duration::from_secs(60);
+
+/// All recorded statements share it, so that one round reads those of a page.
+const LANE: &str = "recordings";
+
+/// What determines a recorded plan, besides what determines a posted one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) enum Recorded {
+    /// A SELECT, with the indexes of the parameters that are [moving](sql::MovingBounds).
+    Select {
+        session: Arc<ForeignSession>,
+        moving: Vec<usize>,
+    },
+    /// A table or a view, for all the statements that are followed by it.
+    Relation { schema: String, name: String },
+}
+
+pub(super) async fn plan(
+    shared: &Shared,
+    statement: &Statement,
+    recorded: &Recorded,
+    catalog: Arc<Catalog>,
+) -> Result<Query, PlanError> {
+    let config = shared.config.borrow().recordings.clone();
+    let config = config.ok_or("recordings are off")?;
+    let allowed = tables::allowed(&config.tables, &catalog);
+    let mut declaration = Digest::new();
+    let plan = match recorded {
+        Recorded::Select { session, moving } => {
+            let recorded = sql::Recorded {
+                session,
+                ignored: &tables::ignored(&config.ignore, &catalog),
+                moving,
+            };
+            plan_for_connection(shared, statement, &catalog, &allowed, Some(recorded)).await?
+        }
+        Recorded::Relation { schema, name } => {
+            let mut relations = catalog.tables.iter();
+            let id = relations.position(|table| table.schema == *schema && table.name == *name);
+            let id = id.ok_or_else(|| format!("{name} no longer exists"))?;
+            let relation = &catalog.tables[id];
+            if relation.view.is_none() && (relation.problem.is_some() || !allowed.contains(&id)) {
+                return Err(PlanError::NotAllowed(id));
+            }
+            // With another definition, a view can have other tables, so its pages must expire.
+            declaration.string(relation.view.as_deref().unwrap_or_default());
+            Planner::new(&*shared.database, &catalog, 0).whole_relation(id)?
+        }
+    };
+    let reads_clock = plan.recorded.as_ref().is_some_and(|plan| plan.reads_clock);
+    // A result is scheduled once, and has no inputs unless its plan is analysed.
+    declaration
+        .byte(reads_clock.into())
+        .byte(plan.read.is_analyzed.into());
+    Ok(Query {
+        refresh: reads_clock.then_some(CLOCK_REFRESH),
+        declaration: declaration.finish(),
+        lane: LANE.into(),
+        ..Query::new(
+            statement.name(),
+            QueryKind::Posted,
+            LANE.to_owned(),
+            plan,
+            catalog,
+        )
+    })
+}

@@ -1,0 +1,101 @@
+//! Widens the stream once for all tables of a recording, and not for each statement.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::{Capture, Catalog, Error, TableId};
+use source::{Code, Fault};
+use sql::Advice;
+use tokio::time::Instant;
+
+use super::scope::{Relations, Scope, Subject};
+use crate::capture::covers;
+use crate::fault;
+use crate::shared::Shared;
+
+/// The catalog of the running stream.
+pub(super) async fn catalog(shared: &Shared) -> Result<Arc<Catalog>, Fault> {
+    let catalog = shared.with_capture(deadline(shared), |capture| capture.catalog.clone());
+    catalog.await.map_err(|_| fault::unavailable())
+}
+
+/// Reads the catalog again. Cancel-safe.
+pub(super) async fn refresh(shared: &Arc<Shared>) -> Result<(), Fault> {
+    let shared = shared.clone();
+    in_task(async move {
+        shared
+            .lock_capture(deadline(&shared))
+            .await?
+            .refresh()
+            .await
+    })
+    .await
+}
+
+/// Has the stream cover what is followed of `reads`. The scope learns which tables the database
+/// refuses. Cancel-safe.
+pub(super) async fn cover(
+    shared: &Arc<Shared>,
+    scope: &Arc<Scope>,
+    reads: &[Relations],
+) -> Result<(), Fault> {
+    let ids = reads.iter().flat_map(|relations| &relations.ids).copied();
+    let mut ids = BTreeSet::from_iter(ids);
+    ids.retain(|id| scope.is_followed(*id));
+    let needed = capture_of(&scope.catalog, &ids);
+    let is_covered = shared.with_capture(deadline(shared), |capture| covers(capture, &needed));
+    if is_covered.await.map_err(|_| fault::unavailable())? {
+        return Ok(());
+    }
+    let shared = shared.clone();
+    let scope = scope.clone();
+    in_task(async move { Box::pin(widen(&shared, &scope, &needed)).await }).await
+}
+
+async fn widen(shared: &Shared, scope: &Scope, needed: &Capture) -> Result<(), Error> {
+    let mut guard = shared.lock_capture(deadline(shared)).await?;
+    if !needed.is_unchanged(&guard.catalog()) {
+        return Err(Error::SchemaChanged);
+    }
+    match guard.cover(needed).await {
+        Err(Error::Setup(_) | Error::Sql(_)) => {}
+        // The next attempt has a new scope.
+        Err(Error::SchemaChanged) => return guard.refresh().await.and(Err(Error::SchemaChanged)),
+        outcome => return outcome,
+    }
+    for &id in &needed.tables {
+        match guard.cover(&capture_of(&scope.catalog, &[id].into())).await {
+            Err(Error::Setup(problem) | Error::Sql(problem)) => {
+                let mut advice = Advice::of_problem(&problem);
+                let name = &scope.catalog.tables[id].name;
+                advice.cause = format!("`{name}` cannot be captured: {}", advice.cause);
+                scope.refuse(Subject::Table(id), advice);
+            }
+            outcome => outcome?,
+        }
+    }
+    Ok(())
+}
+
+fn capture_of(catalog: &Arc<Catalog>, ids: &BTreeSet<TableId>) -> Capture {
+    let name = |id: &TableId| catalog.tables[*id].name.to_ascii_lowercase();
+    let is_table = |id: &TableId| catalog.tables[*id].view.is_none();
+    Capture {
+        catalog: catalog.clone(),
+        tables: ids.iter().copied().filter(is_table).collect(),
+        names: ids.iter().map(name).collect(),
+        needs_receipts: false,
+    }
+}
+
+/// Completes `work` even if the caller is dropped, since others wait for the capture lock.
+async fn in_task(
+    work: impl Future<Output = Result<(), Error>> + Send + 'static,
+) -> Result<(), Fault> {
+    let outcome = tokio::spawn(work).await.map_err(|_| Code::Internal)?;
+    outcome.map_err(|_| fault::unavailable())
+}
+
+fn deadline(shared: &Shared) -> Instant {
+    Instant::now() + shared.limits.request_timeout
+}

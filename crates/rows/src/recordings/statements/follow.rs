@@ -1,0 +1,264 @@
+//! Follows one group of statements by its plan or, failing that, by its tables.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::{Error, Row, TableId};
+use matcher::Query;
+use serde_json::Value as Json;
+use source::{Code, Fault};
+use sql::{Advice, StatementKind};
+
+use super::Precision;
+use super::groups::{Group, Source};
+use super::scope::{Relations, Scope, Subject};
+use super::session::Target;
+use crate::diagnosis::redact::redact;
+use crate::fault;
+use crate::live::handle::Statement;
+use crate::live::plan::planned;
+use crate::live::recorded::Recorded;
+use crate::shared::Shared;
+
+/// The results of one form in one recording. Each costs a read and memory, unlike a table.
+const EXECUTIONS_MAX: usize = 200;
+
+const SIMPLIFY: &str = "simplify it, or list its busy tables in `recordings.ignore`";
+
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    pub(super) results: Vec<(Arc<Query>, Vec<Row>)>,
+    /// The relations to follow as a whole.
+    pub(super) whole: BTreeSet<TableId>,
+    pub(super) findings: Vec<(Precision, Advice)>,
+}
+
+/// `reads` are the group's relations, which the stream covers as far as it can.
+pub(super) async fn follow(
+    shared: &Arc<Shared>,
+    scope: &Scope,
+    group: &Group,
+    reads: &Relations,
+) -> Result<Outcome, Fault> {
+    let mut outcome = Outcome::default();
+    let target = group.session.target;
+    if target == Target::Other {
+        let mut names = group.outline.reads.iter();
+        if names.any(|name| !name.is_system()) {
+            outcome.add_gaps(target.advice(shared.database.name()));
+        }
+        return Ok(outcome);
+    }
+    if is_silent(scope, group, reads) {
+        return Ok(outcome);
+    }
+    let mut obstacles = scope
+        .tables(reads)
+        .into_iter()
+        .filter_map(|id| scope.obstacle(id));
+    let hidden = hidden_reads(scope, group, reads);
+    let reason = match (&group.source, obstacles.next()) {
+        (Source::Named(_), _) => None,
+        (_, Some(obstacle)) => Some(obstacle),
+        (Source::Unplannable(advice), None) => Some(advice.clone()),
+        (Source::Form(_, executions), None) if executions.is_empty() && hidden.is_none() => {
+            Some(without_values())
+        }
+        (Source::Form(statement, executions), None) => {
+            match plan(shared, scope, statement.clone(), &group.outline.redacted).await? {
+                Ok(query) => {
+                    outcome.add_plan(&query, executions);
+                    outcome.add_gaps(target.advice(shared.database.name()));
+                    return Ok(outcome);
+                }
+                Err(advice) => Some(advice),
+            }
+        }
+    };
+    outcome.add_gaps(hidden.into_iter().chain(reads.unknown_advice()));
+    outcome.add_tables(scope, reads, reason);
+    if !outcome.whole.is_empty() {
+        outcome.add_gaps(target.advice(shared.database.name()));
+    }
+    Ok(outcome)
+}
+
+/// The query that stands for all rows of a table, or for the definition of a view.
+pub(super) async fn follow_relation(
+    shared: &Arc<Shared>,
+    scope: &Scope,
+    id: TableId,
+) -> Result<Result<Arc<Query>, Advice>, Fault> {
+    // A plan can be for a newer catalog than the scope.
+    let relation = scope
+        .catalog
+        .tables
+        .get(id)
+        .ok_or_else(fault::unavailable)?;
+    let statement = Statement {
+        recorded: Some(Recorded::Relation {
+            schema: relation.schema.clone(),
+            name: relation.name.clone(),
+        }),
+        ..Statement::default()
+    };
+    let outcome = plan(shared, scope, statement.into(), &relation.name).await?;
+    Ok(outcome.map_err(|_| {
+        let cause = format!("`{}` cannot be captured", relation.name);
+        Advice::new(cause, "run `tidings doctor` for the reason")
+    }))
+}
+
+impl Outcome {
+    fn add_plan(&mut self, query: &Arc<Query>, executions: &[Vec<Json>]) {
+        let plan = &query.plan;
+        let Some(recorded) = &plan.recorded else {
+            return;
+        };
+        self.add_gaps(recorded.gap.clone());
+        if plan.tables().next().is_none() {
+            return;
+        }
+        let inputs = executions.iter().map(|params| plan.recorded_inputs(params));
+        let reason = match inputs.collect::<Option<BTreeSet<_>>>() {
+            _ if executions.is_empty() => without_values(),
+            None => Advice::new(
+                "one of its values does not fit the type of its placeholder",
+                "cast the placeholder, or send the value as the driver does",
+            ),
+            Some(inputs) if inputs.len() > EXECUTIONS_MAX => Advice::new(
+                format!("the request ran it with more than {EXECUTIONS_MAX} different values"),
+                "load those rows with one statement",
+            ),
+            Some(inputs) => {
+                self.results
+                    .extend(inputs.into_iter().map(|inputs| (query.clone(), inputs)));
+                let precision = if plan.read.is_analyzed {
+                    Precision::Touch
+                } else {
+                    Precision::Tables
+                };
+                let coarseness = recorded
+                    .coarseness
+                    .clone()
+                    .filter(|_| recorded.gap.is_none());
+                return self
+                    .findings
+                    .extend(coarseness.map(|advice| (precision, advice)));
+            }
+        };
+        let relations = query.catalog.tables.iter().enumerate();
+        let views = relations.filter(|(_, relation)| {
+            relation.view.is_some()
+                && plan
+                    .audit
+                    .names
+                    .contains(&relation.name.to_ascii_lowercase())
+        });
+        self.whole
+            .extend(plan.tables().chain(views.map(|(id, _)| id)));
+        self.findings.push((Precision::Tables, reason));
+    }
+
+    /// Follows what it can of `reads`, and reports the rest. Otherwise it reports `reason`.
+    fn add_tables(&mut self, scope: &Scope, reads: &Relations, reason: Option<Advice>) {
+        let mut tables = scope.tables(reads);
+        tables.retain(|id| !scope.is_ignored(*id));
+        self.add_gaps(tables.iter().filter_map(|id| scope.obstacle(*id)));
+        self.whole
+            .extend(reads.ids.iter().filter(|id| scope.is_followed(**id)));
+        if self.findings.is_empty() && !tables.is_empty() {
+            self.findings
+                .extend(reason.map(|advice| (Precision::Tables, advice)));
+        }
+    }
+
+    fn add_gaps(&mut self, gaps: impl IntoIterator<Item = Advice>) {
+        let findings = gaps
+            .into_iter()
+            .map(|advice| (Precision::Unfollowed, advice));
+        self.findings.extend(findings);
+    }
+}
+
+/// True if it returns nothing that counts: it is a write, a catalog lookup, or the like.
+fn is_silent(scope: &Scope, group: &Group, reads: &Relations) -> bool {
+    let outline = &group.outline;
+    // The function of `select report()` can be newer than our catalog, so the database is asked.
+    let is_call = outline.reads.is_empty()
+        && !outline.calls.is_empty()
+        && matches!(group.source, Source::Form(..));
+    scope
+        .tables(reads)
+        .into_iter()
+        .all(|id| scope.is_ignored(id))
+        && reads.unknown.is_none()
+        && reads.function.is_none()
+        && outline.kind != StatementKind::Procedure
+        && !is_call
+}
+
+/// Why it may read further tables than its text names.
+fn hidden_reads(scope: &Scope, group: &Group, reads: &Relations) -> Option<Advice> {
+    if group.outline.kind == StatementKind::Procedure {
+        let fix = "name those that it reads in the recording's `tables`";
+        return Some(Advice::new("it runs code whose tables are unknown", fix));
+    }
+    if let Some(function) = &reads.function {
+        return Some(Advice::of_opaque_function(function));
+    }
+    let catalog = &scope.catalog;
+    let mut tables = reads.ids.iter().map(|id| &catalog.tables[*id]);
+    let secured = tables.find(|table| table.has_row_security)?;
+    let is_filtered =
+        group.session.may_have_other_role(catalog) && !matches!(group.source, Source::Named(_));
+    is_filtered.then(|| {
+        Advice::new(
+            format!(
+                "it has no plan, so the tables of the row policies of `{}` are unknown",
+                secured.name
+            ),
+            "name them in the recording's `tables`",
+        )
+    })
+}
+
+/// Returns the plan, or why there is none. `public_sql` has the names that the reason may quote.
+async fn plan(
+    shared: &Arc<Shared>,
+    scope: &Scope,
+    statement: Arc<Statement>,
+    public_sql: &str,
+) -> Result<Result<Arc<Query>, Advice>, Fault> {
+    let subject = Subject::Statement(statement.name());
+    if let Some(advice) = scope.refusal(&subject) {
+        return Ok(Err(advice));
+    }
+    let fault = match planned(shared, statement).await {
+        Ok(planned) => return Ok(Ok(planned.query)),
+        Err(fault) if fault.retry_after.is_some() => return Err(fault),
+        Err(fault) => fault,
+    };
+    let advice = if fault.code == Code::SubscriptionLimit {
+        let limit = shared.limits.statements;
+        let cause = format!("recordings already use {limit} distinct statements");
+        Advice::new(cause, "raise `limits.queries.statements`")
+    } else {
+        let detail = fault
+            .detail
+            .unwrap_or_else(|| fault.code.message().to_owned());
+        let message = detail.trim_start_matches("sql: ").split("; ").next();
+        let error = Error::Sql(message.unwrap_or_default().to_owned());
+        let cause = format!("Tidings cannot plan it ({})", redact(&error, &[public_sql]));
+        Advice::new(cause, SIMPLIFY)
+    };
+    scope.refuse(subject, advice.clone());
+    Ok(Err(advice))
+}
+
+fn without_values() -> Advice {
+    Advice::new(
+        "the recorder has sent it without its values",
+        "run it less often in one request, with values that JSON can express",
+    )
+}

@@ -1,0 +1,180 @@
+//! Collects the statements of a recording that differ only in their values.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use database::{Catalog, Dialect};
+use jiff::Timestamp;
+use mutex::lock;
+use serde_json::Value as Json;
+use sql::{Advice, Form, Outline, StatementKind, has_clock_word};
+
+use super::scope::{Relations, Scope};
+use super::session::{Session, Target};
+use super::texts::Texts;
+use crate::live::handle::{LIVE_REQUEST_BYTES_MAX, Statement};
+use crate::live::recorded::{CLOCK_REFRESH, Recorded};
+use crate::recordings::request::{RecordedConnection, RecordedStatement, RecordingRequest};
+use crate::shared::Shared;
+
+/// The length of a name from a recording's `tables` in a finding.
+const NAME_LEN_MAX: usize = 200;
+
+/// Statements with one outline and one plan.
+#[derive(Debug)]
+pub(super) struct Group {
+    pub(super) outline: Arc<Outline>,
+    pub(super) session: Arc<Session>,
+    pub(super) source: Source,
+}
+
+#[derive(Debug)]
+pub(super) enum Source {
+    /// A form, and the parameters of each execution. It has none if the recorder has not sent them.
+    Form(Arc<Statement>, Vec<Vec<Json>>),
+    /// Statements that cannot be planned for this reason.
+    Unplannable(Advice),
+    /// One of the recording's `tables`.
+    Named(String),
+}
+
+impl Group {
+    pub(super) fn reads(&self, scope: &Scope) -> Relations {
+        let search_path = self.session.search_path();
+        match &self.source {
+            _ if self.session.target == Target::Other => Relations::default(),
+            Source::Named(name) => scope.named(name, search_path),
+            _ => scope.find(&self.outline.reads, &self.outline.calls, search_path),
+        }
+    }
+
+    pub(super) fn writes(&self, scope: &Scope) -> Relations {
+        if self.session.target == Target::Other {
+            return Relations::default();
+        }
+        scope.find(&self.outline.writes, [], self.session.search_path())
+    }
+}
+
+/// The groups of `part`, or of all parts.
+pub(super) fn of(
+    shared: &Shared,
+    catalog: &Catalog,
+    request: &RecordingRequest,
+    part: Option<&str>,
+    started_at: Timestamp,
+) -> Vec<Group> {
+    let cache = &shared.recordings.statements;
+    let session =
+        |connection: &RecordedConnection| Arc::new(Session::new(shared, catalog, connection));
+    let sessions = Vec::from_iter(request.connections.iter().map(session));
+    let own_session = session(&RecordedConnection::default());
+    let duration = request.duration().unwrap_or_default();
+    let is_wanted = |statement: &&RecordedStatement| {
+        part.zip(statement.part.as_deref())
+            .is_none_or(|(wanted, own)| wanted == own)
+    };
+    let mut groups = Vec::<Group>::new();
+    let mut positions = HashMap::new();
+    for recorded in request.statements.iter().filter(is_wanted) {
+        let connection = recorded.connection.unwrap_or(0);
+        let session = sessions.get(connection).unwrap_or(&own_session).clone();
+        let (outline, form) = reduce(&cache.texts, recorded, catalog.dialect);
+        let mut form = match form {
+            Ok(form) => form,
+            Err(advice) => {
+                let source = Source::Unplannable(advice);
+                groups.push(Group {
+                    outline,
+                    session,
+                    source,
+                });
+                continue;
+            }
+        };
+        let has_values = recorded.params.is_some() || form.numbers.is_empty();
+        let params = std::mem::take(&mut form.params);
+        let moving = lock(&cache.moving_bounds).find(&outline, &params, started_at, duration);
+        let reads_clock = has_clock_word(&params, catalog.dialect);
+        let statement = statement(form, &session, moving, reads_clock);
+        let key = (statement.name(), connection, has_values);
+        let position = *positions.entry(key).or_insert_with(|| {
+            let source = Source::Form(statement.into(), Vec::new());
+            groups.push(Group {
+                outline,
+                session,
+                source,
+            });
+            groups.len() - 1
+        });
+        if let Source::Form(_, executions) = &mut groups[position].source {
+            executions.extend(has_values.then_some(params));
+        }
+    }
+    let mut own_sessions = sessions
+        .iter()
+        .filter(|session| session.target != Target::Other);
+    let session = own_sessions.next().unwrap_or(&own_session);
+    groups.extend(request.tables.iter().map(|name| named(name, session)));
+    groups
+}
+
+/// Returns the outline of a statement, and its form or why it has none.
+fn reduce(
+    texts: &Texts,
+    recorded: &RecordedStatement,
+    dialect: Dialect,
+) -> (Arc<Outline>, Result<Form, Advice>) {
+    let sql = &recorded.sql;
+    let nulls;
+    let params = match &recorded.params {
+        Some(params) => Some(params),
+        None => {
+            let outline = texts.outline(sql, dialect);
+            nulls = vec![Json::Null; outline.param_count];
+            (outline.kind == StatementKind::Select).then_some(&nulls)
+        }
+    };
+    let params = params.filter(|_| sql.len() <= LIVE_REQUEST_BYTES_MAX);
+    let form = params.and_then(|params| texts.form(sql, params, dialect));
+    let outline = texts.outline(form.as_ref().map_or(sql, |form| &form.sql), dialect);
+    let form = match outline.kind {
+        StatementKind::Select => form.ok_or_else(|| {
+            Advice::new(
+                "it is too long, or its placeholders do not fit its `params`",
+                "replace a long list with a join, and send one value for each placeholder",
+            )
+        }),
+        StatementKind::Procedure | StatementKind::Other => Err(Advice::new(
+            "it is not a plain SELECT",
+            "read with a SELECT of its own, or list its busy tables in `recordings.ignore`",
+        )),
+    };
+    (outline, form)
+}
+
+fn statement(form: Form, session: &Session, moving: Vec<usize>, reads_clock: bool) -> Statement {
+    Statement {
+        sql: form.sql,
+        params: form.classes,
+        substitutions: form.substitutions,
+        refresh_ms: reads_clock.then_some(CLOCK_REFRESH.as_millis() as u64),
+        connection: session.state.clone(),
+        recorded: Some(Recorded::Select {
+            session: session.foreign.clone(),
+            moving,
+        }),
+        ..Statement::default()
+    }
+}
+
+fn named(name: &str, session: &Arc<Session>) -> Group {
+    let name = String::from_iter(name.chars().take(NAME_LEN_MAX));
+    let mut outline = Outline::default();
+    outline.redacted = format!("tables: {name}");
+    Group {
+        outline: outline.into(),
+        session: session.clone(),
+        source: Source::Named(name),
+    }
+}

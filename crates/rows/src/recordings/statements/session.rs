@@ -1,0 +1,132 @@
+//! Compares one of the application's connections with ours.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use database::{Catalog, Dialect, LOCAL_TIME_SETTING};
+use sql::{Advice, ForeignSession};
+
+use crate::live::connection::SharedState;
+use crate::recordings::request::RecordedConnection;
+use crate::shared::Shared;
+
+#[derive(Debug)]
+pub(super) struct Session {
+    /// What a plan adopts of it.
+    pub(super) state: Option<SharedState>,
+    /// What keeps a statement from being run.
+    pub(super) foreign: Arc<ForeignSession>,
+    pub(super) target: Target,
+}
+
+/// The database that a connection leads to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Ours,
+    /// A standby, which can lack a commit when the page refetches.
+    Replica,
+    /// A Postgres database with the OID of ours, but on a server that started at another time.
+    Copy,
+    Other,
+}
+
+impl Session {
+    pub(super) fn new(shared: &Shared, catalog: &Catalog, connection: &RecordedConnection) -> Self {
+        let stated = |name: &str| connection.settings.get(name)?.as_deref();
+        let lower =
+            |names: &[String]| BTreeSet::from_iter(names.iter().map(|name| name.to_lowercase()));
+        let (zone, own_zone) = match catalog.dialect {
+            Dialect::Postgres => (stated("timezone"), shared.database.time_zone()),
+            Dialect::Sqlite => {
+                let own = catalog.session.settings.get(LOCAL_TIME_SETTING);
+                (stated(LOCAL_TIME_SETTING), own.map(String::as_str))
+            }
+        };
+        let foreign = ForeignSession {
+            is_changed: connection.changed,
+            has_other_time_zone: zone
+                .zip(own_zone)
+                .is_some_and(|(zone, own)| canonical(zone) != canonical(own)),
+            functions: lower(&connection.functions),
+            collations: lower(&connection.collations),
+        };
+        let search_path = connection.search_path.clone();
+        Self {
+            state: SharedState::new(
+                connection.role.clone(),
+                search_path,
+                &connection.settings,
+                catalog,
+            ),
+            foreign: foreign.into(),
+            target: Target::of(
+                connection,
+                catalog,
+                shared.config.borrow().accepts_other_databases,
+            ),
+        }
+    }
+
+    /// The schemas in which it finds tables. If empty, they are ours.
+    pub(super) fn search_path(&self) -> &[String] {
+        self.state.as_ref().map_or(&[], |state| &state.search_path)
+    }
+
+    /// True if row policies may apply to it, although they do not apply to us.
+    pub(super) fn may_have_other_role(&self, catalog: &Catalog) -> bool {
+        let role = self.state.as_ref().and_then(|state| state.role.as_ref());
+        role.map_or(self.foreign.is_changed, |role| {
+            Some(role) != catalog.session.role.as_ref()
+        })
+    }
+}
+
+impl Target {
+    fn of(connection: &RecordedConnection, catalog: &Catalog, accepts_others: bool) -> Self {
+        let own = &catalog.database_id;
+        let id = connection.id.as_ref().unwrap_or(own);
+        let has_same_oid = match catalog.dialect {
+            Dialect::Postgres => id.split('/').next() == own.split('/').next(),
+            Dialect::Sqlite => false,
+        };
+        let is_standby = connection.replica || id.ends_with('/');
+        if id != own && !has_same_oid && !accepts_others {
+            Self::Other
+        } else if is_standby {
+            Self::Replica
+        } else if id == own || accepts_others {
+            Self::Ours
+        } else {
+            Self::Copy
+        }
+    }
+
+    /// Why its statements are not followed reliably.
+    pub(super) fn advice(self, database: &str) -> Option<Advice> {
+        let (cause, fix) = match self {
+            Self::Ours => return None,
+            Self::Replica => (
+                "it ran on a replica, which can lack a write when the page refetches".to_owned(),
+                "read from the primary in live requests",
+            ),
+            Self::Copy => (
+                format!("it ran on another server than that of `{database}`, or before a restart"),
+                "if this persists, connect the application and Tidings to the same server",
+            ),
+            Self::Other => (
+                format!("it ran on another database than `{database}`"),
+                "connect both to the same one, or let `recordings.max_age` bound its age",
+            ),
+        };
+        Some(Advice::new(cause, fix))
+    }
+}
+
+/// The name of a time zone, which is the same for all aliases of UTC.
+fn canonical(zone: &str) -> String {
+    let zone = zone.to_ascii_uppercase();
+    match zone.trim_start_matches("ETC/") {
+        "GMT" | "UCT" | "UTC" | "ZULU" => "UTC".to_owned(),
+        _ => zone,
+    }
+}

@@ -1,0 +1,150 @@
+//! Finds the values of a recorded statement that are computed from the application's clock.
+//!
+//! Such a *moving bound* differs in each request. It would give each page a result of its own,
+//! and `published <= $1` would hide every newer row. For a request at 12:00:03:
+//!
+//! | value | is | because |
+//! |---|---|---|
+//! | today 11:55:03 | moving | it is close to the request |
+//! | today 21:00:03, or a week ago 12:00:03 | moving | it differs by quarter hours, as zones do |
+//! | today 10:20:03 | moving from the second request | both had other values at the same distance |
+//! | last Monday 00:00:00, or 09:41:27 | fixed | none of these holds |
+//!
+//! A fixed value that is taken for a moving one only widens a reach.
+
+use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
+
+use database::Dialect;
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use serde_json::Value as Json;
+
+use super::outline::Outline;
+use crate::clock;
+
+/// How far the application's clock can be from ours, in seconds.
+const SKEW_MAX_S: f64 = 3.0;
+
+/// The clock was read during the request, of which this much counts.
+const DURATION_MAX: Duration = Duration::from_secs(60);
+
+const QUARTER_HOUR_S: f64 = 900.0;
+
+/// No time zone is further from UTC.
+const ZONE_OFFSET_MAX_S: f64 = 15.0 * 3_600.0;
+
+/// A number counts as a Unix time if it is within a year of the present.
+const UNIX_TIME_DISTANCE_MAX_S: f64 = 366.0 * 86_400.0;
+
+/// The values that are kept of one parameter. A form can be used with several distances.
+const SAMPLES_MAX: usize = 4;
+
+/// Beyond this many parameters, all are forgotten, and learned again.
+const PARAMETERS_MAX: usize = 10_000;
+
+/// Recognises moving bounds, and learns from the statements that it is given.
+#[derive(Debug, Default)]
+pub struct MovingBounds {
+    /// By a hash of the statement and the parameter's index.
+    samples: HashMap<u64, VecDeque<Sample>>,
+    hasher: RandomState,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    unix_s: f64,
+    /// How long after the start of its request it is.
+    distance_s: f64,
+}
+
+impl MovingBounds {
+    /// Returns the indexes of those `params` that move. `outline` is that of their form.
+    pub fn find(
+        &mut self,
+        outline: &Outline,
+        params: &[Json],
+        started_at: Timestamp,
+        duration: Duration,
+    ) -> Vec<usize> {
+        let started_s = started_at.as_duration().as_secs_f64();
+        let slack_s = SKEW_MAX_S + duration.min(DURATION_MAX).as_secs_f64();
+        let mut moving = Vec::new();
+        for &index in &outline.possible_bounds {
+            let Some(unix_s) = params
+                .get(index)
+                .and_then(|value| unix_time(value, started_s))
+            else {
+                continue;
+            };
+            let sample = Sample {
+                unix_s,
+                distance_s: unix_s - started_s,
+            };
+            let parameter = self.hasher.hash_one((&outline.redacted, index));
+            if sample.is_clock_reading(slack_s)
+                || self.has_kept_distance(parameter, sample, slack_s)
+            {
+                moving.push(index);
+            }
+        }
+        moving
+    }
+
+    /// True if an earlier value of the parameter was another, but as far from its request.
+    fn has_kept_distance(&mut self, parameter: u64, sample: Sample, slack_s: f64) -> bool {
+        if self.samples.len() >= PARAMETERS_MAX {
+            self.samples.clear();
+        }
+        let earlier = self.samples.entry(parameter).or_default();
+        earlier.retain(|other| other.unix_s != sample.unix_s);
+        let is_as_far = |other: &Sample| (other.distance_s - sample.distance_s).abs() <= slack_s;
+        let has_kept_distance = earlier.iter().any(is_as_far);
+        earlier.truncate(SAMPLES_MAX - 1);
+        earlier.push_front(sample);
+        has_kept_distance
+    }
+}
+
+impl Sample {
+    fn is_clock_reading(self, slack_s: f64) -> bool {
+        let is_in_step =
+            (self.distance_s + SKEW_MAX_S).rem_euclid(QUARTER_HOUR_S) <= SKEW_MAX_S + slack_s;
+        // A whole minute is more likely the start of a period, such as this week.
+        let is_period = self.unix_s % 60.0 == 0.0 && self.distance_s.abs() > ZONE_OFFSET_MAX_S;
+        self.distance_s.abs() < QUARTER_HOUR_S || is_in_step && !is_period
+    }
+}
+
+/// True if one of `params` is a word such as `now`, which the database may read as a time.
+pub fn has_clock_word(params: &[Json], dialect: Dialect) -> bool {
+    const WORD_LEN_MAX: usize = "yesterday 00:00:00+00".len();
+    let mut texts = params.iter().filter_map(Json::as_str);
+    texts.any(|text| text.len() <= WORD_LEN_MAX && clock::is_relative(text, dialect))
+}
+
+/// Reads a time of day with its date, or a number of seconds or milliseconds near `now_s`.
+fn unix_time(value: &Json, now_s: f64) -> Option<f64> {
+    let value = value.get("$int").unwrap_or(value);
+    let number = match value.as_str() {
+        Some(text) if clock::is_timestamp(text) => return iso_time(text),
+        Some(digits) => digits.parse().ok()?,
+        None => value.as_f64()?,
+    };
+    let mut candidates = [number, number / 1000.0].into_iter();
+    candidates.find(|unix_s| (unix_s - now_s).abs() < UNIX_TIME_DISTANCE_MAX_S)
+}
+
+/// A time without an offset counts as UTC.
+fn iso_time(text: &str) -> Option<f64> {
+    let text = text.replace(" +", "+").replace(" -", "-");
+    let in_utc = || {
+        TimeZone::UTC
+            .to_timestamp(text.parse::<DateTime>().ok()?)
+            .ok()
+    };
+    let time = text.parse::<Timestamp>().ok().or_else(in_utc)?;
+    Some(time.as_duration().as_secs_f64())
+}

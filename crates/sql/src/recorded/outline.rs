@@ -1,0 +1,352 @@
+//! Finds the kind and the tables of a recorded statement by its tokens, so it needs neither a
+//! schema nor SQL that the parser knows.
+//!
+//! ```text
+//! with due as (update jobs set tries = 1 returning id) select * from due, app.users u join teams …
+//!                     writes                                     CTE  reads            reads
+//! ```
+//!
+//! A name is a table if it starts an item of a FROM clause. Where that is in doubt, it counts.
+
+use std::collections::BTreeSet;
+
+use database::{Dialect, Table};
+use sqlparser::tokenizer::Token;
+
+use crate::bound_clock::is_in_equality;
+use crate::posted::placeholders;
+use crate::text::Text;
+
+/// The length of [`Outline::redacted`].
+const REDACTED_LEN_MAX: usize = 2_000;
+
+/// A statement with more placeholders is not searched for bounds, which takes a pass for each.
+const BOUND_SEARCH_PLACEHOLDERS_MAX: usize = 256;
+
+/// The first words of the statements that return nothing from a table.
+const CONTROL_WORDS: &str = "abort|alter|analyze|attach|begin|close|commit|create|deallocate|\
+    detach|discard|drop|end|fetch|listen|load|lock|move|notify|pragma|release|reset|rollback|\
+    savepoint|set|show|start|unlisten|vacuum";
+
+/// The reserved words that end a FROM clause.
+const AFTER_FROM: &str = "except|for|group|having|intersect|limit|order|returning|select|set|\
+    union|values|where";
+
+/// What a statement does, as far as its tokens show.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outline {
+    /// How it can be followed.
+    pub kind: StatementKind,
+    /// The relations whose rows it can return.
+    pub reads: BTreeSet<RelationName>,
+    /// The relations that it changes.
+    pub writes: BTreeSet<RelationName>,
+    /// The words before an opening bracket, in lower case. They include its functions.
+    pub calls: BTreeSet<String>,
+    /// The number of its parameters.
+    pub param_count: usize,
+    /// The start of its text, with `?` for each literal.
+    pub redacted: String,
+    /// The indexes of the parameters that are used outside equalities.
+    pub(super) possible_bounds: BTreeSet<usize>,
+}
+
+/// How a statement can be followed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StatementKind {
+    /// One SELECT, which can be planned.
+    Select,
+    /// It runs code that the text does not show, as CALL does.
+    Procedure,
+    /// Only by the tables that it reads, if there are any.
+    #[default]
+    Other,
+}
+
+/// The name of a table or a view. Postgres's unquoted names are in lower case.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RelationName {
+    /// Its schema, if that is stated.
+    pub schema: Option<String>,
+    /// Its own name.
+    pub name: String,
+    /// True if it may be something else, such as a CTE.
+    pub is_doubtful: bool,
+}
+
+impl RelationName {
+    /// True for the database's own catalog.
+    pub fn is_system(&self) -> bool {
+        let name = self
+            .schema
+            .as_ref()
+            .filter(|schema| *schema != "main")
+            .unwrap_or(&self.name);
+        let prefixes = ["information_schema", "pg_catalog", "sqlite_", "pragma_"];
+        let is_postgres_catalog = self.schema.is_none() && name.starts_with("pg_");
+        is_postgres_catalog
+            || prefixes
+                .iter()
+                .any(|prefix| name.to_lowercase().starts_with(prefix))
+    }
+}
+
+impl Outline {
+    /// Outlines one statement or several.
+    pub fn of(sql: &str, dialect: Dialect) -> Self {
+        let Ok(text) = Text::unlimited(sql.trim_start_matches('\u{feff}'), dialect) else {
+            return Self::of_words(sql);
+        };
+        let is_script = (0..text.len()).any(|position| *text.token(position) == Token::SemiColon);
+        let is_query = text.is(0, "select|with|values|table|(");
+        let mut outline = Self {
+            redacted: redact(&text),
+            ..Self::default()
+        };
+        if text.is(0, CONTROL_WORDS) && !is_script {
+            return outline;
+        }
+        outline.find_relations(&text);
+        outline.find_params(&text);
+        let is_write = !outline.writes.is_empty();
+        let has_returning = text.has_keyword("returning");
+        if has_returning && text.has_keyword("update") {
+            // Unlike a new row's key, updated rows are data that the page can show.
+            outline.reads.extend(outline.writes.iter().cloned());
+        } else if is_write && !is_query && !is_script && !has_returning {
+            outline.reads.clear();
+            outline.calls.clear();
+        }
+        if text.is(0, "call|do|execute") {
+            outline.kind = StatementKind::Procedure;
+        } else if is_query && !is_write && !is_script {
+            outline.kind = StatementKind::Select;
+        }
+        outline
+    }
+
+    /// The outline of a view's definition.
+    pub fn of_view(view: &Table, dialect: Dialect) -> Self {
+        let definition = view.view.as_deref().unwrap_or_default();
+        let Ok(text) = Text::unlimited(definition, dialect) else {
+            return Self::of_words(definition);
+        };
+        let mut outline = Self::default();
+        outline.find_relations(&text);
+        outline
+    }
+
+    /// For a text without tokens, as with a quotation mark that is not closed. Any word can be a
+    /// table, and any can be a secret.
+    fn of_words(sql: &str) -> Self {
+        let words = sql.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        let spellings = words.flat_map(|word| [word.to_owned(), word.to_lowercase()]);
+        let relation = |name| RelationName {
+            schema: None,
+            name,
+            is_doubtful: true,
+        };
+        Self {
+            reads: spellings.map(relation).collect(),
+            redacted: "(SQL with a syntax error)".to_owned(),
+            ..Self::default()
+        }
+    }
+
+    fn find_relations(&mut self, text: &Text) {
+        let ctes = cte_names(text);
+        let mut level = Level::default();
+        let mut enclosing = Vec::new();
+        for position in 0..text.len() {
+            let expected = level.expected.take();
+            match text.token(position) {
+                Token::LParen | Token::LBracket => {
+                    let inner = Level {
+                        is_statement: false,
+                        is_in_from: expected.is_some(),
+                        expected,
+                    };
+                    enclosing.push(std::mem::replace(&mut level, inner));
+                }
+                Token::RParen | Token::RBracket | Token::SemiColon => {
+                    level = enclosing.pop().unwrap_or_default();
+                }
+                _ if expected.is_some() && is_modifier(text, position) => level.expected = expected,
+                _ if let Some(role) = expected
+                    && !text.is(position, "select|values|with")
+                    && !text.is(position, "rows from")
+                    && let Some((mut relation, end)) = relation_at(text, position) =>
+                {
+                    relation.is_doubtful =
+                        relation.schema.is_none() && ctes.contains(&relation.name);
+                    match role {
+                        Role::Write => self.writes.insert(relation),
+                        Role::Read => !text.is(end, "(") && self.reads.insert(relation),
+                    };
+                }
+                _ => level.advance(text, position),
+            }
+            if let (Token::Word(word), Token::LParen) =
+                (text.token(position), text.token(position + 1))
+            {
+                self.calls.insert(word.value.to_lowercase());
+            }
+        }
+    }
+
+    fn find_params(&mut self, text: &Text) {
+        let mut placeholder_count = 0;
+        for lexeme in &text.lexemes {
+            if let Token::Placeholder(name) = &lexeme.token {
+                let number = name.get(1..).and_then(|digits| digits.parse::<u16>().ok());
+                let next = self.param_count + 1;
+                self.param_count = self.param_count.max(number.map_or(next, usize::from));
+                placeholder_count += 1;
+            }
+        }
+        if placeholder_count <= BOUND_SEARCH_PLACEHOLDERS_MAX {
+            let uses = placeholders(text, self.param_count).unwrap_or_default();
+            let bounds = uses
+                .into_iter()
+                .filter(|(position, _)| !is_in_equality(text, *position));
+            self.possible_bounds = bounds.map(|(_, index)| index).collect();
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Read,
+    Write,
+}
+
+/// The state within one pair of brackets.
+#[derive(Default)]
+struct Level {
+    /// False where FROM separates the arguments of a function, as in `extract(year from day)`.
+    is_statement: bool,
+    is_in_from: bool,
+    /// Set if a relation's name can come next.
+    expected: Option<Role>,
+}
+
+impl Level {
+    /// Takes a token that is not a relation's name.
+    fn advance(&mut self, text: &Text, position: usize) {
+        let is = |pattern| text.is_keyword(position, pattern);
+        // In Postgres, these words can also be names.
+        let is_first = position == 0 || text.follows(position, ";");
+        let is_update = is("update")
+            && (is_first || text.follows(position, "(|)"))
+            && text.level(position).any(|later| text.is(later, "set"));
+        let is_export = is_first && is("copy") && text.has_keyword("to");
+        let is_bulk_write = is_first && is("copy|truncate") && !is_export;
+        self.is_statement |= is("select|delete") || is_update;
+        if is("into")
+            || is_bulk_write
+            || is_update
+            || is("from") && text.follows(position, "delete")
+        {
+            self.expected = Some(Role::Write);
+        } else if is("from") && self.is_statement && !text.follows(position, "distinct")
+            || is("join")
+            || is("using") && matches!(text.token(position + 1), Token::Word(_))
+        {
+            self.is_in_from = true;
+            self.expected = Some(Role::Read);
+        } else if is(",") && self.is_in_from
+            || is("table")
+            || is_export
+            || is("in") && names_table(text, position + 1)
+        {
+            self.expected = Some(Role::Read);
+        } else if is(AFTER_FROM) || is("with") && text.follows(position, "(") {
+            self.is_in_from = false;
+        }
+    }
+}
+
+/// True for the operand of SQLite's `IN table`.
+fn names_table(text: &Text, position: usize) -> bool {
+    match text.dialect {
+        Dialect::Postgres => false,
+        Dialect::Sqlite => matches!(text.token(position), Token::Word(_)),
+    }
+}
+
+/// True for a word that can precede a relation's name, as in `UPDATE OR REPLACE jobs`.
+fn is_modifier(text: &Text, position: usize) -> bool {
+    text.is(position, "lateral|only|or|table") || text.follows(position, "update or")
+}
+
+/// The name that starts at `position`, and the position after it.
+fn relation_at(text: &Text, mut position: usize) -> Option<(RelationName, usize)> {
+    let mut schema = None;
+    while text.is(position + 1, ".") {
+        schema = Some(name_at(text, position)?);
+        position += 2;
+    }
+    let relation = RelationName {
+        schema,
+        name: name_at(text, position)?,
+        is_doubtful: false,
+    };
+    Some((relation, position + 1))
+}
+
+fn name_at(text: &Text, position: usize) -> Option<String> {
+    match (text.token(position), text.dialect) {
+        (Token::Word(word), _) if word.quote_style.is_some() => {
+            Some(word.value.replace("\"\"", "\""))
+        }
+        (Token::Word(word), _) => Some(word.value.to_ascii_lowercase()),
+        (Token::SingleQuotedString(name), Dialect::Sqlite) => Some(name.clone()),
+        _ => None,
+    }
+}
+
+/// The names in `name AS (` and `name (columns) AS (`, which a window can have too.
+fn cte_names(text: &Text) -> BTreeSet<String> {
+    let is_defined = |position: &usize| {
+        if !text.follows(*position, "with|recursive|,") {
+            return false;
+        }
+        let has_columns = text.is(position + 1, "(");
+        let last = if has_columns {
+            text.level_end(position + 2)
+        } else {
+            *position
+        };
+        text.is(last + 1, "as (|materialized|not")
+    };
+    let positions = (0..text.len()).filter(is_defined);
+    positions
+        .filter_map(|position| name_at(text, position))
+        .collect()
+}
+
+/// Prints words, operators and placeholders. Any other token may be a literal.
+fn redact(text: &Text) -> String {
+    let mut redacted = String::new();
+    for (position, lexeme) in text.lexemes.iter().enumerate() {
+        let is_kept = match &lexeme.token {
+            // SQLite reads an unknown name in double quotes as a string.
+            Token::Word(word)
+                if word.quote_style == Some('"') && text.dialect.has_dynamic_types() =>
+            {
+                text.is(position + 1, ".") || text.follows(position, ".|as|from|into|join|update")
+            }
+            Token::Word(_) | Token::Placeholder(_) => true,
+            _ => !lexeme
+                .spelling
+                .contains(|letter: char| letter.is_alphanumeric() || "'\"$".contains(letter)),
+        };
+        let spelling = if is_kept { &*lexeme.spelling } else { "?" };
+        if redacted.len() + spelling.len() >= REDACTED_LEN_MAX {
+            return redacted + "…";
+        }
+        redacted += if position > 0 { lexeme.separator } else { "" };
+        redacted += spelling;
+    }
+    redacted
+}

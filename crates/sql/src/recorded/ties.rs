@@ -1,0 +1,263 @@
+//! Finds where the database may choose among rows, and so give the application others than us.
+//!
+//! ```text
+//! issues   (id 1, rank 5, "a")   (id 2, rank 5, "b")
+//!
+//! select title … order by rank limit 1   We get "a", and the application "b". Renaming "b" leaves
+//!                                        our rows as they are.
+//! select title … order by rank           We get "a", "b", and the application "b", "a". Giving "b"
+//!                                        the rank 6 changes only the application's order.
+//! ```
+//!
+//! Neither can happen if rows that tie are equal in every selected value. That is certain if the
+//! sort keys *determine* those values, as a primary key does all columns of its row, and an
+//! equality one of its sides.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use database::Catalog;
+
+use super::Advice;
+use crate::bind::{ColumnRef, Expr, Limit, OccurrenceId, Op, Query, Select, Tree};
+
+pub(super) const FIX: &str = "end its ORDER BY with the primary key";
+
+/// The functions that list their rows in some order.
+const LISTS: &str = "array array_agg group_concat json_agg json_group_array json_group_object \
+    json_object_agg jsonb_agg jsonb_group_array jsonb_group_object string_agg xmlagg";
+
+/// The window functions that tell tied rows apart.
+const POSITIONAL: &str = "first_value lag last_value lead nth_value ntile row_number";
+
+/// The ties among the rows of a result.
+#[derive(Debug, Default)]
+pub(super) struct Ties {
+    /// From this many rows, the application can have got other values.
+    pub(super) limit: Option<Limit>,
+    /// True if tied rows can differ, and a sort key is not selected.
+    pub(super) hides_order: bool,
+    /// True if the tied rows of a subquery can differ.
+    pub(super) hides_inner_order: bool,
+    /// True if it has a LIMIT after an order with such ties.
+    has_unstable_page: bool,
+}
+
+impl Ties {
+    pub(super) fn of(tree: &Tree, catalog: &Catalog) -> Self {
+        let root = &tree.root;
+        let mut ties = Self::default();
+        for select in &tree.selects {
+            if select.order.is_empty() || has_equal_ties(select, tree, catalog) {
+                continue;
+            }
+            if root
+                .branches
+                .iter()
+                .any(|branch| Arc::ptr_eq(branch, select))
+            {
+                let is_selected = |key: &Expr| select.items.iter().any(|item| is_same(item, key));
+                ties.hides_order |= !select.order.iter().all(|term| is_selected(&term.expr));
+                ties.has_unstable_page = root.is_sliced;
+            } else {
+                ties.hides_inner_order = true;
+            }
+        }
+        if tree.exprs.iter().any(|expr| calls_any(expr, LISTS)) {
+            ties.limit = Some(Limit::Fixed(0));
+        } else if root.is_sliced && !is_stable(root, tree, catalog) {
+            let limit = root.limit.filter(|_| root.select.is_some());
+            ties.limit = Some(limit.unwrap_or(Limit::Fixed(0)));
+        }
+        ties
+    }
+
+    pub(super) fn advice(&self) -> Option<Advice> {
+        let cause = "it has a LIMIT, and its order may not be unique";
+        self.has_unstable_page.then(|| Advice::new(cause, FIX))
+    }
+}
+
+/// Describes a choice inside the statement. It can affect any row of the result, and so also where
+/// a LIMIT ends.
+pub(super) fn ambiguity(tree: &Tree, catalog: &Catalog) -> Option<&'static str> {
+    let is_unstable = |query: &Query| !is_stable(query, tree, catalog);
+    let mut derived = tree.occurrences.iter().map(|occurrence| &occurrence.query);
+    let picks_rows = |expr: &Arc<Expr>| {
+        // For a value, SQLite takes the first of several rows, where Postgres fails.
+        let takes_first =
+            catalog.dialect.allows_ungrouped_columns() && !matches!(expr.op, Op::In(_));
+        let is_cut = |query: &&Query| query.is_sliced || takes_first && !query.has_one_row;
+        let subqueries = expr.args.iter().filter_map(|arg| arg.subquery());
+        !matches!(expr.op, Op::Exists(_)) && subqueries.filter(is_cut).any(is_unstable)
+    };
+    if derived.any(|query| query.is_sliced && is_unstable(query))
+        || tree.exprs.iter().any(picks_rows)
+    {
+        return Some("a subquery keeps some of its rows, and their order may not be unique");
+    }
+    tree.selects.iter().find_map(|select| {
+        let is_positional = |expr: &Arc<Expr>| {
+            calls_any(expr, POSITIONAL)
+                || matches!(expr.op, Op::Call(_)) && expr.sql.contains("ROWS ")
+        };
+        let has_windows = !select.windows.is_empty();
+        if has_windows && select.exprs.iter().any(is_positional) {
+            Some("a window function depends on an order that may not be unique")
+        } else if has_windows && select.is_distinct && !has_equal_ties(select, tree, catalog) {
+            Some("DISTINCT ON keeps one of several rows, and their order may not be unique")
+        } else if has_bare_column(select, tree, catalog) {
+            Some("it selects a column that is neither grouped nor aggregated")
+        } else {
+            None
+        }
+    })
+}
+
+/// True if any way of breaking its ties gives the same rows.
+fn is_stable(query: &Query, tree: &Tree, catalog: &Catalog) -> bool {
+    let select = query.select.as_ref().filter(|_| !query.is_open);
+    select.is_some_and(|select| has_equal_ties(select, tree, catalog))
+}
+
+fn has_equal_ties(select: &Select, tree: &Tree, catalog: &Catalog) -> bool {
+    let keys = select.order.iter().map(|term| &*term.expr);
+    let determined = Determined::by(keys, select, tree, catalog);
+    select.items.iter().all(|item| determined.has(item))
+        && (select.windows.is_empty() || select.from.iter().all(|id| determined.has_row(*id)))
+}
+
+/// True if SQLite takes a value from any row of a group.
+fn has_bare_column(select: &Select, tree: &Tree, catalog: &Catalog) -> bool {
+    let is_grouped = select.has_totals || !select.groups.is_empty();
+    if !is_grouped || !catalog.dialect.allows_ungrouped_columns() {
+        return false;
+    }
+    let determined = Determined::by(select.groups.iter().map(Arc::as_ref), select, tree, catalog);
+    let keys = select.order.iter().map(|term| &term.expr);
+    !select
+        .items
+        .iter()
+        .chain(keys)
+        .all(|expr| determined.has(expr))
+}
+
+/// The values that are the same in two rows of a SELECT if some keys are.
+pub(super) struct Determined<'a> {
+    select: &'a Select,
+    tree: &'a Tree,
+    catalog: &'a Catalog,
+    keys: Vec<&'a Expr>,
+    columns: Vec<ColumnRef>,
+}
+
+impl<'a> Determined<'a> {
+    pub(super) fn by(
+        keys: impl Iterator<Item = &'a Expr>,
+        select: &'a Select,
+        tree: &'a Tree,
+        catalog: &'a Catalog,
+    ) -> Self {
+        let mut determined = Self {
+            select,
+            tree,
+            catalog,
+            // A collation can make different strings equal.
+            keys: keys.filter(|key| key.ty.collation.is_none()).collect(),
+            columns: Vec::new(),
+        };
+        determined.columns = determined
+            .keys
+            .iter()
+            .filter_map(|key| key.column())
+            .collect();
+        while let Some(column) = determined.next_column() {
+            determined.columns.push(column);
+        }
+        determined
+    }
+
+    /// True for a row whose key is determined, or one of an enclosing query.
+    pub(super) fn has_row(&self, occurrence: OccurrenceId) -> bool {
+        let table = self.tree.occurrences[occurrence].table;
+        let key = table.map_or(&[][..], |id| &self.catalog.tables[id].key);
+        let has = |&column: &usize| self.columns.contains(&ColumnRef { occurrence, column });
+        !self.select.from.contains(&occurrence) || !key.is_empty() && key.iter().all(has)
+    }
+
+    fn has(&self, expr: &Expr) -> bool {
+        let is_aggregate = |op: &Op| matches!(op, Op::Aggregate(_));
+        let groups = &self.select.groups;
+        match &expr.op {
+            _ if self.keys.iter().any(|key| is_same(key, expr)) => true,
+            Op::Column(column) => self.columns.contains(column) || self.has_row(column.occurrence),
+            // Grouping sets have several rows for the same values.
+            Op::Aggregate(_) if self.select.has_totals => groups.is_empty(),
+            Op::Aggregate(_) => groups
+                .iter()
+                .all(|term| !term.contains(&is_aggregate) && self.has(term)),
+            Op::Name => false,
+            Op::Rows(query) => {
+                let outer = query.outer.as_ref();
+                outer.is_some_and(|outer| outer.iter().all(|id| self.has_row(*id)))
+            }
+            _ => expr.args.iter().all(|arg| self.has(arg)),
+        }
+    }
+
+    /// A further column that an equality determines.
+    fn next_column(&self) -> Option<ColumnRef> {
+        let is_required =
+            |column: &ColumnRef| !self.tree.occurrences[column.occurrence].is_optional;
+        let filters = self.select.filters();
+        let mut filtered = filters.filter_map(|condition| self.equated(condition));
+        let left_joins = self.select.joins.iter().filter(|join| !join.keeps_right);
+        let mut joined = left_joins.flat_map(|join| {
+            let is_right = |column: &ColumnRef| join.right == [column.occurrence];
+            // Otherwise one of two tied rows could have a match, and the other NULLs.
+            let is_settled = |part: &Expr| match &part.op {
+                Op::Column(column) => is_right(column) || self.has(part),
+                Op::Name | Op::Rows(_) => self.has(part),
+                _ => true,
+            };
+            let mut parts = join
+                .conditions
+                .iter()
+                .flat_map(|condition| condition.parts());
+            let conditions = parts.all(is_settled).then_some(&join.conditions);
+            let equated = conditions
+                .into_iter()
+                .flatten()
+                .filter_map(|condition| self.equated(condition));
+            Vec::from_iter(equated.filter(is_right))
+        });
+        filtered.find(is_required).or_else(|| joined.next())
+    }
+
+    /// The column that `condition` equates with a determined value, unless it is one itself.
+    fn equated(&self, condition: &Expr) -> Option<ColumnRef> {
+        let (Op::Compare(Ordering::Equal, false), [left, right]) =
+            (&condition.op, &condition.args[..])
+        else {
+            return None;
+        };
+        let is_exact = left.ty.collation.is_none() && right.ty.collation.is_none();
+        match (self.has(left), self.has(right)) {
+            (true, false) if is_exact => right.column(),
+            (false, true) if is_exact => left.column(),
+            _ => None,
+        }
+    }
+}
+
+fn is_same(first: &Expr, second: &Expr) -> bool {
+    first.column() == second.column()
+        && (first.column().is_some() || !first.sql.is_empty() && first.sql == second.sql)
+}
+
+fn calls_any(expr: &Expr, functions: &str) -> bool {
+    let (Op::Aggregate(name) | Op::Call(name)) = &expr.op else {
+        return false;
+    };
+    functions.split(' ').any(|known| known == name)
+}
