@@ -135,9 +135,7 @@ def test_sessions_with_the_same_history_share_a_description():
     def describe(role, is_committed=True):
         session = Session()
         session.note_change("set role %s", [role], is_committed)
-        return session.describe(
-            "options", None, 0, lambda: inspected.append(role) or {"role": role}
-        )
+        return session.describe("options", None, lambda: inspected.append(role) or {"role": role})
 
     for role in ["ann", "bob", "ann"]:
         assert describe(role) == {"role": role, "changed": True}

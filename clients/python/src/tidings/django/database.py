@@ -8,7 +8,6 @@ from collections.abc import Callable
 from datetime import date
 from decimal import Decimal
 from functools import cache, lru_cache, partial, wraps
-from time import monotonic
 from typing import Any, NamedTuple
 from uuid import UUID
 from weakref import WeakKeyDictionary
@@ -22,7 +21,6 @@ from ..orm.connection import commits_each_statement, describe_connection
 from ..orm.parameters import from_psycopg, from_sqlite, replace_placeholders
 from ..recording.recorder import warn_once
 from ..recording.sessions import (
-    DESCRIPTION_MAX_AGE_S,
     Session,
     changes_session,
     ends_transaction,
@@ -115,7 +113,7 @@ def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -
             _session(db).note_end_of_transaction()
         if visit and part.kind is not Kind.CONTROL:
             convert = _converter(db, part.sql, params, is_exact and part.kind is Kind.READ)
-            visit.statements.add(convert, db.vendor, _describe(visit, db))
+            visit.statements.add(convert, db.vendor, _describe(db))
 
 
 def _classify(sql: str) -> list[_Part]:
@@ -167,15 +165,13 @@ def _session(db: Any) -> Session:
     return db._tidings_session  # type: ignore[no-any-return]
 
 
-def _describe(visit: Visit, db: Any) -> Json:
+def _describe(db: Any) -> Json:
     session = _session(db)
     # Multi-tenant backends set the search path in `_cursor`, through the driver's own cursor.
     schema = getattr(db, "schema_name", None)
     if schema is None and type(db)._cursor is not BaseDatabaseWrapper._cursor:
         session.note_hidden_change()
     options = (db.alias, schema, *(db.settings_dict.get(name) for name in _CONNECTION_OPTIONS))
-    # A restart of the database makes every page refetch, just when the descriptions are outdated.
-    not_before = visit.started_at if visit.is_refetch else monotonic() - DESCRIPTION_MAX_AGE_S
     inspect = partial(describe_connection, db.vendor, db.connection)
     # Django replaces this list at each commit and rollback, also to a savepoint.
-    return session.describe(options, db.run_on_commit, not_before, inspect)
+    return session.describe(options, db.run_on_commit, inspect)

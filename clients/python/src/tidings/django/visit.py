@@ -72,10 +72,10 @@ class Visit:
         self.has_tag = False
         self.is_from_page_cache = False
         self.is_over = False
-        self.started_at = monotonic()
         self.statements = Statements()
         self.tables: set[str] = set()
         self.cache_hits = 0
+        self._started_at = monotonic()
         self._max_age_s: int | None = None
         self._recorder = recorder
         self._pages = pages
@@ -123,7 +123,7 @@ class Visit:
             self._pages.setdefault(self._decided_route, False)
         if (self._id or self.is_from_page_cache) and self.is_live:
             name = self._route()
-            duration_ms = max(1, round((monotonic() - self.started_at) * 1000))
+            duration_ms = max(1, round((monotonic() - self._started_at) * 1000))
             self._recorder.finish(self._id, name, partial(self._body, name, duration_ms))
 
     def _decide(self) -> None:

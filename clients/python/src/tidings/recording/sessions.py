@@ -18,7 +18,8 @@ from typing import NamedTuple
 from ..transport import Json
 from .text import first_word
 
-# A description names the time at which Postgres started, so a restart outdates it.
+# A description names the time at which Postgres started, so a restart outdates it. The server then
+# still follows the statements, but warns of them.
 DESCRIPTION_MAX_AGE_S = 10.0
 _DESCRIPTIONS_MAX = 1024
 _HISTORY_LEN_MAX = 8
@@ -93,10 +94,8 @@ class Session:
         self._history = None
         self._own.clear()
 
-    def describe(
-        self, options: Hashable, transaction: object, not_before: float, inspect: Callable[[], Json]
-    ) -> Json:
-        """Returns an item of `connections`, from an inspection at `not_before` or later.
+    def describe(self, options: Hashable, transaction: object, inspect: Callable[[], Json]) -> Json:
+        """Returns an item of `connections`.
 
         `options` identifies how the connection was opened. `transaction` is another object after
         each commit or rollback.
@@ -105,12 +104,12 @@ class Session:
         descriptions = _shared if is_shared else self._own
         key = (options, self._history)
         known = descriptions.get(key)
+        now = monotonic()
         if (
             known is None
-            or known.inspected_at < not_before
+            or now - known.inspected_at > DESCRIPTION_MAX_AGE_S
             or not (is_shared or known.transaction is transaction)
         ):
-            now = monotonic()
             known = _Description(inspect(), now, None if is_shared else transaction)
             if len(descriptions) >= _DESCRIPTIONS_MAX:
                 descriptions.clear()

@@ -81,6 +81,7 @@ from django.views.decorators.cache import cache_page  # noqa: E402
 from django.views.decorators.http import etag  # noqa: E402
 from tidings.django import database as recorder_hooks  # noqa: E402
 from tidings.django import exempt, follow, is_refetch  # noqa: E402
+from tidings.recording import sessions as recorder_sessions  # noqa: E402
 
 
 class Note(models.Model):
@@ -108,7 +109,7 @@ def count_inspection(vendor, raw):
 
 
 recorder_hooks.describe_connection = count_inspection
-recorder_hooks.DESCRIPTION_MAX_AGE_S = 3600
+recorder_sessions.DESCRIPTION_MAX_AGE_S = 3600
 
 
 @sync_and_async_middleware

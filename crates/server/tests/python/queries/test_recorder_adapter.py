@@ -221,11 +221,9 @@ def test_each_alias_has_its_own_connection(site):
 def test_a_view_causes_no_statement_of_the_recorder(site):
     site.record("/page")
     inspections = site.state("inspections")
-    for _ in range(6):
-        site.record("/page")
+    for headers in [None, REFETCH] * 3:
+        site.record("/page", headers)
     assert site.state("inspections") == inspections > 0
-    site.record("/page", REFETCH, early=1)
-    assert site.state("inspections") == inspections + 1
 
 
 @variants("sqlite-wsgi")
