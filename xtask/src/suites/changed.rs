@@ -34,6 +34,7 @@ const RULES: &[Rule] = &[
     ("clients/js/", "js browser"),
     ("clients/python/src/tidings/django/", "python adapters"),
     ("clients/python/src/tidings/orm/", "python adapters"),
+    ("clients/python/src/tidings/recording/", "python adapters"),
     ("clients/python/src/tidings/sqlalchemy/", "python adapters"),
     (
         "clients/python/README.md",
@@ -42,6 +43,7 @@ const RULES: &[Rule] = &[
     ("clients/python/", "python"),
     ("clients/subscriber-scripts.json", "client js python"),
     ("examples/chat/", "backends:test_chat.py manual:chat"),
+    ("examples/helpdesk/", "adapters:test_helpdesk_adapter.py"),
     ("examples/orders/", "browser:orders.test.js"),
     ("examples/tracker/", "browser:tracker.test.js"),
     ("xtask/src/dist", "xtask packaging"),

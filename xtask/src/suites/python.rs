@@ -74,10 +74,10 @@ pub(super) const SUITES: [Suite; 8] = [
     },
     Suite {
         name: "adapters",
-        description: "The Django and SQLAlchemy adapters, compared with their ORMs",
+        description: "The Django and SQLAlchemy adapters, and Django's live pages",
         dir: PYTHON_DIR,
         arguments: "queries -o python_files=test_*_adapter.py",
-        needs: &[Need::JavaScriptClient, Need::Postgres],
+        needs: &[Need::Chromium, Need::JavaScriptClient, Need::Postgres],
         is_in_quick: false,
         is_split: false,
     },

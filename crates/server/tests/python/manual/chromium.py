@@ -55,9 +55,14 @@ class Tab:
         return result["result"].get("value")
 
     def reload(self):
+        self.navigate("Page.reload")
+
+    def navigate(self, method, **params):
         """Returns once the new document has replaced the old, in which a call would fail."""
         self.call("Page.enable")
-        self.devtools.send(json.dumps({"id": 1, "method": "Page.reload", **self.session}))
+        self.devtools.send(
+            json.dumps({"id": 1, "method": method, "params": params, **self.session})
+        )
         awaited = {"response", "Page.frameNavigated"}
         while awaited:
             awaited.discard(json.loads(self.devtools.recv(DEADLINE_S)).get("method", "response"))
