@@ -1,4 +1,4 @@
-"""What Django's recorder sends and responds, against a mock of the two calls."""
+"""What Django's recorder sends and responds, mostly against a mock of the two calls."""
 
 import json
 import re
@@ -11,6 +11,7 @@ import httpx
 import pytest
 from django_backend import DjangoBackend, database_settings
 from live import TLS, App
+from recorder import Page, add_token
 from recordings_mock import RecordingsMock
 from waiting import PATIENCE_S, wait_for
 
@@ -58,20 +59,27 @@ class Site:
 
 
 @contextmanager
-def running_site(folder, postgres, driver, interface, options, **site):
+def running_site(folder, postgres, driver, interface, options, is_mocked=True, **site):
     app = App(folder, postgres)
     app.sql("create table note (id integer primary key, title text)")
     app.sql("insert into note values (1, 'tea')")
     mock = RecordingsMock()
     backend = DjangoBackend(f"recorded_site:{interface}", folder, Path(__file__).parent)
     site |= {"database": database_settings(app) | options, "driver": driver}
-    backend.start(SITE=json.dumps(site), TIDINGS_URL=mock.url, TIDINGS_TOKEN="secret")
+    environment = {"TIDINGS_URL": mock.url, "TIDINGS_TOKEN": "secret"}
+    if not is_mocked:
+        app.configure("[recordings]\nrefetch_budget = 1000")
+        token = add_token(app, "--record")["Authorization"].removeprefix("Bearer ")
+        app.start()
+        environment = {"TIDINGS_URL": app.url, "TIDINGS_TOKEN": token}
+    backend.start(SITE=json.dumps(site), **environment)
     with closing(app.db):
         try:
             yield Site(backend.url, app, mock)
         finally:
             backend.stop()
             mock.stop()
+            app.stop()
 
 
 @pytest.fixture(scope="module")
@@ -418,3 +426,31 @@ def test_pages_are_served_while_tidings_refuses_and_recover(site):
     assert (response.status_code, page_id(response)) == (200, "unavailable")
     assert response.headers["Tidings-Recording"] == "unavailable"
     wait_for(lambda: page_id(site.get("/page", REFETCH)) != "unavailable")
+
+
+@pytest.mark.parametrize("variant", VARIANTS)
+def test_tidings_follows_what_the_recorder_sends(variant, request, tmp_path):
+    """A statement that the server cannot follow would be a warning in its log."""
+    postgres = variant.startswith("postgres") and request.getfixturevalue("cluster")
+    scripts = [
+        [{"sql": "select id from note where title like '%%a' and id = %s", "params": [1]}],
+        [{"sql": "select id from note where title = %(title)s", "params": {"title": "tea"}}],
+        [{"sql": "select abs(-9223372036854775807 - id) from note where id = %s", "params": [1]}],
+        [
+            {"sql": "insert into note values (%s, %s)", "many": [[7, "a"], [8, "b"]]},
+            {"sql": "delete from note where id in (7, 8) or title = 'it''s'"},
+            {"sql": "select count(*) from note"},
+        ],
+    ]
+    views = [(f"/{name}", {}) for name in ["asynchronous", "lazy", "many", "stream", "values"]]
+    views += [("/raw", {"steps": json.dumps(steps)}) for steps in scripts]
+    with running_site(tmp_path, postgres, *VARIANTS[variant], is_mocked=False) as site:
+        site.get("/sign_in")
+        for path, params in views:
+            site.app.sql("insert into note values (1, 'tea') on conflict do nothing")
+            page = Page(site.app, page_id(site.get(path, REFETCH, **params)))
+            site.app.sql("delete from note")
+            if "insert" in params.get("steps", ""):
+                assert page.reason() == "unsure"
+            else:
+                assert page.last_reason() == "changed", (path, params)
