@@ -61,7 +61,10 @@ pub(super) fn for_route(report: &RouteReport, config: &RecordingsConfig) -> Vec<
 fn own_writes(recent: &[&CauseReport], config: &RecordingsConfig) -> Option<Advice> {
     let mut tables = BTreeMap::<&str, BTreeSet<&String>>::new();
     let mut count = 0;
-    for CauseReport { cause, refetches } in recent {
+    for CauseReport {
+        cause, refetches, ..
+    } in recent
+    {
         if let (Trigger::OwnWrite, Some(table)) = (cause.trigger, &cause.table) {
             tables.entry(table).or_default().extend(&cause.columns);
             count += refetches.total;
@@ -101,14 +104,7 @@ fn for_cause(report: &CauseReport, is_restless: bool, config: &RecordingsConfig)
                  partitioned, run it on each partition:"
             ),
         ),
-        Trigger::CoarseWrite => (
-            "Rows cannot be compared",
-            format!(
-                "Writes to `{table}` have caused {count}, although the result of this statement \
-                 may have stayed the same. If it is listed below, apply the fix there. Otherwise \
-                 give its `LIMIT` a unique order, or narrow it by an equality on `{table}`."
-            ),
-        ),
+        Trigger::CoarseWrite => ("Rows cannot be compared", coarse_writes(report, &count)),
         Trigger::RewrittenRow if is_frequent => (
             "Rows are rewritten quickly",
             format!(
@@ -128,9 +124,9 @@ fn for_cause(report: &CauseReport, is_restless: bool, config: &RecordingsConfig)
         Trigger::Limit => (
             "A limit was reached",
             format!(
-                "The server had no room for the recording, which has caused {count}. Raise the \
-                 limits of recordings under `[limits.queries]`, or `limits.memory_bytes` if the \
-                 overview reports that memory is short."
+                "The server had no room for the recording, which has caused {count}. Raise \
+                 `limits.queries.results`, or `limits.memory_bytes` if the overview reports that \
+                 memory is short."
             ),
         ),
         Trigger::Failure => (
@@ -144,9 +140,25 @@ fn for_cause(report: &CauseReport, is_restless: bool, config: &RecordingsConfig)
     };
     Some(Advice {
         fix: cause.old_values_sql.clone(),
-        statement: cause.statement.clone(),
+        statement: report.statement.clone(),
         ..Advice::new(title, text)
     })
+}
+
+fn coarse_writes(report: &CauseReport, count: &str) -> String {
+    let table = report.cause.table.as_deref().unwrap_or_default();
+    if report.statement.is_none() {
+        return format!(
+            "Every write to `{table}` signals these pages, which has caused {count}. The \
+             statements that are followed by their tables are listed below, each with its fix."
+        );
+    }
+    format!(
+        "Writes to `{table}` have caused {count}, although the result of this statement may have \
+         stayed the same. If it is listed below, apply the fix there. Otherwise it has \
+         failed, has taken a second or more, or lacks a unique order. With fewer rows of \
+         `{table}` to read, Tidings could compare those instead."
+    )
 }
 
 fn frequent_writes(cause: &Cause, count: &str, config: &RecordingsConfig) -> Option<Advice> {

@@ -10,11 +10,12 @@ use database::{Dialect, Table};
 use matcher::{Query, Reason, Signal, Trigger};
 use mutex::lock;
 use serde::{Serialize, Serializer};
+use sql::Outline;
 
 use super::advice::Advice;
 use super::count::{Count, Counter, Minute};
 use super::metrics::{Totals, trigger_label};
-use crate::diagnosis::stats::{table_name, title_by_tables};
+use crate::diagnosis::stats::table_name;
 use crate::recordings::request::RecordingRequest;
 use crate::recordings::statements::{Finding, Precision};
 
@@ -66,7 +67,8 @@ struct State {
     repeating: Counter,
     delayed: Counter,
     delay_sum_ms: Counter,
-    causes: BTreeMap<Cause, Counter>,
+    /// Each with the text of its `query`.
+    causes: BTreeMap<Cause, (Counter, Option<String>)>,
     /// Each with the last time that a recording had it.
     findings: BTreeMap<Finding, Instant>,
 }
@@ -80,8 +82,9 @@ pub(super) struct Cause {
     pub(super) table: Option<String>,
     /// Empty if rows were added or removed, or if the columns are unknown.
     pub(super) columns: Vec<String>,
-    /// Set if the statement is the cause, rather than the write.
-    pub(super) statement: Option<String>,
+    /// The name of the statement, if that is the cause rather than the write.
+    #[serde(skip)]
+    query: Option<String>,
     /// The SQL that would give the table's changes their old values.
     #[serde(skip)]
     pub(super) old_values_sql: Option<String>,
@@ -120,6 +123,7 @@ pub(super) struct RouteReport {
 pub(super) struct CauseReport {
     #[serde(flatten)]
     pub(super) cause: Cause,
+    pub(super) statement: Option<String>,
     pub(super) refetches: Count,
 }
 
@@ -204,12 +208,17 @@ impl RouteStats {
             }
             let causes = &mut state.causes;
             if causes.len() >= CAUSES_MAX && !causes.contains_key(&cause) {
-                let rarest = causes.iter().min_by_key(|(_, count)| count.get(minute));
+                let rarest = causes
+                    .iter()
+                    .min_by_key(|(_, (count, _))| count.get(minute));
                 if let Some(rarest) = rarest.map(|(cause, _)| cause.clone()) {
                     causes.remove(&rarest);
                 }
             }
-            causes.entry(cause).or_default().add(1, minute);
+            let query = signal.query.as_deref().filter(|_| cause.query.is_some());
+            let create = || (Counter::default(), query.and_then(statement_text));
+            let (count, _) = causes.entry(cause).or_insert_with(create);
+            count.add(1, minute);
         });
     }
 
@@ -255,8 +264,10 @@ impl RouteStats {
         let summary = self.summary(now);
         let minute = Minute::between(self.created_at, now);
         let state = lock(&self.state);
-        let mut causes = Vec::from_iter(state.causes.iter().map(|(cause, count)| CauseReport {
+        let causes = state.causes.iter();
+        let mut causes = Vec::from_iter(causes.map(|(cause, (count, statement))| CauseReport {
             cause: cause.clone(),
+            statement: statement.clone(),
             refetches: count.get(minute),
         }));
         causes.sort_by_key(|cause| Reverse(cause.refetches));
@@ -344,17 +355,32 @@ impl Cause {
         let source = query.zip(table).filter(|_| lacks_old_values);
         Self {
             trigger: signal.trigger,
-            table: table.map(table_name),
+            table: table.map(name_in_configuration),
             columns: columns.collect(),
-            statement: query.filter(|_| names_statement).map(statement_text),
+            query: query
+                .filter(|_| names_statement)
+                .map(|query| query.name.clone()),
             old_values_sql: source
                 .and_then(|(query, table)| old_values_sql(table, query.catalog.dialect)),
         }
     }
 }
 
-fn statement_text(query: &Query) -> String {
-    shorten(&title_by_tables(query), TEXT_BYTES_MAX).into()
+/// A qualified name is parsed as SQL, and so can need quotes.
+fn name_in_configuration(table: &Table) -> String {
+    let is_plain = |name: &str| name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_'));
+    if table.is_visible || is_plain(&table.schema) && is_plain(&table.name) {
+        table_name(table)
+    } else {
+        table.sql_name()
+    }
+}
+
+/// The statement without its literals, or `None` for a query that stands for a whole table.
+fn statement_text(query: &Query) -> Option<String> {
+    let outline = Outline::of(&query.plan.select.sql, query.catalog.dialect);
+    let has_columns = !query.plan.columns.is_empty();
+    has_columns.then(|| shorten(&outline.redacted, TEXT_BYTES_MAX).into())
 }
 
 /// `None` if the database cannot send them. With `FULL` and a generated column that is not

@@ -1,0 +1,301 @@
+"""Why pages refetch: the console's reports, their advice when it is followed, and the metrics."""
+
+import json
+import re
+import tomllib
+from contextlib import ExitStack
+
+import chromium
+from live import only
+from recorder import Page, Recorder, Socket, add_token
+from terminal import Terminal, wait_until
+from waiting import wait_for
+from websockets.sync.client import connect
+
+SCHEMA = """
+create table tasks (id integer primary key, team integer, title text, views integer);
+create table users (id integer primary key, name text, visits integer);
+create table hidden (id integer primary key, code text);
+insert into tasks values (1, 1, 'Tea', 0), (2, 2, 'Milk', 0);
+insert into users values (1, 'ann', 0)
+"""
+TASKS = "select id, title, views from tasks where team = ? order by id"
+USER = "select id, name, visits from users where id = ?"
+# More rows than a read set can have.
+SERIES = (
+    "with recursive series(id) as (select 1 union all select id + 1 from series where id < 30000)"
+)
+NOT_FOLLOWED = "a recorded statement is not followed"
+SECRET = "hunter2"
+
+
+class Console:
+    """A server with a recorder and an operator."""
+
+    def __init__(self, app, settings=""):
+        self.app = app
+        app.sql(SCHEMA)
+        self.recorder = Recorder.start(app, f"[recordings]\n{settings}")
+        self.headers = add_token(app, "--console")
+        wait_for(lambda: self.get("activity").is_success)
+
+    def get(self, kind, **params):
+        return self.app.http.get(f"/v1/console/{kind}", params=params, headers=self.headers)
+
+    def routes(self):
+        return {route["name"]: route for route in self.get("activity").json()["routes"]}
+
+    def route(self, name):
+        response = self.get("route", name=name)
+        assert response.is_success, response.text
+        return response.json()
+
+    def advice(self, name):
+        return {advice["title"]: advice for advice in self.route(name)["advice"]}
+
+    def follow(self, *statements):
+        """Returns a page of another route, after which the statements' tables are followed."""
+        for _ in range(2):
+            page = Page(self.app, self.recorder.record(*statements, name="first"))
+        return page
+
+    def configure(self, line):
+        self.app.configure(f"[recordings]\n{line}")
+        code, output = self.app.run("reload", "--admin", self.app.admin.removeprefix("http://"))
+        assert code == 0, output
+
+    def visit(self):
+        """A request that counts a visit and then reads its user."""
+        recording_id = self.recorder.post()
+        self.app.sql("update users set visits = visits + 1")
+        write = {"sql": "update users set visits = visits + 1"}
+        self.recorder.put(recording_id, write, self.recorder.statement(USER, 1), name="/me")
+        return Page(self.app, recording_id)
+
+
+def series(app, name):
+    """The values of a metric of recordings that are not 0, by its label's value."""
+    samples = re.findall(rf'tidings_recordings_{name}_total{{\w+="(.*)"}} (\d+)', app.metrics())
+    return {label: int(value) for label, value in samples if value != "0"}
+
+
+def test_refetches_are_counted_by_column_and_the_line_for_a_noisy_one_silences_it(app):
+    console = Console(app, 'ignore = ["hidden"]')
+    recorder = console.recorder
+    console.follow(recorder.statement(TASKS, 2))
+    for column, value in [("title", "'Jam'"), *(("views", views) for views in range(1, 11))]:
+        assert "/board" not in console.routes() or console.advice("/board") == {}
+        page = recorder.view(TASKS, 1, name="/board", duration_ms=20)
+        assert console.route("/board")["open_pages"] >= 1
+        app.sql(f"update tasks set {column} = {value} where id = 1")
+        assert page.reason() == "changed"
+        page.socket.socket.close()
+    wait_for(lambda: console.route("/board")["open_pages"] == 0)
+
+    board = console.route("/board")
+    assert board["requests"] == board["changed"] == {"recent": 11, "total": 11}
+    assert (board["mean_duration_seconds"], board["is_restless"]) == (0.02, False)
+    causes = [
+        (c["cause"], c["table"], c["columns"], c["refetches"]["total"]) for c in board["causes"]
+    ]
+    assert causes == [("write", "tasks", ["views"], 10), ("write", "tasks", ["title"], 1)]
+    assert series(app, "refetches")["changed"] == series(app, "refetch_causes")["write"] == 11
+    assert app.metric("recordings_requests_total") == 13
+    assert app.metric("recordings_reads_total") >= 11
+
+    [advice] = board["advice"]
+    assert advice["fix"] == 'ignore = ["hidden", "tasks.views"]'
+    console.configure(advice["fix"])
+    assert console.advice("/board") == {}
+    console.follow(recorder.statement(TASKS, 1))
+    page = recorder.view(TASKS, 1, name="/quiet")
+    other = recorder.view(TASKS, 2, name="/other")
+    app.sql("update tasks set views = 99 where id = 1")
+    app.sql("update tasks set title = 'Rice' where id = 2")
+    assert (other.last_reason(), page.reasons()) == ("changed", [])
+
+
+def test_a_route_that_wakes_itself_is_named_and_rests_once_its_column_is_ignored(app):
+    console = Console(app)
+    pages = [console.follow(console.recorder.statement(USER, 1))]
+    for _ in range(4):
+        pages.append(console.visit())
+        assert pages[-1].reason() == "unsure"
+    assert console.route("/me")["is_restless"]
+    assert not console.route("first")["is_restless"]
+    wait_for(lambda: app.metric("recordings_restless_routes") == 1)
+    fix = console.advice("/me")["Writes what it reads"]["fix"]
+    assert tomllib.loads(fix) == {"ignore": ["users.visits"]}
+
+    console.configure(fix)
+    pages.append(console.follow(console.recorder.statement(USER, 1)))
+    page = console.visit()
+    other = console.recorder.view(TASKS, 2, name="/other")
+    app.sql("update tasks set title = 'Rice' where id = 2")
+    assert (other.last_reason(), page.reasons()) == ("changed", [])
+
+
+def open_beside_a_write(console, table, team):
+    """Opens a page on a new result, while a row of another team is updated."""
+    recorder = console.recorder
+    recording_id = recorder.post()
+    console.app.sql(f"update {table} set title = title || '.' where id = 2")
+    statement = recorder.statement(f"select title from {table} where team = ?", team)
+    recorder.put(recording_id, statement, name="/board")
+    return Page(console.app, recording_id)
+
+
+@only("postgres")
+def test_the_statement_for_old_values_ends_the_doubt(app):
+    table = '"Odd ""Name"""'
+    app.sql(f"create table {table} (id integer primary key, team integer, title text)")
+    app.sql(f"insert into {table} values (2, 2, 'Milk')")
+    console = Console(app)
+    first = console.recorder.statement(f"select title from {table} where team = ?", 0)
+    console.follow(first)
+    for team in [3, 4]:
+        assert open_beside_a_write(console, table, team).reason() == "unsure"
+    advice = console.advice("/board")["Old values are missing"]
+    assert "up to 2 refetches" in advice["text"]
+
+    app.sql(advice["fix"])
+    page = open_beside_a_write(console, table, 5)
+    app.sql(f"insert into {table} values (5, 5, 'Jam')")
+    assert page.reason() == "changed"
+
+
+@only("sqlite")
+def test_sqlite_gets_no_advice_about_old_values(app):
+    console = Console(app)
+    console.follow(console.recorder.statement(TASKS, 0))
+    assert open_beside_a_write(console, "tasks", 3).reason() == "unsure"
+    board = console.route("/board")
+    assert ([cause["cause"] for cause in board["causes"]], board["advice"]) == (
+        ["no-old-values"],
+        [],
+    )
+
+
+def test_an_unfollowed_statement_is_listed_and_logged_once_without_its_values(app):
+    app.expected_warnings.append(NOT_FOLLOWED)
+    console = Console(app, 'tables = ["tasks"]')
+    recorder = console.recorder
+    secrets = [SECRET]
+    for number in range(3):
+        secrets.append(
+            recorder.record(
+                recorder.statement(f"select id from hidden where code = '{SECRET}{number}'"),
+                recorder.statement("select random(), id from tasks where title <> ?", SECRET),
+                name="/mixed",
+            )
+        )
+        page = Page(app, secrets[-1])
+    app.sql("update tasks set title = 'Jam'")
+    assert page.last_reason() == "changed"
+
+    route = console.route("/mixed")
+    unfollowed, coarse = route["statements"]
+    assert (unfollowed["precision"], "from hidden" in unfollowed["sql"]) == ("unfollowed", True)
+    assert "recordings.tables" in unfollowed["cause"] + unfollowed["fix"]
+    assert coarse["precision"] != "unfollowed" and coarse["fix"]
+    assert (route["unfollowed_statements"], route["coarse_statements"]) == (1, 1)
+    assert app.log().count(NOT_FOLLOWED) == 1
+    assert app.metric("recordings_unfollowed_total") == 3
+    shown = json.dumps(route) + console.get("activity").text + app.log() + app.metrics()
+    assert [secret for secret in secrets if secret in shown] == []
+
+
+def test_a_write_to_rows_that_cannot_be_compared_names_the_statement(app):
+    console = Console(app)
+    app.sql(f"{SERIES} insert into tasks select id + 2, 7, 'Tea', 0 from series")
+    statements = {
+        "/large": {"sql": f"select random() from tasks where title <> '{SECRET}'"},
+        "/unbound": {"sql": console.recorder.statement(TASKS, 1)["sql"]},
+    }
+    console.follow(*statements.values())
+    ids = [console.recorder.record(statement, name=name) for name, statement in statements.items()]
+    pages = [Page(app, recording_id) for recording_id in ids]
+    app.sql("update tasks set title = 'Rice' where id = 2")
+    assert [page.reason() for page in pages] == ["changed"] * 2
+    large, unbound = (console.advice(name)["Rows cannot be compared"] for name in statements)
+    assert "tasks" in large["statement"] and SECRET not in large["statement"]
+    assert unbound["text"].startswith("Every write to `tasks`")
+    assert console.route("/unbound")["statements"][0]["precision"] == "tables"
+
+
+def test_delays_by_the_budget_and_cache_hits_have_advice(app):
+    console = Console(app, "refetch_budget = 0.5")
+    console.follow(console.recorder.statement(TASKS, 2))
+    pages = [console.recorder.view(TASKS, 1, name="/slow", duration_ms=1000) for _ in range(2)]
+    console.recorder.record(name="/cached", cache_hits=3)
+    app.sql("update tasks set title = 'Jam' where id = 1")
+    assert [page.reason() for page in pages] == ["changed"] * 2
+    assert console.route("/slow")["delayed"]["total"] >= 1
+    assert "only 0.5 s" in console.advice("/slow")["Delayed by the budget"]["text"]
+    assert "3 hits" in console.advice("/cached")["A cache hides statements"]["text"]
+
+
+@only("sqlite")
+def test_routes_and_statements_are_bounded_and_need_a_console_token(app):
+    app.expected_warnings.append(NOT_FOLLOWED)
+    console = Console(app, 'tables = ["tasks"]')
+    recorder = console.recorder
+    columns = ", ".join(["code"] * 500)
+    statements = [{"sql": f"select id as h{number}, {columns} from hidden"} for number in range(30)]
+    Page(app, recorder.record(*statements, name="/many"))
+    sizes = [len(statement["sql"]) for statement in console.route("/many")["statements"]]
+    assert len(sizes) == 20 and max(sizes) <= 2001
+
+    for number in range(209):
+        recorder.record(name=f"/tasks/{number}")
+    socket = Socket(app)
+    assert Page(app, "unavailable", socket).reason() == "expired"
+    routes = console.routes()
+    assert len(routes) == 202
+    assert routes["(other routes)"]["requests"]["total"] == 10
+    assert routes["(unknown recordings)"]["expired"]["total"] == 1
+    assert "/tasks" not in app.metrics()
+
+    assert console.get("route", name="/tasks/208").status_code == 404
+    for headers, status in [({}, 401), (recorder.headers, 403)]:
+        assert app.http.get("/v1/console/route?name=/many", headers=headers).status_code == status
+
+
+@only("sqlite")
+def test_the_page_leads_from_the_overview_to_the_fix_and_shows_names_as_text(app):
+    app.expected_warnings.append(NOT_FOLLOWED)
+    console = Console(app, 'tables = ["tasks", "users"]')
+    pages = [console.follow(console.recorder.statement(USER, 1))]
+    for _ in range(4):
+        pages.append(console.visit())
+        assert pages[-1].reason() == "unsure"
+    name = "/<b id=markup>tickets</b>"
+    pages.append(console.recorder.view('select id as "<i id=markup>" from hidden', name=name))
+
+    with ExitStack() as cleanup:
+        browser = Terminal(chromium.command(app.folder / "chromium"), app.env)
+        cleanup.callback(browser.stop)
+        url = wait_until(lambda: re.search(r"(ws://\S+)\n", browser.text()), browser.text)[1]
+        devtools = cleanup.enter_context(connect(url, proxy=None, ping_interval=None))
+        tab = chromium.Tab(devtools, f"{app.url}/console/pages")
+
+        def expect(*texts):
+            wait_until(lambda: all(text in tab.text() for text in texts), tab.text)
+            assert tab.evaluate("document.querySelector('#markup')") is None
+
+        def run(script):
+            tab.navigate("Runtime.evaluate", expression=script)
+
+        def click(text):
+            run(f"[...document.links].find((link) => link.text === {json.dumps(text)}).click()")
+
+        expect("Sign in to the console")
+        token = console.headers["Authorization"].removeprefix("Bearer ")
+        run(f"sessionStorage.token = {json.dumps(token)}; location.reload()")
+        expect("/me", name, "Not fully followed")
+        click(name)
+        expect(name, "Not followed", "<i id=markup>")
+        click("Overview")
+        expect("/me: Does not come to rest", f"{name}: Not fully followed")
+        click("See the cause and the fix")
+        expect('ignore = ["users.visits"]', "A write to a table that the route itself writes")
