@@ -8,6 +8,7 @@ mod holds;
 mod joins;
 mod live_query;
 mod migrate;
+mod recordings;
 mod release;
 mod reload;
 mod rows;

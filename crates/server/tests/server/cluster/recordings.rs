@@ -1,0 +1,132 @@
+//! The three calls of a recording reach three nodes, which share one refetch budget.
+
+use serde_json::{Value, json};
+use testkit::postgres::Cluster as Postgres;
+use testkit::process::{ServerProcess, wait_for};
+
+use super::Cluster;
+use super::live_query::Ndjson;
+use super::rows::{expect_failover, metric};
+
+/// More than NATS's default `max_payload`.
+const PADDING_BYTES: usize = 3 << 19;
+
+/// The cluster has no `live.secret`.
+fn start(refetch_budget: f64) -> (Postgres, Cluster) {
+    let postgres = Postgres::start();
+    postgres.sql(
+        "create table tasks (id int primary key, points int);
+         insert into tasks values (1, 0), (2, 0)",
+    );
+    let cluster = Cluster::new(&format!(
+        "database.url = {:?}\nholds.publish_listen = 'off'\n\
+         [recordings]\nrefetch_budget = {refetch_budget}",
+        postgres.url()
+    ));
+    (postgres, cluster)
+}
+
+fn post(node: &ServerProcess) -> String {
+    let (status, body) = node.web("POST", "/v1/recordings", "", "").unwrap();
+    assert_eq!(status, 201, "{body}");
+    let response: Value = serde_json::from_str(&body).unwrap();
+    response["id"].as_str().unwrap().to_owned()
+}
+
+fn put(node: &ServerProcess, id: &str, body: &Value) {
+    let path = format!("/v1/recordings/{id}");
+    let (status, body) = node.web("PUT", &path, "", &body.to_string()).unwrap();
+    assert_eq!(status, 204, "{body}");
+}
+
+fn reading_task(id: u32) -> Value {
+    json!({ "statements": [{ "sql": "select points from tasks where id = $1", "params": [id] }] })
+}
+
+fn write_task(postgres: &Postgres, id: u32) {
+    postgres.sql(&format!(
+        "update tasks set points = points + 1 where id = {id}"
+    ));
+}
+
+/// An acknowledged subscription.
+struct Page(Ndjson);
+
+impl Page {
+    fn open(node: &ServerProcess, id: &str) -> Self {
+        let mut stream = Ndjson::open(node.http(), &format!("recording:{id}"), None).unwrap();
+        wait_for("the acknowledgement", || stream.poll().unwrap().is_some());
+        Self(stream)
+    }
+
+    fn poll(&mut self) -> Option<String> {
+        let frame = self.0.poll().unwrap()?;
+        assert!(frame.get("error").is_none(), "{frame}");
+        Some(frame["reason"].as_str()?.to_owned())
+    }
+
+    fn reason(&mut self) -> String {
+        let mut reason = None;
+        wait_for("a refetch", || {
+            reason = self.poll();
+            reason.is_some()
+        });
+        reason.unwrap()
+    }
+}
+
+#[test]
+fn a_page_is_signalled_whichever_nodes_its_calls_reach() {
+    let (postgres, cluster) = start(1000.0);
+    let issuer = cluster.node("issuer");
+    let holder = cluster.node("holder");
+    let mut watcher = cluster.node("watcher");
+
+    // The subscription precedes a PUT that takes several messages.
+    let id = post(&issuer);
+    let mut page = Page::open(&watcher, &id);
+    let mut body = reading_task(1);
+    body["padding"] = "x".repeat(PADDING_BYTES).into();
+    put(&holder, &id, &body);
+    wait_for("a change", || {
+        write_task(&postgres, 1);
+        let reason = page.poll();
+        assert_ne!(reason.as_deref(), Some("expired"));
+        reason.as_deref() == Some("changed")
+    });
+
+    // Another node's start position counts: the write precedes the PUT.
+    let id = post(&issuer);
+    write_task(&postgres, 2);
+    put(&holder, &id, &reading_task(2));
+    assert_ne!(Page::open(&watcher, &id).reason(), "expired");
+
+    // A page moves from a node that is killed, and a write happens in between.
+    let id = post(&issuer);
+    put(&holder, &id, &reading_task(1));
+    let _page = Page::open(&watcher, &id);
+    expect_failover([&issuer, &holder]);
+    watcher.kill();
+    write_task(&postgres, 1);
+    assert_ne!(Page::open(&issuer, &id).reason(), "expired");
+}
+
+#[test]
+fn the_refetches_of_one_node_delay_those_of_another() {
+    let (_postgres, cluster) = start(0.001);
+    let [spender, other] = ["spender", "other"].map(|name| cluster.node(name));
+    assert_eq!(Page::open(&spender, "unavailable").reason(), "expired");
+
+    // These expire at once and cost nothing, so only the first node's refetch can hold them back.
+    let free = json!({ "statements": [], "duration_ms": 0, "max_age_s": 0.001 });
+    let mut pages = Vec::new();
+    wait_for("signals that wait", || {
+        let id = post(&other);
+        put(&other, &id, &free);
+        let mut page = Page::open(&other, &id);
+        if page.poll().is_none() {
+            pages.push(page);
+        }
+        metric(&other, "tidings_recordings_waiting_signals") >= 3
+    });
+}
