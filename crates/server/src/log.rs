@@ -12,6 +12,15 @@ use tracing_subscriber::fmt::format::{DefaultFields, FmtSpan, FormatFields, Writ
 
 use crate::config::{ConfigError, LogFormat};
 
+/// At `debug` or `trace`, these log the literals and parameters of statements, which can be
+/// secrets. They are off unless the filter names their library.
+const STATEMENT_MODULES: [&str; 4] = [
+    "sqlparser",
+    "tokio_postgres::prepare",
+    "tokio_postgres::query",
+    "tokio_postgres::simple_query",
+];
+
 /// Parses a filter, and accepts the level names of other logging libraries.
 pub(crate) fn filter(text: &str) -> Result<EnvFilter, ConfigError> {
     let mut directives: Vec<String> = text.split(',').map(normalise).collect();
@@ -59,10 +68,16 @@ pub(crate) fn start(text: &str, format: LogFormat) -> anyhow::Result<()> {
         false => filter.add_directive("rmcp=off".parse()?),
     };
     // The event log's index logs "Recovering" at every start, also after a clean stop.
-    let filter = match text.contains("lsm_tree") {
+    let mut filter = match text.contains("lsm_tree") {
         true => filter,
         false => filter.add_directive("lsm_tree=warn".parse()?),
     };
+    for module in STATEMENT_MODULES {
+        let (library, _) = module.split_once("::").unwrap_or((module, ""));
+        if !text.contains(library) {
+            filter = filter.add_directive(format!("{module}=off").parse()?);
+        }
+    }
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_span_events(FmtSpan::NONE)
