@@ -139,7 +139,7 @@ def test_dev_records_without_a_file_but_not_for_a_foreign_page(app):
         assert refusal(response)[:2] == (403, "foreign-origin"), path
         assert "Access-Control-Allow-Origin" not in response.headers
     rebound = app.http.get("/v1/watch?scope=recording:a", headers={"Host": "shop.example"})
-    assert refusal(rebound)[:2] == (403, "foreign-host")
+    assert refusal(rebound)[:2] == (421, "foreign-host")
     assert page.socket.request("subscribe", scope="doc:/")["code"] == "not-permitted"
 
 
@@ -256,3 +256,15 @@ def test_a_malformed_scope_is_refused(app, recorder):
     socket = Socket(app)
     for target in ["", "a b", "a/", "a/\n", "a" * 129, "a/" + "b" * 201]:
         assert socket.request("subscribe", scope=f"recording:{target}")["code"] == "bad-scope"
+
+
+@pytest.mark.parametrize("is_dev", [False, True])
+def test_only_a_development_server_names_what_it_does_not_follow(app, is_dev):
+    app.sql(SCHEMA)
+    app.expected_warnings.append("not followed")
+    recorder = start_dev(app, "--database", app.database) if is_dev else Recorder.start(app)
+    page = recorder.view(f"select '{SECRET}' from missing")
+    page.socket.drain()
+    frames = [frame for frame in page.socket.received if json.loads(frame)["t"] == "warnings"]
+    assert len(frames) == is_dev
+    assert all("missing" in frame and SECRET not in frame for frame in frames)
