@@ -59,7 +59,7 @@ pub(crate) struct ReadSet {
 impl ReadSet {
     /// Without `is_traced`, it routes changes by the conditions on single tables alone.
     pub(crate) fn new(plan: Arc<ReadPlan>, inputs: Arc<[Row]>, is_traced: bool) -> Self {
-        Self {
+        let mut read_set = Self {
             is_traced: plan
                 .reaches
                 .iter()
@@ -77,6 +77,30 @@ impl ReadSet {
             dirty: BTreeSet::new(),
             marks: 0,
             partial_seq: 0,
+        };
+        read_set.untrace_ignored();
+        read_set
+    }
+
+    /// The join values of an ignored table change unnoticed, so they must not narrow another reach.
+    fn untrace_ignored(&mut self) {
+        for index in 0..self.plan.reaches.len() {
+            if self.plan.reaches[index].is_ignored {
+                self.is_traced[index] = false;
+                self.untrace_wide_reaches();
+            }
+        }
+    }
+
+    /// A reach that has lost its link is still traced if it has a selective filter.
+    pub(super) fn untrace_wide_reaches(&mut self) {
+        for index in 0..self.plan.reaches.len() {
+            let is_narrow = |path: &Path| {
+                let link = path.link.as_ref();
+                path.is_selective() || link.is_none() || self.usable(link).is_some()
+            };
+            let is_narrow = self.plan.reaches[index].paths.iter().all(is_narrow);
+            self.is_traced[index] &= is_narrow;
         }
     }
 
@@ -114,6 +138,7 @@ impl ReadSet {
             .map(|reach| reach.is_traced)
             .collect();
         self.converts = true;
+        self.untrace_ignored();
         self.choice.forget_overflows();
         self.invalidate();
     }

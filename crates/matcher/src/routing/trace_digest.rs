@@ -18,9 +18,6 @@ pub(crate) struct TraceDigest {
 
 impl TraceDigest {
     pub(super) fn add(&mut self, reach: &Reach, row: &[Value]) {
-        if reach.is_ignored {
-            return;
-        }
         let key = key_term(reach, row);
         for column in &reach.columns {
             let value = &row[*column];

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use database::{Row, Statement, Value};
-use sql::{Partitioning, Path, can_look_up};
+use sql::{Partitioning, can_look_up};
 
 use super::choice::SAVING_MIN;
 use super::index::hash;
@@ -399,14 +399,8 @@ fn stop_tracing(set: &mut ReadSet, overflowed: usize) {
     restart(set);
 }
 
-/// Prepares a new trace with fewer links. A child continues as a root if it has a selective filter.
+/// Prepares a new trace with fewer links.
 fn restart(set: &mut ReadSet) {
-    for index in 0..set.plan.reaches.len() {
-        let is_narrow = |path: &Path| {
-            path.is_selective() || path.link.is_none() || set.usable(path.link.as_ref()).is_some()
-        };
-        let is_narrow = set.plan.reaches[index].paths.iter().all(is_narrow);
-        set.is_traced[index] &= is_narrow;
-    }
+    set.untrace_wide_reaches();
     set.invalidate();
 }

@@ -114,9 +114,8 @@ impl Ignored {
         };
         let is_ignored = |(id, column): (TableId, usize)| {
             let mut own = reaches.iter().filter(|reach| reach.id == id);
-            self.tables.contains(&id)
-                || self.columns.contains(&(id, column))
-                    && own.all(|reach| !reach.columns.contains(&column))
+            self.columns.contains(&(id, column))
+                && own.all(|reach| !reach.columns.contains(&column))
         };
         let shows_only_ignored = |item: &Expr| {
             // An aggregate or a window also depends on which rows there are.

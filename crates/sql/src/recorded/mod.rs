@@ -211,6 +211,7 @@ impl Review {
 }
 
 const MOVING_CAUSE: &str = "it has a time that moves with the application's clock";
+const IGNORED_CAUSE: &str = "it finds its rows through an ignored table";
 
 impl Planner<'_> {
     /// A plan that runs nothing, and signals after any write to the table `id`. For a view, only a
@@ -288,6 +289,12 @@ impl Planner<'_> {
             let fix = "use the database's clock, as with `now()` or Django's `Now()`";
             self.review.note_touch(MOVING_CAUSE, fix);
         }
+        // Its changes cause no read, so our rows can be older than the application's.
+        let mut occurrences = tree.occurrences.iter();
+        if occurrences.any(|occurrence| occurrence.table.is_some_and(|id| self.ignores(id))) {
+            let fix = "ignore only the columns of that table that change often";
+            self.review.note_touch(IGNORED_CAUSE, fix);
+        }
     }
 
     /// Completes the `plan` of a recorded statement.
@@ -318,7 +325,14 @@ impl Planner<'_> {
         let is_session_lookup = |advice: &Advice| {
             advice.cause == MOVING_CAUSE && plan.tables().all(|id| ignored.is_session(id))
         };
-        let coarseness = touch.clone().or_else(|| ties.advice());
+        let is_ignored = |index: usize| read.reaches[index].is_ignored;
+        let mut links = read.links();
+        let has_lost_link =
+            links.any(|(child, _, link)| is_ignored(link.parent) && !is_ignored(child));
+        let coarseness = touch
+            .clone()
+            .filter(|advice| advice.cause != IGNORED_CAUSE || has_lost_link)
+            .or_else(|| ties.advice());
         let unbounded = ReadPlan {
             partitioning: None,
             ..ReadPlan::clone(read)

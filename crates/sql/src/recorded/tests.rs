@@ -425,7 +425,16 @@ async fn an_ignored_table_of_a_join_is_not_captured() {
             .iter()
             .all(|reach| reach.is_ignored == (reach.id == users))
     );
-    assert_eq!(recorded.ignored_outputs, [1]);
+    assert!(recorded.touch_reason.is_some() && recorded.coarseness.is_none());
+    let sql = "select title from tasks t join users u on u.id = owner where u.name = 'a'";
+    assert!(
+        application
+            .plan(sql, &[])
+            .await
+            .recorded
+            .coarseness
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -497,6 +506,17 @@ fn an_outline_has_the_tables_that_are_read_and_written() {
         );
         assert_eq!(found, (kind, reads, writes), "{sql}");
     }
+}
+
+#[tokio::test]
+async fn the_outline_of_a_view_has_its_tables() {
+    let application = Application::new().await;
+    let view = &application.fixture.catalog.tables[application.table("people")];
+    let reads = Outline::of_view(view, Dialect::Sqlite).reads;
+    assert_eq!(
+        Vec::from_iter(reads.iter().map(|read| &*read.name)),
+        ["users"]
+    );
 }
 
 #[test]
