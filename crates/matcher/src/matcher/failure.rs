@@ -40,7 +40,7 @@ impl Matcher {
         let fallback = read.fallback(error).filter(|_| !is_outage(error));
         let drops_spare_rows = is_culprit && read.may_fit_without_spare_rows(error);
         let template = read.select().0.clone();
-        let has_statement_failed = is_culprit && read.runs_statement() && !is_outage(error);
+        let has_statement_failed = is_culprit && read.is_at_statement() && !is_outage(error);
         if has_statement_failed && *error == Error::Timeout {
             self.note_duration(&read.query, Duration::MAX);
         }

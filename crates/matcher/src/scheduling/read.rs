@@ -189,7 +189,7 @@ impl Read {
                 dirty.iter().filter_map(statement).collect()
             }
             Step::Whole => {
-                let select = self.runs_statement().then(|| fill(self.select().0));
+                let select = (self.target != Target::Trace).then(|| fill(self.select().0));
                 let mut statements = Vec::from_iter(select);
                 if let Ok(window) = &self.query.plan.window {
                     let capacity = self.capacity(window, limits);
@@ -268,9 +268,9 @@ impl Read {
             && window.is_ok_and(|window| window.limit(&self.inputs) < usize::MAX)
     }
 
-    /// True if the current step runs the author's statement.
-    pub(crate) fn runs_statement(&self) -> bool {
-        self.target != Target::Trace && matches!(self.step, Step::Whole)
+    /// True if a failure is that of the author's statement or of its rows, and not of a trace.
+    pub(crate) fn is_at_statement(&self) -> bool {
+        self.target != Target::Trace && !matches!(self.step, Step::Trace(_))
     }
 
     /// The way of reading that might not give `error`, if there is one.
