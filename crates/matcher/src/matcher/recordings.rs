@@ -102,7 +102,8 @@ impl Matcher {
             return;
         };
         let head = self.position();
-        self.watches.set_baseline(id, head, |start| {
+        let can_judge = |start| recorded.can_judge(start, &self.commit_log);
+        self.watches.set_baseline(id, head, can_judge, |start| {
             let signal = recorded.judge(start, &contents.read_set, &self.commit_log)?;
             Some(signal.of_query(&instance.query))
         });

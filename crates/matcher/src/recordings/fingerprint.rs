@@ -55,6 +55,11 @@ impl Fingerprint {
             .collect();
     }
 
+    /// Notes that the same traced rows can give another result from now on.
+    pub(super) const fn distrust_trace(&mut self) {
+        self.has_exact_trace = false;
+    }
+
     pub(super) const fn compare(&self, other: &Self) -> Comparison {
         if self.rows != other.rows {
             Comparison::Different

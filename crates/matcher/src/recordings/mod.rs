@@ -14,7 +14,7 @@
 //!
 //! | The result | Is judged by |
 //! |---|---|
-//! | was already followed at 10 | whether a commit has *touched* it since, that is, hit its read set |
+//! | was already followed at 10 | whether a commit has *touched* it since: hit its read set |
 //! | is new | undoing each commit of the window: would its inverse touch the new read set? |
 //!
 //! Here both find commit 12. A change that lacks old values has an inverse that we cannot write,

@@ -34,10 +34,15 @@ impl RecordedResult {
         self.is_touch_pending = true;
     }
 
-    /// Forgets its positions, which the next stream need not continue.
+    /// Forgets its positions, which the next stream need not continue. A migration can also have
+    /// changed a view, function or policy, which no trace shows, or have made the statement fail.
     pub(crate) const fn interrupt(&mut self) {
         self.touch = None;
         self.is_touch_pending = false;
+        self.is_trace_only = false;
+        if let Some(fingerprint) = &mut self.fingerprint {
+            fingerprint.distrust_trace();
+        }
     }
 
     /// Takes a read that includes no commit after `read_at`. It `was_stale` unless only the time
@@ -79,6 +84,14 @@ impl RecordedResult {
         Some(signal)
     }
 
+    /// False if a commit up to `start` has outdated the last read. The application has seen that
+    /// commit, so only the next read can be its baseline.
+    pub(crate) fn can_judge(&self, start: StartPosition, log: &CommitLog) -> bool {
+        let is_before_start = |(seq, _): (u64, TableId)| seq <= start.seq;
+        let is_outdated = self.is_touch_pending && self.touch.is_some_and(is_before_start);
+        !is_outdated || start.history != log.visible.history
+    }
+
     /// Returns a signal unless the result has been the same ever since `start`. `read_set` is that
     /// of the last read, and every later commit has been applied to it.
     pub(crate) fn judge(
@@ -90,19 +103,13 @@ impl RecordedResult {
         if start.history != log.visible.history {
             return Some(Signal::new(Reason::Unsure, Trigger::Interruption));
         }
-        let touch = self.touch.filter(|(seq, _)| *seq > start.seq);
-        if touch.is_some() || !read_set.is_clean() {
-            let reason = if touch.is_some() && self.has_changed {
-                Reason::Changed
-            } else {
-                Reason::Unsure
-            };
-            let table = self.touch.map(|(_, table)| table);
-            let mut signal = Signal::new(reason, Trigger::WriteDuringRequest).on_table(table);
-            if reason == Reason::Changed {
+        if let Some((_, table)) = self.touch.filter(|(seq, _)| *seq > start.seq) {
+            let mut signal = Signal::new(Reason::Unsure, Trigger::WriteDuringRequest);
+            if self.has_changed {
+                signal.reason = Reason::Changed;
                 signal.columns = self.changed_columns.to_vec();
             }
-            return Some(signal);
+            return Some(signal.on_table(Some(table)));
         }
         let reaches = read_set.plan.reaches.iter().enumerate();
         let signals =

@@ -43,6 +43,9 @@ struct Watch {
     /// The tables that the request has written.
     written: Box<[TableId]>,
     is_unsure: bool,
+    /// An `unsure` waits for the last baseline. Otherwise the refetch could start before the first
+    /// read of another result, and be unsure again.
+    deferred: Option<Signal>,
     events: UnboundedSender<WatchEvent>,
 }
 
@@ -67,30 +70,39 @@ impl Watches {
             awaited: results.len(),
             written: written.iter().copied().collect(),
             is_unsure: false,
+            deferred: None,
             events,
         };
         self.all.insert(id, watch);
         receiver
     }
 
-    /// Makes the present state of `result` the baseline of the watches that lack one. `judge` says
-    /// what the window since a start means for a page.
+    /// Makes the present state of `result` the baseline of the watches that lack one, if it
+    /// `can_judge` their start. `judge` says what the window since a start means for a page.
     pub(crate) fn set_baseline(
         &mut self,
         result: Id,
         head: u64,
+        can_judge: impl Fn(StartPosition) -> bool,
         judge: impl Fn(StartPosition) -> Option<Signal>,
     ) {
         for id in watches_of(&self.awaiting, result) {
+            let start = self.all[&id].start;
+            if !can_judge(start) {
+                continue;
+            }
             self.awaiting.remove(&(result, id));
             self.following.insert((result, id));
-            if let Some(signal) = self.all.get(&id).and_then(|watch| judge(watch.start)) {
+            if let Some(signal) = judge(start) {
                 self.signal(id, signal, head);
             }
             if let Some(watch) = self.all.get_mut(&id) {
                 watch.awaited -= 1;
                 if watch.awaited == 0 {
                     drop(watch.events.unbounded_send(WatchEvent::Followed));
+                    let deferred = watch.deferred.take();
+                    self.held
+                        .extend(deferred.map(|signal| (head, watch.events.clone(), signal)));
                 }
             }
         }
@@ -141,8 +153,13 @@ impl Watches {
             signal.trigger = Trigger::OwnWrite;
         }
         let is_last = signal.reason != Reason::Unsure;
-        if is_last || !std::mem::replace(&mut watch.is_unsure, true) {
+        if !is_last && std::mem::replace(&mut watch.is_unsure, true) {
+            return;
+        }
+        if is_last || watch.awaited == 0 {
             self.held.push((seq, watch.events.clone(), signal));
+        } else {
+            watch.deferred = Some(signal);
         }
         if is_last {
             self.remove(id);
