@@ -1,5 +1,7 @@
 //! Interleavings of reads and commits that a real database produces only rarely.
 
+mod recordings;
+
 use database::{Change, Error, Value, Visibility};
 
 use super::*;

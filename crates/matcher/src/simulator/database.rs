@@ -95,6 +95,28 @@ impl Database {
                 edits.push(edit);
             }
         }
+        self.append(edits, state, is_listed, is_visible);
+    }
+
+    /// Commits the inverse of the last transaction.
+    pub(super) fn undo(&mut self, is_listed: bool, is_visible: bool) {
+        let inverse = |edit: &Edit| Edit {
+            table: edit.table,
+            old: edit.new.clone(),
+            new: edit.old.clone(),
+        };
+        let undone = &self.log[self.head() as usize].edits;
+        let edits = undone.iter().rev().map(inverse).collect();
+        let state = State::clone(self.state(self.head() - 1));
+        self.append(edits, state, is_listed, is_visible);
+    }
+
+    pub(super) fn has_visible_write(&self, seq: u64, table: TableId) -> bool {
+        let transaction = &self.log[seq as usize];
+        transaction.is_visible && transaction.edits.iter().any(|edit| edit.table == table)
+    }
+
+    fn append(&mut self, edits: Vec<Edit>, state: State, is_listed: bool, is_visible: bool) {
         // A transaction holds its row locks until it is visible.
         let locked = BTreeSet::from_iter(edits.iter().flat_map(Edit::keys));
         for earlier in self.log.iter_mut().filter(|earlier| !earlier.is_visible) {
@@ -169,22 +191,25 @@ impl Database {
         let merged = &self.log[first as usize..=last as usize];
         let invalidated = BTreeSet::from_iter(merged.iter().flat_map(Transaction::invalidated));
         let edits = merged.iter().flat_map(|transaction| &transaction.edits);
-        let keys = edits
-            .filter(|edit| !invalidated.contains(&edit.table))
-            .flat_map(Edit::keys);
+        let listed = edits.filter(|edit| !invalidated.contains(&edit.table));
+        let mut counts = BTreeMap::<_, usize>::new();
+        for key in listed.flat_map(|edit| BTreeSet::from_iter(edit.keys())) {
+            *counts.entry(key).or_default() += 1;
+        }
         let change = |key: (TableId, Row)| Change {
             table: key.0,
             row: self.state(last).get(&key).map(|row| Row::clone(row)),
             old_key: Some(key.1),
             old_row: None,
         };
-        let changes = BTreeSet::from_iter(keys).into_iter().map(change).collect();
+        let changes = counts.keys().cloned().map(change).collect();
+        counts.retain(|_, count| *count > 1);
         Commit {
             seq: last,
             xid: 0,
             changes,
             invalidated,
-            ..Commit::default()
+            rewritten: counts.into_keys().collect(),
         }
     }
 

@@ -19,11 +19,12 @@
 //! `testdata/costs.txt` says, for each query.
 //!
 //! `schedule` generates the steps, `run` executes them, `database` has the transactions and the
-//! stream, `subscriber` applies frames, `workload` has the tables and queries, and `posted`
-//! writes their values into their SQL.
+//! stream, `subscriber` applies frames, `workload` has the tables and queries, `posted` writes
+//! their values into their SQL, and `recordings` adds pages that refetch.
 
 mod database;
 mod posted;
+mod recordings;
 mod run;
 mod schedule;
 mod subscriber;
@@ -41,6 +42,7 @@ use std::{env, fs, thread};
 use mutex::lock;
 
 use self::database::Sqlite;
+use self::recordings::Outcome;
 use self::run::Run;
 use self::schedule::Schedule;
 
@@ -54,17 +56,30 @@ const COSTS: &str = "testdata/costs.txt";
 /// For each query: the statements that the matcher ran, and the rows that they returned.
 type Costs = BTreeMap<String, [u64; 2]>;
 
+/// How often the pages have met each outcome.
+type Tally = BTreeMap<Outcome, u64>;
+
+/// Turns a seed into a schedule.
+type Generate = fn(u64) -> Schedule;
+
+/// A seed that is replayed, or a fresh one, also runs with pages.
 #[test]
 fn schedules_keep_every_result_equal_to_its_sql() {
     let number = |name| Some(env::var(name).ok()?.parse::<u64>().expect(name));
+    let generators: [Generate; 2] = [Schedule::generate, recordings::generate];
     if let Some(seed) = number("TIDINGS_SIMULATOR_SEED") {
-        simulate(seed..=seed).unwrap_or_else(|seed| report(seed, false));
+        for generate in generators {
+            simulate(generate, seed..=seed).unwrap_or_else(|seed| report(generate, seed, false));
+        }
     } else if let Some(seconds) = number("TIDINGS_SIMULATOR_SECONDS") {
-        let end = Instant::now() + Duration::from_secs(seconds);
-        let seeds = (fastrand::u64(..1 << 53)..).take_while(|_| Instant::now() < end);
-        simulate(seeds).unwrap_or_else(|seed| report(seed, true));
+        for generate in generators {
+            let end = Instant::now() + Duration::from_secs(seconds) / 2;
+            let seeds = (fastrand::u64(..1 << 53)..).take_while(|_| Instant::now() < end);
+            simulate(generate, seeds).unwrap_or_else(|seed| report(generate, seed, true));
+        }
     } else {
-        let costs = simulate(0..FIXED_SEEDS).unwrap_or_else(|seed| report(seed, false));
+        let simulated = simulate(Schedule::generate, 0..FIXED_SEEDS);
+        let (costs, _) = simulated.unwrap_or_else(|seed| report(Schedule::generate, seed, false));
         check_costs(&costs);
     }
 }
@@ -95,23 +110,31 @@ fn results_that_outlast_a_migration_stay_equal_to_their_sql() {
 
 #[test]
 fn a_seed_replays_exactly() {
-    assert_eq!(simulate(0..200), simulate((0..200).rev()));
+    let forwards = simulate(Schedule::generate, 0..200);
+    assert_eq!(forwards, simulate(Schedule::generate, (0..200).rev()));
 }
 
 /// Shares the schedules of `seeds` among the cores. Stops at a seed that fails, and returns it.
-fn simulate(seeds: impl Iterator<Item = u64> + Send) -> Result<Costs, u64> {
+fn simulate(
+    generate: Generate,
+    seeds: impl Iterator<Item = u64> + Send,
+) -> Result<(Costs, Tally), u64> {
     let began = Instant::now();
     let seeds = Mutex::new(seeds);
     let next_seed = || lock(&seeds).next();
     let has_failed = AtomicBool::new(false);
+    let tally = Mutex::new(Tally::new());
     let work = || {
         let mut sqlite = Sqlite::new();
         let mut costs = Costs::new();
         let mut count = 0;
         while let Some(seed) = next_seed().filter(|_| !has_failed.load(Ordering::Relaxed)) {
-            if run(&Schedule::generate(seed), &mut sqlite, &mut costs).is_err() {
+            let Ok(outcomes) = run(&generate(seed), &mut sqlite, &mut costs) else {
                 has_failed.store(true, Ordering::Relaxed);
                 return Err(seed);
+            };
+            for (outcome, times) in outcomes {
+                *lock(&tally).entry(outcome).or_default() += times;
             }
             count += 1;
         }
@@ -133,19 +156,19 @@ fn simulate(seeds: impl Iterator<Item = u64> + Send) -> Result<Costs, u64> {
         }
     }
     println!("{total_count} schedules passed in {:.1?}", began.elapsed());
-    Ok(all)
+    Ok((all, tally.into_inner().unwrap()))
 }
 
-fn run(schedule: &Schedule, sqlite: &mut Sqlite, costs: &mut Costs) -> Result<(), String> {
+fn run(schedule: &Schedule, sqlite: &mut Sqlite, costs: &mut Costs) -> Result<Tally, String> {
     let attempt = AssertUnwindSafe(|| Run::new(schedule, sqlite, costs).execute());
     catch_unwind(attempt).unwrap_or_else(|_| Err("the matcher panicked".to_owned()))
 }
 
 /// Fails the test with the shortest form of the schedule of `seed`.
-fn report(seed: u64, is_stored: bool) -> ! {
+fn report(generate: Generate, seed: u64, is_stored: bool) -> ! {
     let mut sqlite = Sqlite::new();
     let mut failure = |schedule: &Schedule| run(schedule, &mut sqlite, &mut Costs::new()).err();
-    let schedule = Schedule::generate(seed).shrink(|shorter| failure(shorter).is_some());
+    let schedule = generate(seed).shrink(|shorter| failure(shorter).is_some());
     let message = failure(&schedule).expect("a seed fails in the same way each time");
     if is_stored {
         let path = Path::new(STORED).join(format!("{seed}.jsonl"));

@@ -7,15 +7,19 @@ use std::time::{Duration, Instant};
 
 use database::{Error, ResumeId, Saved, Visibility};
 
-use super::Costs;
 use super::database::{Database, Snapshot, Sqlite};
+use super::recordings::{Outcome, Page};
 use super::schedule::{Failure, Schedule, Step};
 use super::subscriber::{Subscriber, Truth};
 use super::workload::PLANNED;
+use super::{Costs, Tally};
 use crate::{Event, History, Limits, Matcher, Observer, Round, Work, fault};
 
 /// Without further commits, all work ends within this many rounds of each result.
 const SETTLE_PASSES_MAX: usize = 20;
+
+/// Without further commits, one refetch can still start before the last of them. The next cannot.
+const SETTLE_REFETCHES_MAX: usize = 2;
 
 /// What a round's statements are said to take, which sets the size of batches.
 const READ_DURATION: Duration = Duration::from_millis(1);
@@ -30,6 +34,8 @@ pub(super) struct Run<'a> {
     now: Instant,
     rounds: Vec<Running>,
     subscribers: Vec<Subscriber>,
+    pages: BTreeMap<usize, Page>,
+    tally: Tally,
     store: BTreeMap<ResumeId, Saved>,
     repairs: Arc<Repairs>,
     /// True once a round or the stream has failed, after which a subscription may end.
@@ -80,20 +86,22 @@ impl<'a> Run<'a> {
             now: Instant::now(),
             rounds: Vec::new(),
             subscribers: Vec::new(),
+            pages: BTreeMap::new(),
+            tally: Tally::new(),
             store: BTreeMap::new(),
             repairs: Arc::default(),
             has_failures: false,
         }
     }
 
-    pub(super) fn execute(mut self) -> Result<(), String> {
+    pub(super) fn execute(mut self) -> Result<Tally, String> {
         self.start_stream();
         for step in &self.schedule.steps {
             self.step(step)?;
             self.verify()?;
         }
-
-        self.settle()
+        self.settle()?;
+        Ok(self.tally)
     }
 
     fn step(&mut self, step: &Step) -> Result<(), String> {
@@ -105,6 +113,10 @@ impl<'a> Run<'a> {
                 is_listed,
                 is_visible,
             } => self.database.commit(writes, *is_listed, *is_visible),
+            Step::Undo {
+                is_listed,
+                is_visible,
+            } => self.database.undo(*is_listed, *is_visible),
             Step::Reveal(number) => self.database.reveal(*number),
             Step::Deliver(count) => self.deliver(self.database.delivered + *count as u64)?,
             Step::ToggleStream if self.matcher.is_running() => {
@@ -127,17 +139,7 @@ impl<'a> Run<'a> {
                 param,
                 user,
                 is_slow,
-            } => {
-                let planned = &PLANNED[query.as_str()];
-                let query = if self.schedule.setup.is_clustered {
-                    &planned.clustered
-                } else {
-                    &planned.query
-                };
-                self.subscribers
-                    .push(Subscriber::new(query.clone(), *param, *user, *is_slow));
-                self.toggle_subscriber(self.subscribers.len() - 1);
-            }
+            } => self.subscribe(query, *param, *user, *is_slow),
             Step::Read(number) if let Some(index) = subscriber(number) => self.read(index)?,
             Step::ToggleSubscriber(number) if let Some(index) = subscriber(number) => {
                 self.toggle_subscriber(index)
@@ -152,9 +154,56 @@ impl<'a> Run<'a> {
                 self.now += Duration::from_millis(*millis);
                 self.matcher.sweep(self.now);
             }
+            Step::Confirm => self.confirm(),
+            Step::Open { page, statements } => {
+                self.pages
+                    .insert(*page, Page::open(statements, &self.matcher));
+            }
+            Step::Serve(number) => _ = self.serve(*number)?,
+            Step::Close(number) => _ = self.pages.remove(number),
             _ => {}
         }
         Ok(())
+    }
+
+    fn subscribe(&mut self, name: &str, param: u8, user: u8, is_slow: bool) {
+        let planned = &PLANNED[name];
+        let query = if self.schedule.setup.is_clustered {
+            &planned.clustered
+        } else {
+            &planned.query
+        };
+        self.subscribers
+            .push(Subscriber::new(query.clone(), param, user, is_slow));
+        self.toggle_subscriber(self.subscribers.len() - 1);
+    }
+
+    fn confirm(&mut self) {
+        if let Some(seq) = self.matcher.unconfirmed() {
+            self.database.snapshot(seq);
+            self.matcher.confirm_visible(seq);
+        }
+    }
+
+    /// Takes the next step of a page. Returns true if its request has a further one.
+    fn serve(&mut self, number: usize) -> Result<bool, String> {
+        let Some(page) = self.pages.get_mut(&number) else {
+            return Ok(false);
+        };
+        if page.refetch(&self.matcher) {
+            *self.tally.entry(Outcome::Refetched).or_default() += 1;
+            return Ok(true);
+        }
+        if page.read(&mut self.database) {
+            return Ok(true);
+        }
+        if let Some(seen) = page.seen().filter(|_| self.matcher.is_running()) {
+            self.deliver(seen)?;
+            let observer: Arc<dyn Observer> = self.repairs.clone();
+            let page = self.pages.get_mut(&number).unwrap();
+            page.subscribe(&mut self.matcher, self.database.delivered, &observer);
+        }
+        Ok(false)
     }
 
     fn start_stream(&mut self) {
@@ -279,8 +328,43 @@ impl<'a> Run<'a> {
         self.matcher.release(&lane);
     }
 
-    /// Requires that every subscriber reaches the last commit, once nothing else happens.
+    /// Requires that every subscriber and page reaches the last commit, once nothing else happens.
     fn settle(&mut self) -> Result<(), String> {
+        self.finish_work()?;
+        self.require_head()?;
+        if self.pages.is_empty() {
+            return Ok(());
+        }
+        // A commit can stay invisible for long, so it is confirmed only when all pages are quiet.
+        let mut refetches = BTreeMap::new();
+        self.quiet_pages(&mut refetches)?;
+        self.confirm();
+        self.quiet_pages(&mut refetches)?;
+        for page in self.pages.values() {
+            let outcome = page.compare(&self.database, self.sqlite)?;
+            *self.tally.entry(outcome).or_default() += 1;
+        }
+        Ok(())
+    }
+
+    /// Serves the pages until none has a signal, and counts the `refetches` of each.
+    fn quiet_pages(&mut self, refetches: &mut BTreeMap<usize, usize>) -> Result<(), String> {
+        self.verify()?;
+        while let Some((&number, page)) = self.pages.iter().find(|(_, page)| !page.is_quiet()) {
+            let count = refetches.entry(number).or_default();
+            *count += usize::from(page.seen().is_none());
+            if *count > SETTLE_REFETCHES_MAX {
+                return Err("a page keeps refetching, although nothing changes".to_owned());
+            }
+            while self.serve(number)? {}
+            self.finish_work()?;
+            self.verify()?;
+        }
+        Ok(())
+    }
+
+    /// Delivers every commit, and reads until no result is stale.
+    fn finish_work(&mut self) -> Result<(), String> {
         if !self.matcher.is_running() {
             self.start_stream();
         }
@@ -288,7 +372,7 @@ impl<'a> Run<'a> {
         for _ in 0..SETTLE_PASSES_MAX {
             self.dispatch();
             if self.rounds.is_empty() && self.matcher.stale_count() == 0 {
-                return self.require_head();
+                return Ok(());
             } else if self.rounds.is_empty() {
                 self.now = self
                     .matcher
@@ -318,8 +402,12 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    /// Lets the subscribers read that are not slow.
+    /// Lets the pages read, and the subscribers that are not slow.
     fn verify(&mut self) -> Result<(), String> {
+        for page in self.pages.values_mut() {
+            let can_expire = self.has_failures;
+            page.receive(&self.matcher, &self.database, can_expire, &mut self.tally)?;
+        }
         for index in 0..self.subscribers.len() {
             if !self.subscribers[index].is_slow {
                 self.read(index)?;

@@ -5,7 +5,7 @@
 
 use std::fmt;
 
-use database::Table;
+use database::{Table, TableId};
 use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -33,6 +33,11 @@ pub(super) enum Step {
     /// The application commits. Unless it `is_listed`, the stream only names its tables.
     Commit {
         writes: Vec<Write>,
+        is_listed: bool,
+        is_visible: bool,
+    },
+    /// The application commits the inverse of its last commit.
+    Undo {
         is_listed: bool,
         is_visible: bool,
     },
@@ -70,6 +75,16 @@ pub(super) enum Step {
     Check(usize),
     /// This many milliseconds pass, and unused results are swept.
     Wait(u64),
+    /// The matcher waits until the commits that it has are visible.
+    Confirm,
+    /// A new page takes the number `page`, and its request starts. Each statement has a parameter.
+    Open {
+        page: usize,
+        statements: Vec<(String, u8)>,
+    },
+    /// A page's request runs its next statement, or the page subscribes, or it starts a refetch.
+    Serve(usize),
+    Close(usize),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -91,29 +106,17 @@ pub(super) enum Failure {
 
 impl Schedule {
     pub(super) fn generate(seed: u64) -> Self {
-        let mut generator = Generator::new(seed);
-        let rng = &mut generator.rng;
-        let setup = Setup {
-            stream: rng
-                .choice([
-                    Stream::Sqlite,
-                    Stream::Sqlite,
-                    Stream::Postgres,
-                    Stream::PostgresWithOldRows,
-                ])
-                .unwrap(),
-            is_clustered: rng.u8(..4) == 0,
-            connections: rng.choice([1, 2, 4, 6]).unwrap(),
-            transaction_bytes: if rng.u8(..8) == 0 { 200 } else { usize::MAX },
-        };
+        let mut rng = Rng::with_seed(seed);
+        let count = rng.usize(1..=2);
+        let queries = Vec::from_iter((0..count).map(|_| workload::choose_query(&mut rng)));
+        let tables = queries
+            .iter()
+            .flat_map(|name| PLANNED[name].query.plan.tables());
+        let mut generator = Generator::new(rng, queries.clone(), tables);
+        let setup = generator.setup();
         let mut steps = vec![generator.fill()];
         steps.extend((0..3).map(|_| generator.subscribe()));
-        // Each schedule lacks some kinds of steps, so that the others can reach rare states.
-        let mut kinds = Vec::new();
-        for (weight, kind) in KINDS {
-            let factor = generator.rng.usize(usize::from(kinds.is_empty())..=2);
-            kinds.extend(std::iter::repeat_n(kind, weight * factor));
-        }
+        let kinds = generator.kinds();
         let pattern = generator.rng.choice(PATTERNS).unwrap();
         let pattern_percent = generator.rng.choice([0, 15, 70]).unwrap();
         while steps.len() < STEPS {
@@ -198,7 +201,7 @@ impl fmt::Display for Schedule {
 
 const STEPS: usize = 64;
 
-type Kind = fn(&mut Generator) -> Step;
+pub(super) type Kind = fn(&mut Generator) -> Step;
 
 /// Each kind of step, with its weight. Only the first is in every schedule.
 const KINDS: [(usize, Kind); 15] = [
@@ -246,36 +249,61 @@ const PATTERNS: [fn(&mut Generator) -> Vec<Step>; 2] = [
     },
 ];
 
-struct Generator {
-    rng: Rng,
+pub(super) struct Generator {
+    pub(super) rng: Rng,
     /// The most issues, and the most comments.
-    size: u8,
+    pub(super) size: u8,
+    /// What subscribers choose from.
     queries: Vec<&'static str>,
-    /// The tables of those queries.
+    /// The tables that it writes.
     tables: Vec<&'static Table>,
 }
 
 impl Generator {
-    fn new(seed: u64) -> Self {
-        let mut rng = Rng::with_seed(seed);
-        let count = rng.usize(1..=2);
-        let queries = Vec::from_iter((0..count).map(|_| workload::choose_query(&mut rng)));
-        let ids = queries
-            .iter()
-            .flat_map(|name| PLANNED[name].query.plan.tables());
+    pub(super) fn new(
+        mut rng: Rng,
+        queries: Vec<&'static str>,
+        tables: impl Iterator<Item = TableId>,
+    ) -> Self {
         Self {
             size: rng.choice([3, 5, 8, 10, 12]).unwrap(),
-            tables: ids.map(|id| &*workload::catalog().tables[id]).collect(),
+            tables: tables.map(|id| &*workload::catalog().tables[id]).collect(),
             queries,
             rng,
         }
+    }
+
+    pub(super) fn setup(&mut self) -> Setup {
+        let rng = &mut self.rng;
+        let streams = [
+            Stream::Sqlite,
+            Stream::Sqlite,
+            Stream::Postgres,
+            Stream::PostgresWithOldRows,
+        ];
+        Setup {
+            stream: rng.choice(streams).unwrap(),
+            is_clustered: rng.u8(..4) == 0,
+            connections: rng.choice([1, 2, 4, 6]).unwrap(),
+            transaction_bytes: if rng.u8(..8) == 0 { 200 } else { usize::MAX },
+        }
+    }
+
+    /// Each schedule lacks some kinds of steps, so that the others can reach rare states.
+    pub(super) fn kinds(&mut self) -> Vec<Kind> {
+        let mut kinds = Vec::new();
+        for (weight, kind) in KINDS {
+            let factor = self.rng.usize(usize::from(kinds.is_empty())..=2);
+            kinds.extend(std::iter::repeat_n(kind, weight * factor));
+        }
+        kinds
     }
 
     fn number(&mut self) -> usize {
         self.rng.usize(..12)
     }
 
-    fn fill(&mut self) -> Step {
+    pub(super) fn fill(&mut self) -> Step {
         let mut writes = Vec::new();
         for table in self.tables.clone() {
             writes.extend((0..2 * self.size).map(|_| self.put(table)));
@@ -287,7 +315,7 @@ impl Generator {
         }
     }
 
-    fn commit(&mut self) -> Step {
+    pub(super) fn commit(&mut self) -> Step {
         let count = self.rng.choice([1, 1, 1, 1, 1, 2, 2, 5]).unwrap();
         Step::Commit {
             writes: (0..count).map(|_| self.write()).collect(),
@@ -296,7 +324,7 @@ impl Generator {
         }
     }
 
-    fn write(&mut self) -> Write {
+    pub(super) fn write(&mut self) -> Write {
         let table = *self.rng.choice(&self.tables).unwrap();
         let key = Vec::from_iter(table.key.iter().map(|column| self.value(table, *column)));
         match self.rng.u8(..8) {

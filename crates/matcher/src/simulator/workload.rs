@@ -7,7 +7,7 @@ use std::time::Duration;
 use database::{Catalog, Database};
 use fastrand::Rng;
 use serde_json::{Value as Json, json};
-use sql::{Options, Planner};
+use sql::{Options, Planner, Recorded};
 
 use super::posted;
 use crate::{Limits, Query, QueryKind};
@@ -268,6 +268,15 @@ pub(super) fn catalog() -> &'static Catalog {
 
 /// Plans queries for a new SQLite database. One that is called `shape` or `refreshed` is so.
 pub(crate) fn plan(schema: &str, queries: &[(&str, &str, &str)]) -> Vec<Query> {
+    plan_as(schema, queries, None)
+}
+
+/// Like [`plan`], for statements that can be `recorded`.
+pub(crate) fn plan_as(
+    schema: &str,
+    queries: &[(&str, &str, &str)],
+    recorded: Option<Recorded<'_>>,
+) -> Vec<Query> {
     let folder = tempfile::tempdir().unwrap();
     let limits = Limits::default();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -279,6 +288,7 @@ pub(crate) fn plan(schema: &str, queries: &[(&str, &str, &str)]) -> Vec<Query> {
             let refresh = (name == "refreshed").then_some(Duration::from_secs(1));
             let options = Options {
                 follows_clock: refresh.is_some(),
+                recorded,
                 ..Options::default()
             };
             let planner = Planner::new(&database, &catalog, limits.result_rows).with(options);

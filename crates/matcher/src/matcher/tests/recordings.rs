@@ -1,0 +1,226 @@
+//! The rules of recordings that the simulator does not reach.
+
+use sql::Recorded;
+
+use super::*;
+use crate::simulator::workload::plan_as;
+use crate::{StartPosition, WatchEvent, WatchEvents};
+
+const SCHEMA: &str = "create table t (id integer primary key, team integer)";
+
+/// A matcher at position 10, and a page that has recorded one statement for team 1.
+struct Recording {
+    matcher: Matcher,
+    output: OutputGuard,
+    events: WatchEvents,
+}
+
+impl Recording {
+    /// The request has `written` some tables. The first read is still to come.
+    fn new(written: &[usize]) -> Self {
+        let mut matcher = Matcher::new(Limits::default());
+        matcher.start("d", false, 10);
+        let output = acquire(&mut matcher, query(Some(Recorded::default())), [0; 16]);
+        let written = written.iter().copied().collect();
+        let results = std::slice::from_ref(&output);
+        let events = matcher.watch(matcher.start_position(), results, &written);
+        Self {
+            matcher,
+            output,
+            events,
+        }
+    }
+
+    /// Has the page subscribe to another recording of the same statement.
+    fn watch_again(&mut self, start: StartPosition) {
+        let results = std::slice::from_ref(&self.output);
+        self.events = self.matcher.watch(start, results, &BTreeSet::new());
+    }
+
+    /// Completes the next round, in which team 1 has these rows. Returns true if that has run the
+    /// recorded statement.
+    fn read(&mut self, ids: &[i64], duration: Duration) -> bool {
+        let matcher = &mut self.matcher;
+        // An outdated read is repeated after a pause.
+        let later = Instant::now() + Duration::from_mins(1);
+        let work = matcher.next_work(later, |query| Ok(Some(query.clone())));
+        let Some((lane, Work::Round(mut round))) = work else {
+            panic!("no result is queued");
+        };
+        matcher.release(&lane);
+        let visibility = Visibility::UpTo(matcher.position());
+        round.start(&[], &visibility);
+        let mut has_run = false;
+        while let [(_, statement)] = &round.statements(&matcher.limits)[..] {
+            let is_trace = statement.sql.starts_with("SELECT");
+            has_run |= !is_trace;
+            let rows = ids
+                .iter()
+                .map(|id| row(&[*id, 1][..1 + usize::from(is_trace)]));
+            round.advance(vec![rows.collect()], &matcher.limits);
+        }
+        matcher.finish_round(round, &Ok((visibility, duration)), Instant::now());
+        has_run
+    }
+
+    fn fail(&mut self, error: Error) {
+        let round = begin(&mut self.matcher);
+        self.matcher
+            .finish_round(round, &Err(error), Instant::now());
+    }
+
+    fn signals(&mut self) -> Vec<(Reason, Trigger)> {
+        let events = std::iter::from_fn(|| self.events.try_recv().ok());
+        let signals = events.filter_map(|event| match event {
+            WatchEvent::Followed => None,
+            WatchEvent::Refetch(signal) => Some((signal.reason, signal.trigger)),
+        });
+        signals.collect()
+    }
+
+    /// Requires that only the trace is read, and that it notices a new row.
+    fn require_trace(&mut self, ids: &[i64]) {
+        assert!(!self.read(ids, Duration::ZERO));
+        assert_eq!(self.signals(), []);
+        set(&mut self.matcher, 20, 9, 1);
+        assert!(!self.read(&[ids, &[9]].concat(), Duration::ZERO));
+        assert_eq!(self.signals(), [(Reason::Changed, Trigger::Write)]);
+    }
+}
+
+fn query(recorded: Option<Recorded<'_>>) -> Query {
+    plan_as(SCHEMA, &[("q", "true", RE_EXECUTED)], recorded).remove(0)
+}
+
+#[test]
+fn a_touch_that_leaves_the_rows_as_they_are_does_not_signal() {
+    let mut recording = Recording::new(&[]);
+    recording.read(&[1], Duration::ZERO);
+    invalidate(&mut recording.matcher, 11);
+    assert!(recording.read(&[1], Duration::ZERO));
+    assert_eq!(recording.signals(), []);
+}
+
+#[test]
+fn a_read_that_lacks_a_commit_before_the_start_is_no_baseline() {
+    let mut recording = Recording::new(&[]);
+    let round = begin(&mut recording.matcher);
+    set(&mut recording.matcher, 11, 1, 1);
+    recording.matcher.confirm_visible(11);
+    recording.watch_again(recording.matcher.start_position());
+    assert!(finish(
+        &mut recording.matcher,
+        round,
+        &[],
+        Visibility::UpTo(10)
+    ));
+    recording.read(&[1], Duration::ZERO);
+    assert_eq!(recording.signals(), []);
+}
+
+#[test]
+fn unsure_waits_until_every_result_has_a_baseline() {
+    let mut recording = Recording::new(&[]);
+    let matcher = &mut recording.matcher;
+    let start = matcher.start_position();
+    set(matcher, 11, 5, 9);
+    recording.read(&[], Duration::ZERO);
+    let matcher = &mut recording.matcher;
+    let unread = acquire(matcher, query(Some(Recorded::default())), [1; 16]);
+    let results = [recording.output.clone(), unread];
+    recording.events = matcher.watch(start, &results, &BTreeSet::new());
+    assert_eq!(recording.signals(), []);
+    recording.read(&[], Duration::ZERO);
+    let signals = recording.signals();
+    assert_eq!(signals, [(Reason::Unsure, Trigger::NoOldValues)]);
+}
+
+#[test]
+fn a_statement_that_fails_is_followed_by_its_trace() {
+    for error in [Error::Timeout, Error::TooLarge, Error::Sql("failed".into())] {
+        let mut recording = Recording::new(&[]);
+        recording.fail(error);
+        recording.require_trace(&[1]);
+    }
+}
+
+#[test]
+fn a_statement_with_too_many_rows_is_followed_by_its_trace() {
+    let mut recording = Recording::new(&[]);
+    recording.matcher.limits.result_rows = 1;
+    assert!(recording.read(&[1, 2], Duration::ZERO));
+    recording.require_trace(&[1, 2]);
+}
+
+#[test]
+fn an_outage_is_not_blamed_on_the_statement() {
+    let mut recording = Recording::new(&[]);
+    recording.fail(Error::Locked);
+    assert!(recording.read(&[1], Duration::ZERO));
+}
+
+#[test]
+fn a_slow_statement_is_not_run_again() {
+    let mut recording = Recording::new(&[]);
+    assert!(recording.read(&[1], Duration::from_secs(1)));
+    set(&mut recording.matcher, 11, 2, 1);
+    recording.watch_again(StartPosition {
+        seq: 11,
+        ..recording.matcher.start_position()
+    });
+    recording.require_trace(&[1, 2]);
+}
+
+#[test]
+fn a_migration_can_change_a_result_whose_trace_stays_the_same() {
+    let mut recording = Recording::new(&[]);
+    recording.fail(Error::Timeout);
+    recording.read(&[1], Duration::ZERO);
+    recording.matcher.pause(Instant::now());
+    recording.matcher.resume("d", false, 10, |_| false);
+    assert!(!recording.read(&[1], Duration::ZERO));
+    let signals = recording.signals();
+    assert_eq!(signals, [(Reason::Changed, Trigger::Interruption)]);
+}
+
+#[test]
+fn a_migration_in_the_window_counts_although_the_position_stays() {
+    let mut recording = Recording::new(&[]);
+    let start = recording.matcher.start_position();
+    recording.matcher.pause(Instant::now());
+    recording.matcher.resume("d", false, 10, |_| false);
+    recording.watch_again(start);
+    recording.read(&[1], Duration::ZERO);
+    let signals = recording.signals();
+    assert_eq!(signals, [(Reason::Unsure, Trigger::Interruption)]);
+}
+
+#[test]
+fn changes_to_a_table_that_the_request_has_written_are_one_unsure() {
+    let mut recording = Recording::new(&[0]);
+    recording.read(&[], Duration::ZERO);
+    set(&mut recording.matcher, 11, 1, 1);
+    recording.read(&[1], Duration::ZERO);
+    set(&mut recording.matcher, 12, 2, 1);
+    recording.read(&[1, 2], Duration::ZERO);
+    assert_eq!(recording.signals(), [(Reason::Unsure, Trigger::OwnWrite)]);
+}
+
+#[test]
+fn recordings_and_other_queries_have_separate_quotas() {
+    let mut matcher = Matcher::new(Limits {
+        results: 1,
+        ..Limits::default()
+    });
+    let recorded = Arc::new(query(Some(Recorded::default())));
+    let declared = Arc::new(query(None));
+    let mut id = 0;
+    let accepted = [&recorded, &recorded, &declared, &declared].map(|query| {
+        id += 1;
+        let observer = || Arc::new(Unobserved) as _;
+        let inputs = vec![row(&[id.into()])];
+        let acquired = matcher.acquire(query, inputs, [id; 16], Caller::default(), observer);
+        acquired.is_ok()
+    });
+    assert_eq!(accepted, [true, false, true, false]);
+}

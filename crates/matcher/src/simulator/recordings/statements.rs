@@ -1,0 +1,110 @@
+//! The statements that pages record: the workload's queries without a policy, and a few others.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use database::TableId;
+use fastrand::Rng;
+use sql::{Ignored, Recorded};
+
+use crate::Query;
+use crate::simulator::workload::{self, QUERIES, SCHEMA};
+
+/// Their order is not unique. The application's database breaks the ties as [`TIE_BREAK`] does, and
+/// ours mostly in the opposite way.
+#[rustfmt::skip]
+const TIES: &[(&str, &str)] = &[
+    ("tie_scan", "select i.id, i.label from issues i where i.project = :n
+        order by i.assignee /*tie*/ limit 2"),
+    ("tie_displayed", "select i.id, u.name from issues i left join users u on u.id = i.parent
+        where i.project = :n order by i.assignee /*tie*/ limit 2"),
+    ("tie_grouped", "select i.id, count(c.id) n from issues i left join comments c
+        on c.issue = i.id where i.project = :n group by i.id order by n /*tie*/ limit 1"),
+    ("tie_second_page", "select i.id, i.label from issues i
+        order by i.project /*tie*/ limit 2 offset 1"),
+    ("tie_unlimited", "select i.id from issues i where i.project = :n order by i.assignee /*tie*/"),
+    ("tie_unselected", "select i.id, count(*) over () n from issues i where i.project = :n
+        order by i.assignee /*tie*/"),
+];
+
+/// They are planned with [`IGNORED_TABLE`] ignored, although it decides which rows they return.
+#[rustfmt::skip]
+const IGNORING: &[(&str, &str)] = &[
+    ("ignoring_parent", "select i.id, i.label from issues i join projects p on p.id = i.project
+        where p.team = :n order by i.id"),
+    ("ignoring_filter", "select i.id, i.label from issues i join projects p on p.id = i.project
+        where i.assignee = :n and p.team > 1 order by i.rank, i.id limit 2"),
+];
+
+const IGNORED_TABLE: &str = "projects";
+
+const TIE_BREAK: &str = ", i.id desc";
+
+pub(super) struct Statement {
+    pub(super) query: Arc<Query>,
+    /// What the application runs.
+    pub(super) truth: String,
+    pub(super) ignored_table: Option<TableId>,
+}
+
+/// Each is here twice. With `traced_` before its name, the matcher must not run it.
+pub(super) static STATEMENTS: LazyLock<BTreeMap<String, Statement>> = LazyLock::new(|| {
+    let catalog = workload::catalog();
+    let mut tables = catalog.tables.iter();
+    let ignored_table = tables.position(|table| table.name == IGNORED_TABLE);
+    let mut statements = plan(texts(), None);
+    statements.extend(plan(IGNORING.iter().copied(), ignored_table));
+    statements
+});
+
+fn plan(
+    texts: impl Iterator<Item = (&'static str, &'static str)>,
+    ignored_table: Option<TableId>,
+) -> BTreeMap<String, Statement> {
+    let mut ignored = Ignored::sessions(workload::catalog());
+    ignored.tables.extend(ignored_table);
+    let recorded = Recorded {
+        ignored: &ignored,
+        ..Recorded::default()
+    };
+    let texts = Vec::from_iter(texts.map(|(name, sql)| (name, "true", sql)));
+    let planned = workload::plan_as(SCHEMA, &texts, Some(recorded));
+    let mut statements = BTreeMap::new();
+    for ((.., sql), query) in texts.iter().zip(planned) {
+        let mut traced = query.clone();
+        traced.name.insert_str(0, "traced_");
+        traced.plan.recorded.as_mut().unwrap().touch_reason = Some("simulated".into());
+        for mut query in [query, traced] {
+            let name = query.name.clone();
+            // Subscribers have queries of the same names.
+            query.name.insert_str(0, "recorded_");
+            query.lane = query.name.as_str().into();
+            let statement = Statement {
+                query: query.into(),
+                truth: sql.replace("/*tie*/", TIE_BREAK),
+                ignored_table,
+            };
+            statements.insert(name, statement);
+        }
+    }
+    statements
+}
+
+fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let public = QUERIES
+        .iter()
+        .filter(|(name, policy, _)| *policy == "true" && *name != "shape");
+    let public = public.map(|(name, _, sql)| (*name, *sql));
+    public.chain(TIES.iter().copied())
+}
+
+/// Ties and ignored tables have many rules for their few statements, so each gets its own share.
+pub(super) fn choose(rng: &mut Rng) -> &'static str {
+    let group = rng
+        .choice(["tie", "tie", "ignoring", "", "", "", "", "", "", ""])
+        .unwrap();
+    let all = texts().chain(IGNORING.iter().copied());
+    let names = all.map(|(name, _)| name);
+    let names = Vec::from_iter(names.filter(|name| name.starts_with(group)));
+    rng.choice(names).unwrap()
+}
