@@ -16,6 +16,7 @@ use super::id::RecordingId;
 use super::page::{Page, Subscriber};
 use super::request::RecordingRequest;
 use super::statements::{self, Resolved};
+use super::stats::PageStats;
 use super::subscribe::parse;
 use crate::fault;
 use crate::shared::Shared;
@@ -122,7 +123,8 @@ async fn follow(
     page: &Page,
     results: &mut Vec<OutputGuard>,
 ) -> Signal {
-    let (mut events, max_age) = match Box::pin(start(shared, id, part, body, page, results)).await {
+    let started = Box::pin(start(shared, id, part, body, page, results)).await;
+    let (mut events, max_age, stats) = match started {
         Ok(started) => started,
         Err(fault) if matches!(fault.code, Code::SubscriptionLimit | Code::Busy) => {
             evict_idle(shared);
@@ -133,7 +135,11 @@ async fn follow(
     let max_age = max_age.mul_f64(1.0 - MAX_AGE_JITTER * id.jitter());
     let deadline = Instant::now() + max_age.saturating_sub(id.age());
     loop {
-        match timeout_at(deadline, events.next()).await {
+        let event = timeout_at(deadline, events.next()).await;
+        if let Ok(Some(WatchEvent::Refetch(signal))) = &event {
+            stats.record_signal(signal);
+        }
+        match event {
             Ok(Some(WatchEvent::Followed)) => _ = page.is_ready.send_replace(true),
             Ok(Some(WatchEvent::Refetch(signal))) if signal.reason == Reason::Unsure => {
                 page.signal(signal, &shared.recordings);
@@ -153,7 +159,7 @@ async fn start(
     body: Bytes,
     page: &Page,
     results: &mut Vec<OutputGuard>,
-) -> Result<(WatchEvents, Duration), Fault> {
+) -> Result<(WatchEvents, Duration, PageStats), Fault> {
     let config = shared.recordings_config()?;
     let request = RecordingRequest::parse(&body)?;
     let stats = shared.recordings.stats.route(request.route());
@@ -171,10 +177,10 @@ async fn start(
             shared.sync_in_task().await?;
         }
         let (guards, events) = watch(shared, id, &resolved, caller, stream_number)?;
-        Ok::<_, Fault>((guards, events, resolved.findings))
+        Ok::<_, Fault>((guards, events, resolved))
     };
     let deadline = Instant::now() + PLANNING_WAIT;
-    let (guards, events, findings) = loop {
+    let (guards, events, resolved) = loop {
         match attempt().await {
             Err(fault) if Instant::now() < deadline && fault.retry_after.is_some() => {
                 sleep(PEER_PAUSE_MAX / 4).await;
@@ -183,11 +189,12 @@ async fn start(
         }
     };
     *results = guards;
-    stats.record_findings(&findings);
-    let unfollowed = findings.iter().filter(|finding| finding.is_unfollowed());
+    let page_stats = stats.record_followed(&resolved);
+    let findings = resolved.findings.iter();
+    let unfollowed = findings.filter(|finding| finding.is_unfollowed());
     page.set_warnings(unfollowed.map(ToString::to_string).collect());
     let max_age = request.max_age().unwrap_or(Duration::MAX);
-    Ok((events, max_age.min(config.max_age)))
+    Ok((events, max_age.min(config.max_age), page_stats))
 }
 
 /// Fails unless the stream is still the one that has covered the results' tables.

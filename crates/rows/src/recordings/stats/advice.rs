@@ -21,6 +21,9 @@ const IGNORE_EFFECT: &str = "That applies to every route. An ignored column stil
     statement filters, joins or sorts by it. Set this under `[recordings]`, and run \
     `tidings reload`:";
 
+const OLD_VALUES_EFFECT: &str = "They add WAL to each update and delete. This briefly locks the \
+    table; if it is partitioned, run it on each partition:";
+
 #[derive(Debug, Serialize)]
 pub(super) struct Advice {
     title: &'static str,
@@ -92,18 +95,21 @@ fn for_cause(report: &CauseReport, is_restless: bool, config: &RecordingsConfig)
     let is_frequent = is_restless || report.refetches.recent >= FREQUENT_REFETCHES_MIN;
     let count = plural(report.refetches.total, "refetch", "refetches");
     let (title, text) = match cause.trigger {
-        Trigger::Write if is_frequent && (is_restless || !cause.columns.is_empty()) => {
+        Trigger::Write | Trigger::WriteDuringRequest
+            if is_frequent && !cause.is_needless && (is_restless || !cause.columns.is_empty()) =>
+        {
             return frequent_writes(cause, &count, config);
         }
         Trigger::NoOldValues if cause.old_values_sql.is_some() => (
             "Old values are missing",
             format!(
                 "Rows of `{table}` were updated or deleted while pages loaded, and Postgres sent \
-                 only their keys. Old values would have saved up to {count}, at the cost of more \
-                 WAL for each update and delete. This briefly locks the table; if it is \
-                 partitioned, run it on each partition:"
+                 only their keys. Old values would have saved up to {count}. {OLD_VALUES_EFFECT}"
             ),
         ),
+        Trigger::WriteDuringRequest if is_frequent && cause.is_needless => {
+            ("Other rows reach a result", needless_writes(cause, &count))
+        }
         Trigger::CoarseWrite => ("Rows cannot be compared", coarse_writes(report, &count)),
         Trigger::RewrittenRow if is_frequent => (
             "Rows are rewritten quickly",
@@ -143,6 +149,19 @@ fn for_cause(report: &CauseReport, is_restless: bool, config: &RecordingsConfig)
         statement: report.statement.clone(),
         ..Advice::new(title, text)
     })
+}
+
+fn needless_writes(cause: &Cause, count: &str) -> String {
+    let table = cause.table.as_deref().unwrap_or_default();
+    let text = format!(
+        "While pages loaded, writes to `{table}` reached a result in which no change was found, \
+         which has caused {count}. That is usual for a statement that no equality narrows on \
+         `{table}`, or that depends on more than 5,000 of its rows. Have it read fewer rows."
+    );
+    match cause.old_values_sql {
+        Some(_) => format!("{text} For the latter, old values are enough. {OLD_VALUES_EFFECT}"),
+        None => text,
+    }
 }
 
 fn coarse_writes(report: &CauseReport, count: &str) -> String {

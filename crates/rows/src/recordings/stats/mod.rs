@@ -1,11 +1,12 @@
 //! Why pages refetch, by route.
 //!
-//! `route` counts, `advice` turns the counts into fixes, and `metrics` has the totals. Backends
-//! choose the names of routes and their statements, so every collection and text is bounded.
-//! Nothing here contains a parameter, a literal or the ID of a recording.
+//! `route` counts, `loops` finds pages that never rest, `advice` turns the counts into fixes, and
+//! `metrics` has the totals. Backends choose the names of routes and their statements, so every
+//! collection and text is bounded. Nothing here contains a parameter, a literal or an ID.
 
 mod advice;
 mod count;
+mod loops;
 mod metrics;
 mod route;
 
@@ -21,7 +22,7 @@ use source::{Code, Fault};
 
 use self::metrics::Totals;
 use self::route::RouteReport;
-pub(super) use self::route::{OpenPage, RouteStats};
+pub(super) use self::route::{OpenPage, PageStats, RouteStats};
 use crate::service::Rows;
 
 /// The most routes that have statistics of their own.

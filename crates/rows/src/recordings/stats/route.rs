@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use database::identity::Digest;
 use database::{Dialect, Table};
 use matcher::{Query, Reason, Signal, Trigger};
 use mutex::lock;
@@ -14,10 +15,11 @@ use sql::Outline;
 
 use super::advice::Advice;
 use super::count::{Count, Counter, Minute};
+use super::loops::Loops;
 use super::metrics::{Totals, trigger_label};
 use crate::diagnosis::stats::table_name;
 use crate::recordings::request::RecordingRequest;
-use crate::recordings::statements::{Finding, Precision};
+use crate::recordings::statements::{Finding, Precision, Resolved};
 
 /// Beyond this many, the cause with the fewest recent refetches is dropped.
 const CAUSES_MAX: usize = 50;
@@ -36,10 +38,6 @@ const FINDING_RETENTION: Duration = Duration::from_mins(15);
 /// A shorter wait can be a busy moment of the machine, rather than the budget.
 const DELAY_MIN: Duration = Duration::from_millis(250);
 
-/// Fewer recent refetches than this are no pattern. A page whose `unsure` keeps repeating slows to
-/// one per minute, which makes four or five.
-const RESTLESS_REFETCHES_MIN: u64 = 4;
-
 /// A page with this many recent refetches has had one about every ten seconds.
 const RESTLESS_REFETCHES_PER_PAGE: u64 = 30;
 
@@ -55,16 +53,13 @@ pub(crate) struct RouteStats {
 struct State {
     used_at: Option<Instant>,
     requests: Counter,
-    /// The requests whose pages have subscribed on this node.
-    followed: Counter,
+    loops: Loops,
     open_pages: u64,
     duration_sum: Duration,
     cache_hits: Counter,
     changed: Counter,
     unsure: Counter,
     expired: Counter,
-    /// The refetches whose cause can recur in the very next recording.
-    repeating: Counter,
     delayed: Counter,
     delay_sum_ms: Counter,
     /// Each with the text of its `query`.
@@ -78,6 +73,8 @@ struct State {
 pub(super) struct Cause {
     #[serde(rename = "cause", serialize_with = "serialize_trigger")]
     pub(super) trigger: Trigger,
+    /// True if a write during the request has touched a result, but no read has found a change.
+    pub(super) is_needless: bool,
     /// As `recordings.ignore` names it.
     pub(super) table: Option<String>,
     /// Empty if rows were added or removed, or if the columns are unknown.
@@ -136,6 +133,13 @@ struct StatementReport {
     seen_seconds_ago: u64,
 }
 
+/// A followed recording, as one of those that have the same results.
+#[derive(Debug)]
+pub(crate) struct PageStats {
+    route: Arc<RouteStats>,
+    results_digest: u64,
+}
+
 /// Counts as an open page of a route until it is dropped.
 #[derive(Debug)]
 pub(crate) struct OpenPage(Arc<RouteStats>);
@@ -160,9 +164,10 @@ impl RouteStats {
         });
     }
 
-    /// Takes the findings of a recording that is now followed.
-    pub(crate) fn record_findings(&self, findings: &[Finding]) {
-        let findings = Vec::from_iter(findings.iter().map(|finding| Finding {
+    /// Takes the results and findings of a recording that is now followed.
+    pub(crate) fn record_followed(self: &Arc<Self>, resolved: &Resolved) -> PageStats {
+        let results_digest = results_digest(resolved);
+        let findings = Vec::from_iter(resolved.findings.iter().map(|finding| Finding {
             precision: finding.precision,
             sql: shorten(&finding.sql, TEXT_BYTES_MAX).into(),
             cause: shorten(&finding.cause, TEXT_BYTES_MAX).into(),
@@ -175,7 +180,7 @@ impl RouteStats {
         }
         let now = Instant::now();
         self.update(|state, minute| {
-            state.followed.add(1, minute);
+            state.loops.add_recording(results_digest, minute);
             let known = &mut state.findings;
             known.retain(|_, seen_at| now - *seen_at < FINDING_RETENTION);
             known.extend(findings.into_iter().map(|finding| (finding, now)));
@@ -183,6 +188,10 @@ impl RouteStats {
                 known.pop_last();
             }
         });
+        PageStats {
+            route: self.clone(),
+            results_digest,
+        }
     }
 
     pub(crate) fn open_page(self: &Arc<Self>) -> OpenPage {
@@ -200,8 +209,7 @@ impl RouteStats {
                 Reason::Expired => &mut state.expired,
             };
             by_reason.add(1, minute);
-            let repeats = can_repeat(signal.trigger);
-            state.repeating.add(repeats.into(), minute);
+            state.loops.add_refetch(signal.trigger, minute);
             if waited >= DELAY_MIN {
                 state.delayed.add(1, minute);
                 state.delay_sum_ms.add(waited.as_millis() as u64, minute);
@@ -299,6 +307,16 @@ impl RouteStats {
     }
 }
 
+impl PageStats {
+    /// Notes a signal of its results.
+    pub(crate) fn record_signal(&self, signal: &Signal) {
+        self.route.update(|state, minute| {
+            let loops = &mut state.loops;
+            loops.add_signal(self.results_digest, signal.trigger, minute);
+        });
+    }
+}
+
 impl Drop for OpenPage {
     fn drop(&mut self) {
         self.0.totals.open_pages.dec();
@@ -307,36 +325,12 @@ impl Drop for OpenPage {
 }
 
 impl State {
-    /// True if three in four of its recordings lead straight to another, or if its pages refetch
-    /// about every ten seconds for any reason.
+    /// True if a page loops, or if all refetch about every ten seconds for any reason.
     fn is_restless(&self, now: Minute) -> bool {
-        let followed = self.followed.get(now).recent;
-        let repeating = self.repeating.get(now).recent;
-        let is_looping = repeating >= RESTLESS_REFETCHES_MIN && 4 * repeating >= 3 * followed;
         let refetches = self.changed.get(now).recent + self.unsure.get(now).recent;
-        let first_views = followed.saturating_sub(refetches);
+        let first_views = self.loops.recordings(now).saturating_sub(refetches);
         let pages = self.open_pages.max(first_views).max(1);
-        is_looping || refetches >= RESTLESS_REFETCHES_PER_PAGE * pages
-    }
-}
-
-/// True if the recording of a refetch can get the same signal, although its page is current.
-const fn can_repeat(trigger: Trigger) -> bool {
-    match trigger {
-        Trigger::OwnWrite
-        | Trigger::WriteDuringRequest
-        | Trigger::RewrittenRow
-        | Trigger::LongWindow
-        | Trigger::Failure
-        | Trigger::Limit => true,
-        // The refetch finds its results followed, which ends these two.
-        Trigger::NoOldValues | Trigger::FirstUse => false,
-        Trigger::Write
-        | Trigger::CoarseWrite
-        | Trigger::Clock
-        | Trigger::Interruption
-        | Trigger::MaxAge
-        | Trigger::Unknown => false,
+        self.loops.exists(now) || refetches >= RESTLESS_REFETCHES_PER_PAGE * pages
     }
 }
 
@@ -347,14 +341,18 @@ impl Cause {
         let names_columns = signal.columns.len() <= COLUMNS_MAX;
         let columns = signal.columns.iter().filter(|_| names_columns);
         let columns = columns.filter_map(|index| Some(table?.columns.get(*index)?.name.clone()));
-        let names_statement = matches!(
-            signal.trigger,
-            Trigger::CoarseWrite | Trigger::Clock | Trigger::Failure
-        );
-        let lacks_old_values = signal.trigger == Trigger::NoOldValues;
-        let source = query.zip(table).filter(|_| lacks_old_values);
+        let is_needless =
+            (signal.trigger, signal.reason) == (Trigger::WriteDuringRequest, Reason::Unsure);
+        let names_statement = is_needless
+            || matches!(
+                signal.trigger,
+                Trigger::CoarseWrite | Trigger::Clock | Trigger::Failure
+            );
+        let needs_old_values = is_needless || signal.trigger == Trigger::NoOldValues;
+        let source = query.zip(table).filter(|_| needs_old_values);
         Self {
             trigger: signal.trigger,
+            is_needless,
             table: table.map(name_in_configuration),
             columns: columns.collect(),
             query: query
@@ -364,6 +362,18 @@ impl Cause {
                 .and_then(|(query, table)| old_values_sql(table, query.catalog.dialect)),
         }
     }
+}
+
+/// It is the same for a page and its refetch, unless their statements or values differ.
+fn results_digest(resolved: &Resolved) -> u64 {
+    let digests = resolved.results.iter().map(|(query, inputs)| {
+        let mut digest = Digest::new();
+        for input in inputs {
+            digest.row(input);
+        }
+        digest.string(&query.name).finish()
+    });
+    digests.fold(0, u64::wrapping_add)
 }
 
 /// A qualified name is parsed as SQL, and so can need quotes.

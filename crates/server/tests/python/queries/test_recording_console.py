@@ -135,12 +135,12 @@ def test_a_route_that_wakes_itself_is_named_and_rests_once_its_column_is_ignored
     assert (other.last_reason(), page.reasons()) == ("changed", [])
 
 
-def open_beside_a_write(console, table, team):
+def open_beside_a_write(console, table, team, column="title"):
     """Opens a page on a new result, while a row of another team is updated."""
     recorder = console.recorder
     recording_id = recorder.post()
     console.app.sql(f"update {table} set title = title || '.' where id = 2")
-    statement = recorder.statement(f"select title from {table} where team = ?", team)
+    statement = recorder.statement(f"select {column} from {table} where team = ?", team)
     recorder.put(recording_id, statement, name="/board")
     return Page(console.app, recording_id)
 
@@ -161,6 +161,27 @@ def test_the_statement_for_old_values_ends_the_doubt(app):
     app.sql(advice["fix"])
     page = open_beside_a_write(console, table, 5)
     app.sql(f"insert into {table} values (5, 5, 'Jam')")
+    assert page.reason() == "changed"
+
+
+@only("postgres")
+def test_one_page_that_loops_among_many_at_rest_is_named_and_old_values_end_that(app):
+    console = Console(app)
+    app.sql(f"{SERIES} insert into tasks select id + 2, 7, 'Tea', 0 from series")
+    large = console.recorder.statement("select max(title) from tasks where team = ?", 7)
+    pages = [console.follow(large)]
+    pages += [console.recorder.view(USER, user, name="/board") for user in range(10)]
+    for _ in range(4):
+        assert not console.route("/board")["is_restless"]
+        pages.append(open_beside_a_write(console, "tasks", 7, "max(title)"))
+        assert pages[-1].reason() == "unsure"
+    assert console.route("/board")["is_restless"]
+    advice = console.advice("/board")["Other rows reach a result"]
+    assert "max" in advice["statement"]
+
+    app.sql(advice["fix"])
+    page = open_beside_a_write(console, "tasks", 7, "max(title)")
+    app.sql("insert into tasks values (0, 7, 'Zest', 0)")
     assert page.reason() == "changed"
 
 
