@@ -162,7 +162,7 @@ impl Outline {
             match text.token(position) {
                 Token::LParen | Token::LBracket => {
                     let inner = Level {
-                        is_statement: false,
+                        has_arguments: text.follows(position, "extract|overlay|substring|trim"),
                         is_in_from: expected.is_some(),
                         expected,
                     };
@@ -223,8 +223,8 @@ enum Role {
 /// The state within one pair of brackets.
 #[derive(Default)]
 struct Level {
-    /// False where FROM separates the arguments of a function, as in `extract(year from day)`.
-    is_statement: bool,
+    /// True where FROM separates the arguments of a function, as in `extract(year from day)`.
+    has_arguments: bool,
     is_in_from: bool,
     /// Set if a relation's name can come next.
     expected: Option<Role>,
@@ -241,14 +241,13 @@ impl Level {
             && text.level(position).any(|later| text.is(later, "set"));
         let is_export = is_first && is("copy") && text.has_keyword("to");
         let is_bulk_write = is_first && is("copy|truncate") && !is_export;
-        self.is_statement |= is("select|delete") || is_update;
         if is("into")
             || is_bulk_write
             || is_update
             || is("from") && text.follows(position, "delete")
         {
             self.expected = Some(Role::Write);
-        } else if is("from") && self.is_statement && !text.follows(position, "distinct")
+        } else if is("from") && !self.has_arguments && !text.follows(position, "distinct")
             || is("join")
             || is("using") && matches!(text.token(position + 1), Token::Word(_))
         {

@@ -23,8 +23,6 @@ use crate::shared::Shared;
 /// The results of one form in one recording. Each costs a read and memory, unlike a table.
 const EXECUTIONS_MAX: usize = 200;
 
-const SIMPLIFY: &str = "simplify it, or list its busy tables in `recordings.ignore`";
-
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) results: Vec<(Arc<Query>, Vec<Row>)>,
@@ -250,7 +248,10 @@ async fn plan(
         let message = detail.trim_start_matches("sql: ").split("; ").next();
         let error = Error::Sql(message.unwrap_or_default().to_owned());
         let cause = format!("Tidings cannot plan it ({})", redact(&error, &[public_sql]));
-        Advice::new(cause, SIMPLIFY)
+        Advice::new(
+            cause,
+            "check that the role of Tidings can run it, or simplify it",
+        )
     };
     scope.refuse(subject, advice.clone());
     Ok(Err(advice))
