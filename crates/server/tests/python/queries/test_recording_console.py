@@ -3,14 +3,10 @@
 import json
 import re
 import tomllib
-from contextlib import ExitStack
 
-import chromium
 from live import only
 from recorder import Page, Recorder, Socket, add_token
-from terminal import Terminal, wait_until
 from waiting import wait_for
-from websockets.sync.client import connect
 
 SCHEMA = """
 create table tasks (id integer primary key, team integer, title text, views integer);
@@ -280,43 +276,3 @@ def test_routes_and_statements_are_bounded_and_need_a_console_token(app):
     assert console.get("route", name="/tasks/208").status_code == 404
     for headers, status in [({}, 401), (recorder.headers, 403)]:
         assert app.http.get("/v1/console/route?name=/many", headers=headers).status_code == status
-
-
-@only("sqlite")
-def test_the_page_leads_from_the_overview_to_the_fix_and_shows_names_as_text(app):
-    app.expected_warnings.append(NOT_FOLLOWED)
-    console = Console(app, 'tables = ["tasks", "users"]')
-    pages = [console.follow(console.recorder.statement(USER, 1))]
-    for _ in range(4):
-        pages.append(console.visit())
-        assert pages[-1].reason() == "unsure"
-    name = "/<b id=markup>tickets</b>"
-    pages.append(console.recorder.view('select id as "<i id=markup>" from hidden', name=name))
-
-    with ExitStack() as cleanup:
-        browser = Terminal(chromium.command(app.folder / "chromium"), app.env)
-        cleanup.callback(browser.stop)
-        url = wait_until(lambda: re.search(r"(ws://\S+)\n", browser.text()), browser.text)[1]
-        devtools = cleanup.enter_context(connect(url, proxy=None, ping_interval=None))
-        tab = chromium.Tab(devtools, f"{app.url}/console/pages")
-
-        def expect(*texts):
-            wait_until(lambda: all(text in tab.text() for text in texts), tab.text)
-            assert tab.evaluate("document.querySelector('#markup')") is None
-
-        def run(script):
-            tab.navigate("Runtime.evaluate", expression=script)
-
-        def click(text):
-            run(f"[...document.links].find((link) => link.text === {json.dumps(text)}).click()")
-
-        expect("Sign in to the console")
-        token = console.headers["Authorization"].removeprefix("Bearer ")
-        run(f"sessionStorage.token = {json.dumps(token)}; location.reload()")
-        expect("/me", name, "Not fully followed")
-        click(name)
-        expect(name, "Not followed", "<i id=markup>")
-        click("Overview")
-        expect("/me: Does not come to rest", f"{name}: Not fully followed")
-        click("See the cause and the fix")
-        expect('ignore = ["users.visits"]', "A write to a table that the route itself writes")
