@@ -18,6 +18,10 @@ pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
             run(clients::npm(&["run", "build"]))?;
         }
     }
+    let needs_django = |part: &String| matches!(&**part, "all" | "endpoints" | "endpoints-cost");
+    if rest.iter().any(needs_django) {
+        clients::install_python()?;
+    }
     cargo(&[
         "build",
         "--release",

@@ -107,6 +107,18 @@ enum Part {
     Compare,
     /// Publish latency, and the import and memory of 50,000 documents.
     Documents,
+    /// Every `endpoints-*` part: the tracker as ordinary endpoints, with recordings.
+    Endpoints,
+    /// The time that recording adds to a Django request, and the cost of a first subscription.
+    EndpointsCost,
+    /// Requests, latency and CPU for 1,000 users, beside polling and `NOTIFY`.
+    EndpointsLoad,
+    /// The memory of 15,000 open pages.
+    EndpointsMemory,
+    /// The requests that opening a page takes under writes to other rows.
+    EndpointsOpen,
+    /// One write that 1,000 slow pages show, and then `kill -9`.
+    EndpointsStampede,
     /// Appends to the event log over HTTP, beside Postgres and JetStream.
     EventsAppend,
     /// The event log in process, with up to ten million aggregates.
@@ -190,7 +202,8 @@ impl Part {
     ];
 
     /// The members of `all`, most important first.
-    const PAGE: &str = "tracker tracker-reads tracker-load tracker-restart tracker-label shop \
+    const PAGE: &str = "endpoints-load endpoints-open endpoints-cost endpoints-stampede \
+        endpoints-memory tracker tracker-reads tracker-load tracker-restart tracker-label shop \
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
         cluster-append query-matcher comeback proxy throughput library restore client \
@@ -209,6 +222,13 @@ impl Part {
                 Self::ClusterAppend,
                 Self::Relay,
                 Self::ClusterFailover,
+            ],
+            Self::Endpoints => vec![
+                Self::EndpointsLoad,
+                Self::EndpointsOpen,
+                Self::EndpointsCost,
+                Self::EndpointsStampede,
+                Self::EndpointsMemory,
             ],
             Self::TrackerScale => vec![
                 Self::TrackerReads,
@@ -288,7 +308,7 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
 fn on_one_thread<T>(load: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     tokio::task::block_in_place(|| {
         let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.enable_all().build()?.block_on(load)
+        tokio::task::LocalSet::new().block_on(&builder.enable_all().build()?, load)
     })
 }
 
@@ -302,7 +322,9 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
     let progress: &dyn Fn(&str) = &|text| eprintln!("  {text}");
     let joins = queries::joins::Joins { binary, is_quick };
     let section = match part {
-        Part::All | Part::Cluster | Part::TrackerScale => unreachable!("`members` replaces it"),
+        Part::All | Part::Cluster | Part::Endpoints | Part::TrackerScale => {
+            unreachable!("`members` replaces it")
+        }
         Part::Client => browser::client(binary, is_quick)?,
         Part::ClusterAppend => {
             on_one_thread(events::append::replicated::measure(binary, is_quick))?
@@ -317,6 +339,11 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
             compare::compare([binary, baseline], largest, progress)?
         }
         Part::Documents => documents::measure(binary, is_quick)?,
+        Part::EndpointsCost => on_one_thread(joins.endpoints_cost())?,
+        Part::EndpointsLoad => on_one_thread(joins.endpoints_load())?,
+        Part::EndpointsMemory => on_one_thread(joins.endpoints_memory())?,
+        Part::EndpointsOpen => on_one_thread(joins.endpoints_open())?,
+        Part::EndpointsStampede => on_one_thread(joins.endpoints_stampede())?,
         Part::EventsAppend => on_one_thread(events::append::measure(binary, is_quick))?,
         Part::EventsEmbedded => events::embedded::measure(is_quick)?,
         Part::EventsWatch => on_one_thread(events::watch::measure(binary, is_quick))?,

@@ -3,6 +3,7 @@
 mod clients;
 mod deliveries;
 mod drizzle;
+mod endpoints;
 mod orm;
 pub(crate) mod soak;
 mod trial;

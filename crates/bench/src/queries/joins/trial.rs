@@ -224,7 +224,7 @@ impl Trial {
 }
 
 /// The CPU time of a process and its descendants, including those that have exited.
-fn cpu_millis(root: u32) -> anyhow::Result<f64> {
+pub(super) fn cpu_millis(root: u32) -> anyhow::Result<f64> {
     let descendants = with_children(vec![root])?.into_iter().skip(1);
     let own = process_cpu_millis(root).with_context(|| format!("process {root} has exited"))?;
     Ok(own + descendants.filter_map(process_cpu_millis).sum::<f64>())

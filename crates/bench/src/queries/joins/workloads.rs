@@ -45,6 +45,16 @@ pub(super) const TRACKER: Workload = Workload {
     },
 };
 
+/// Its settings first continue `[limits.web]`, because the application has one address.
+pub(super) const ENDPOINTS: Workload = Workload {
+    schema: concat!(
+        workload_file!("tracker.sql"),
+        workload_file!("endpoints.sql")
+    ),
+    queries: "rate_per_second = 0\n[recordings]\ntables = [\"*\"]\nignore = [\"users.last_seen\"]",
+    ..TRACKER
+};
+
 /// Its queries and writes are in `bench/clients`.
 pub(super) const ORM: Workload = Workload {
     schema: workload_file!("orm.sql"),
@@ -58,7 +68,18 @@ pub(super) type Mix = [(Write, usize)];
 
 pub(super) const TRACKER_MIX: &Mix = &[(RENAME_ISSUE, 4), (COMMENT, 3), (LAST_SEEN, 3)];
 pub(super) const ZERO_MIX: &Mix = &[(RENAME_ISSUE, 4), (UNCOUNTED_COMMENT, 3), (LAST_SEEN, 3)];
+pub(super) const COMMENT_MIX: &Mix = &[(UNCOUNTED_COMMENT, 1)];
+/// For at most 1,000 users, these write to projects that none of them has open.
+pub(super) const OTHER_TENANTS_MIX: &Mix = &[(RENAME_OTHER_ISSUE, 1), (COMMENT_ON_OTHER_ISSUE, 1)];
 
+const RENAME_OTHER_ISSUE: Write = Write {
+    sql: "update issues set title = '@' || $3, updated_at = now() where id = $2 + 98999",
+    effects: &[],
+};
+const COMMENT_ON_OTHER_ISSUE: Write = Write {
+    sql: "insert into comments (issue_id, author_id, body) values ($2 + 98999, $1, '@' || $3)",
+    effects: &[],
+};
 const RENAME_ISSUE: Write = Write {
     sql: "update issues set title = '@' || $3, updated_at = now() where id = $2 + 97999",
     effects: &[("board", "title", 0)],
