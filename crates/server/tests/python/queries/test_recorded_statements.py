@@ -247,7 +247,8 @@ def test_a_view_that_changes_ends_the_pages_that_go_by_its_tables(app):
     site.check(statement, loud=rename(4))
     page = site.open(statement)
     app.migrate("drop view listed; create view listed as select id from users")
-    assert page.last_reason() == "expired"
+    # On SQLite, a migration also interrupts the result for `tasks`, which can signal first.
+    assert page.last_reason() in (["expired"] if app.is_postgres else ["changed", "expired"])
 
 
 def test_a_changed_connection_is_followed_on_a_touch(site):
