@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use source::{Code, Fault};
-use tokio::sync::watch;
+use tokio::sync::oneshot;
 
 use super::id::RecordingId;
 
@@ -18,7 +18,8 @@ const BYTES_MAX: usize = 64 << 20;
 /// The memory for an entry besides its body.
 const ENTRY_BYTES: usize = 200;
 
-/// The subscriptions that can wait for their statements. Anyone can make up an ID.
+/// The subscriptions that can wait for their statements. Anyone can make up an ID, but a real one
+/// seldom waits long, so the oldest gives way.
 const AWAITED_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
@@ -27,7 +28,8 @@ pub(super) struct Bodies {
     /// When each arrived, oldest first.
     arrivals: VecDeque<(Instant, RecordingId)>,
     bytes: usize,
-    awaited: HashMap<RecordingId, watch::Sender<Option<Bytes>>>,
+    /// Oldest first.
+    awaited: VecDeque<(RecordingId, oneshot::Sender<Bytes>)>,
 }
 
 impl Bodies {
@@ -47,8 +49,10 @@ impl Bodies {
             }
             None => {}
         }
-        if let Some(waiters) = self.awaited.remove(&id) {
-            waiters.send_replace(Some(body.clone()));
+        while let Some(index) = self.awaited.iter().rposition(|(awaited, _)| *awaited == id)
+            && let Some((_, waiter)) = self.awaited.remove(index)
+        {
+            drop(waiter.send(body.clone()));
         }
         self.bytes += ENTRY_BYTES + body.len();
         self.by_id.insert(id, body);
@@ -61,19 +65,24 @@ impl Bodies {
         self.by_id.get(id).cloned()
     }
 
-    /// Returns a channel that has the body, or will get it, unless too many are awaited.
-    pub(super) fn watch(&mut self, id: RecordingId) -> Option<watch::Receiver<Option<Bytes>>> {
-        if let Some(body) = self.get(&id) {
-            return Some(watch::channel(Some(body)).1);
+    /// Returns a channel that gets the body, or closes if too many others are awaited.
+    pub(super) fn wait_for(&mut self, id: RecordingId) -> oneshot::Receiver<Bytes> {
+        let (waiter, body) = oneshot::channel();
+        if let Some(known) = self.get(&id) {
+            drop(waiter.send(known));
+            return body;
         }
-        let has_room = self.awaited.len() < AWAITED_MAX;
-        has_room.then(|| self.awaited.entry(id).or_default().subscribe())
+        if self.awaited.len() == AWAITED_MAX {
+            self.awaited.pop_front();
+        }
+        self.awaited.push_back((id, waiter));
+        body
     }
 
     /// Forgets what has expired.
     pub(super) fn sweep(&mut self, now: Instant) {
         self.trim(now);
-        self.awaited.retain(|_, waiters| !waiters.is_closed());
+        self.awaited.retain(|(_, waiter)| !waiter.is_closed());
     }
 
     fn trim(&mut self, now: Instant) {
@@ -84,5 +93,51 @@ impl Bodies {
             let removed = self.by_id.remove(&id);
             self.bytes -= ENTRY_BYTES + removed.map_or(0, |body| body.len());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+    use matcher::StartPosition;
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::*;
+
+    fn new_id() -> RecordingId {
+        RecordingId::new(
+            StartPosition::default(),
+            Timestamp::UNIX_EPOCH,
+            0,
+            Duration::ZERO,
+        )
+    }
+
+    #[test]
+    fn invented_ids_do_not_keep_a_real_one_from_waiting() {
+        let mut bodies = Bodies::default();
+        let mut invented = Vec::from_iter((0..AWAITED_MAX).map(|_| bodies.wait_for(new_id())));
+        let id = new_id();
+        let mut parts = [bodies.wait_for(id), bodies.wait_for(id)];
+        bodies.insert(id, "{}".into(), Instant::now()).unwrap();
+
+        assert!(parts.iter_mut().all(|part| part.try_recv().is_ok()));
+        assert_eq!(invented[1].try_recv(), Err(TryRecvError::Closed));
+        assert_eq!(invented[2].try_recv(), Err(TryRecvError::Empty));
+    }
+
+    #[test]
+    fn the_oldest_bodies_make_room() {
+        let mut bodies = Bodies::default();
+        let body = Bytes::from(vec![b' '; BYTES_MAX / 3]);
+        let now = Instant::now();
+        let ids = [new_id(), new_id(), new_id()];
+        for id in ids {
+            bodies.insert(id, body.clone(), now).unwrap();
+        }
+        assert_eq!(ids.map(|id| bodies.get(&id).is_some()), [false, true, true]);
+
+        bodies.sweep(now + 2 * AGE_MAX);
+        assert_eq!((bodies.by_id.len(), bodies.bytes), (0, 0));
     }
 }

@@ -17,7 +17,7 @@ use super::page::{Page, Subscriber};
 use super::request::RecordingRequest;
 use super::statements::{self, Resolved};
 use super::stats::PageStats;
-use super::subscribe::parse;
+use super::subscribe::{PREFIX, parse};
 use crate::fault;
 use crate::shared::Shared;
 
@@ -40,6 +40,12 @@ const REFETCH_WAIT: Duration = Duration::from_secs(10);
 /// `max_age` is shortened by up to this part, so that pages which were opened together separate.
 const MAX_AGE_JITTER: f64 = 0.1;
 
+/// The parts of one recording that can be followed. A page can name any, and each has a task.
+const PARTS_MAX: usize = 256;
+
+/// The total size of the recordings that are being parsed and planned. Others wait.
+pub(super) const PLANNING_BYTES_MAX: usize = 16 << 20;
+
 /// A recording that has a task.
 #[derive(Debug)]
 pub(super) struct Following {
@@ -50,7 +56,8 @@ pub(super) struct Following {
 /// Adds a subscriber to a recording, and follows that if nobody does yet.
 pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Subscriber>, Fault> {
     let recordings = &shared.recordings;
-    let id = RecordingId::parse(parse(scope)?.0);
+    let (id_text, _) = parse(scope)?;
+    let id = RecordingId::parse(id_text);
     let usual_cost = lock(&recordings.costs).estimate(0);
     let page = Page::new(id.as_ref(), usual_cost);
     let Some(id) = id else {
@@ -69,6 +76,13 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
         let detail = format!("at most {limit} recordings (`limits.queries.recordings`)");
         return Err(Fault::detailed(Code::SubscriptionLimit, detail).retry_after(RETRY_SOON));
     }
+    let prefix = format!("{PREFIX}{id_text}/");
+    let later = following.range(Arc::from(prefix.as_str())..);
+    let mut parts = later.take_while(|(scope, _)| scope.starts_with(&prefix));
+    if parts.nth(PARTS_MAX - 1).is_some() {
+        let detail = format!("at most {PARTS_MAX} parts of one recording; split the batch");
+        return Err(Fault::detailed(Code::SubscriptionLimit, detail));
+    }
     let subscriber = page.subscribe(recordings);
     let task = tokio::spawn(run(shared.clone(), scope.clone(), id, page.clone())).abort_handle();
     following.insert(scope.clone(), Following { page, task });
@@ -78,7 +92,7 @@ pub(super) fn subscribe(shared: &Arc<Shared>, scope: &Arc<str>) -> Result<Arc<Su
 /// Forgets the recordings that have no subscriber.
 fn evict_idle(shared: &Shared) {
     let mut following = lock(&shared.recordings.following);
-    for (_, idle) in following.extract_if(|_, known| known.page.is_ready.is_closed()) {
+    for (_, idle) in following.extract_if(.., |_, known| known.page.is_ready.is_closed()) {
         idle.task.abort();
     }
 }
@@ -161,6 +175,8 @@ async fn start(
     results: &mut Vec<OutputGuard>,
 ) -> Result<(WatchEvents, Duration, PageStats), Fault> {
     let config = shared.recordings_config()?;
+    let planning_bytes = &shared.recordings.planning_bytes;
+    let _room = planning_bytes.acquire_many(body.len() as u32).await;
     let request = RecordingRequest::parse(&body)?;
     let stats = shared.recordings.stats.route(request.route());
     let cost = request.duration().unwrap_or_else(|| id.cost());
@@ -226,10 +242,7 @@ fn watch(
 /// Waits for the statements, which can still be on their way, or on another node.
 async fn wait_for_body(shared: &Shared, id: RecordingId, page: &Page) -> Option<Bytes> {
     let recordings = &shared.recordings;
-    let mut body = lock(&recordings.bodies).watch(id)?;
-    if let Some(body) = &*body.borrow() {
-        return Some(body.clone());
-    }
+    let body = lock(&recordings.bodies).wait_for(id);
     let remaining = BODY_WAIT.saturating_sub(id.age());
     let ask_peers = async {
         let Some(peers) = recordings.peers.get() else {
@@ -248,7 +261,8 @@ async fn wait_for_body(shared: &Shared, id: RecordingId, page: &Page) -> Option<
         }
     };
     tokio::select! {
-        body = body.wait_for(Option::is_some) => body.ok()?.clone(),
+        biased;
+        body = body => body.ok(),
         () = ask_peers => None,
     }
 }

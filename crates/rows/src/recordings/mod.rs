@@ -24,7 +24,7 @@ pub(crate) mod stats;
 pub(crate) mod subscribe;
 mod tasks;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ use jiff::Timestamp;
 use mutex::lock;
 use prometheus_client::registry::Registry;
 use source::{Code, Fault};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use self::bodies::Bodies;
 use self::costs::Costs;
@@ -70,7 +70,8 @@ pub(crate) struct Recordings {
     costs: Mutex<Costs>,
     statements: StatementCache,
     /// By scope.
-    following: Mutex<HashMap<Arc<str>, Following>>,
+    following: Mutex<BTreeMap<Arc<str>, Following>>,
+    planning_bytes: Semaphore,
     pacer: Mutex<Pacer<Delivery>>,
     has_deliveries: Notify,
     peers: OnceLock<Box<dyn Peers>>,
@@ -87,6 +88,7 @@ impl Recordings {
             costs: Mutex::default(),
             statements: StatementCache::default(),
             following: Mutex::default(),
+            planning_bytes: Semaphore::new(follow::PLANNING_BYTES_MAX),
             pacer: Mutex::new(Pacer::new(Instant::now())),
             has_deliveries: Notify::new(),
             peers: OnceLock::new(),

@@ -324,6 +324,16 @@ def test_the_limit_drops_recordings_without_a_subscriber_first(app):
     assert [kept.last_reason(), added.last_reason()] == ["changed"] * 2
 
 
+def test_a_page_cannot_fill_the_limit_with_parts(app, recorder):
+    recording_id = recorder.record()
+    sockets = [Socket(app) for _ in range(4)]
+    for part in range(256):
+        sockets[part % 4].subscribe(f"recording:{recording_id}/{part}")
+    refusal = sockets[0].request("subscribe", scope=f"recording:{recording_id}/more")
+    assert refusal["code"] == "subscription-limit"
+    sockets[0].subscribe(f"recording:{recorder.record()}/more")
+
+
 def test_a_reload_that_turns_recordings_off_ends_their_pages(app, recorder):
     page = recorder.view(BY_KEY, 1)
     app.configure("")
