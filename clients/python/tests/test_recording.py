@@ -278,3 +278,15 @@ def test_a_child_process_has_its_own_connections_threads_and_breaker(mock):
         os.write(writer, b"x")
         os.waitpid(child, 0)
     wait_until_live(recorder)
+
+
+def test_an_unexpected_error_and_a_failing_log_handler_do_not_reach_the_request(mock, monkeypatch):
+    def fail(*_args):
+        raise ZeroDivisionError
+
+    recorder = Recorder(mock.url, "secret", PATIENCE_S)
+    with monkeypatch.context() as patch:
+        patch.setattr(Connection, "exchange", fail)
+        patch.setattr(logging.getLogger("tidings"), "handle", fail)
+        assert recorder.start("/") == PLACEHOLDER
+    wait_until_live(recorder)

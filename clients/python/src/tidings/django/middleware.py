@@ -7,7 +7,7 @@ from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_asy
 from django.utils.cache import patch_vary_headers
 
 from ..recording.context import propagate_to_threads, working_for
-from ..recording.recorder import PLACEHOLDER
+from ..recording.recorder import PLACEHOLDER, warn_once
 from . import refetch
 from .caches import observe_caches
 from .configuration import configured_recorder
@@ -78,6 +78,15 @@ async def _start_async(*_view: Any) -> None:
 
 
 def _complete(request: Any, response: Any, visit: Visit | None) -> Any:
+    try:
+        return _annotate(request, response, visit)
+    except Exception as error:
+        # A page whose recording is never sent refetches. The message could quote a parameter.
+        warn_once(f"a response was not recorded because of {type(error).__name__}")
+        return response
+
+
+def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
     if visit is None:
         if request.method == "OPTIONS" and response.has_header("Access-Control-Allow-Origin"):
             _append(response, "Access-Control-Allow-Headers", ", ".join(_REQUEST_HEADERS))

@@ -12,12 +12,12 @@ from time import monotonic
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import iscoroutinefunction
-from django.urls import Resolver404, resolve
 
 from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder, warn_once
 from ..recording.sessions import forget_descriptions
 from ..recording.statements import Statements
+from .routes import find_route
 
 _View = TypeVar("_View", bound=Callable[..., Any])
 
@@ -86,7 +86,7 @@ class Visit:
 
     @property
     def is_exempt(self) -> bool:
-        return getattr(getattr(self._match(), "func", None), "tidings_exempt", False)
+        return getattr(getattr(find_route(self.request), "func", None), "tidings_exempt", False)
 
     @property
     def is_live(self) -> bool:
@@ -151,17 +151,8 @@ class Visit:
         }
         return self.statements.encode({key: value for key, value in members.items() if value})
 
-    def _match(self) -> Any:
-        """Django resolves the URL only after the middleware, which can run statements."""
-        try:
-            return self.request.resolver_match or resolve(
-                self.request.path_info, getattr(self.request, "urlconf", None)
-            )
-        except Resolver404:
-            return None
-
     def _route(self) -> str | None:
-        match = self._match()
+        match = find_route(self.request)
         if match is None:
             return None
         return " ".join(f"/{match.route.removeprefix('^')}".split())[:_NAME_CHARS_MAX]

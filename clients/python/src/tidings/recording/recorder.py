@@ -59,7 +59,13 @@ def warn_once(message: str) -> None:
     """Logs a problem that would otherwise be logged for every request."""
     if message not in _warnings and len(_warnings) < _WARNINGS_MAX:
         _warnings.add(message)
-        _logger.warning("%s", message)
+        _log(logging.WARNING, message)
+
+
+def _log(level: int, message: str) -> None:
+    # The application's handler can run statements, and fail, as in a broken transaction.
+    with working_for(None), suppress(Exception):
+        _logger.log(level, "%s", message)
 
 
 class _CallFailed(Exception):
@@ -152,7 +158,7 @@ class _Link:
     def _open_breaker(self, error: _CallFailed) -> None:
         if not self._outage.acquire(blocking=False):
             return
-        _logger.warning("pages are served, but are not live: %s", error)
+        _log(logging.WARNING, f"pages are served, but are not live: {error}")
         try:
             probe = partial(self._probe, error.status)
             threading.Thread(target=probe, name="tidings-probe", daemon=True).start()
@@ -171,10 +177,10 @@ class _Link:
                 # A server that comes back with another configuration needs another fix.
                 status = error.status
                 if status in _FIXES.keys() - logged:
-                    _logger.warning("pages are still not live: %s", error)
+                    _log(logging.WARNING, f"pages are still not live: {error}")
                 logged.add(status)
         self._outage.release()
-        _logger.info("pages are live again")
+        _log(logging.INFO, "pages are live again")
 
 
 class _Server:
@@ -202,6 +208,8 @@ class _Server:
             raise _CallFailed(
                 "TIDINGS_URL must be an http:// or https:// URL, and TIDINGS_TOKEN one ASCII word"
             ) from None
+        except Exception as error:
+            raise _CallFailed(f"a call to {self.address} raised {type(error).__name__}") from None
         if 200 <= status < 300:
             return response
         fix = _FIXES.get(status)

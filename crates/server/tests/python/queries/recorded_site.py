@@ -8,6 +8,7 @@ import json
 import os
 import sys
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, date, datetime
@@ -74,7 +75,7 @@ from django.http import HttpResponse, JsonResponse, StreamingHttpResponse  # noq
 from django.shortcuts import render  # noqa: E402
 from django.template.loader import render_to_string  # noqa: E402
 from django.template.response import TemplateResponse  # noqa: E402
-from django.urls import path  # noqa: E402
+from django.urls import include, path, register_converter  # noqa: E402
 from django.utils.decorators import sync_and_async_middleware  # noqa: E402
 from django.utils.functional import SimpleLazyObject  # noqa: E402
 from django.views.decorators.cache import cache_page  # noqa: E402
@@ -119,6 +120,8 @@ def early_middleware(get_response):
     def respond(request):
         if "nonce" in request.GET:
             setattr(request, request.GET["nonce"], UnusedNonce(lambda: "abc"))
+        if "urlconf" in request.GET:
+            request.urlconf = request.GET["urlconf"]
         if "early" in request.GET:
             read("early")
         return render(request, "page") if request.path == "/no-view" else None
@@ -264,6 +267,21 @@ def sometimes(request):
     return page(request) if "full" in request.GET else HttpResponse(str(read("partial")))
 
 
+class ReadingConverter:
+    """Its value is the number of times that it has run for this marker."""
+
+    regex = "[a-z]+"
+    calls = Counter()
+
+    def to_python(self, marker):
+        read(marker)
+        self.calls[marker] += 1
+        return f"{marker} {self.calls[marker]}"
+
+
+register_converter(ReadingConverter, "reading")
+
+
 def state(request):
     sessions = Session.objects.order_by("pk").values_list("pk", "session_data", "expire_date")
     return JsonResponse({"inspections": len(INSPECTIONS), "sessions": repr(list(sessions))})
@@ -280,6 +298,8 @@ urlpatterns = [
         + [sign_in, sometimes, stream, values]
     ),
     path("notes/<marker>", page),
+    path("converted/<reading:marker>", page),
+    path("nested/<int:number>/", include([path("<marker>", lambda request, **_: page(request))])),
     path("meeting/<marker>", meeting),
     path("api/<name>", api),
     path("cached/<marker>", cache_page(600)(page)),

@@ -130,6 +130,8 @@ def connection_of(recording, marker):
 
 
 def test_a_page_names_its_recording_and_its_route(site):
+    # Django loads the URLconf during the first request.
+    site.get("/page")
     response = site.get("/notes/private", early=1)
     recording = site.mock.body(page_id(response))
     assert response.headers["Tidings-Recording"] == page_id(response)
@@ -144,6 +146,16 @@ def test_a_page_names_its_recording_and_its_route(site):
     else:
         assert "regexp" in connection["functions"]
         assert "like" not in connection["functions"]
+
+
+@variants("sqlite-wsgi")
+def test_the_recorder_runs_no_converter_or_urlconf_by_itself(site):
+    assert markers(site.record("/converted/a", RECORD)) == ["a", "a 1"]
+    assert markers(site.record("/converted/b", RECORD, early=1)) == ["b", "b 1", "early"]
+    recording = site.record("/imported", RECORD, urlconf="reading_urls")
+    assert (markers(recording), recording["name"]) == (["import", "page"], "/imported")
+    site.record("/nested/1/a", early=1)
+    assert site.mock.starts[-1]["name"] == "/nested/<int:number>/<marker>"
 
 
 def test_the_recording_starts_before_the_first_statement_or_transaction(site, monkeypatch):
