@@ -89,7 +89,7 @@ function morphRandomTrees({ rounds, hasWidgets }) {
 }
 
 /** Ticks rows of a list that changes at random, and returns the first that is wrong. */
-function moveRandomRows(rounds) {
+function moveRandomRows({ rounds, isInForm }) {
   const tick = "<input type=checkbox>";
   const kinds = {
     value: (id, text) => `<li><input type=checkbox name=ids value=${id}> ${text}</li>`,
@@ -106,7 +106,10 @@ function moveRandomRows(rounds) {
     const rows = [];
     const textOf = (row) => `<i>#${row.id}</i> <i>${row.state}</i>`;
     const list = () => rows.map((row, at) => rowHtml(row.id, textOf(row), at)).join("\n");
-    load("<ul></ul>");
+    // The other kinds cannot be in a form, or hold it.
+    if (isInForm && !["value", "counter"].includes(kind)) continue;
+    const wrap = (html) => (isInForm ? `<form><ul>${html}</ul></form>` : `<ul>${html}</ul>`);
+    load(wrap(""));
     for (let round = 0; round < rounds; round++) {
       for (let edits = below(3); edits >= 0; edits--) {
         const at = below(rows.length + 1);
@@ -118,7 +121,7 @@ function moveRandomRows(rounds) {
         if (action === 3 && row) Object.assign(row, { state: pick(["a", "b"]), isEdited: true });
       }
       const previous = $("ul").innerHTML;
-      show(`<ul>${list()}</ul>`);
+      show(wrap(list()));
       for (const [at, row] of rows.entries()) {
         const element = $("ul").children[at];
         const box = element.querySelector("[type=checkbox]");
@@ -156,7 +159,7 @@ describe("the update of a live page", { skip }, () => {
         await page.goto("http://127.0.0.1/");
         const modules = ["view.js", "edits.js", "../../../library/assets/morph.js"];
         const bundle = await bundlePage(...modules);
-        await page.addScriptTag({ content: `${bundle}; script.watchEdits()` });
+        await page.addScriptTag({ content: `${bundle}; script.watchEdits(); script.watchMoves()` });
         if (library) await page.addScriptTag({ content: librarySource(library) });
         await run(installHelpers, SEED);
       });
@@ -171,7 +174,93 @@ describe("the update of a live page", { skip }, () => {
       });
 
       test("a tick stays with its row", async () => {
-        assert.equal(await run(moveRandomRows, ROUNDS), undefined);
+        assert.equal(await run(moveRandomRows, { rounds: ROUNDS }), undefined);
+        assert.equal(await run(moveRandomRows, { rounds: ROUNDS, isInForm: true }), undefined);
+      });
+
+      const rows = (ids) =>
+        ids.map((id) => `<li><input type=checkbox name=id value=${id}>${id}</li>`).join("");
+      const shownRows = () => page.locator("li").allTextContents();
+
+      test("choices and kept controls hold a form only if its fields change", async () => {
+        const html = (ids, version = 1) => `<form><input type=hidden name=version value=${version}>
+          <div><select name=action><option>a<option>b</select>${ids.length} rows</div>
+          <p data-keep><input name=tag></p><ul>${rows(ids)}</ul></form>`;
+        const sent = () => run(() => [...new FormData($("form")).values()].join());
+        await load(html([1, 2]));
+        await page.selectOption("select", "b");
+        await page.fill("[name=tag]", "red");
+        await page.check('li [value="1"]');
+        await page.check('li [value="2"]');
+        await show(html([4, 3, 2]));
+        assert.deepEqual([await shownRows(), await sent()], [["4", "3", "2"], "1,b,red,2"]);
+        await show(html([2], 2));
+        assert.deepEqual([await shownRows(), await sent()], [["4", "3", "2"], "1,b,red,2"]);
+      });
+
+      test("an update of a form neither drops a choice nor moves a tick", async () => {
+        const select = "<select><option>a<option>b</select>";
+        await load(`<form>${select}</form>`);
+        await page.selectOption("select", "b");
+        await show(`<form><div>${select}</div></form>`);
+        assert.equal(await page.inputValue("select"), "b");
+        const html = (text) => `<form><div><input type=checkbox>${text}</div></form>`;
+        await load(html("tea"));
+        await page.check("input");
+        await show(html("milk"));
+        assert.equal(await page.textContent("div:has(:checked)"), "tea");
+      });
+
+      test("a row that a script has removed returns if the response has it", async () => {
+        const html = (count) => `<h1>${count}</h1><div><ul>${rows([1, 2])}</ul></div>`;
+        await load(html(1));
+        await run(() => $("li").remove());
+        assert.equal(await show(html(1)), true);
+        assert.equal(await show(html(1)), false);
+        assert.deepEqual(await shownRows(), ["1", "2"]);
+        await run(() => $("ul").replaceWith("No rows"));
+        await show(html(2));
+        assert.equal(await page.textContent("main"), "212");
+      });
+
+      test("a row that is wrapped, dragged or being edited does not return", async () => {
+        const html = `<section><ul>${rows([1])}</ul></section><ol>${rows([2])}</ol><menu></menu>
+          <div><p id=row3>3</p></div>`;
+        await load(html);
+        await run(() => {
+          $("section").innerHTML = `<div>${$("section").innerHTML}</div>`;
+          $("menu").append($("ol li"));
+          $("p").outerHTML = "<textarea></textarea>";
+          $("textarea").focus();
+        });
+        const edited = await markup();
+        await show(html);
+        assert.equal(await markup(), edited);
+      });
+
+      test("elements that a script has moved out are updated where they are", async () => {
+        const html = (tags, other = "") => `<div><ul id=tags>${rows(tags)}</ul>${other}</div>`;
+        await load(html([1], "<p>Old</p>"));
+        await run(() => {
+          const drawer = document.body.appendChild(document.createElement("aside"));
+          drawer.append(...$("div").children);
+        });
+        await show(html([1], "<p>Old</p>"));
+        await show(html([1, 2]));
+        assert.deepEqual([await markup(), await page.textContent("aside")], ["<div></div>", "12"]);
+        await run(() => $("div").append(...$("aside").children));
+        await show(html([2, 3]));
+        assert.equal(await page.textContent("body"), "23");
+      });
+
+      test("a flash message stays in a kept element that is always rendered", async () => {
+        const html = (flash, count) => `<div id=messages data-keep>${flash}</div><p>${count}</p>`;
+        await load(html("<ul><li>Saved</li></ul>", 1));
+        await show(html("", 2));
+        assert.equal(await page.textContent("main"), "Saved2");
+        await run(() => $("li").remove());
+        await show(html("", 3));
+        assert.equal(await page.textContent("main"), "3");
       });
 
       const form = (version, title, other = "") => `<p>${version}</p><form>

@@ -318,6 +318,50 @@ describe("the page's script", { skip }, () => {
       assert.equal(tidings.sockets.length, 1);
     });
 
+    test(`${library}: a form is live again once its submission has succeeded`, async (t) => {
+      let version = 1;
+      let status = 500;
+      const { page, change, shows } = await open(t, ({ method }) => {
+        if (method === "POST") {
+          return {
+            status,
+            fragment: " ",
+            headers: { "Content-Type": "text/vnd.turbo-stream.html" },
+          };
+        }
+        return {
+          head: `<script src=/lib/${library}></script>`,
+          body: live(`<form method=post hx-post=/ hx-swap=none><input name=tag>
+            <input name=title value=t${version}><p>Version ${version}</p></form>`),
+        };
+      });
+      const submit = () =>
+        page.evaluate(() => {
+          const ended = new Promise((resolve) => {
+            for (const type of ["turbo:submit-end", "htmx:afterRequest", "htmx:finally:request"]) {
+              addEventListener(type, () => resolve());
+            }
+          });
+          document.forms[0].requestSubmit();
+          return ended;
+        });
+      const values = () => page.$eval("form", (form) => [...new FormData(form).values()]);
+      await page.fill("[name=tag]", "red");
+      await page.fill("[name=title]", "mine");
+      await submit();
+      version = 2;
+      await change();
+      assert.deepEqual(await values(), ["red", "mine"]);
+      status = 200;
+      await submit();
+      await shows("Version 2");
+      assert.deepEqual(await values(), ["red", "t2"]);
+      await page.fill("[name=tag]", "blue");
+      version = 3;
+      await change();
+      assert.deepEqual(await values(), ["blue", "t2"]);
+    });
+
     test(`${library}: the page can do the refresh itself`, async (t) => {
       const { page, site, change, shows } = await open(t, render);
       await page.evaluate(() => {

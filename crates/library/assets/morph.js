@@ -11,6 +11,8 @@
  *     <time>9:30        <time>30 minutes ago      <time>9:45        <time>9:45
  *
  * Where both have changed a node, the server wins: that can cost a widget, but never an update.
+ * A row that a script has removed returns, because its record can have been deleted and restored
+ * between base and next.
  */
 
 import {
@@ -24,12 +26,18 @@ import {
 } from "./pairing.js";
 
 export const KEPT = "[data-keep], [data-turbo-permanent], [hx-preserve]";
+const ROW_SIGNS = "li, tr, [data-id], [data-pk], [type=checkbox][value]";
 
 /**
  * @typedef {object} Hooks
  * @property {(element: Element, isNew: boolean) => void} [onChange] Receives each element that is
  *   new or different.
- * @property {(live: Element, next: Element) => boolean} [isHeld] True to postpone an update.
+ * @property {(live: Element, base: Element, next: Element) => boolean} [isHeld] True to postpone an
+ *   update.
+ * @property {(live: Node) => Element[]} [movedFrom] The former children that a script has put
+ *   elsewhere in the document.
+ * @property {(live: Element) => boolean} [isOutside] True if no other part of this update reaches
+ *   such a child. It is then updated where it is.
  * @property {(live: Node) => boolean} [isNeeded] True to postpone the update of the parent, rather
  *   than remove this node.
  * @property {(live: Node, next: Node, isCertain: boolean) => boolean} [isSame] False to replace a
@@ -71,24 +79,66 @@ export class Morph {
    * @param {Node} next
    */
   update(live, base, next) {
-    if (this.digest(base) === this.digest(next)) return;
+    const isUnchanged = this.digest(base) === this.digest(next);
+    if (isUnchanged && this.digest(live) === this.digest(base)) return;
     if (!(live instanceof Element && base instanceof Element && next instanceof Element)) {
-      if (live instanceof CharacterData) updateText(live, next.nodeValue ?? "");
+      if (!isUnchanged && live instanceof CharacterData) updateText(live, next.nodeValue ?? "");
       return;
     }
     if (live.matches(KEPT)) return;
-    const { isHeld, delegate, onChange } = this.#hooks;
-    const isUpdated =
-      !isHeld?.(live, next) &&
-      (this.#content(base) === this.#content(next) ||
-        (delegate && this.#content(live) === this.#content(base) && delegate(live, next)) ||
-        this.updateChildren(live, base, next));
+    const { isHeld, onChange } = this.#hooks;
+    const isUpdated = !isHeld?.(live, base, next) && this.#updateContent(live, base, next);
+    if (isUnchanged) return;
     if (isUpdated) {
       updateAttributes(live, base, next);
       onChange?.(live, false);
     } else {
       this.postponed.set(next, base);
     }
+  }
+
+  /**
+   * Returns false if the update is postponed.
+   * @param {Element} live
+   * @param {Element} base
+   * @param {Element} next
+   */
+  #updateContent(live, base, next) {
+    const isUntouched = this.#content(live) === this.#content(base);
+    if (this.#content(base) !== this.#content(next)) {
+      const isDelegated = isUntouched && this.#hooks.delegate?.(live, next);
+      return isDelegated || this.updateChildren(live, base, next);
+    }
+    if (isUntouched) return true;
+    const bases = childrenOf(base);
+    const { partners, lacksRow } = this.#locate(live, bases);
+    if (lacksRow) return this.updateChildren(live, base, next);
+    childrenOf(next).forEach((child, index) => {
+      const old = /** @type {Node} */ (bases[index]);
+      const shown = partners.get(old);
+      if (shown) this.update(shown, old, child);
+    });
+    return true;
+  }
+
+  /**
+   * Finds the live node of each child of the base, wherever it is, and notices a removed row.
+   * @param {Node} live
+   * @param {Node[]} bases
+   */
+  #locate(live, bases) {
+    const lives = [...childrenOf(live), ...(this.#hooks.movedFrom?.(live) ?? [])];
+    const { partners } = new Pairing(bases, lives, this.digest);
+    const rows = bases.filter((base) => !partners.has(base) && hasRow(base));
+    const paired = new Set(partners.values());
+    const added = rows.length ? lives.filter((node) => !paired.has(node)) : [];
+    // A script can have wrapped a list, or put an editor in the place of a row.
+    const isEditing = added.some((node) => node.contains(document.activeElement));
+    const inner = added.flatMap((node) =>
+      node instanceof Element ? [...node.querySelectorAll("*")].map(shapeOf) : [],
+    );
+    const lacksRow = !isEditing && rows.some((row) => !inner.includes(shapeOf(row)));
+    return { partners, lacksRow };
   }
 
   /** @param {Node} node */
@@ -103,14 +153,18 @@ export class Morph {
    * @param {Node} next
    */
   updateChildren(live, base, next) {
-    const { children, added } = this.#plan(childrenOf(live), childrenOf(base), childrenOf(next));
+    const { movedFrom, isOutside } = this.#hooks;
+    /** @type {Node[]} */
+    const outside = movedFrom?.(live).filter((node) => isOutside?.(node)) ?? [];
+    const { children, added } = this.#plan(live, outside, childrenOf(base), childrenOf(next));
     const staying = new Set([...added, ...children.map((child) => child.live)]);
-    const removed = childrenOf(live).filter((node) => !staying.has(node));
+    const removed = [...childrenOf(live), ...outside].filter((node) => !staying.has(node));
     if (removed.some((node) => this.#hooks.isNeeded?.(node))) return false;
     const parent = containerOf(live);
     const nodes = children.map((child) => child.live ?? document.importNode(child.next, true));
-    for (const node of removed) parent.removeChild(node);
-    arrange(parent, withAdded(nodes, childrenOf(live), added), this.#anchors);
+    for (const node of removed) node.parentNode?.removeChild(node);
+    const inside = nodes.filter((node) => !outside.includes(node));
+    arrange(parent, withAdded(inside, childrenOf(live), added), this.#anchors);
     children.forEach((child, index) => {
       const node = nodes[index];
       if (child.live) this.update(child.live, child.base ?? child.live, child.next);
@@ -121,12 +175,14 @@ export class Morph {
 
   /**
    * Returns the server's children that are to be shown, and the nodes of scripts that stay.
-   * @param {Node[]} lives
+   * @param {Node} parent
+   * @param {Node[]} outside Its former children that are updated where they are.
    * @param {Node[]} bases
    * @param {Node[]} nexts
    */
-  #plan(lives, bases, nexts) {
+  #plan(parent, outside, bases, nexts) {
     const { digest } = this;
+    const lives = [...childrenOf(parent), ...outside];
     const shown = new Pairing(bases, lives, digest).partners;
     for (const [base, live] of shown) {
       if (base.nodeValue !== live.nodeValue) shown.delete(base);
@@ -142,13 +198,16 @@ export class Morph {
     const added = new Set(lives);
     for (const live of shown.values()) added.delete(live);
     this.#adopt(children, added);
+    const strangers = new Set(added);
 
     const unchanged = new Set(
       children.map(({ base, next }) => base && digest(base) === digest(next) && base),
     );
     const missing = bases.filter((base) => !shown.has(base) && !isBlank(base));
     // What a script has added may stand for a node that it removed, and that is now outdated.
-    const isOutdated = missing.some((base) => !unchanged.has(base));
+    const isOutdated =
+      missing.some((base) => !unchanged.has(base)) ||
+      (missing.length > 0 && this.#locate(parent, bases).lacksRow);
     // Or it may be a row of the server's list. A bare tag such as <div> is too weak a sign of that.
     const absent = children.filter((child) => !child.live).map((child) => child.next);
     const shapes = [...bases, ...nexts].map(shapeOf).filter((shape) => / |^(LI|TR)$/.test(shape));
@@ -159,6 +218,8 @@ export class Morph {
       added.delete(node);
       isReset ||= !isBlank(node);
     }
+    // What a script has added and then moved out is not the server's to remove.
+    for (const node of outside) if (strangers.has(node)) added.add(node);
     const isShown = (/** @type {Child} */ { base, live, next }) =>
       live || !base || isReset || isBlank(next);
     return { children: children.filter(isShown), added };
@@ -186,6 +247,16 @@ export class Morph {
       child.base = live;
     }
   }
+}
+
+/**
+ * True if `node` is or contains what looks like the row of a record.
+ * @param {Node} node
+ */
+function hasRow(node) {
+  if (!(node instanceof Element) || node.matches(KEPT)) return false;
+  const isNumbered = /\d/.test(node.getAttribute("id") ?? "");
+  return isNumbered || node.matches(ROW_SIGNS) || node.querySelector(ROW_SIGNS) !== null;
 }
 
 /**

@@ -3,13 +3,20 @@
  *
  * A *unit* is a form, or a control that has none. An edited unit is not updated at all: a new
  * hidden `lock_version` under the old text would overwrite a colleague's edit. It is updated again
- * once the edits are undone, or the server renders the same values.
+ * once the edits are undone or saved, or the server renders the same values.
+ *
+ * A list with bulk actions is a form too. So a form whose edits are only choices is updated for as
+ * long as that leaves its fields alone, apart from the checkboxes of rows that come and go.
  */
 
-import { keyOf, shapeOf } from "../../../library/assets/pairing.js";
+import { KEPT } from "../../../library/assets/morph.js";
+import { createDigest, keyOf, shapeOf } from "../../../library/assets/pairing.js";
+import { watchSubmissions } from "./libraries.js";
 
 const CONTROLS = "input, select, textarea, [contenteditable]";
 const TICKS = "[type=checkbox], [type=radio]";
+const CHOICES = `${TICKS}, select`;
+const ROW_TICKS = "[type=checkbox][value]:not([checked])";
 /** Widgets write to these, and the browser keeps no default for them. */
 const WITHOUT_DEFAULT = "[type=hidden], [contenteditable]";
 
@@ -17,12 +24,17 @@ const WITHOUT_DEFAULT = "[type=hidden], [contenteditable]";
 const initialStates = new WeakMap();
 /** @type {WeakSet<Element>} Forms that were not edited since they were submitted. */
 const submitted = new WeakSet();
+/** @type {WeakSet<Element>} Forms whose last submission is known to have succeeded. */
+const accepted = new WeakSet();
+/** @type {WeakMap<Element, string>} The states of controls in their form's last submission. */
+const sentStates = new WeakMap();
 
 /** Starts to note what cannot be read from the DOM later. */
 export function watchEdits() {
   for (const type of ["pointerdown", "focusin", "beforeinput", "input", "submit", "reset"]) {
     addEventListener(type, noteEvent, true);
   }
+  watchSubmissions((form) => accepted.add(form));
 }
 
 /** @param {Event} event */
@@ -30,8 +42,14 @@ function noteEvent({ type, target }) {
   if (!(target instanceof Element)) return;
   const unit = unitOf(target.closest(CONTROLS) ?? target);
   if (!unit.matches(`form, ${CONTROLS}`)) return;
-  if (type === "submit") submitted.add(unit);
-  if (type === "input") submitted.delete(unit);
+  if (type === "submit") {
+    submitted.add(unit);
+    accepted.delete(unit);
+    for (const control of controlsOf(unit)) sentStates.set(control, stateOf(control));
+  } else if (type === "input") {
+    submitted.delete(unit);
+    sentStates.delete(target);
+  }
   for (const control of selectWithin(unit, WITHOUT_DEFAULT)) {
     if (type === "submit" || type === "reset") initialStates.delete(control);
     else if (!initialStates.has(control)) initialStates.set(control, stateOf(control));
@@ -39,19 +57,37 @@ function noteEvent({ type, target }) {
 }
 
 export class Edits {
-  /** @type {Map<Element, Element[]>} The changed controls of each edited unit. */
+  /** @type {Map<Element, Element[]>} The unsaved controls of each edited unit. */
   #units = new Map();
-  /** @type {Map<Node, Element[]>} The edited units of each row. */
+  /** @type {Map<Node, Element[]>} The edited units and changed ticks of each row. */
   #rows = new Map();
   /** @type {Element[]} */
   #unchanged = [];
   /** @type {HTMLInputElement[]} */
   #chosen = [];
+  /** @type {Map<Element, string>} Controls that show a saved value, and their defaults. */
+  #saved = new Map();
+  /** @type {Map<Element, boolean>} The results of `isHeld`, by unit. */
+  #held = new Map();
+  /** @type {Set<Element>} Units whose edits the response has too. */
+  #rendered = new Set();
+  /** The keys of the row checkboxes in the response. */
+  #offered;
 
-  constructor() {
+  /** @param {Document} next The response. */
+  constructor(next) {
+    this.#offered = new Set(Array.from(next.querySelectorAll(ROW_TICKS), keyOf));
     for (const control of document.querySelectorAll(CONTROLS)) {
-      if (!isChanged(control)) this.#unchanged.push(control);
-      else append(this.#units, unitOf(control), control);
+      if (!isChanged(control)) {
+        this.#unchanged.push(control);
+        continue;
+      }
+      const unit = unitOf(control);
+      const isSaved = accepted.has(unit) && sentStates.get(control) === stateOf(control);
+      if (isSaved) this.#saved.set(control, defaultOf(control));
+      else append(this.#units, unit, control);
+      const row = unit !== control && control.matches(TICKS) && rowOf(control);
+      if (row) append(this.#rows, row, control);
     }
     for (const [unit, controls] of this.#units) {
       const row = rowOf(unit);
@@ -64,33 +100,43 @@ export class Edits {
 
   /** The changed controls and their units. */
   get elements() {
-    return [...this.#units].flat(2);
+    return [...[...this.#units].flat(2), ...this.#saved.keys()];
   }
 
   /**
-   * True if `live` is an edited unit or one of its controls, and `next` lacks an edit.
+   * True if `live` is an edited unit or one of its controls, and the update could harm an edit.
    * @param {Element} live
+   * @param {Element} base
    * @param {Element} next
    */
-  isHeld = (live, next) => {
-    const changed = live.matches(`form, ${CONTROLS}`) && this.#units.get(unitOf(live));
+  isHeld = (live, base, next) => {
+    if (!live.matches(`form, ${CONTROLS}`)) return false;
+    const unit = unitOf(live);
+    const changed = this.#units.get(unit);
     if (!changed) return false;
-    const unit = unitOf(next);
-    const all = unit.matches("form") ? next.ownerDocument.querySelectorAll(CONTROLS) : [unit];
-    const entryOf = (/** @type {Element} */ control) => `${keyOf(control)} ${stateOf(control)}`;
-    const rendered = new Set([...all].filter((control) => unitOf(control) === unit).map(entryOf));
-    return !changed.every((control) => rendered.has(entryOf(control)));
+    if (!this.#held.has(unit)) {
+      const rendered = new Set(controlsOf(unitOf(next)).map(entryOf));
+      if (changed.every((control) => rendered.has(entryOf(control)))) this.#rendered.add(unit);
+      const isSafe = this.#rendered.has(unit) || sparesChoices(changed, unitOf(base), unitOf(next));
+      this.#held.set(unit, !isSafe);
+    }
+    return this.#held.get(unit) === true;
   };
 
   /**
-   * True if `node` holds text that the user would lose. A tick goes with its row.
+   * True if `node` holds text that the user would lose, or a choice of a form that stays. A tick
+   * goes with its row.
    * @param {Node} node
    */
   isNeeded = (node) =>
     [...this.#units].some(([unit, controls]) => {
       const isUnsaved = unit.matches("form") ? !submitted.has(unit) : unit.matches(":focus");
-      const hasText = controls.some((control) => !control.matches(`${TICKS}, select`));
-      return isUnsaved && hasText && node.contains(unit);
+      const hasText = controls.some((control) => !control.matches(CHOICES));
+      if (node.contains(unit)) return isUnsaved && hasText;
+      const isGone = (/** @type {Element} */ control) =>
+        control.matches(ROW_TICKS) && !this.#offered.has(keyOf(control));
+      const isLost = (/** @type {Element} */ control) => node.contains(control) && !isGone(control);
+      return unit.contains(node) && !this.#rendered.has(unit) && controls.some(isLost);
     });
 
   /**
@@ -116,7 +162,46 @@ export class Edits {
       const isOutvoted = control.matches("[type=radio]") && groups.has(nameOf(control));
       if (!isOutvoted && isChanged(control)) reset(control);
     }
+    for (const [control, old] of this.#saved) if (defaultOf(control) !== old) reset(control);
   }
+}
+
+/**
+ * True if a form's edits are only choices or kept controls, and its other fields stay the same.
+ * @param {Element[]} changed
+ * @param {Element} base
+ * @param {Element} next
+ */
+function sparesChoices(changed, base, next) {
+  const isChoice = (/** @type {Element} */ control) =>
+    control.matches(CHOICES) || control.closest(KEPT);
+  if (!next.matches("form") || !changed.every(isChoice)) return false;
+  const isField = (/** @type {Element} */ control) =>
+    !control.matches(`${ROW_TICKS}, [type=submit], [type=button]`) && !control.closest(KEPT);
+  const digest = createDigest();
+  const fieldsOf = (/** @type {Element} */ form) =>
+    [form.cloneNode(), ...controlsOf(form).filter(isField)].map(digest).join();
+  return fieldsOf(base) === fieldsOf(next);
+}
+
+/** @param {Element} unit */
+function controlsOf(unit) {
+  const all = unit.matches("form") ? unit.ownerDocument.querySelectorAll(CONTROLS) : [unit];
+  return [...all].filter((control) => unitOf(control) === unit);
+}
+
+/** @param {Element} control */
+function entryOf(control) {
+  return `${keyOf(control)} ${stateOf(control)}`;
+}
+
+/** @param {Element} control */
+function defaultOf(control) {
+  if (control instanceof HTMLSelectElement) {
+    return Array.from(defaultOptions(control), (option) => option?.value).join();
+  }
+  const input = /** @type {HTMLInputElement} */ (control);
+  return String(control.matches(TICKS) ? input.defaultChecked : input.defaultValue);
 }
 
 /** @param {Element} control */

@@ -66,6 +66,17 @@ export function isSubmitting() {
   return document.querySelector("form[aria-busy=true], .htmx-request") !== null;
 }
 
+/** @param {(source: Element) => void} onSuccess Receives the element that sent a request. */
+export function watchSubmissions(onSuccess) {
+  onDetail("turbo:submit-end", ({ success, formSubmission }) => {
+    if (success) onSuccess(formSubmission.formElement);
+  });
+  onDetail("htmx:afterRequest", ({ successful, elt }) => successful && onSuccess(elt));
+  onDetail("htmx:after:request", ({ ctx: { response, sourceElement } }) => {
+    if (response?.status < 400) onSuccess(sourceElement);
+  });
+}
+
 /**
  * @param {(url: string) => object | undefined} headersFor Returns the headers to add to a GET.
  * @param {(swap: Swap) => void} onSwap

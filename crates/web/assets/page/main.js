@@ -5,6 +5,7 @@
 
 import { watchEdits } from "./edits.js";
 import { LivePage } from "./page.js";
+import { watchMoves } from "./view.js";
 
 /** Turbo and htmx run the script again with each page that they load. */
 const STARTED = Symbol.for("tidings.page");
@@ -14,6 +15,7 @@ if (!(STARTED in globalThis)) {
   const { src } = /** @type {HTMLScriptElement} */ (document.currentScript);
   const page = new LivePage(new URL("../socket?only=recordings", src).href.replace(/^http/, "ws"));
   watchEdits();
+  watchMoves();
   // This precedes deferred scripts and DOMContentLoaded, which may change the page.
   if (document.readyState !== "loading") page.start();
   else document.addEventListener("readystatechange", () => page.start(), { once: true });

@@ -3,7 +3,7 @@
  * starts anew when Turbo, htmx or the History API has made it another page.
  */
 
-import { isSubmitting, isTurboVisiting, watchLibraries } from "./libraries.js";
+import { isSubmitting, isTurboVisiting, watchLibraries, watchSubmissions } from "./libraries.js";
 import { Scheduler } from "./scheduler.js";
 import { RecordingSocket } from "./socket.js";
 import { clearRegions, htmlOf, parse, recordingOf, regionsOf, setRecording, View } from "./view.js";
@@ -83,6 +83,7 @@ export class LivePage {
     for (const type of ["change", "reset", "submit"]) {
       addEventListener(type, () => setTimeout(catchUp), true);
     }
+    watchSubmissions(() => setTimeout(catchUp));
     watchLibraries(
       (url) => (this.#isTakenOver(url) ? { ...HEADERS, "Tidings-Record": "1" } : undefined),
       ({ url, id, html, isWholePage }) => {

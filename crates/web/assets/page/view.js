@@ -13,6 +13,40 @@ const NOT_FOR_LIBRARIES = `${KEPT}, [open], script, [hx-swap-oob]`;
 /** @type {Policy | undefined} */
 let policy;
 
+/** @type {WeakMap<Node, Node>} The parent from which a script first moved each element. */
+const origins = new WeakMap();
+/** @type {WeakMap<Node, Set<Element>>} The same, by parent. */
+const departures = new WeakMap();
+/** @type {MutationObserver | undefined} */
+let moveObserver;
+
+/** Starts to note the elements that scripts move, for example into a drawer. */
+export function watchMoves() {
+  moveObserver = new MutationObserver(noteMoves);
+  moveObserver.observe(document, { subtree: true, childList: true });
+}
+
+/** @param {MutationRecord[]} records */
+function noteMoves(records) {
+  for (const { target, removedNodes } of records) {
+    for (const node of removedNodes) {
+      if (!(node instanceof Element)) continue;
+      const origin = origins.get(node) ?? target;
+      const moved = departures.get(origin) ?? new Set();
+      origins.set(node, origin);
+      departures.set(origin, moved);
+      if (node.isConnected && node.parentNode !== origin) moved.add(node);
+      else moved.delete(node);
+    }
+  }
+}
+
+/** @param {Node} parent */
+function movedFrom(parent) {
+  const moved = [...(departures.get(parent) ?? [])];
+  return moved.filter((element) => element.isConnected && element.parentNode !== parent);
+}
+
 /**
  * The ID that a document names. It is empty if the page is known to have no recording.
  * @param {ParentNode} root
@@ -90,7 +124,7 @@ export class View {
   }
 
   /**
-   * Returns true if the content differs from that of the previous response.
+   * Returns true if the content differs from that of the previous response, or a row has returned.
    * @param {string} html
    * @param {Document} next The same, parsed. It is consumed.
    */
@@ -101,12 +135,15 @@ export class View {
     this.#isUpdated = true;
     const base = this.#base;
     const regions = alignRegions(base, next);
-    const edits = new Edits();
+    const edits = new Edits(next);
+    noteMoves(moveObserver?.takeRecords() ?? []);
     /** @type {Element[]} */
     const inserted = [];
     const morph = new Morph({
       isHeld: edits.isHeld,
       isNeeded: edits.isNeeded,
+      movedFrom,
+      isOutside: (element) => !regions.some((region) => region.live.contains(element)),
       isSame: (live, other, isCertain) =>
         edits.isSame(live, other, isCertain) && !(isCopy && wouldEmptyComponent(live, other)),
       delegate: createDelegate(edits, isCopy),
@@ -119,6 +156,8 @@ export class View {
     );
     for (const region of regions) morph.update(region.live, region.base, region.next);
     edits.finish();
+    // The update's own moves are not those of a script.
+    moveObserver?.takeRecords();
     if (base.title !== next.title) document.title = base.title = next.title;
 
     for (const region of regions) region.base.replaceWith(region.next);
@@ -129,7 +168,7 @@ export class View {
       regions.map((region) => region.live),
       inserted,
     );
-    return before !== after;
+    return before !== after || inserted.length > 0;
   }
 
   /** Applies the postponed updates of forms that are no longer edited. Returns false if none. */
@@ -220,7 +259,9 @@ function createDelegate(edits, isCopy) {
   }
   return (live, next) => {
     const isPlain = live instanceof HTMLElement && !live.matches("select, textarea, template");
-    if (!isPlain || pinned.has(live) || next.querySelector(NOT_FOR_LIBRARIES)) return false;
+    // Idiomorph fails in the content of a template.
+    if (!isPlain || !live.isConnected) return false;
+    if (pinned.has(live) || next.querySelector(NOT_FOR_LIBRARIES)) return false;
     morphChildren(live, next);
     return true;
   };
