@@ -8,6 +8,8 @@
 //! 0.1 s   the inbox           its route has had less of the application's time
 //! 0.12 s  board 12, and then one every 100 ms
 //! ```
+//!
+//! A refetch that takes seconds is paid for over many turns, so that other routes can pass.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,7 +18,10 @@ use std::time::{Duration, Instant};
 /// How far refetches can run ahead of the budget.
 const BURST: Duration = Duration::from_secs(1);
 
-/// No refetch delays the others for longer, whatever its request or a peer has reported.
+/// How much of the budget's time one turn can use.
+const TURN_MAX: Duration = Duration::from_millis(100);
+
+/// No refetch delays its route for longer, whatever its request or a peer has reported.
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Whose turns a refetch takes.
@@ -42,14 +47,22 @@ struct Queue<T> {
     /// Each item, after when it was queued and what it costs.
     waiting: VecDeque<(Instant, Duration, T)>,
     served: Duration,
+    /// The cost of its last item that further turns must pay.
+    debt: Duration,
 }
 
-/// An item whose turn has come.
+impl<T> Queue<T> {
+    fn needs_turn(&self) -> bool {
+        !self.waiting.is_empty() || !self.debt.is_zero()
+    }
+}
+
+/// One use of the budget.
 #[derive(Debug)]
-pub(super) struct Due<T> {
-    pub(super) item: T,
+pub(super) struct Turn<T> {
+    /// The item that is due, and how long it has waited. `None` if it only pays a debt.
+    pub(super) due: Option<(T, Duration)>,
     pub(super) cost: Duration,
-    pub(super) waited: Duration,
 }
 
 impl<T> Pacer<T> {
@@ -65,37 +78,47 @@ impl<T> Pacer<T> {
         let queue = self.queues.entry(route).or_insert_with(|| Queue {
             waiting: VecDeque::new(),
             served: Duration::ZERO,
+            debt: Duration::ZERO,
         });
         queue.served = queue.served.max(self.served_min);
         queue.waiting.push_back((now, cost, item));
     }
 
-    /// Takes the next item that `is_wanted`, if the budget allows one. Others cost nothing.
+    /// Takes the next turn, if the budget allows one. An item costs nothing unless it `is_wanted`.
     pub(super) fn pop(
         &mut self,
         budget: f64,
         now: Instant,
         is_wanted: impl Fn(&T) -> bool,
-    ) -> Option<Due<T>> {
+    ) -> Option<Turn<T>> {
+        let cost_of = |time: Duration| {
+            let cost = Duration::try_from_secs_f64(time.as_secs_f64() * budget);
+            cost.unwrap_or(Duration::MAX)
+        };
         while self.paid_at <= now + BURST {
-            let waiting = self.queues.iter_mut();
-            let mut waiting =
-                Vec::from_iter(waiting.filter(|(_, queue)| !queue.waiting.is_empty()));
+            let queues = self.queues.iter_mut();
+            let mut waiting = Vec::from_iter(queues.filter(|(_, queue)| queue.needs_turn()));
             let is_claimed = |route: &Route| matches!(route, Route::Claimed(_));
-            let claimed_count = waiting
-                .iter()
-                .filter(|(route, _)| is_claimed(route))
-                .count();
+            let claimed = waiting.iter().filter(|(route, _)| is_claimed(route));
+            let claimed_count = claimed.count() as u32;
             let (route, queue) = waiting.iter_mut().min_by_key(|(_, queue)| queue.served)?;
-            let (queued_at, cost, item) = queue.waiting.pop_front()?;
-            if is_wanted(&item) {
-                let weight = if is_claimed(route) { claimed_count } else { 1 };
-                self.served_min = queue.served;
-                queue.served += cost * weight as u32;
-                self.charge(cost, budget, now);
-                let waited = now - queued_at;
-                return Some(Due { item, cost, waited });
+            let mut due = None;
+            if queue.debt.is_zero() {
+                let (queued_at, cost, item) = queue.waiting.pop_front()?;
+                if !is_wanted(&item) {
+                    continue;
+                }
+                queue.debt = cost.min(cost_of(DELAY_MAX));
+                due = Some((item, now - queued_at));
             }
+            let cost = queue
+                .debt
+                .min(cost_of(TURN_MAX).max(Duration::from_nanos(1)));
+            queue.debt -= cost;
+            self.served_min = queue.served;
+            queue.served += cost * if is_claimed(route) { claimed_count } else { 1 };
+            self.charge(cost, budget, now);
+            return Some(Turn { due, cost });
         }
         None
     }
@@ -107,10 +130,10 @@ impl<T> Pacer<T> {
         self.paid_at = paid_at.min(now + BURST + DELAY_MAX);
     }
 
-    /// When [`pop`](Self::pop) can next return an item.
+    /// When [`pop`](Self::pop) can next take a turn.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        let has_items = self.queues.values().any(|queue| !queue.waiting.is_empty());
-        has_items.then(|| self.paid_at.checked_sub(BURST).unwrap_or(self.paid_at))
+        let is_needed = self.queues.values().any(Queue::needs_turn);
+        is_needed.then(|| self.paid_at.checked_sub(BURST).unwrap_or(self.paid_at))
     }
 
     /// Drops the items that are no longer wanted. Returns the number of the others, and how long
@@ -127,7 +150,7 @@ impl<T> Pacer<T> {
             self.queues.clear();
         }
         self.queues
-            .retain(|_, queue| !queue.waiting.is_empty() || queue.served > self.served_min);
+            .retain(|_, queue| queue.needs_turn() || queue.served > self.served_min);
         let count = self.queues.values().map(|queue| queue.waiting.len()).sum();
         let oldest = self
             .queues
@@ -151,8 +174,9 @@ mod tests {
         let mut released = Vec::new();
         while let Some(due_at) = pacer.next_due() {
             let now = due_at.max(began);
-            let due = pacer.pop(1.0, now, |item| *item != "closed");
-            released.extend(due.map(|due| ((now - began).as_millis(), due.item)));
+            let turn = pacer.pop(1.0, now, |item| *item != "closed");
+            let due = turn.and_then(|turn| turn.due);
+            released.extend(due.map(|(item, _)| ((now - began).as_millis(), item)));
         }
         released
     }
@@ -171,6 +195,19 @@ mod tests {
         let released = drain(&mut pacer, now);
         assert_eq!(released[..2], [(100, "inbox"), (120, "board")]);
         assert_eq!(released.last(), Some(&(8_920, "board")));
+    }
+
+    #[test]
+    fn a_slow_refetch_delays_only_its_own_route() {
+        let now = Instant::now();
+        let mut pacer = Pacer::new(now);
+        for _ in 0..2 {
+            pacer.push(Route::Named("report".into()), millis(6_000), "report", now);
+        }
+        while pacer.pop(1.0, now, |_| true).is_some() {}
+
+        pacer.push(Route::Named("inbox".into()), millis(5), "inbox", now);
+        assert_eq!(drain(&mut pacer, now), [(100, "inbox"), (5_005, "report")]);
     }
 
     #[test]

@@ -32,9 +32,11 @@ async fn deliver_signals(shared: &Shared) {
         let now = Instant::now();
         let next = || lock(&recordings.pacer).pop(budget, now, Delivery::is_wanted);
         let mut cost = Duration::ZERO;
-        for due in std::iter::from_fn(next) {
-            cost += due.cost;
-            due.item.deliver(due.waited, recordings);
+        for turn in std::iter::from_fn(next) {
+            cost += turn.cost;
+            if let Some((delivery, waited)) = turn.due {
+                delivery.deliver(waited, recordings);
+            }
         }
         if let Some(peers) = recordings.peers.get().filter(|_| !cost.is_zero()) {
             peers.report_refetches(cost);
