@@ -15,6 +15,9 @@ const AGE_MAX: Duration = Duration::from_secs(60);
 /// Beyond this, the oldest are dropped. It holds a minute of 50 typical requests a second.
 const BYTES_MAX: usize = 64 << 20;
 
+/// A later body was more likely queued, or fetched from another node, than rendered for that long.
+const DELAY_MAX: Duration = Duration::from_secs(1);
+
 /// The memory for an entry besides its body.
 const ENTRY_BYTES: usize = 200;
 
@@ -22,14 +25,22 @@ const ENTRY_BYTES: usize = 200;
 /// seldom waits long, so the oldest gives way.
 const AWAITED_MAX: usize = 10_000;
 
+/// The body of a `PUT`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Body {
+    pub(super) json: Bytes,
+    /// How long after the start it arrived, which stands for a missing `duration_ms`.
+    pub(super) delay: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Bodies {
-    by_id: HashMap<RecordingId, Bytes>,
+    by_id: HashMap<RecordingId, Body>,
     /// When each arrived, oldest first.
     arrivals: VecDeque<(Instant, RecordingId)>,
     bytes: usize,
     /// Oldest first.
-    awaited: VecDeque<(RecordingId, oneshot::Sender<Bytes>)>,
+    awaited: VecDeque<(RecordingId, oneshot::Sender<Body>)>,
 }
 
 impl Bodies {
@@ -37,11 +48,11 @@ impl Bodies {
     pub(super) fn insert(
         &mut self,
         id: RecordingId,
-        body: Bytes,
+        json: Bytes,
         now: Instant,
     ) -> Result<bool, Fault> {
         match self.by_id.get(&id) {
-            Some(known) if *known == body => return Ok(false),
+            Some(known) if known.json == json => return Ok(false),
             Some(_) => {
                 let detail = "the recording already has other statements; send them all at once, \
                               after the request's last one";
@@ -49,24 +60,26 @@ impl Bodies {
             }
             None => {}
         }
+        let delay = id.age().min(DELAY_MAX);
+        let body = Body { json, delay };
         while let Some(index) = self.awaited.iter().rposition(|(awaited, _)| *awaited == id)
             && let Some((_, waiter)) = self.awaited.remove(index)
         {
             drop(waiter.send(body.clone()));
         }
-        self.bytes += ENTRY_BYTES + body.len();
+        self.bytes += ENTRY_BYTES + body.json.len();
         self.by_id.insert(id, body);
         self.arrivals.push_back((now, id));
         self.trim(now);
         Ok(true)
     }
 
-    pub(super) fn get(&self, id: &RecordingId) -> Option<Bytes> {
+    pub(super) fn get(&self, id: &RecordingId) -> Option<Body> {
         self.by_id.get(id).cloned()
     }
 
     /// Returns a channel that gets the body, or closes if too many others are awaited.
-    pub(super) fn wait_for(&mut self, id: RecordingId) -> oneshot::Receiver<Bytes> {
+    pub(super) fn wait_for(&mut self, id: RecordingId) -> oneshot::Receiver<Body> {
         let (waiter, body) = oneshot::channel();
         if let Some(known) = self.get(&id) {
             drop(waiter.send(known));
@@ -91,7 +104,7 @@ impl Bodies {
             .pop_front_if(|(arrived, _)| self.bytes > BYTES_MAX || now - *arrived > AGE_MAX)
         {
             let removed = self.by_id.remove(&id);
-            self.bytes -= ENTRY_BYTES + removed.map_or(0, |body| body.len());
+            self.bytes -= ENTRY_BYTES + removed.map_or(0, |body| body.json.len());
         }
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::Identity;
-use bytes::Bytes;
 use futures_util::StreamExt;
 use matcher::{Caller, OutputGuard, Reason, Signal, Trigger, WatchEvent, WatchEvents, resume_id};
 use mutex::lock;
@@ -12,6 +11,7 @@ use source::{Code, Fault, RETRY_SOON};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use super::bodies::Body;
 use super::id::RecordingId;
 use super::page::{Page, Subscriber};
 use super::request::RecordingRequest;
@@ -133,7 +133,7 @@ async fn follow(
     shared: &Arc<Shared>,
     id: RecordingId,
     part: Option<&str>,
-    body: Bytes,
+    body: Body,
     page: &Page,
     results: &mut Vec<OutputGuard>,
 ) -> Signal {
@@ -170,16 +170,17 @@ async fn start(
     shared: &Arc<Shared>,
     id: RecordingId,
     part: Option<&str>,
-    body: Bytes,
+    body: Body,
     page: &Page,
     results: &mut Vec<OutputGuard>,
 ) -> Result<(WatchEvents, Duration, PageStats), Fault> {
     let config = shared.recordings_config()?;
     let planning_bytes = &shared.recordings.planning_bytes;
-    let _room = planning_bytes.acquire_many(body.len() as u32).await;
-    let request = RecordingRequest::parse(&body)?;
+    let _room = planning_bytes.acquire_many(body.json.len() as u32).await;
+    let request = RecordingRequest::parse(&body.json)?;
     let stats = shared.recordings.stats.route(request.route());
-    let cost = request.duration().unwrap_or_else(|| id.cost());
+    let sharing_parts = part.map_or(1, |_| request.part_count());
+    let cost = request.duration().unwrap_or(body.delay) / sharing_parts;
     page.describe(request.route(), cost, &stats);
     let caller = Caller::user(&Identity {
         subject: Some(request.route().to_owned()),
@@ -240,7 +241,7 @@ fn watch(
 }
 
 /// Waits for the statements, which can still be on their way, or on another node.
-async fn wait_for_body(shared: &Shared, id: RecordingId, page: &Page) -> Option<Bytes> {
+async fn wait_for_body(shared: &Shared, id: RecordingId, page: &Page) -> Option<Body> {
     let recordings = &shared.recordings;
     let body = lock(&recordings.bodies).wait_for(id);
     let remaining = BODY_WAIT.saturating_sub(id.age());

@@ -151,7 +151,8 @@ impl Rows {
 
     /// The statements of a recording that this node has received, for another that asks for them.
     pub fn recording_body(&self, id: &str) -> Option<Bytes> {
-        lock(&self.0.recordings.bodies).get(&RecordingId::parse(id)?)
+        let body = lock(&self.0.recordings.bodies).get(&RecordingId::parse(id)?)?;
+        Some(body.json)
     }
 
     /// Keeps what another node has returned from [`recording_body`](Self::recording_body).

@@ -3,7 +3,7 @@
 //! Unknown members are ignored, so that a newer recorder works with this server. An error never
 //! repeats a value of the body, since parameters and literals can be secrets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -139,6 +139,12 @@ impl RecordingRequest {
             }
         }
         Ok(())
+    }
+
+    /// The number of calls in its batch, and at least 1.
+    pub(super) fn part_count(&self) -> u32 {
+        let parts = self.statements.iter().flat_map(|statement| &statement.part);
+        BTreeSet::from_iter(parts).len().max(1) as u32
     }
 
     pub(super) fn route(&self) -> &str {
