@@ -63,6 +63,14 @@ impl Dialect {
         }
     }
 
+    /// True if a change has an old key only if that row existed.
+    pub const fn tells_inserts_from_updates(self) -> bool {
+        match self {
+            Self::Postgres => true,
+            Self::Sqlite => false,
+        }
+    }
+
     /// True if a write to a table that is not captured advances the position.
     pub const fn counts_uncaptured_writes(self) -> bool {
         match self {

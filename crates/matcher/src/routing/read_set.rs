@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
-use database::{Change, Commit, Row, TableId, Value};
+use database::{Change, Commit, Dialect, Row, TableId, Value};
 use sql::{
     Bindings, Link, Partitioning, Path, Predicate, Reach, ReadPlan, Selectivity, can_look_up,
 };
@@ -196,7 +196,7 @@ impl ReadSet {
     pub(crate) fn is_touched_by_inverse(&self, index: usize, change: &Change) -> bool {
         let reach = &self.plan.reaches[index];
         let old = old_values(reach, change);
-        if has_same_values(reach, old.as_deref(), change) {
+        if has_same_values(reach, old.as_deref(), change, self.plan.dialect) {
             return false;
         }
         let may_be_in_reach = |row: &Row| {
@@ -408,7 +408,7 @@ impl ReadSet {
     fn apply_to_untraced(&mut self, index: usize, change: &Change) {
         let reach = &self.plan.reaches[index];
         let old = old_values(reach, change);
-        if has_same_values(reach, old.as_deref(), change) {
+        if has_same_values(reach, old.as_deref(), change, self.plan.dialect) {
             return;
         }
         for (row, is_old) in [(&old, true), (&change.row, false)] {
@@ -480,13 +480,17 @@ fn old_values(reach: &Reach, change: &Change) -> Option<Row> {
 }
 
 /// True if `change` is an update that has left the columns of `reach` at their `old` values.
-fn has_same_values(reach: &Reach, old: Option<&[Value]>, change: &Change) -> bool {
+fn has_same_values(
+    reach: &Reach,
+    old: Option<&[Value]>,
+    change: &Change,
+    dialect: Dialect,
+) -> bool {
     let (Some(old), Some(new)) = (old, &change.row) else {
         return false;
     };
     let is_known = |column: &usize| old[*column] != Value::Unchanged;
-    // An old key alone does not prove that the row existed: SQLite gives an insert one too.
-    change.old_row.is_some()
+    (change.old_row.is_some() || dialect.tells_inserts_from_updates())
         && !reach.uses_unlisted_columns
         && reach.columns.iter().all(is_known)
         && digest(reach, old) == digest(reach, new)

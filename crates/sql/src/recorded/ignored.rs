@@ -67,7 +67,8 @@ impl Ignored {
         ignored
     }
 
-    pub(super) fn is_session(&self, id: TableId) -> bool {
+    /// True for the session table of a supported framework.
+    pub fn is_session(&self, id: TableId) -> bool {
         self.expiries.iter().any(|(table, _)| *table == id)
     }
 

@@ -125,7 +125,10 @@ pub(super) async fn resolve(
     let mut resolved = Resolved::default();
     let mut whole = Vec::new();
     for (group, outcome) in groups.iter().zip(outcomes) {
-        resolved.written.extend(group.writes(&scope).ids);
+        // Updates of a session never signal, and signing out must not be delayed.
+        let written = group.writes(&scope).ids.into_iter();
+        let written = written.filter(|id| !scope.is_session(*id));
+        resolved.written.extend(written);
         resolved.results.extend(outcome.results);
         whole.extend(outcome.whole.into_iter().map(|id| (id, group)));
         for (precision, advice) in outcome.findings {

@@ -141,6 +141,10 @@ impl Scope {
         self.ignored.tables.contains(&id)
     }
 
+    pub(super) fn is_session(&self, id: TableId) -> bool {
+        self.ignored.is_session(id)
+    }
+
     /// True for a view, or a table whose changes count and can be captured.
     pub(super) fn is_followed(&self, id: TableId) -> bool {
         self.views.contains_key(&id) || !self.is_ignored(id) && self.obstacle(id).is_none()
