@@ -66,6 +66,10 @@ pub(super) async fn plan(
         }
     };
     let reads_clock = plan.recorded.as_ref().is_some_and(|plan| plan.reads_clock);
+    // A migration can rename a column of `select *` and leave its values alone.
+    for column in &plan.columns {
+        declaration.string(&column.name);
+    }
     // A result is scheduled once, and has no inputs unless its plan is analysed.
     declaration
         .byte(reads_clock.into())

@@ -55,11 +55,14 @@ pub(super) async fn follow(
         .into_iter()
         .filter_map(|id| scope.obstacle(id));
     let hidden = hidden_reads(scope, group, reads);
+    // Only a plan reveals the tables of a function that is wrongly declared IMMUTABLE.
+    let is_defined = |name: &String| scope.catalog.definitions.contains_key(name);
+    let may_read_more = hidden.is_some() || group.outline.calls.iter().any(is_defined);
     let reason = match (&group.source, obstacles.next()) {
         (Source::Named(_), _) => None,
         (_, Some(obstacle)) => Some(obstacle),
         (Source::Unplannable(advice), None) => Some(advice.clone()),
-        (Source::Form(_, executions), None) if executions.is_empty() && hidden.is_none() => {
+        (Source::Form(_, executions), None) if executions.is_empty() && !may_read_more => {
             Some(without_values())
         }
         (Source::Form(statement, executions), None) => {

@@ -148,6 +148,17 @@ def test_a_session_signals_when_it_is_deleted(app):
     renewal = "update django_session set session_data = 'x', expire_date = '2101-01-01 00:00:00'"
     assert site.check(statement, quiet=[renewal], loud="delete from django_session") == []
 
+    app.sql("insert into django_session values ('k', '', '2100-01-01 00:00:00')")
+    page = site.open(statement, {"sql": renewal})
+    app.sql("delete from django_session")
+    assert page.last_reason() == "changed"
+
+
+def test_a_renamed_column_ends_a_page_that_selects_all(site):
+    page = site.open(site.statement("select * from users where id = ?", 1))
+    site.app.sql("alter table users rename column name to nickname")
+    assert page.last_reason() == "expired"
+
 
 def test_ignored_tables_and_columns_do_not_signal(app):
     site = Site(app, 'ignore = ["audit", "users.visits"]')
