@@ -326,6 +326,8 @@ fn cte_names(text: &Text) -> BTreeSet<String> {
 
 /// Prints words, operators and placeholders. Any other token may be a literal.
 fn redact(text: &Text) -> String {
+    let qualifiers = (0..text.len()).filter(|position| text.is(position + 1, "."));
+    let qualifiers = BTreeSet::from_iter(qualifiers.map(|at| &text.lexemes[at].spelling));
     let mut redacted = String::new();
     for (position, lexeme) in text.lexemes.iter().enumerate() {
         let is_kept = match &lexeme.token {
@@ -333,7 +335,8 @@ fn redact(text: &Text) -> String {
             Token::Word(word)
                 if word.quote_style == Some('"') && text.dialect.has_dynamic_types() =>
             {
-                text.is(position + 1, ".") || text.follows(position, ".|as|from|into|join|update")
+                qualifiers.contains(&lexeme.spelling)
+                    || text.follows(position, ".|as|from|into|join|update")
             }
             Token::Word(_) | Token::Placeholder(_) => true,
             _ => !lexeme

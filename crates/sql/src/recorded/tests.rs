@@ -538,6 +538,12 @@ fn an_outline_shows_no_literal() {
 }
 
 #[test]
+fn an_outline_keeps_quoted_aliases() {
+    let sql = r#"SELECT "U0"."id" FROM "tasks" "U0""#;
+    assert_eq!(Outline::of(sql, Dialect::Sqlite).redacted, sql);
+}
+
+#[test]
 fn a_form_takes_other_values_as_if_it_were_read_again() {
     let sql = "select 1 from t where a = ? and b in (?, ?) and (c, d) in ((?, ?), (?, ?)) limit 21";
     let form = |first: i64| {
