@@ -221,6 +221,7 @@ def test_every_sample_in_the_api_reference_works(app):
     app.sql("create table tasks (id serial primary key, team integer, title text)")
     app.start("""
         live.tables = ["tasks"]
+        recordings.tables = ["tasks"]
         entities.tasks.shape = "true"
         queries.open_tasks = { sql = "select id from tasks where team = :team", policy = "true" }
         [mutations.add_task]
@@ -241,9 +242,11 @@ def test_every_sample_in_the_api_reference_works(app):
     assert app.http.put("/v1/documents/notes/pot.md", content="[[tea]]").is_success
     samples = re.findall(r"<pre>(curl .*?)</pre>", app.http.get("/v1/docs").text, re.DOTALL)
     assert len(samples) > 30
+    recording_id = app.http.post("/v1/recordings").json()["id"]
     for sample in samples:
         words = shlex.split(html.unescape(sample).replace("\\\n", ""))
         [path] = [word.removeprefix("$URL") for word in words if word.startswith("$URL")]
+        path = path.replace("$ID", recording_id)
         options = dict(pairwise(words))
         method = options.get("-X", "POST" if "-d" in options else "GET")
         with app.http.stream(method, path, content=options.get("-d")) as response:
