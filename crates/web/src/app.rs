@@ -13,8 +13,8 @@ use tidings_http::Context;
 use tidings_http::router::Routed;
 use tokio::sync::Semaphore;
 
+use crate::any_origin;
 use crate::auth_client::HttpClient;
-use crate::recordings;
 use crate::webtransport::WebTransport;
 
 pub(crate) type Call = tidings_http::call::Call<App>;
@@ -71,8 +71,8 @@ impl Routed for App {
     fn is_public(route: &Route, head: &Parts) -> bool {
         match route.id {
             "pageScript" => true,
-            "socket" => recordings::is_restricted_socket(head),
-            "watch" => recordings::is_restricted_watch(head),
+            "socket" => any_origin::is_restricted_socket(head),
+            "watch" => any_origin::is_restricted_watch(head),
             _ => false,
         }
     }

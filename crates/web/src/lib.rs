@@ -3,6 +3,7 @@
 //! [`WebServer`] registers the sources, and assembles `tidings-http`, `fanout` and `hold-proxy`
 //! into the API listener, the proxy listener and the publish listener.
 
+mod any_origin;
 mod app;
 mod auth_client;
 mod channel;

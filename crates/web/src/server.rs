@@ -47,7 +47,7 @@ use crate::app::App;
 use crate::auth_client::ChannelEnvironment;
 use crate::handshake_queue::HandshakeQueue;
 use crate::webtransport::{WebTransport, WebTransportConfig};
-use crate::{queries, recordings, routes, status};
+use crate::{any_origin, queries, routes, status};
 
 /// Connections that wait to be accepted. The kernel lowers it to `net.core.somaxconn`.
 const BACKLOG: i32 = 65_535;
@@ -112,7 +112,7 @@ impl OptionalSources {
         if let Some(rows) = &self.rows {
             sources.register("query", Arc::new(rows.clone()));
             sources.register("live", Arc::new(rows.clone()));
-            sources.register(recordings::KIND, Arc::new(rows.clone()));
+            sources.register(any_origin::KIND, Arc::new(rows.clone()));
         }
         if let Some(events) = &self.events {
             sources.register("events", Arc::new(events.clone()));
@@ -490,7 +490,7 @@ fn assemble(
         context,
         documents,
         events: optional.events,
-        recordings_only: recordings::restriction(&fanout),
+        recordings_only: any_origin::restriction(&fanout),
         fanout,
         holds: streams.holds,
         keys,

@@ -10,8 +10,8 @@ use tidings_http::route::{Content, Parameter, Reply, Shape};
 use tidings_http::websocket::{accept, accept_compression, upgrade_required};
 use tidings_http::{Context, origin};
 
+use crate::any_origin;
 use crate::app::{Call, Route};
-use crate::recordings;
 use crate::watch::TOKEN;
 use crate::webtransport::Discovery;
 
@@ -44,7 +44,7 @@ const SOCKET: Route = Route {
         Code::UpgradeRequired,
     ],
     admit: Some(|context, head| {
-        if recordings::is_restricted_socket(head) {
+        if any_origin::is_restricted_socket(head) {
             context.admit_stream().map(Some)
         } else {
             admit(context, head)
@@ -85,7 +85,7 @@ fn admit(context: &Context, head: &Parts) -> Result<Option<Admitted>, Fault> {
 }
 
 fn open(mut call: Call) -> Result<Answer, Fault> {
-    let is_restricted = recordings::is_restricted_socket(&call.head);
+    let is_restricted = any_origin::is_restricted_socket(&call.head);
     if call.query.one("only")?.is_some() && !is_restricted {
         let detail = "`only` must be `recordings`, or be left out";
         return Err(Fault::detailed(Code::BadParameter, detail));
