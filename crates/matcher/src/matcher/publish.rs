@@ -205,9 +205,7 @@ impl Matcher {
         commits: &[Logged],
     ) -> Version {
         let id = read.id;
-        if let Some(fingerprint) = read.fingerprint.take() {
-            self.compare_read(id, fingerprint, read.included_to, read.was_stale);
-        }
+        self.compare_read(&mut read);
         let is_open = read.contents.is_open;
         let mut version = Version {
             seq: self.position(),

@@ -8,10 +8,10 @@ use database::{TableId, Visibility};
 use super::instance::State;
 use super::{Matcher, get};
 use crate::query::Query;
-use crate::recordings::{Fingerprint, Reason, Signal, StartPosition, Trigger, WatchEvents};
+use crate::recordings::{Reason, Signal, StartPosition, Trigger, WatchEvents};
 use crate::results::guard::OutputGuard;
 use crate::routing::Id;
-use crate::scheduling::Logged;
+use crate::scheduling::{Logged, Read};
 
 /// A statement that has taken this long is not run again.
 const SLOW_STATEMENT: Duration = Duration::from_secs(1);
@@ -73,25 +73,22 @@ impl Matcher {
         events
     }
 
-    /// Takes a read of a recorded statement that includes no commit after `read_at`, and signals
-    /// the pages that have an earlier one.
-    pub(super) fn compare_read(
-        &mut self,
-        id: Id,
-        fingerprint: Fingerprint,
-        read_at: u64,
-        was_stale: bool,
-    ) {
-        let instance = get(&mut self.instances, id);
+    /// If `read` is of a recorded statement, signals the pages that have an earlier one.
+    pub(super) fn compare_read(&mut self, read: &mut Read) {
+        let Some(fingerprint) = read.fingerprint.take() else {
+            return;
+        };
+        let read_at = read.included_to;
+        let instance = get(&mut self.instances, read.id);
         instance.is_new = false;
         let query = &instance.query;
         let recorded = instance.recorded.as_mut();
         if let Some(signal) =
-            recorded.and_then(|recorded| recorded.load(fingerprint, read_at, was_stale, query))
+            recorded.and_then(|recorded| recorded.load(fingerprint, read_at, read.was_stale, query))
         {
             self.published_changes += 1;
             let signal = signal.of_query(query);
-            self.watches.signal_followers(id, &signal, read_at);
+            self.watches.signal_followers(read.id, &signal, read_at);
         }
     }
 
