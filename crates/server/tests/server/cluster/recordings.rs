@@ -114,7 +114,10 @@ fn a_page_is_signalled_whichever_nodes_its_calls_reach() {
 #[test]
 fn the_refetches_of_one_node_delay_those_of_another() {
     let (_postgres, cluster) = start(0.001);
-    let [spender, other] = ["spender", "other"].map(|name| cluster.node(name));
+    let other = cluster.node("other");
+    // With a larger budget it pays for a refetch in one turn, which costs the other node a minute.
+    let budget = [("TIDINGS_RECORDINGS_REFETCH_BUDGET", "1")];
+    let spender = cluster.node_with("spender", &["--dev"], &budget);
     assert_eq!(Page::open(&spender, "unavailable").reason(), "expired");
 
     // These expire at once and cost nothing, so only the first node's refetch can hold them back.
