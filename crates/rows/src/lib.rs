@@ -10,7 +10,7 @@
 //! 5. `diagnosis` records what each query costs.
 //!
 //! `mutations` runs writes, whose changes return through the stream like any others. `recordings`
-//! follows the statements that an application has run, and tells its pages when to refetch.
+//! follows the statements that an application has run, and signals its pages to refetch.
 
 mod capture;
 mod channels;

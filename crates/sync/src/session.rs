@@ -193,7 +193,7 @@ impl Session {
         }
     }
 
-    /// Forgets a subscription whose last item has told the client that it is over.
+    /// Forgets a subscription that has delivered its last item.
     pub fn handle_finished(&mut self, watch: Key) {
         self.active.retain(|(_, own)| *own != watch);
     }

@@ -48,7 +48,7 @@ const FINISH: Route = Route {
     id: "finishRecording",
     summary: "Send the statements of a recording",
     about: "Call it after the request's last statement. The page watches `recording:ID`, and \
-            is told to refetch when one of their results changes.",
+            receives `refetch` when one of their results changes.",
     parameters: &[Parameter::path("id", "The recording's ID.")],
     body: Some(Content::of::<RecordingRequest>()),
     answers: &[Reply {

@@ -6,7 +6,7 @@ use database::{Table, TableId};
 
 use crate::query::Query;
 
-/// What a page is told. A later variant replaces an earlier one that is not delivered yet.
+/// The reason in a `refetch` frame. A later variant replaces an undelivered earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     /// It may be out of date. It is still followed.
@@ -64,7 +64,7 @@ pub enum Trigger {
 /// A reason to refetch, and its cause.
 #[derive(Clone, Debug)]
 pub struct Signal {
-    /// What the page is told.
+    /// The reason that the page receives.
     pub reason: Reason,
     /// What has caused it.
     pub trigger: Trigger,

@@ -1,4 +1,4 @@
-//! Tells a page when something that its request has read changes.
+//! Signals a page when something that its request has read changes.
 //!
 //! ```text
 //! application ── POST ──▶ id                       holds the start position; nothing is stored

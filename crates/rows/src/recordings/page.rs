@@ -114,7 +114,7 @@ impl Page {
         subscriber
     }
 
-    /// Has every present and later subscriber told to refetch.
+    /// Queues `signal` for every present and later subscriber.
     pub(super) fn signal(&self, signal: Signal, recordings: &Recordings) {
         let mut state = lock(&self.state);
         state.signal = Some(signal);

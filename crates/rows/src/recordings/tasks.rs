@@ -27,7 +27,7 @@ async fn deliver_signals(shared: &Shared) {
     let mut sweeps = interval(SWEEP_INTERVAL);
     loop {
         let config = shared.recordings_config();
-        // A reload that turns recordings off still has to tell the open pages.
+        // A reload that turns recordings off still has to signal the open pages.
         let budget = config.map_or(1.0, |config| config.refetch_budget);
         let now = Instant::now();
         let next = || lock(&recordings.pacer).pop(budget, now, Delivery::is_wanted);

@@ -1,4 +1,4 @@
-"""When a recording tells its page to refetch, for each order of read, write, PUT and subscription.
+"""When a recording signals its page, for each order of read, write, PUT and subscription.
 
 No test waits for silence. It makes a later write to a marker, waits for that one's signal, and then
 looks at what its own page has received.
