@@ -483,7 +483,7 @@ describe("the Node recorder", { skip: noBinary }, () => {
       assert.ok(html.includes('nonce="&#34;&#62;&#60;b&#62;"'), html);
       assert.equal(response.headers.get("Tidings-Recording"), status === 200 ? id : null);
       const named = new Response("", { headers: { "Tidings-Recording": id } });
-      assert.deepEqual(await keysOf(named), ["page"]);
+      assert.deepEqual(await keysOf(named), status === 200 ? ["page"] : []);
     }
     for (const init of [{ method: "POST", headers }, {}]) {
       assert.equal(await (await fetch(`${url}/200`, init)).text(), "");

@@ -17,6 +17,8 @@ export class Recording {
   isInPage = false;
   /** True if the response already has a status that cannot be live. */
   hasFailed: () => boolean = () => false;
+  /** True if the ID was rendered into a response that then failed. Each refetch would reload it. */
+  isInErrorPage = false;
   /** How often a cache has hidden statements. */
   cacheHits = 0;
   readonly #tables = new Set<string>();
@@ -35,7 +37,9 @@ export class Recording {
   }
 
   /** Returns the body of the `PUT`. */
-  encode(name: string | undefined, durationMs: number): Promise<string> {
+  async encode(name: string | undefined, durationMs: number): Promise<string> {
+    // An empty recording never changes, whereas a missing one would cause a refetch at once.
+    if (this.isInErrorPage) return JSON.stringify({ name, statements: [] });
     return this.statements.encode({
       name,
       duration_ms: Math.max(1, Math.round(durationMs)),

@@ -102,9 +102,10 @@ async function record(
     removeConditions(request);
     beforeHeaders(response, (status, all) => visit.annotate(status, all, sessionCookies(request)));
   } else if (options.pages) {
-    // A page that fails after rendering its tag keeps its recording, or it would keep refetching.
     beforeHeaders(response, (status, all) => {
-      if (scope.recording.isInPage && isSuccess(status)) setRecording(all, scope.recording.id);
+      if (!scope.recording.isInPage) return;
+      if (isSuccess(status)) setRecording(all, scope.recording.id);
+      else scope.recording.isInErrorPage = true;
     });
   }
   const findRoute = observeRouting(request);
