@@ -11,6 +11,8 @@ use super::fixture::{Engine, Fixture, LIST_ROWS, TIMEOUT, metric};
 use super::subscriber::Subscriber;
 use crate::report::{Figure, Section};
 
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(25);
+
 pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     let (rounds, divisor) = if is_quick { (1, 20) } else { (2, 1) };
     let mut figures = Vec::new();
@@ -58,11 +60,14 @@ async fn round(binary: &Path, commits: u32, rows: u32) -> anyhow::Result<(Durati
     let began = Instant::now();
     drop(sender);
     subscriber.read_until(|it| *it == expected).await?;
+    // While the stream is far behind, polling can deliver the last commit before it does.
+    let written = commits * rows + 1;
+    let count_changes = || metric(&server, "tidings_database_changes_total");
+    while count_changes()? < written && began.elapsed() < TIMEOUT {
+        tokio::time::sleep(SCRAPE_INTERVAL).await;
+    }
     let ours = began.elapsed();
-    let (received, written) = (
-        metric(&server, "tidings_database_changes_total")?,
-        commits * rows + 1,
-    );
+    let received = count_changes()?;
     ensure!(
         received == written,
         "the server received {received} of {written} changes:\n{}",
