@@ -5,18 +5,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use testkit::postgres::Cluster;
 
 use super::fixture::{Engine, Fixture, LIST_ROWS, TIMEOUT, metric};
 use super::subscriber::Subscriber;
 use crate::report::{Figure, Section};
 
-const SCRAPE_INTERVAL: Duration = Duration::from_millis(25);
-
 pub(crate) async fn measure(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
-    let (rounds, divisor) = if is_quick { (1, 20) } else { (2, 1) };
+    let (rounds, divisor) = if is_quick { (1, 2) } else { (5, 1) };
     let mut figures = Vec::new();
-    for (commits, rows) in [(100_000 / divisor, 1), (5_000 / divisor, 100)] {
+    // A backlog must take under 3 s. After that, the server polls and discards the commits.
+    for (commits, rows) in [(10_000 / divisor, 1), (500 / divisor, 100)] {
         let mut totals = [Duration::ZERO; 2];
         for _ in 0..rounds {
             let (ours, peer) = round(binary, commits, rows).await?;
@@ -42,7 +40,11 @@ async fn round(binary: &Path, commits: u32, rows: u32) -> anyhow::Result<(Durati
     let mut subscriber = Subscriber::open(server.http(), 0, 0).await?;
     cluster.sql("select pg_create_logical_replication_slot('peer', 'pgoutput')");
 
-    let sender = SuspendedSender::new(cluster)?;
+    // A running sender would fill the socket buffers, and a running server would begin to poll.
+    let sender = cluster.sql("select pid from pg_stat_replication");
+    let sender = sender.trim().parse().context("expected one WAL sender")?;
+    let receiver = server.pid().context("the server has ended")?;
+    let suspended = [Suspended::new(sender)?, Suspended::new(receiver)?];
     let backlog = format!(
         "do $$ begin
              for batch in 0..{commits} - 1 loop
@@ -58,16 +60,13 @@ async fn round(binary: &Path, commits: u32, rows: u32) -> anyhow::Result<(Durati
     let expected = fixture.select(0).await?;
 
     let began = Instant::now();
-    drop(sender);
+    drop(suspended);
     subscriber.read_until(|it| *it == expected).await?;
-    // While the stream is far behind, polling can deliver the last commit before it does.
-    let written = commits * rows + 1;
-    let count_changes = || metric(&server, "tidings_database_changes_total");
-    while count_changes()? < written && began.elapsed() < TIMEOUT {
-        tokio::time::sleep(SCRAPE_INTERVAL).await;
-    }
     let ours = began.elapsed();
-    let received = count_changes()?;
+    let (received, written) = (
+        metric(&server, "tidings_database_changes_total")?,
+        commits * rows + 1,
+    );
     ensure!(
         received == written,
         "the server received {received} of {written} changes:\n{}",
@@ -86,21 +85,18 @@ async fn round(binary: &Path, commits: u32, rows: u32) -> anyhow::Result<(Durati
     Ok((ours, began.elapsed()))
 }
 
-/// Suspends the cluster's WAL sender until dropped. Suspending the server instead would give it
-/// a head start, because the sender would fill the socket buffers.
-struct SuspendedSender(Pid);
+/// Suspends a process until dropped.
+struct Suspended(Pid);
 
-impl SuspendedSender {
-    fn new(cluster: &Cluster) -> anyhow::Result<Self> {
-        let pid = cluster.sql("select pid from pg_stat_replication");
-        let pid = pid.trim().parse().ok().and_then(Pid::from_raw);
-        let pid = pid.context("expected exactly one WAL sender")?;
+impl Suspended {
+    fn new(pid: u32) -> anyhow::Result<Self> {
+        let pid = Pid::from_raw(pid.try_into()?).context("the process ID is 0")?;
         kill_process(pid, Signal::STOP)?;
         Ok(Self(pid))
     }
 }
 
-impl Drop for SuspendedSender {
+impl Drop for Suspended {
     fn drop(&mut self) {
         let _ = kill_process(self.0, Signal::CONT);
     }
