@@ -141,7 +141,7 @@ impl Soak {
             self.totals.commits.update(|total| total + commits);
             // The clients compare whole results instead.
             trial.deliveries.lock().pending.clear();
-            let (pages, recordings) = visitors.compare().await?;
+            let (pages, recordings) = visitors.compare(&self.server).await?;
             self.totals.page_comparisons.update(|total| total + pages);
             self.totals.recordings.update(|total| total + recordings);
         }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{bail, ensure};
 use client::http::HttpClient;
 use testkit::process::ServerProcess;
 use tokio::sync::watch;
@@ -17,7 +17,7 @@ use super::super::deliveries::Deliveries;
 use super::super::trial::Trial;
 use super::application::{Application, Endpoint};
 use super::page::Page;
-use crate::queries::fixture::TIMEOUT;
+use crate::queries::fixture::{TIMEOUT, metric};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -155,11 +155,13 @@ impl Site {
     }
 
     /// Like [`Self::verify`], for a busy machine, where a quiet period does not prove rest.
-    pub(crate) async fn wait_until_current(&self) -> anyhow::Result<()> {
+    pub(crate) async fn wait_until_current(&self, server: &ServerProcess) -> anyhow::Result<()> {
         for page in &self.pages {
             let fresh = self.application.get_plain(page.endpoint, page.user).await?;
             let waiting = self.wait_until("refetch", || page.shown.get() == fresh);
-            waiting.await.with_context(|| silent_miss(page))?;
+            if let Err(error) = waiting.await {
+                return Err(error.context(describe_stale(page, server)?));
+            }
         }
         Ok(())
     }
@@ -208,4 +210,17 @@ impl Site {
 fn silent_miss(page: &Page) -> String {
     let endpoint = page.endpoint.name();
     format!("silent miss in the {endpoint} of user {}", page.user)
+}
+
+/// An overloaded machine makes requests slow, so a page can be out of date without a miss.
+fn describe_stale(page: &Page, server: &ServerProcess) -> anyhow::Result<String> {
+    let waiting_signals = metric(server, "tidings_recordings_waiting_signals")?;
+    let address = format!("the {} of user {}", page.endpoint.name(), page.user);
+    Ok(if !page.is_resting.get() {
+        format!("{address} is out of date, and is refetching or subscribing")
+    } else if waiting_signals > 0 {
+        format!("{address} is out of date, and {waiting_signals} signals wait for `refetch_budget`")
+    } else {
+        silent_miss(page)
+    })
 }

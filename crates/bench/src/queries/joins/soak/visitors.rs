@@ -39,11 +39,11 @@ impl Visitors {
     /// Waits until each page equals a fresh response. No write may be running.
     ///
     /// Returns the number of pages, and of recordings since the last call.
-    pub(super) async fn compare(&self) -> anyhow::Result<(u64, u64)> {
+    pub(super) async fn compare(&self, server: &ServerProcess) -> anyhow::Result<(u64, u64)> {
         let mut pages = 0;
         let mut recordings = 0;
         for site in &self.groups {
-            site.wait_until_current().await?;
+            site.wait_until_current(server).await?;
             pages += site.pages.len() as u64;
             recordings += site.application.log.take().len() as u64;
         }
