@@ -101,7 +101,7 @@ impl Finding {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}: {}", self.cause, self.fix, self.sql)
+        write!(f, "{}\n{}; {}", self.sql, self.cause, self.fix)
     }
 }
 

@@ -319,4 +319,7 @@ def test_a_development_server_warns_the_page(app):
     socket = recorder.view("select title from search('hunter2')").socket
     socket.drain()
     [frame] = [frame for frame in socket.received if json.loads(frame)["t"] == "warnings"]
-    assert "it is polled" in frame and "hunter2" not in frame + app.log()
+    [warning] = json.loads(frame)["warnings"]
+    statement, advice = warning.splitlines()
+    assert "from search(" in statement.lower() and advice.startswith("it is polled")
+    assert "hunter2" not in frame + app.log()
