@@ -256,7 +256,11 @@ fn run_with<'a>(
         load: &load,
         watcher,
     };
-    start(&settings, &access, launch).map_err(|error| settings.locate(error))
+    let outcome = start(&settings, &access, launch);
+    if is_dev_command && outcome.is_err() {
+        dev::ignore_in_git(&settings);
+    }
+    outcome.map_err(|error| settings.locate(error))
 }
 
 /// Raises the open-file limit, fills in the defaults that depend on the machine or on other

@@ -57,7 +57,8 @@ pub(crate) fn run_dev(args: &DevArgs) -> anyhow::Result<()> {
 /// Keeps the server's keys out of the application's repository, where `tidings dev` usually runs.
 pub(super) fn ignore_in_git(settings: &Settings) {
     let path = settings.private_dir().join(".gitignore");
-    if !path.exists()
+    if settings.private_dir().is_dir()
+        && !path.exists()
         && let Err(error) = std::fs::write(&path, "*\n")
     {
         tracing::warn!("cannot write {}: {error}", path.display());

@@ -2,6 +2,7 @@
 
 import json
 import signal
+import socket
 import subprocess
 import uuid
 from contextlib import closing
@@ -218,6 +219,20 @@ def test_polling_needs_no_replication_and_only_dev_falls_back_to_it(unprepared):
     with (app.folder / "tidings.toml").open("a") as config:
         config.write('[queries.teams]\nsql = "select id from teams"\npolicy = "true"\n')
     wait_for(lambda: app.get("teams").is_success)
+
+
+@only("sqlite")
+@pytest.mark.parametrize("is_port_taken", [False, True])
+def test_dev_keeps_its_files_out_of_git(app, is_port_taken):
+    if is_port_taken:
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            admin = f"--admin=127.0.0.1:{taken.getsockname()[1]}"
+            code, output = app.run("dev", admin, "--http=127.0.0.1:0", "--mark=127.0.0.1:0")
+        assert code != 0 and "--admin" in output
+    else:
+        start_dev(app)
+    [private] = app.folder.glob("*/.tidings")
+    assert (private / ".gitignore").read_text() == "*\n"
 
 
 @only("postgres")
