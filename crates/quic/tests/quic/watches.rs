@@ -180,12 +180,20 @@ async fn a_heartbeat_carries_the_position_and_is_due_after_the_last_block() {
 async fn under_constant_delivery_there_are_no_heartbeats() {
     let world = World::open(heartbeat_of(300)).await;
     let client = world.dial().await;
+    let mut before_last_block = Instant::now();
     let mut watch = client.watch("/").await;
     let start = Instant::now();
     for number in 0.. {
+        let before_publish = Instant::now();
         world.publish("/a.md", &format!("{number}")).await;
-        let block = watch.next().await.unwrap();
+        let mut block = watch.next().await.unwrap();
+        // A slow disk can delay a publish until a heartbeat is due.
+        let is_heartbeat_due = before_last_block.elapsed() >= Duration::from_millis(300);
+        while is_heartbeat_due && block.get("status") == Some("ok") && block.get("op").is_none() {
+            block = watch.next().await.unwrap();
+        }
         assert_eq!(block.get("op"), Some("publish"), "{block:?}");
+        before_last_block = before_publish;
         if start.elapsed() > Duration::from_millis(900) {
             break;
         }
