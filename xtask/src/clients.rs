@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::Context;
 
-use crate::skipped;
 use crate::steps::{is_there, root, run, target};
+use crate::{download, skipped};
 
 pub(crate) const JS_DIR: &str = "clients/js";
 pub(crate) const PYTHON_DIR: &str = "crates/server/tests/python";
@@ -33,7 +33,7 @@ pub(crate) fn install_js() -> anyhow::Result<bool> {
             let mut install = npm(&["ci", "--no-audit", "--no-fund"]);
             // better-sqlite3 compiles SQLite where it cannot download a build.
             install.env("CFLAGS", "-O0").env("CXXFLAGS", "-O0");
-            run(install)
+            download::run(install)
         },
     )?;
     Ok(true)
@@ -53,7 +53,7 @@ pub(crate) fn install_python() -> anyhow::Result<bool> {
         run(create)?;
         let mut pip = python(&["pip", "install", "-q", "--disable-pip-version-check", "-r"]);
         pip.arg(&requirements);
-        run(pip)
+        download::run(pip)
     })?;
     Ok(true)
 }
@@ -118,7 +118,7 @@ fn install_debian(packages: &[&str]) -> anyhow::Result<bool> {
             .args(arguments)
             .args(packages)
             .env("DEBIAN_FRONTEND", "noninteractive");
-        run(command)
+        download::run(command)
     };
     apt(&["update"], &[])?;
     apt(&["install", "--yes", "--no-install-recommends"], packages)?;
@@ -139,7 +139,7 @@ pub(crate) fn build_tracker() -> anyhow::Result<()> {
     let script = "import('./examples/tracker/build.mjs').then((tracker) => tracker.build())";
     let mut node = Command::new("node");
     node.args(["--eval", script]).current_dir(root());
-    run(node)
+    download::run(node)
 }
 
 /// Unpacks Debian's Postgres if none is installed, because the JavaScript tests only look for it.

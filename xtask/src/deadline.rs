@@ -1,4 +1,4 @@
-//! A deadline for tests, which Rust's standard harness lacks.
+//! A deadline for tests, which Rust's standard harness lacks, and for downloads.
 //!
 //! A harness prints something when a test finishes, and Rust's names those that run for a minute.
 //! A run that prints nothing for a whole deadline therefore has only stuck tests left.
@@ -9,24 +9,24 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 
 /// Several times what the slowest test takes on two busy cores.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(300);
 
-/// Runs `command`, and copies both its output streams to `sink`. Kills it and its descendants if
-/// it prints nothing for `deadline`.
+/// Runs `command`, and copies both its output streams to `sink`. If it prints nothing for
+/// `deadline`, kills it and its descendants, and returns `None`.
 pub(crate) fn run(
-    mut command: Command,
+    command: &mut Command,
     deadline: Duration,
     sink: &mut impl Write,
-) -> anyhow::Result<ExitStatus> {
+) -> anyhow::Result<Option<ExitStatus>> {
     let (mut pipe, writer) = io::pipe()?;
     command.stdin(Stdio::null());
     let spawned = command.stdout(writer.try_clone()?).stderr(writer).spawn();
     let mut child = spawned.with_context(|| format!("start {command:?}"))?;
     // It holds the pipe's write end, which must be closed for the reader to see the end.
-    drop(command);
+    command.stdout(Stdio::null()).stderr(Stdio::null());
     let (sender, output) = mpsc::sync_channel(1);
     thread::spawn(move || {
         let mut buf = [0; 4096];
@@ -41,17 +41,17 @@ pub(crate) fn run(
             Err(RecvTimeoutError::Timeout) => {
                 kill_tree(&child.id().to_string())?;
                 child.wait()?;
-                bail!("no test finished within {deadline:?}; its output names the stuck tests");
+                return Ok(None);
             }
         }
     }
-    Ok(child.wait()?)
+    Ok(Some(child.wait()?))
 }
 
 /// Kills a process and its descendants. A process group would hide the tests from Ctrl-C.
 fn kill_tree(pid: &str) -> anyhow::Result<()> {
     let children = Command::new("pgrep").args(["-P", pid]).output();
-    let children = children.context("a test is stuck, and pgrep is needed to stop it")?;
+    let children = children.context("a command is stuck, and pgrep is needed to stop it")?;
     Command::new("kill").args(["-KILL", pid]).output()?;
     String::from_utf8(children.stdout)?
         .lines()
@@ -66,7 +66,7 @@ mod tests {
     fn a_stuck_command_is_killed() {
         let mut stuck = Command::new("tail");
         stuck.args(["-f", "/dev/null"]);
-        let error = run(stuck, Duration::ZERO, &mut io::sink()).unwrap_err();
-        assert!(error.to_string().starts_with("no test finished"), "{error}");
+        let status = run(&mut stuck, Duration::ZERO, &mut io::sink()).unwrap();
+        assert_eq!(status, None);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 
 use crate::deadline;
 use crate::failures::{self, Failure};
@@ -86,12 +86,15 @@ pub(crate) fn run(jobs: Vec<Job>, background: Vec<Job>, workers: usize) -> anyho
 fn run_one(job: Job, silence_max: Duration) -> Result<usize, Failure> {
     let Job {
         name,
-        command,
+        mut command,
         empty_status,
     } = job;
     let started = Instant::now();
     let mut output = Vec::new();
-    let result = deadline::run(command, silence_max, &mut output).and_then(|status| {
+    let result = deadline::run(&mut command, silence_max, &mut output).and_then(|status| {
+        let Some(status) = status else {
+            bail!("no test finished within {silence_max:?}; its output names the stuck tests");
+        };
         let is_empty = empty_status.is_some_and(|code| status.code() == Some(code));
         ensure!(status.success() || is_empty, "ended with {status}");
         Ok(())
@@ -154,6 +157,14 @@ mod tests {
         for (output, expected) in cases {
             assert_eq!(passed(output), expected, "{output}");
         }
+    }
+
+    #[test]
+    fn a_stuck_job_fails() {
+        let mut stuck = Command::new("tail");
+        stuck.args(["-f", "/dev/null"]);
+        let failure = run_one(Job::new("stuck", stuck), Duration::ZERO).unwrap_err();
+        assert!(failure.error.starts_with("no test finished"), "{failure:?}");
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod clients;
 mod cluster;
 mod deadline;
 mod dist;
+mod download;
 mod failures;
 mod jobs;
 mod lints;

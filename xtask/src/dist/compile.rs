@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use super::platform::MACOS_MAJOR_MIN;
+use crate::download;
 use crate::steps::{cargo_command, root, run, target};
 
 /// The oldest glibc that Rust's standard library supports.
@@ -54,6 +55,6 @@ fn install_zig() -> anyhow::Result<PathBuf> {
     let mut pip = Command::new(bin.join("python"));
     pip.args(["-m", "pip", "install", "-q", "--disable-pip-version-check"]);
     pip.args(ZIG_PACKAGES);
-    run(pip)?;
+    download::run(pip)?;
     Ok(bin)
 }

@@ -8,9 +8,9 @@ use super::Options;
 use super::selection::Selection;
 use crate::build::{self, Executable};
 use crate::jobs::{self, Job};
-use crate::skipped;
 use crate::steps::{root, run, target};
 use crate::workspace::Crate;
+use crate::{download, skipped};
 
 /// The tests that need NATS or MinIO: their executable, and parts of their names.
 const CLUSTER_TESTS: [(&str, &[&str]); 5] = [
@@ -111,12 +111,14 @@ fn install_cluster_servers() -> anyhow::Result<bool> {
     let mut build = build::cargo(&["build", "--profile=test", "--workspace"]);
     build.args(["--quiet", "--example=install"]);
     run(build)?;
-    let output = Command::new(target().join("debug/examples/install")).output()?;
-    if !output.status.success() {
-        let advice = String::from_utf8_lossy(&output.stderr);
+    let mut install = Command::new(target().join("debug/examples/install"));
+    let mut output = Vec::new();
+    let status = download::status(&mut install, &mut output)?;
+    if !status.success() {
+        let advice = String::from_utf8_lossy(&output);
         skipped::record(&format!("the cluster tests: {}", advice.trim()))?;
     }
-    Ok(output.status.success())
+    Ok(status.success())
 }
 
 /// Tests the examples in the documentation of the libraries whose whole suite is selected.
