@@ -35,7 +35,7 @@ pub fn minio() -> io::Result<PathBuf> {
 /// `cargo xtask test` sets the variable for the tests that it runs without NATS and MinIO.
 fn check_cluster_is_allowed() -> io::Result<()> {
     if std::env::var_os("TIDINGS_TEST_NO_CLUSTER").is_some() {
-        let advice = "this test needs a cluster: add it to CLUSTER_TESTS in xtask/src/suites.rs";
+        let advice = "this test needs a cluster: add it to CLUSTER_TESTS in xtask";
         return Err(io::Error::other(advice));
     }
     Ok(())

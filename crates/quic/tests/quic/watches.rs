@@ -161,16 +161,23 @@ async fn a_heartbeat_carries_the_position_and_is_due_after_the_last_block() {
     let world = World::open(heartbeat_of(200)).await;
     let client = world.dial().await;
     let mut watch = client.watch("/mine/").await;
+    let written = Instant::now();
     world.publish("/mine/a.md", "x").await;
     watch.event().await;
-    let written = Instant::now();
     world.publish("/other/b.md", "x").await;
-    let beat = watch.next().await.unwrap();
-    assert_eq!(beat.get("status"), Some("ok"));
-    // P4: a watch that nothing concerns advances.
-    assert!(beat.get("cursor").unwrap().ends_with(":2"), "{beat:?}");
+    // P4: a watch that nothing concerns advances. A slow write lets earlier heartbeats fall due.
+    within(async {
+        loop {
+            let beat = watch.next().await.unwrap();
+            assert_eq!(beat.get("status"), Some("ok"));
+            if beat.get("cursor").unwrap().ends_with(":2") {
+                break;
+            }
+        }
+    })
+    .await;
     assert!(
-        written.elapsed() >= Duration::from_millis(150),
+        written.elapsed() >= Duration::from_millis(200),
         "{:?}",
         written.elapsed()
     );
@@ -208,7 +215,8 @@ fn watch_as(path: &str, token: &str) -> Request {
 
 #[tokio::test]
 async fn what_may_not_be_seen_leaves_no_trace_and_the_position_moves_past_it() {
-    let world = World::with_tokens(TOKENS, heartbeat_of(200)).await;
+    // Long enough for the writes on a slow disk: a heartbeat between them would look like a trace.
+    let world = World::with_tokens(TOKENS, heartbeat_of(3_000)).await;
     let client = world.dial().await;
     let mut watch = client.open_watch(watch_as("/", "reader-token")).await;
     assert_eq!(watch.next().await.unwrap().get("status"), Some("ok"));

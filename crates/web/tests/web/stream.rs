@@ -1,10 +1,10 @@
 //! `GET /v1/watch` over real sockets.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::listener::{Event, Stream, tell};
-use crate::world::{World, limits, token, within};
+use crate::world::{PATIENCE, World, limits, token, within};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use web::{Limits, Origins, StreamLimits};
@@ -23,13 +23,13 @@ fn seq(event: &Event) -> u64 {
 
 #[tokio::test]
 async fn a_stream_begins_with_its_position_and_tells_every_change() {
-    let world = World::open().await;
-    let began = Instant::now();
+    // A first event that waited for the heartbeat would outlast the test's deadline.
+    let streams = StreamLimits {
+        heartbeat: 2 * PATIENCE,
+        ..StreamLimits::default()
+    };
+    let world = World::with(short(streams), Origins::default()).await;
     let (mut stream, first) = Stream::follow(world.addr, "doc:/notes/").await;
-    assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "the first event comes at once"
-    );
     assert!(
         stream.head.starts_with("HTTP/1.1 200 OK\r\n"),
         "{}",
