@@ -165,17 +165,17 @@ async fn a_heartbeat_carries_the_position_and_is_due_after_the_last_block() {
     world.publish("/mine/a.md", "x").await;
     watch.event().await;
     world.publish("/other/b.md", "x").await;
-    // P4: a watch that nothing concerns advances. A slow write lets earlier heartbeats fall due.
-    within(async {
-        loop {
-            let beat = watch.next().await.unwrap();
-            assert_eq!(beat.get("status"), Some("ok"));
-            if beat.get("cursor").unwrap().ends_with(":2") {
-                break;
-            }
+    // Only a heartbeat that fell due during slow writes may have the older position.
+    let due_during_writes = written.elapsed().as_millis() / 200;
+    let mut beat = watch.next().await.unwrap();
+    for _ in 0..due_during_writes {
+        if beat.get("status") == Some("ok") && beat.get("cursor").unwrap().ends_with(":1") {
+            beat = watch.next().await.unwrap();
         }
-    })
-    .await;
+    }
+    assert_eq!(beat.get("status"), Some("ok"));
+    // P4: a watch that nothing concerns advances.
+    assert!(beat.get("cursor").unwrap().ends_with(":2"), "{beat:?}");
     assert!(
         written.elapsed() >= Duration::from_millis(200),
         "{:?}",
