@@ -53,7 +53,7 @@ after(() => rm(folder, { recursive: true, force: true }));
 test("the package holds what is used, what it was made of, and its licences", async () => {
   const paths = packed.files.map(({ path }) => path);
   for (const path of paths) {
-    const flat = path.replace(/^(dist|src)(\/[a-z]+)+\//, "$1/");
+    const flat = path.replace(/^(dist|src)(\/[a-z-]+)+\//, "$1/");
     assert.match(flat, /^(dist\/[\w-]+\.(js|js\.map|d\.ts)|src\/[\w-]+\.(js|ts|d\.ts)|[\w-]+(\.md|\.json)?)$/);
   }
   const beside = paths.filter((path) => !path.includes("/")).sort();

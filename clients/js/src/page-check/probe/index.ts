@@ -1,0 +1,61 @@
+/**
+ * The code that runs in each tab, before the page's own scripts. Its functions are sent as source
+ * text, so each gets what it needs as arguments, and uses nothing else from its module.
+ */
+
+import { watchActivity } from "./activity.js";
+import { createControls } from "./controls.js";
+import { createElements } from "./elements.js";
+import { createFacts } from "./facts.js";
+import { installGuard } from "./guard.js";
+import { watchListeners } from "./listeners.js";
+import { watchUpdates } from "./updates.js";
+
+const PARTS = {
+  createControls,
+  createElements,
+  createFacts,
+  installGuard,
+  watchActivity,
+  watchListeners,
+  watchUpdates,
+};
+const GLOBAL = 'globalThis[Symbol.for("tidings.check")]';
+
+export type Probe = ReturnType<typeof assemble>;
+
+function assemble(parts: typeof PARTS, ignored: string) {
+  const updates = parts.watchUpdates();
+  const activity = parts.watchActivity();
+  // The guard wraps last, so a request that it blocks does not count as in flight.
+  const guard = parts.installGuard();
+  const elements = parts.createElements(ignored);
+  return {
+    ...guard,
+    ...parts.createControls(elements),
+    facts: parts.createFacts(elements, parts.watchListeners(), updates.errors),
+    status: async () => ({ ...(await activity()), ...updates.status() }),
+  };
+}
+
+/** The loader must not take the probe's queries for the page's. */
+function untraced(run: () => unknown): unknown {
+  const trace = Reflect.get(globalThis, Symbol.for("tidings.trace")) ?? {};
+  const wasOn = trace.isOn;
+  trace.isOn = false;
+  try {
+    return run();
+  } finally {
+    trace.isOn = wasOn;
+  }
+}
+
+export function probeSource(ignored: string): string {
+  const parts = Object.entries(PARTS).map(([name, part]) => `${name}: ${part}`);
+  return `if (window === top && location.protocol.startsWith("http"))
+    ${GLOBAL} = (${assemble})({${parts}}, ${JSON.stringify(ignored)});`;
+}
+
+export function callSource(method: keyof Probe, values: unknown[]): string {
+  return `(${untraced})(() => ${GLOBAL}.${method}(...${JSON.stringify(values)}))`;
+}

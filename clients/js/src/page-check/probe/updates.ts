@@ -1,0 +1,78 @@
+/** Observes the page's script from outside: its socket, its refetches and its public events. */
+
+/** What a tab has seen, across reloads. */
+interface History {
+  loads: number;
+  refetches: number;
+  updates: number;
+  cause: string;
+  errors: string[];
+}
+
+export function watchUpdates() {
+  const key = "tidings-check";
+  const empty: History = { loads: 0, refetches: 0, updates: 0, cause: "", errors: [] };
+  const seen: History = JSON.parse(sessionStorage.getItem(key) ?? "null") ?? empty;
+  let isSubscribed = false;
+  let isSignalled = false;
+  let isPostponed = false;
+  let reload: Event | undefined;
+  seen.loads++;
+
+  addEventListener("pagehide", () => sessionStorage.setItem(key, JSON.stringify(seen)));
+  addEventListener("error", (event) => seen.errors.push(event.message));
+  addEventListener("unhandledrejection", (event) => seen.errors.push(String(event.reason)));
+
+  function on(name: string, listener: (event: CustomEvent) => void): void {
+    document.addEventListener(`tidings:${name}`, (event) => listener(event as CustomEvent));
+  }
+  function noteCause({ detail }: CustomEvent): void {
+    if (detail?.cause) seen.cause = [detail.cause, detail.message].filter(Boolean).join(": ");
+  }
+  on("state", noteCause);
+  on("reload", (event) => {
+    noteCause(event);
+    reload = event;
+  });
+  on("refetch", () => {
+    isSignalled = false;
+  });
+  on("updated", ({ detail }) => {
+    seen.updates++;
+    isPostponed = Boolean(detail?.isPostponed);
+  });
+
+  const nativeFetch = fetch;
+  window.fetch = (input, options) => {
+    if (new Headers(options?.headers ?? (input as Request).headers).has("Tidings-Refetch")) {
+      seen.refetches++;
+      isSignalled = false;
+    }
+    return nativeFetch(input, options);
+  };
+
+  window.WebSocket = class extends WebSocket {
+    constructor(url: string | URL, protocols?: string | string[]) {
+      super(url, protocols);
+      this.addEventListener("message", ({ data }) => {
+        if (!String(data).includes('"recording:')) return;
+        isSubscribed = true;
+        isSignalled ||= data.includes('"refetch"');
+      });
+    }
+  };
+
+  function status() {
+    const state = document.documentElement.getAttribute("data-tidings");
+    const isStale = state === "stale";
+    const isReloading = reload?.defaultPrevented === false;
+    return {
+      ...seen,
+      isLive: isSubscribed || state === "live",
+      isUpdateDue: isReloading || (isSignalled && !isStale),
+      isStale,
+      isPostponed,
+    };
+  }
+  return { status, errors: seen.errors };
+}

@@ -1,0 +1,84 @@
+/** A tab that shows the page under test, with the probe in it. */
+
+import { setTimeout as delay } from "node:timers/promises";
+
+import type { Page } from "./playwright.js";
+import { callSource, type Probe, probeSource } from "./probe/index.js";
+
+export type Status = Awaited<ReturnType<Probe["status"]>>;
+
+/** The longest interval between a page's refetches. */
+const LOAD_TIMEOUT_MS = 30_000;
+/** A page that moves for longer has an endless animation. */
+const ANIMATION_TIMEOUT_MS = 3000;
+const POLL_INTERVAL_MS = 25;
+
+export class Tab {
+  readonly page: Page;
+
+  constructor(page: Page) {
+    this.page = page;
+  }
+
+  async load(url: string, ignored: string[]): Promise<void> {
+    await this.page.addInitScript(probeSource(["[data-tidings-notice]", ...ignored].join()));
+    await this.page.goto(url);
+    const { isLive } = await this.until((status) => status.isLive, LOAD_TIMEOUT_MS);
+    if (!isLive) {
+      const shown = await this.page.evaluate("location.href");
+      throw new Error(
+        `${shown} is not live; check the login, the page's tag, and that Tidings runs`,
+      );
+    }
+    await this.settle();
+  }
+
+  call<Method extends keyof Probe>(method: Method, ...values: Parameters<Probe[Method]>) {
+    const result = this.page.evaluate(callSource(method, values));
+    return result as Promise<Awaited<ReturnType<Probe[Method]>>>;
+  }
+
+  /** Returns the first status that satisfies `isDone`, or the status at the timeout. */
+  async until(isDone: (status: Status) => boolean, timeoutMs: number): Promise<Status> {
+    const deadline = performance.now() + timeoutMs;
+    for (;;) {
+      try {
+        const status = await this.call("status");
+        if (isDone(status) || performance.now() > deadline) return status;
+      } catch (error) {
+        // A call fails while the tab reloads.
+        if (performance.now() > deadline + LOAD_TIMEOUT_MS) throw error;
+      }
+      await delay(POLL_INTERVAL_MS);
+    }
+  }
+
+  /** Waits until nothing is pending, and nothing has happened between two frames. */
+  settle(): Promise<Status> {
+    let loadedAt = performance.now();
+    let previousSteps: number | undefined;
+    return this.until((status) => {
+      const isBusy = status.isLoading || status.isUpdateDue || !status.isLive;
+      const isStill = !isBusy && !status.isAnimating && status.steps === previousSteps;
+      previousSteps = isBusy ? undefined : status.steps;
+      if (isBusy) loadedAt = performance.now();
+      return isStill || performance.now() - loadedAt > ANIMATION_TIMEOUT_MS;
+    }, LOAD_TIMEOUT_MS);
+  }
+
+  /**
+   * Blocks every request but refetches. The route catches what the probe cannot, such as images
+   * and frames. It is not set earlier, because it turns off the cache that the page's script reads.
+   */
+  async blockAll(): Promise<void> {
+    await this.call("block", "all");
+    await this.page.route?.("**/*", (route) =>
+      route.request().headers()["tidings-refetch"] ? route.continue() : route.abort("aborted"),
+    );
+  }
+
+  async blockWrites(): Promise<void> {
+    await this.call("block", "writes");
+    await this.page.unroute?.("**/*");
+  }
+}

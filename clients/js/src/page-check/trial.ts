@@ -1,0 +1,204 @@
+/** Checks one write: opens the tabs, runs the write, and compares each tab with fresh loads. */
+
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+
+import { rankTargets, recordClicks } from "./clicks.js";
+import { compare, type Difference, type Facts, fault, madeSince, subtract } from "./differences.js";
+import type { Options } from "./options.js";
+import type { Context } from "./playwright.js";
+import { enterInput, type Input, lostInput, mixedForms, replay } from "./reader.js";
+import type { Outcome, TabReport, WriteReport } from "./report.js";
+import { type Status, Tab } from "./tab.js";
+
+/** A page does not reload within 3 s of input, so only after that is a notice final. */
+const INPUT_PAUSE_MS = 3500;
+/** The least time between two fresh loads, so that a clock on the page differs between them. */
+const CLOCK_STEP_MS = 1000;
+
+type Role = "idle" | "reader" | "morphed";
+type Snapshot = Awaited<ReturnType<typeof snapshot>>;
+
+/** A tab that is open during the write. */
+interface Subject {
+  role: Role;
+  tab: Tab;
+  before: Snapshot;
+  input?: Input | undefined;
+}
+
+async function snapshot(tab: Tab) {
+  return {
+    status: await tab.settle(),
+    facts: await tab.call("facts"),
+    values: await tab.call("values"),
+    targets: await tab.call("targets"),
+  };
+}
+
+function outcomeOf(before: Snapshot, after: Snapshot): Outcome {
+  if (after.status.isStale) return "notice";
+  if (after.status.loads > before.status.loads) return "reloaded";
+  const hasUpdated = after.status.updates > before.status.updates;
+  const hasRefetched = after.status.refetches > before.status.refetches;
+  const hasChanged = hasRefetched && compare(after.facts, before.facts).length > 0;
+  return hasUpdated || hasChanged ? "in place" : "unchanged";
+}
+
+const requestCount = (status: Status): number => status.loads + status.refetches;
+
+export class Trial {
+  readonly #context: Context;
+  readonly #options: Options;
+  readonly #number: number;
+  readonly #tabs = new Set<Tab>();
+
+  constructor(context: Context, options: Options, number: number) {
+    this.#context = context;
+    this.#options = options;
+    this.#number = number;
+  }
+
+  async run(write: () => unknown): Promise<Omit<WriteReport, "write">> {
+    try {
+      const reader = await this.#openReader();
+      const morphed = this.#options.tryMorph ? await this.#openUntouched("morphed") : undefined;
+      const idle = await this.#openUntouched("idle");
+      const subjects = [idle, reader, morphed].filter((subject) => subject !== undefined);
+      const unrest = this.#number === 1 ? await this.#watchRest(idle.tab, "before") : [];
+      for (const subject of subjects) subject.before.status = await subject.tab.settle();
+      await write();
+      await Promise.all(subjects.map((subject) => this.#awaitUpdate(subject)));
+      unrest.push(...(await this.#watchRest(idle.tab, "after")));
+      const tabs = {
+        idle: await this.#judge(idle, unrest),
+        morphed: morphed && (await this.#judge(morphed)),
+        reader: reader && (await this.#judge(reader)),
+      };
+      const canMorph = tabs.morphed && tabs.morphed.outcome !== "reloaded" && tabs.morphed.isPassed;
+      return {
+        isPassed: tabs.idle.isPassed && (tabs.reader?.isPassed ?? true),
+        isReloadNeedless: tabs.idle.outcome === "reloaded" ? canMorph : undefined,
+        ...tabs,
+      };
+    } finally {
+      for (const tab of this.#tabs) await this.#close(tab);
+    }
+  }
+
+  async #open(input?: Input): Promise<Tab> {
+    const tab = new Tab(await this.#context.newPage());
+    this.#tabs.add(tab);
+    await tab.load(this.#options.url, this.#options.ignore ?? []);
+    if (input) await replay(tab, input);
+    return tab;
+  }
+
+  async #close(tab: Tab): Promise<void> {
+    this.#tabs.delete(tab);
+    await tab.page.close();
+  }
+
+  async #openUntouched(role: Role): Promise<Subject> {
+    const tab = await this.#open();
+    if (role === "morphed") await tab.call("forceMorph");
+    return { role, tab, before: await snapshot(tab) };
+  }
+
+  async #openReader(): Promise<Subject | undefined> {
+    if (this.#options.actions?.length === 0) return undefined;
+    const tab = await this.#open();
+    const input = await enterInput(tab, this.#options.actions);
+    if (input) return { role: "reader", tab, input, before: await snapshot(tab) };
+    await this.#close(tab);
+    return undefined;
+  }
+
+  /** One late refetch is normal, as when the server was unsure. A second one is a loop. */
+  async #watchRest(tab: Tab, when: string): Promise<Difference[]> {
+    const { restMs = 4000 } = this.#options;
+    if (restMs === 0) return [];
+    for (let round = 0; round < 2; round++) {
+      const start = requestCount(await tab.until(() => true, 0));
+      const status = await tab.until((current) => requestCount(current) > start, restMs);
+      if (requestCount(status) === start && !status.isUpdateDue) return [];
+    }
+    return fault("rest", [`the page keeps refetching or reloading ${when} the write`]);
+  }
+
+  async #awaitUpdate({ role, tab, before }: Subject): Promise<void> {
+    const { waitMs = 12_000 } = this.#options;
+    const start = requestCount(before.status);
+    await tab.until((status) => status.isStale || requestCount(status) > start, waitMs);
+    const { isStale } = await tab.settle();
+    // A page that has just reloaded is stale until it may reload again.
+    if (isStale && role === "idle") await tab.until((status) => !status.isStale, waitMs);
+  }
+
+  async #judge(subject: Subject, faults: Difference[] = []): Promise<TabReport> {
+    const { role, tab, before, input } = subject;
+    if (input && (await tab.settle()).isStale) {
+      await delay(Math.max(0, input.finishedAt + INPUT_PAUSE_MS - performance.now()));
+    }
+    const after = await snapshot(tab);
+    const outcome = outcomeOf(before, after);
+    await this.#screenshot(tab, role);
+    const found = await this.#compare(subject, after);
+    await this.#close(tab);
+
+    const differences = [...faults, ...found.filter(({ kind }) => kind !== "page")];
+    if (input) differences.push(...lostInput(input, before.values, after.values));
+    if (!input && outcome === "notice") {
+      differences.push(...fault("notice", ["the page is stale, although nobody has touched it"]));
+    }
+    const linesOf = (wanted: string) => found.find(({ kind }) => kind === wanted)?.missing ?? [];
+    return {
+      outcome,
+      cause: outcome === "reloaded" || outcome === "notice" ? after.status.cause : undefined,
+      isPassed: differences.length === 0,
+      differences,
+      outside: subtract(linesOf("page"), linesOf("text")),
+      actions: input?.actions,
+    };
+  }
+
+  /** Compares a tab with a fresh load that gets the same input and the same clicks. */
+  async #compare({ role, tab, before, input }: Subject, after: Snapshot): Promise<Difference[]> {
+    const fresh = await this.#open(input);
+    const loadedAt = performance.now();
+    await this.#screenshot(fresh, `${role}-fresh`);
+    const isWaiting = input && (after.status.isStale || after.status.isPostponed);
+    const shouldClick = !isWaiting && outcomeOf(before, after) === "in place";
+    const available = new Set((await fresh.call("targets")).map((target) => target.name));
+    const names = rankTargets(after.targets, before.targets)
+      .filter((name) => available.has(name))
+      .slice(0, shouldClick ? (this.#options.clicks ?? 8) : 0);
+
+    const observe = async (other: Tab): Promise<Facts> => {
+      const facts = { ...(await other.call("facts")), click: await recordClicks(other, names) };
+      await this.#close(other);
+      return facts;
+    };
+    const actual = { ...after.facts, click: await recordClicks(tab, names) };
+    const first = await observe(fresh);
+    const differencesGiven = (second: Facts): Difference[] => {
+      const found = compare(actual, first, second);
+      if (!isWaiting) return found;
+      const mixed = mixedForms(before.facts, actual, first, found);
+      return [...madeSince(before.facts, actual, found), ...mixed];
+    };
+    if (differencesGiven(first).length === 0) return [];
+    await delay(Math.max(0, loadedAt + CLOCK_STEP_MS - performance.now()));
+    return differencesGiven(await observe(await this.#open(input)));
+  }
+
+  async #screenshot(tab: Tab, name: string): Promise<void> {
+    const folder = this.#options.screenshots;
+    // A screenshot of the full page would resize the window, and so repair a script's layout.
+    if (folder)
+      await tab.page.screenshot({
+        path: join(folder, `${this.#number}-${name}.png`),
+        caret: "initial",
+      });
+  }
+}
