@@ -11,10 +11,13 @@ export function createFacts(
 
   function formData(): string[] {
     const forms = new Map([...byName(all("form"))].map(([name, form]) => [form, name]));
-    return all<Field>("input, select, textarea").map((field) => {
+    return all<Field>("input, select, textarea").flatMap((field) => {
       const form = field.form && (forms.get(field.form) ?? nameOf(field.form));
       const line = `${nameOf(field)} = ${heldBy(field)}${field.disabled ? " (disabled)" : ""}`;
-      return form ? `${form} > ${line}` : line;
+      // A chooser with two lists moves options, and selects them only when the form is submitted.
+      const options = field.matches("[multiple]") ? [...field.querySelectorAll("option")] : [];
+      const lines = [line, ...options.map((option) => `${nameOf(field)} lists ${option.value}`)];
+      return lines.map((text) => (form ? `${form} > ${text}` : text));
     });
   }
 
