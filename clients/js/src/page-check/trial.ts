@@ -61,9 +61,10 @@ export class Trial {
 
   async run(write: () => unknown): Promise<Omit<WriteReport, "write">> {
     try {
-      const reader = await this.#openReader();
-      const morphed = this.#options.tryMorph ? await this.#openUntouched("morphed") : undefined;
-      const idle = await this.#openUntouched("idle");
+      const first = await this.#openSubject("reader");
+      const reader = first.input && first;
+      const morphed = this.#options.tryMorph ? await this.#openSubject("morphed") : undefined;
+      const idle: Subject = reader ? await this.#openSubject("idle") : { ...first, role: "idle" };
       const subjects = [idle, reader, morphed].filter((subject) => subject !== undefined);
       const unrest = this.#number === 1 ? await this.#watchRest(idle.tab, "before") : [];
       for (const subject of subjects) subject.before.status = await subject.tab.settle();
@@ -99,19 +100,11 @@ export class Trial {
     await tab.page.close();
   }
 
-  async #openUntouched(role: Role): Promise<Subject> {
+  async #openSubject(role: Role): Promise<Subject> {
     const tab = await this.#open();
     if (role === "morphed") await tab.call("forceMorph");
-    return { role, tab, before: await snapshot(tab) };
-  }
-
-  async #openReader(): Promise<Subject | undefined> {
-    if (this.#options.actions?.length === 0) return undefined;
-    const tab = await this.#open();
-    const input = await enterInput(tab, this.#options.actions);
-    if (input) return { role: "reader", tab, input, before: await snapshot(tab) };
-    await this.#close(tab);
-    return undefined;
+    const input = role === "reader" ? await enterInput(tab, this.#options.actions) : undefined;
+    return { role, tab, input, before: await snapshot(tab) };
   }
 
   /** One late refetch is normal, as when the server was unsure. A second one is a loop. */
@@ -130,9 +123,9 @@ export class Trial {
     const { waitMs = 12_000 } = this.#options;
     const start = requestCount(before.status);
     await tab.until((status) => status.isStale || requestCount(status) > start, waitMs);
-    const { isStale } = await tab.settle();
+    const { loads } = await tab.settle();
     // A page that has just reloaded is stale until it may reload again.
-    if (isStale && role === "idle") await tab.until((status) => !status.isStale, waitMs);
+    if (loads > 1 && role === "idle") await tab.until((status) => !status.isStale, waitMs);
   }
 
   async #judge(subject: Subject, faults: Difference[] = []): Promise<TabReport> {
