@@ -8,7 +8,7 @@ import { gzipSync } from "node:zlib";
 
 import { build } from "esbuild";
 
-import { BUNDLE, bundleForServer, LOADER, loaderModule } from "../scripts/server-bundle.js";
+import { bundles, ROOT } from "../scripts/server-bundle.js";
 
 const entry = new URL("../dist/index.js", import.meta.url).pathname;
 
@@ -81,14 +81,17 @@ test("L74: the bundle runs without any global of Node or of a page", async () =>
   assert.equal(state, "pending");
 });
 
-test("the server's pages have the current client", async () => {
-  const isCurrent = (await readFile(BUNDLE, "utf8")) === (await bundleForServer());
-  assert.ok(isCurrent, "crates/library/assets/client.js is outdated: run `npm run bundle`");
+test("the server and the recorders have the current bundles", async () => {
+  for (const [path, text] of Object.entries(await bundles())) {
+    const isCurrent = (await readFile(new URL(path, ROOT), "utf8")) === text;
+    assert.ok(isCurrent, `${path} is outdated: run \`npm run bundle\``);
+  }
 });
 
-test("the recorder has the current loader", async () => {
-  const isCurrent = (await readFile(LOADER, "utf8")) === (await loaderModule());
-  assert.ok(isCurrent, "src/record/handlers/loader.ts is outdated: run `npm run bundle`");
+test("the loader, which blocks rendering, fits in 2,000 bytes gzipped", async (t) => {
+  const { length } = gzipSync(await readFile(new URL("clients/php/src/loader.js", ROOT)));
+  t.diagnostic(`${length} bytes`);
+  assert.ok(length <= 2000, String(length));
 });
 
 test("no package is needed at run time, and the lock names no registry", async () => {

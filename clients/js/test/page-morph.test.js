@@ -11,13 +11,15 @@ const SEED = Number(process.env.TIDINGS_MORPH_SEED ?? 1);
 
 /** Runs in the page. `load` shows the first response, and `show` a later one. */
 function installHelpers(seed) {
-  const page = (html) => `<!doctype html><main data-live>${html}</main>`;
-  globalThis.load = (html) => {
+  let mode;
+  const page = (html) => `<!doctype html><main data-live="${mode}">${html}</main>`;
+  globalThis.host = { reader: new script.Reader(), canReload: () => false };
+  globalThis.load = (html, chosenMode = "") => {
+    mode = chosenMode;
     document.body.innerHTML = page(html);
-    globalThis.view = new script.View();
-    view.setOriginal(page(html));
+    globalThis.view = new script.PageView(host, { root: script.parse(page(html)), isExact: true });
   };
-  globalThis.show = (html) => view.show(page(html));
+  globalThis.show = (html) => view.showPage(script.parse(page(html)));
   globalThis.$ = (selector) => document.querySelector(selector);
   let state = seed;
   globalThis.below = (limit) => {
@@ -29,9 +31,7 @@ function installHelpers(seed) {
 
 /** Edits random trees, and returns the first that differs from a fresh parse after its update. */
 function morphRandomTrees({ rounds, hasWidgets }) {
-  const leaves = ["a", "b c", " ", "\n", "<br>", "<input name=e value=f>"];
-  // htmx drops comments.
-  if (!globalThis.htmx) leaves.push("<!--d-->");
+  const leaves = ["a", "b c", " ", "\n", "<br>", "<input name=e value=f>", "<!--d-->"];
   leaves.push("<input type=checkbox value=1>", "<svg><use xlink:href=#g /></svg>");
   const tags = ["div", "span", "section", "x-y", "ul", "li", "template", "details"];
   const attribute = () => `${pick(["class", "title", "href", "data-id"])}=v${below(4)}`;
@@ -63,7 +63,7 @@ function morphRandomTrees({ rounds, hasWidgets }) {
     ])();
   };
   const root = { tag: "div", id: "", attribute: "", children: [tree(4), tree(4), tree(4)] };
-  load(html(root));
+  load(html(root), "morph");
   for (let round = 0; round < rounds; round++) {
     const previous = html(root);
     for (let count = below(4); count >= 0; count--) edit(root);
@@ -74,14 +74,14 @@ function morphRandomTrees({ rounds, hasWidgets }) {
     }
     const shown = $("main").innerHTML;
     show(html(root));
-    const fresh = script.parse(`<main data-live>${html(root)}</main>`).querySelector("main");
+    const fresh = script.parse(`<main data-live=morph>${html(root)}</main>`).querySelector("main");
     const result = $("main").cloneNode(true);
     for (const widget of result.querySelectorAll("aside")) widget.remove();
     for (const element of result.querySelectorAll("[class]")) {
       element.classList.remove("marked");
       if (!element.className) element.removeAttribute("class");
     }
-    const { digest } = new script.Morph({});
+    const digest = script.createDigest();
     // isEqualNode ignores the content of templates.
     const isEqual = result.isEqualNode(fresh) && digest(result) === digest(fresh);
     if (!isEqual) return [previous, shown, html(root), $("main").innerHTML];
@@ -145,11 +145,11 @@ describe("the update of a live page", { skip }, () => {
   });
   after(() => browser.close());
 
-  for (const library of ["", "turbo", "htmx4", "idiomorph"]) {
+  for (const library of ["", "turbo"]) {
     describe(library || "without a library", () => {
       let page;
       const run = (code, argument) => page.evaluate(code, argument);
-      const load = (html) => run((html) => globalThis.load(html), html);
+      const load = (...args) => run((args) => globalThis.load(...args), args);
       const show = (html) => run((html) => globalThis.show(html), html);
       const markup = () => run(() => $("main").innerHTML.replaceAll(' class=""', ""));
 
@@ -157,9 +157,9 @@ describe("the update of a live page", { skip }, () => {
         page = await browser.newPage();
         await page.route("**", (route) => route.fulfill({ contentType: "text/html", body: "" }));
         await page.goto("http://127.0.0.1/");
-        const modules = ["view.js", "edits.js", "../../../library/assets/morph.js"];
+        const modules = ["page-view", "response", "morph/digest", "reader/input", "reader/state"];
         const bundle = await bundlePage(...modules);
-        await page.addScriptTag({ content: `${bundle}; script.watchEdits(); script.watchMoves()` });
+        await page.addScriptTag({ content: `${bundle}; script.watchInput()` });
         if (library) await page.addScriptTag({ content: librarySource(library) });
         await run(installHelpers, SEED);
       });
@@ -223,16 +223,17 @@ describe("the update of a live page", { skip }, () => {
         assert.equal(await page.textContent("div:has(:checked)"), "tea");
       });
 
-      test("a row that a script has removed returns if the response has it", async () => {
-        const html = (count) => `<h1>${count}</h1><div><ul>${rows([1, 2])}</ul></div>`;
-        await load(html(1));
+      test("a list that a script has narrowed stays, and a change of its rows waits", async () => {
+        const html = (count, ids) => `<h1>${count}</h1><div><ul>${rows(ids)}</ul></div>`;
+        await load(html(1, [1, 2]));
         await run(() => $("li").remove());
-        assert.equal(await show(html(1)), true);
-        assert.equal(await show(html(1)), false);
-        assert.deepEqual(await shownRows(), ["1", "2"]);
-        await run(() => $("ul").replaceWith("No rows"));
-        await show(html(2));
-        assert.equal(await page.textContent("main"), "212");
+        await show(html(2, [1, 2]));
+        assert.equal(await page.textContent("main"), "22");
+        await show(html(3, [1, 2, 3]));
+        assert.equal(await page.textContent("main"), "22");
+        assert.equal(await run(() => view.hazards[0].cause), "list");
+        await show(html(4, [2, 3]));
+        assert.equal(await page.textContent("main"), "423");
       });
 
       test("a row that is wrapped, dragged or being edited does not return", async () => {
@@ -373,7 +374,10 @@ describe("the update of a live page", { skip }, () => {
       });
 
       test("the work of scripts stays where the server has changed nothing", async () => {
-        await load('<h1 class="a">1</h1><time>9:00</time><time>9:30</time><aside>Hi</aside>');
+        await load(
+          '<h1 class="a">1</h1><time>9:00</time><time>9:30</time><aside>Hi</aside>',
+          "morph",
+        );
         await run(() => {
           $("h1").classList.add("sticky");
           $("h1").insertAdjacentHTML("afterend", "<div><input></div>");
@@ -386,7 +390,7 @@ describe("the update of a live page", { skip }, () => {
       });
 
       test("rows that a script has added or wrapped are never doubled or outdated", async () => {
-        await load("<ul><li>a</li></ul><ol><li>a</li></ol><b></b>");
+        await load("<ul><li>a</li></ul><ol><li>a</li></ol><b></b>", "morph");
         await run(() => {
           $("ul").insertAdjacentHTML("beforeend", "<li>b</li><li>saving c</li><li>deleted</li>");
           const wrapper = document.createElement("div");
@@ -396,7 +400,7 @@ describe("the update of a live page", { skip }, () => {
         });
         const next = "<ul><li>a</li><li>b</li><li>c</li></ul><ol><li>b</li></ol><b>4</b>";
         await show(next);
-        assert.equal(await markup(), next);
+        assert.equal(await markup(), next.replace(/<ol>.*<\/ol>/, "<div>$&</div>"));
       });
 
       test("no script runs", async () => {
@@ -422,7 +426,7 @@ describe("the update of a live page", { skip }, () => {
           }
           customElements.define("x-search", Search);
           load("<x-search></x-search>1");
-          view = new script.View();
+          view = new script.PageView(host);
           show("<x-search></x-search>2");
           const input = $("input");
           show("<x-search></x-search>3");
@@ -431,28 +435,27 @@ describe("the update of a live page", { skip }, () => {
         assert.equal(text, "3");
       });
 
-      if (!library) return;
-      test("the page's library updates what the user has not touched", async () => {
-        const result = await run((library) => {
-          const [owner, method] = {
-            turbo: [globalThis.Turbo, "morphChildren"],
-            htmx4: [globalThis.htmx, "swap"],
-            idiomorph: [globalThis.Idiomorph, "morph"],
-          }[library];
-          const original = owner[method];
-          const targets = [];
-          owner[method] = (...args) => {
-            targets.push((args[0].target ?? args[0]).localName);
-            return original.apply(owner, args);
-          };
-          load("<p>1</p><input>");
-          show("<p>2</p><input>");
-          $("input").value = "mine";
-          show("<p>3</p><input>");
-          owner[method] = original;
-          return [...targets, $("p").textContent, $("input").value];
-        }, library);
-        assert.deepEqual(result, ["main", "p", "3", "mine"]);
+      test("an element never shows another record", async () => {
+        const kinds = [
+          (id) => `<li data-id=${id}><button>Delete</button></li>`,
+          (id, at) =>
+            `<li id=row${at}><input type=checkbox value=${id}><button>Delete</button></li>`,
+          (id) => `<div class=card><a href=/${id}>Open</a><button>Delete</button></div>`,
+          (id) =>
+            `<li><a href=/${id}>Open</a><a href=/u${id % 2}>By</a><button>Delete</button></li>`,
+          (id) => `<div class=card><button data-task-id=${id}>Delete</button></div>`,
+        ];
+        for (const kind of kinds) {
+          await load([1, 2].map(kind).join(""));
+          await run(() => {
+            globalThis.buttons = [...document.querySelectorAll("button")];
+          });
+          await show([2, 9].map(kind).join(""));
+          const origins = await run(() =>
+            Array.from(document.querySelectorAll("button"), (button) => buttons.indexOf(button)),
+          );
+          assert.deepEqual(origins, [1, -1], String(kind));
+        }
       });
     });
   }

@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 
 import { launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
-import { ScriptedTidings, Site } from "./support/page-site.js";
+import { openPage } from "./support/page-site.js";
 
 const live = (html) => `<main data-live>${html}</main>`;
 
@@ -16,39 +16,7 @@ describe("the page's script", { skip }, () => {
   });
   after(() => browser.close());
 
-  /** Opens a page, and returns once it follows its recording. */
-  async function open(t, render, { path = "/", scripts = {}, hasFakeClock = false } = {}) {
-    const tidings = await new ScriptedTidings().start();
-    const site = Object.assign(await new Site().start(), { tidings, render, scripts });
-    const page = await browser.newPage();
-    const warnings = [];
-    const errors = [];
-    page.on("console", (message) => message.type() === "warning" && warnings.push(message.text()));
-    page.on("pageerror", (error) => errors.push(error.message));
-    t.after(async () => {
-      await page.close();
-      site.stop();
-      tidings.stop();
-      assert.deepEqual(errors, []);
-    });
-    if (hasFakeClock) await page.clock.install();
-    await page.goto(site.url + path);
-    const latest = () => site.requests.findLast((request) => request.id)?.id;
-    const settled = () => until(() => [...tidings.subscribed].join() === latest());
-    await settled();
-    const shows = (text) => page.getByText(text, { exact: true }).waitFor();
-    /** Signals a change, and returns once the page follows its next recording. */
-    const change = async (reason) => {
-      const id = latest();
-      await tidings.signal(id, reason);
-      await until(() => latest() !== id);
-      await settled();
-    };
-    /** Lets the fake clock run until `condition` holds. */
-    const elapse = (condition) =>
-      until(() => condition() || page.clock.runFor(500).then(condition));
-    return { page, site, tidings, warnings, latest, settled, shows, change, elapse };
-  }
+  const open = (t, render, options) => openPage(browser, t, render, options);
 
   test("a refetch updates the regions and the title, and bypasses caches", async (t) => {
     let count = 0;

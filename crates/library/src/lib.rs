@@ -166,7 +166,6 @@ pub fn asset(name: &str) -> Option<(&'static str, &'static str)> {
         "library.css" => (CSS, include_str!("../assets/library.css")),
         "library.js" => (SCRIPT, include_str!("../assets/library.js")),
         "morph.js" => (SCRIPT, include_str!("../assets/morph.js")),
-        "pairing.js" => (SCRIPT, include_str!("../assets/pairing.js")),
         "pane.js" => (SCRIPT, include_str!("../assets/pane.js")),
         "prose.css" => (CSS, include_str!("../assets/prose.css")),
         _ => return None,

@@ -1,7 +1,4 @@
 //! Serves the script that keeps a recorded page live (`docs/reference/page-script.md`).
-//!
-//! Its source is ES modules, which Biome and tsc check. They are joined here into one classic
-//! script, so that the server builds without Node.
 
 use std::sync::{LazyLock, OnceLock};
 
@@ -21,29 +18,8 @@ use crate::app::{Call, Route};
 const CACHING: &str =
     "public, max-age=86400, stale-while-revalidate=2592000, stale-if-error=2592000";
 
-/// The modules that are shared with the library's pages, and then those of the JavaScript client
-/// and the script's own. Each follows those that it imports.
-const SHARED: [&str; 2] = ["pairing.js", "morph.js"];
-const OWN: [&str; 10] = [
-    include_str!("../../../clients/js/src/refetch/scheduler.js"),
-    include_str!("../../../clients/js/src/refetch/socket.js"),
-    include_str!("../../../clients/js/src/refetch/follower.js"),
-    include_str!("../assets/page/edits.js"),
-    include_str!("../assets/page/libraries.js"),
-    include_str!("../assets/page/view.js"),
-    include_str!("../assets/page/request.js"),
-    include_str!("../assets/page/frames.js"),
-    include_str!("../assets/page/page.js"),
-    include_str!("../assets/page/main.js"),
-];
-
-static SCRIPT: LazyLock<String> = LazyLock::new(|| {
-    let shared = SHARED.into_iter().filter_map(library::asset);
-    let modules = shared.map(|(_, text)| text).chain(OWN);
-    let code: String = modules.map(code_of).collect();
-    // In a strict block, a name that two modules declare is a syntax error.
-    format!("\"use strict\";{{\n{code}}}\n")
-});
+/// The bundle of `clients/js/src/page`. It is committed, so that the server builds without Node.
+const SCRIPT: &str = include_str!("../assets/page.js");
 
 /// Weak, because it is the same with and without gzip.
 static TAG: LazyLock<String> =
@@ -86,21 +62,4 @@ fn serve(call: &Call) -> Answer {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     response.into()
-}
-
-/// Removes a module's imports, `export` keywords, comments and indentation. It is no parser: no
-/// string may span lines or contain `/**`.
-fn code_of(module: &str) -> String {
-    let mut parts = module.split("/**");
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    text.extend(parts.filter_map(|part| Some(part.split_once("*/")?.1)));
-    let mut code = text.trim_start();
-    while code.starts_with("import ") {
-        code = code.split_once(';').unwrap_or_default().1.trim_start();
-    }
-    code.lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty() && !line.starts_with("//"))
-        .flat_map(|line| [line.strip_prefix("export ").unwrap_or(line), "\n"])
-        .collect()
 }

@@ -48,7 +48,7 @@ const RATE_LIMITED_MS = 1000;
  * Returns the document's socket to the server at `url`. The page's script and the application's
  * bundles can be of different versions, so its `subscribe` must stay compatible in both directions.
  * @param {string} url
- * @returns {Pick<RecordingSocket, "subscribe">}
+ * @returns {Pick<RecordingSocket, "subscribe"> & Partial<Pick<RecordingSocket, "watch">>}
  */
 export function sharedSocket(url) {
   const base = new URL(url.replace(/\/*$/, "/"), location.href);
@@ -79,6 +79,8 @@ class RecordingSocket {
   #failures = 0;
   /** Either the next attempt to connect, or the deadline of the next frame. */
   #timer = 0;
+  /** @type {((isConnected: boolean) => void) | undefined} */
+  #watcher;
   #url;
 
   /** @param {string} url */
@@ -107,6 +109,14 @@ class RecordingSocket {
       listeners.delete(listener);
       if (!listeners.size && this.#find(id) === subscription) this.#remove(id);
     };
+  }
+
+  /**
+   * Reports each acknowledgement, and each loss of the connection, to the page's script.
+   * @param {(isConnected: boolean) => void} watcher
+   */
+  watch(watcher) {
+    this.#watcher = watcher;
   }
 
   /**
@@ -186,6 +196,7 @@ class RecordingSocket {
   #reconnect(delayMs = this.#backOff(), code = 1000) {
     this.#disconnect(code);
     this.#timer = setTimeout(() => this.#connect(), delayMs);
+    this.#watcher?.(false);
   }
 
   #backOff() {
@@ -242,6 +253,7 @@ class RecordingSocket {
         this.#failures = 0;
         if (frame.id === "unsubscribe") this.#leaving.delete(id);
         else this.#deliver(id, "ack");
+        this.#watcher?.(true);
         break;
       case "changes":
         for (const { op, reason } of frame.changes ?? []) {

@@ -1,5 +1,6 @@
 /** An application whose pages have the page's script, and a Tidings whose frames a test chooses. */
 
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -10,6 +11,8 @@ import { WebSocketServer } from "ws";
 
 import { until } from "./clock.js";
 
+const LOADER_PATH = "/_tidings/loader";
+const LOADER = await bundlePage("loader.js");
 const LIBRARIES = {
   turbo: "@hotwired/turbo/dist/turbo.es2017-umd.js",
   htmx2: "htmx.org-2/dist/htmx.js",
@@ -19,7 +22,7 @@ const LIBRARIES = {
 
 /** Bundles modules of the page's script, with their exports in the global `script`. */
 export async function bundlePage(...names) {
-  const folder = new URL("../../../../crates/web/assets/page/", import.meta.url);
+  const folder = new URL("../../src/page/", import.meta.url);
   const contents = names.map((name) => `export * from "./${name}";`).join("");
   const stdin = { contents, resolveDir: fileURLToPath(folder) };
   // The repository's package.json would declare `main.js` free of side effects.
@@ -42,12 +45,14 @@ export class Site {
   /** The requests for pages, each with `method`, `path`, `headers` and the `id` that it got. */
   requests = [];
   /**
-   * Returns a page's body, or `{body, head, nonce, status, headers, isLive}`.
+   * Returns a page's body, or `{body, head, nonce, status, headers, isLive, user, isFromProxy}`.
    * @type {(request: object) => unknown}
    */
   render = () => "";
   /** Scripts by their path. */
   scripts = {};
+  /** True to render a recorder's tag, first in the head, rather than the hand-written one. */
+  hasLoader = false;
   /** Has a `url`, and `record`, which runs a function and returns its result and recording. */
   tidings;
   #server;
@@ -66,9 +71,17 @@ export class Site {
     return this.requests.filter(({ headers }) => headers["tidings-refetch"] === "1");
   }
 
+  get #scriptUrl() {
+    return `${this.tidings.url}/v1/recordings/script.js`;
+  }
+
   async #serve({ method, url: path, headers }, response) {
     const library = /^\/lib\/(\w+)/.exec(path)?.[1];
-    const script = library ? librarySource(library) : this.scripts[path];
+    const scripts = {
+      ...this.scripts,
+      [LOADER_PATH]: LOADER.replace('"SCRIPT_URL"', `"${this.#scriptUrl}"`),
+    };
+    const script = library ? librarySource(library) : scripts[path];
     if (script) return response.writeHead(200, { "Content-Type": "text/javascript" }).end(script);
     if (path === "/favicon.ico") return response.writeHead(204).end();
     const request = { method, path, headers };
@@ -77,15 +90,20 @@ export class Site {
     const page = typeof rendered === "string" ? { body: rendered } : rendered;
     const { status = 200, isLive = status === 200 && method === "GET", head = "" } = page;
     const nonce = page.nonce ? `nonce="${page.nonce}"` : "";
-    const tag = `<meta name="tidings-recording" content="${id}">
-      <script async ${nonce} src="${this.tidings.url}/v1/recordings/script.js"></script>`;
+    const user = page.user ? `data-tidings-user="${page.user}"` : "";
+    const source = this.hasLoader
+      ? `src="${LOADER_PATH}" data-tidings-recorder ${user}`
+      : `src="${this.#scriptUrl}" async`;
+    const meta = `<meta name="tidings-recording" content="${id}">`;
+    const tag = isLive ? `${meta}<script ${nonce} ${source}></script>` : "";
     if (isLive) request.id = id;
     response.writeHead(status, {
       "Content-Type": "text/html; charset=utf-8",
       ...(isLive && { "Tidings-Recording": id }),
+      ...(this.hasLoader && !page.isFromProxy && { "Tidings-Recorder": "1" }),
       ...page.headers,
     });
-    const whole = `<!doctype html><head>${head}${isLive ? tag : ""}</head><body>${page.body ?? ""}`;
+    const whole = `<!doctype html><head>${this.hasLoader ? tag + head : head + tag}</head><body>${page.body ?? ""}`;
     response.end(page.fragment ?? whole);
   }
 }
@@ -153,4 +171,38 @@ export class ScriptedTidings {
     if (t === "subscribe") subscribed.add(id);
     if (t === "subscribe" && this.isAcknowledging) this.ack(id);
   }
+}
+
+/** Opens a page, and returns once it follows its recording. */
+export async function openPage(browser, t, render, options = {}) {
+  const { path = "/", scripts = {}, hasFakeClock = false, hasLoader = false } = options;
+  const tidings = await new ScriptedTidings().start();
+  const site = Object.assign(await new Site().start(), { tidings, render, scripts, hasLoader });
+  const page = await browser.newPage();
+  const warnings = [];
+  const errors = [];
+  page.on("console", (message) => message.type() === "warning" && warnings.push(message.text()));
+  page.on("pageerror", (error) => errors.push(error.message));
+  t.after(async () => {
+    await page.close();
+    site.stop();
+    tidings.stop();
+    assert.deepEqual(errors, []);
+  });
+  if (hasFakeClock) await page.clock.install();
+  await page.goto(site.url + path);
+  const latest = () => site.requests.findLast((request) => request.id)?.id;
+  const settled = () => until(() => [...tidings.subscribed].join() === latest());
+  await until(() => tidings.subscribed.size);
+  const shows = (text) => page.getByText(text, { exact: true }).waitFor();
+  /** Signals a change, and returns once the page follows its next recording. */
+  const change = async (reason) => {
+    const id = latest();
+    await tidings.signal(id, reason);
+    await until(() => latest() !== id);
+    await settled();
+  };
+  /** Lets the fake clock run until `condition` holds. */
+  const elapse = (condition) => until(() => condition() || page.clock.runFor(500).then(condition));
+  return { page, site, tidings, warnings, latest, settled, shows, change, elapse };
 }

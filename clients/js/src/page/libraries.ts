@@ -1,0 +1,79 @@
+/** What the script needs to know of Turbo, htmx (2 and 4), and libraries that own elements. */
+
+import { childrenOf, dispatch, onEvents, selectAll } from "./dom.js";
+
+const globals = globalThis as {
+  Turbo?: object;
+  htmx?: { process?: (element: Element) => void };
+  __svelte?: object;
+};
+
+/** Attributes of Stimulus, Alpine and Turbo, which watch the document for new elements. */
+const OBSERVED = /(^|\[)(data-(controller|action|turbo|(?!bs-)[\w-]+-target)|x-|@)/;
+
+/** True if a library looks after new elements with this attribute, or that match this selector. */
+export function isSetUpByLibrary(text: string): boolean {
+  return OBSERVED.test(text) || (hasGlobalHtmx() && text.includes("hx-"));
+}
+
+export function hasGlobalHtmx(): boolean {
+  return globals.htmx?.process !== undefined;
+}
+
+/** Returns the name of the framework that renders `element`, if one does. */
+export function frameworkOf(element: Element): string | undefined {
+  const properties = Object.keys(element).join();
+  if (/__react(Fiber|Container)/.test(properties)) return "React";
+  if (/__vue(_app)?__/.test(properties)) return "Vue";
+  if (element.hasAttribute("wire:id")) return "Livewire";
+  const isHydrationMark = (node: Node) => node instanceof Comment && /^[[\]]$/.test(node.data);
+  return globals.__svelte && childrenOf(element).some(isHydrationMark) ? "Svelte" : undefined;
+}
+
+/** False if the page keeps an element out of Turbo's morphs. */
+export function turboAllowsMorph(currentElement: Element, newElement: Element): boolean {
+  const detail = { currentElement, newElement };
+  return !globals.Turbo || dispatch(currentElement, "turbo:before-morph-element", detail);
+}
+
+/** Dispatches the events that concern only the elements of an update. */
+export function announceElements(regions: Element[], added: Element[], updated: Element[]): void {
+  for (const region of regions) globals.htmx?.process?.(region);
+  for (const elt of added) dispatch(elt, "htmx:load", { elt });
+  if (!globals.Turbo) return;
+  const detailFor = (element: Element) => ({ currentElement: element, newElement: element });
+  for (const element of updated) dispatch(element, "turbo:morph-element", detailFor(element));
+  dispatch(document.documentElement, "turbo:morph", detailFor(document.body));
+}
+
+/** Dispatches the events on which pages repeat their whole setup. */
+export function requestSetup(regions: Element[]): void {
+  for (const target of regions) {
+    for (const type of ["htmx:afterSwap", "htmx:afterSettle", "htmx:after:settle"]) {
+      dispatch(target, type, { elt: target, target });
+    }
+  }
+  if (!globals.Turbo) return;
+  dispatch(document.documentElement, "turbo:render", { renderMethod: "morph" });
+  dispatch(document.documentElement, "turbo:load", { url: location.href, timing: {} });
+}
+
+/** During a visit, the URL, the head and the body belong to different pages. */
+export function isTurboVisiting(): boolean {
+  return Boolean(globals.Turbo) && document.documentElement.hasAttribute("aria-busy");
+}
+
+/** True while Turbo or htmx waits for a response, which may lead to another page. */
+export function isSubmitting(): boolean {
+  return selectAll(document, "form[aria-busy=true], .htmx-request").length > 0;
+}
+
+/** `onSuccess` receives the element that sent a request. */
+export function watchSubmissions(onSuccess: (source: Element) => void): void {
+  onEvents(["turbo:submit-end", "htmx:afterRequest", "htmx:after:request"], (event) => {
+    const { success, formSubmission, successful, elt, ctx } = (event as CustomEvent).detail;
+    if (success) onSuccess(formSubmission.formElement);
+    else if (successful) onSuccess(elt);
+    else if (ctx?.response?.status < 400) onSuccess(ctx.sourceElement);
+  });
+}

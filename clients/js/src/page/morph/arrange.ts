@@ -1,0 +1,61 @@
+/** Puts children in order with the fewest moves, because a move can cost an element its state. */
+
+import { childrenOf, isContent, selectWithin } from "../dom.js";
+
+type Parent = Node & { moveBefore?: (node: Node, before: Node | null) => void };
+
+interface Run {
+  node: Node;
+  position: number;
+  previous: Run | undefined;
+}
+
+/** Makes `nodes` the children of `parent`, which has no others. No anchor is moved. */
+export function arrange(parent: Parent, nodes: Node[], anchors: (Node | null)[]): void {
+  const unmoved = longestRun(parent, nodes, anchors);
+  let before: Node | null = parent.firstChild;
+  for (const node of nodes) {
+    if (unmoved.has(node) || node === before) before = node.nextSibling;
+    else if (node.parentNode && document.contains(parent)) move(parent, node, before);
+    else parent.insertBefore(node, before);
+  }
+}
+
+function move(parent: Parent, node: Node, before: Node | null): void {
+  // Unlike insertBefore, this keeps the state of frames, dialogs and animations.
+  if (parent.moveBefore) {
+    parent.moveBefore(node, before);
+    return;
+  }
+  const scrolled = selectWithin(node, "*")
+    .map((element) => ({ element, top: element.scrollTop, left: element.scrollLeft }))
+    .filter(({ top, left }) => top || left);
+  const popovers = selectWithin(node, ":is(:popover-open)") as HTMLElement[];
+  parent.insertBefore(node, before);
+  for (const popover of popovers) popover.showPopover();
+  for (const { element, top, left } of scrolled) element.scrollTo(left, top);
+}
+
+/** Returns the most nodes that are already in order. They include the one with an anchor. */
+function longestRun(parent: Node, nodes: Node[], anchors: (Node | null)[]): Set<Node> {
+  const positions = new Map(childrenOf(parent).map((node, index) => [node, index]));
+  const present = nodes.flatMap((node) => {
+    const position = isContent(node) ? positions.get(node) : undefined;
+    return position === undefined ? [] : { node, position };
+  });
+  const pivot = anchors
+    .map((anchor) => present.findIndex(({ node }) => node.contains(anchor)))
+    .find((index) => index >= 0);
+  const pivotPosition = present[pivot ?? -1]?.position ?? 0;
+  // For each length, the run that ends earliest.
+  const runs: Run[] = [];
+  for (const [index, { node, position }] of present.entries()) {
+    const crossesPivot = pivot !== undefined && index < pivot !== position < pivotPosition;
+    if (crossesPivot) continue;
+    const length = runs.findLastIndex((run) => run.position < position) + 1;
+    runs[length] = { node, position, previous: runs[length - 1] };
+  }
+  const result = new Set<Node>();
+  for (let run = runs.at(-1); run; run = run.previous) result.add(run.node);
+  return result;
+}

@@ -1,0 +1,185 @@
+/**
+ * Finds what differs between the base and the *next* response, without touching the page.
+ *
+ *     base              live                      next              after `apply`
+ *     <h1 class=a>      <h1 class="a sticky">     <h1 class=b>      <h1 class="sticky b">
+ *                       <input type=search>                         <input type=search>
+ *     <time>9:00        <time>an hour ago         <time>9:00        <time>an hour ago
+ *     <time>9:30        <time>30 minutes ago      <time>9:45        <time>9:45
+ *
+ * Only the first and the last line are changes, so the work of scripts in the others stays. The
+ * last would undo such work, which `safety/` notices before it is applied.
+ */
+
+import { childrenOf, isContent, isElement, KEPT, matches } from "../dom.js";
+import { changedAttributes, type Digest } from "./digest.js";
+import {
+  baseOf,
+  foreignChildren,
+  inertCopy,
+  isFilled,
+  linkedCopy,
+  linkSimilar,
+  liveOf,
+  shownFor,
+} from "./links.js";
+import { Pairing } from "./pairing.js";
+
+/** An element that differs between the two responses, in itself or in a descendant. */
+export interface Change {
+  base: Element;
+  next: Element;
+  /** Unset if the page does not have it any more. The change then has no details. */
+  live: Element | undefined;
+  /** True if the page's author wants it to stay as it is. It has no details either. */
+  isKept: boolean;
+  attributes: string[];
+  /** The children of `next`. */
+  children: Child[];
+  /** The children of `base` that `next` lacks. */
+  removed: Node[];
+  /** True if children come, go or move. */
+  isRearranged: boolean;
+}
+
+export interface Child {
+  next: Node;
+  /** Unset if it is new. */
+  base?: Node | undefined;
+  change?: Change | undefined;
+}
+
+export interface DiffOptions {
+  digest: Digest;
+  /** False to replace a node, rather than update it. */
+  isSame?: (live: Node, next: Node, isCertain: boolean) => boolean;
+  /** True to treat an element as if it had `data-keep`. */
+  isKept?: (live: Element, next: Element) => boolean;
+}
+
+export function diff(base: Element, next: Element, options: DiffOptions): Change | undefined {
+  if (options.digest(base) === options.digest(next)) return undefined;
+  const linked = liveOf(base);
+  const isShown = linked && (!base.parentNode || shownFor(base)[0] === linked);
+  const live = isShown ? linked : undefined;
+  const change: Change = {
+    base,
+    next,
+    live,
+    isKept: (live ?? base).matches(KEPT) || Boolean(live && options.isKept?.(live, next)),
+    attributes: [],
+    children: [],
+    removed: [],
+    isRearranged: false,
+  };
+  if (change.isKept) return change;
+  if (!live) return isLeftToFragment(base, next) ? undefined : change;
+  change.attributes = changedAttributes(base, next);
+  if (!isFilled(base) && !base.matches("script")) diffChildren(change, live, options);
+  const isEmpty =
+    !change.attributes.length &&
+    !change.isRearranged &&
+    !change.children.some((child) => child.change || isEditedText(child));
+  return isEmpty && !base.matches("template") ? undefined : change;
+}
+
+/** True if a fragment has replaced `base`, and `next` would still load the same one. */
+function isLeftToFragment(base: Element, next: Element): boolean {
+  const isUrl = (name: string) => /^src$|^href$|hx-(get|vals)$/.test(name);
+  return shownFor(base).length > 0 && !changedAttributes(base, next).some(isUrl);
+}
+
+function diffChildren(change: Change, live: Element, options: DiffOptions): void {
+  const nexts = childrenOf(change.next);
+  const { partners, certain } = new Pairing(nexts, childrenOf(change.base), options.digest);
+  const children = nexts.map((next): Child => {
+    const base = partners.get(next);
+    const shown = base && liveOf(base);
+    const isOther = shown && options.isSame?.(shown, next, certain.has(next)) === false;
+    return isOther ? { next } : { next, base };
+  });
+  adoptForeign(change.base, live, children, options);
+  for (const child of children) {
+    if (isElement(child.base)) child.change = diff(child.base, child.next as Element, options);
+  }
+  const bases = childrenOf(change.base);
+  const staying = new Set(children.map((child) => child.base));
+  change.children = children;
+  change.removed = bases.filter((base) => !staying.has(base));
+  change.isRearranged =
+    change.removed.length > 0 || children.some(({ base }, index) => !base || base !== bases[index]);
+}
+
+/**
+ * Gives a base to the foreign nodes that the server renders too, such as a row that the response to
+ * a `POST` has added or replaced.
+ */
+function adoptForeign(parent: Node, live: Node, children: Child[], { digest }: DiffOptions): void {
+  const foreign = foreignChildren(live);
+  if (!foreign.length) return;
+  const absent = children.filter(({ base }) => !base || !shownFor(base).length);
+  const nexts = absent.map((child) => child.next);
+  const { partners, certain } = new Pairing(nexts, foreign, digest);
+  for (const child of absent) {
+    const node = partners.get(child.next);
+    if (!node) continue;
+    const model = [child.next, child.base].find((markup) => markup && shows(node, markup));
+    if (!model && (child.base || !certain.has(child.next))) continue;
+    const base = model ? inertCopy(model) : linkedCopy(node);
+    if (model) linkSimilar(base, node, digest);
+    if (child.base) parent.replaceChild(base, child.base);
+    else parent.insertBefore(base, followingBase(node, parent));
+    child.base = base;
+  }
+}
+
+function followingBase(live: Node, parent: Node): Node | null {
+  for (let sibling = live.nextSibling; sibling; sibling = sibling.nextSibling) {
+    const base = baseOf(sibling);
+    if (base?.parentNode === parent) return base;
+  }
+  return null;
+}
+
+/** True if `live` equals `markup`, apart from white space and the marks that libraries add. */
+function shows(live: Node, markup: Node): boolean {
+  if (live.nodeName !== markup.nodeName) return false;
+  if (!isElement(live) || !isElement(markup)) {
+    return live.nodeValue?.trim() === markup.nodeValue?.trim();
+  }
+  const classes = (element: Element) =>
+    [...element.classList].filter((name) => !name.startsWith("htmx-")).join();
+  const isMark = (name: string) =>
+    name === "class"
+      ? classes(live) === classes(markup)
+      : !markup.hasAttribute(name) && (name.includes("-") || matches(live, "turbo-frame"));
+  const lives = childrenOf(live).filter(isContent);
+  const wanted = childrenOf(markup).filter(isContent);
+  return (
+    changedAttributes(live, markup).every(isMark) &&
+    lives.length === wanted.length &&
+    lives.every((child, index) => shows(child, wanted[index] as Node))
+  );
+}
+
+export function isEditedText({ base, next }: Child): boolean {
+  return base !== undefined && base.nodeValue !== next.nodeValue;
+}
+
+/** The new children of a change. */
+export function insertedBy(change: Change): Node[] {
+  return change.children.flatMap((child) => (child.base ? [] : child.next));
+}
+
+/** Returns `change` and all the changes inside it. */
+export function flatten(change: Change): Change[] {
+  return [
+    change,
+    ...change.children.flatMap((child) => (child.change ? flatten(child.change) : [])),
+  ];
+}
+
+/** True if children come or go, other than comments and white space. */
+export function isResized(change: Change): boolean {
+  return change.isRearranged && [...insertedBy(change), ...change.removed].some(isContent);
+}

@@ -1,0 +1,83 @@
+/** Compares markup, apart from what differs in every response: nonces, tokens and random IDs. */
+
+import { isElement, textOf } from "../dom.js";
+
+const TOKEN_NAME = /csrf|xsrf|authenticity_token|^_token$|verificationtoken|^tidings-recording$/i;
+const TOKEN = /[\w+/=-]{32,}/g;
+/** A UUID, or a long word in which letters and digits alternate. */
+const RANDOM =
+  /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}|(?<![a-z\d])((?=\d*[a-f])(?=[a-f]*\d)[\da-f]{8,}\b|(?=[a-z]*\d+[a-z])[a-z\d]{10,})/gi;
+/** In a script, the string that follows such a name. */
+const NAMED_TOKEN = /((?:csrf|xsrf|token|nonce)[\w-]*\W{1,8})[\w+/=.:-]{8,}/gi;
+const ID_REFERENCE = /^(id|for|form|list|aria-(controls|describedby|labelledby))$/;
+/** Some applications end the name of each form with random digits, against autofill. */
+const RANDOM_SUFFIX = /-[\da-f]{8,}$/;
+
+export type Digest = (node: Node) => number;
+
+/**
+ * Returns a function that gives equal numbers to equal subtrees. It remembers each node as it first
+ * saw it.
+ */
+export function createDigest(): Digest {
+  const byNode = new Map<Node, number>();
+  const byText = new Map<string, number>();
+  const digest: Digest = (node) => {
+    const known = byNode.get(node);
+    if (known !== undefined) return known;
+    const text = isElement(node) ? describe(node, digest) : `${node.nodeType}${node.nodeValue}`;
+    const number = byText.get(text) ?? byText.size;
+    byText.set(text, number);
+    byNode.set(node, number);
+    return number;
+  };
+  return digest;
+}
+
+/** Parsed markup has no NUL, so that can separate the parts. */
+function describe(element: Element, digest: Digest): string {
+  const tag = element.localName;
+  let text = tag;
+  for (const name of attributeNames(element)) text += `\0${name}=${stableValue(element, name)}`;
+  if (tag === "script") return `${text}\0${stableCode(element)}`;
+  const parent = element instanceof HTMLTemplateElement ? element.content : element;
+  for (let child = parent.firstChild; child && tag !== "noscript"; child = child.nextSibling) {
+    text += child.nodeType === Node.TEXT_NODE ? `\0 ${child.nodeValue}` : `\0${digest(child)}`;
+  }
+  return text;
+}
+
+/** Omits the nonce, and the mark that htmx puts on each of its elements. */
+export function attributeNames(element: Element): string[] {
+  if (!element.hasAttributes()) return [];
+  const names = element.getAttributeNames();
+  return names.filter((name) => name !== "nonce" && name !== "data-htmx-powered").sort();
+}
+
+/** Returns an attribute's value without the parts that differ in every response. */
+export function stableValue(element: Element, name: string): string | null {
+  const value = element.getAttribute(name);
+  if (!value || name === "class") return value;
+  if (name === "value" || name === "content") {
+    const isToken = TOKEN_NAME.test(element.getAttribute("name") ?? "");
+    return isToken && element.matches("meta, [type=hidden]") ? "" : value;
+  }
+  if (name === "name" && element.localName === "form") return value.replace(RANDOM_SUFFIX, "");
+  if (TOKEN_NAME.test(name)) return "";
+  if (ID_REFERENCE.test(name)) {
+    // The ID of a row is more likely a record's UUID.
+    return element.matches("li, tr, article") ? value : value.replace(RANDOM, "");
+  }
+  if (value.startsWith("#") && /href|target/.test(name)) return value.replace(RANDOM, "");
+  return name.includes("-") && TOKEN_NAME.test(value) ? value.replace(TOKEN, "") : value;
+}
+
+export function stableCode(script: Element): string {
+  return textOf(script).replace(NAMED_TOKEN, "$1").replace(RANDOM, "");
+}
+
+/** The names of the attributes that differ between two elements. */
+export function changedAttributes(left: Element, right: Element): string[] {
+  const names = new Set([...attributeNames(left), ...attributeNames(right)]);
+  return [...names].filter((name) => stableValue(left, name) !== stableValue(right, name));
+}

@@ -1,0 +1,103 @@
+/** Finds the live regions in the responses of a whole page, and compares what is outside them. */
+
+import { selectAll, textOf } from "./dom.js";
+import type { FirstResponse } from "./first-response.js";
+import { linkedCopy, linkSimilar, liveOf } from "./morph/links.js";
+import { noteFlashedForms } from "./reader/input.js";
+import { bodyOf, userOf } from "./response.js";
+import { findNewAsset, findNewScript } from "./safety/document.js";
+import { type Hazard, hazard } from "./safety/hazard.js";
+import { modeOf } from "./safety/review.js";
+import { type Host, isSetupChecked, type Region, View } from "./view.js";
+
+export class PageView extends View {
+  /** The `<html>` that the server rendered for what is shown. */
+  base: Element;
+  /** True if a redirect has led here, so that the first response can have had flash data. */
+  isRedirected = false;
+  #isExact: boolean;
+  #isUpdated = false;
+  #title: string | undefined;
+
+  constructor(host: Host, first?: FirstResponse) {
+    super(host);
+    this.base = first?.root ?? linkedCopy(document.documentElement);
+    this.#isExact = first?.isExact ?? false;
+    if (!liveOf(this.base)) this.relink();
+  }
+
+  /** Call when a library has rebuilt the page, as for the Back button. */
+  relink(): void {
+    linkSimilar(bodyOf(this.base), document.body);
+    // A script can have wrapped a region.
+    const lives = regionsOf(document.documentElement);
+    for (const [key, region] of regionsOf(this.base)) {
+      const live = lives.get(key);
+      if (live && liveOf(region) !== live) linkSimilar(region, live);
+    }
+  }
+
+  /** True if `next` is not for the user who was signed in. */
+  isSignedOut(next: Element): boolean {
+    return Boolean(userOf(this.base)) && this.#hasOtherUser(next);
+  }
+
+  /** Returns true if the content differs from that of the previous response. */
+  showPage(next: Element): boolean {
+    if (!this.#isUpdated && this.isRedirected) noteFlashedForms(this.base, next);
+    const isBaseCopied = !this.#isExact && !this.#isUpdated;
+    this.#isUpdated = true;
+    const regions = alignRegions(this.base, next);
+    const modes = regions.map(({ base }) => modeOf(liveOf(base) ?? base));
+    const isOurChoice = modes.some((mode) => !mode || mode === "reload");
+    const hazard = isOurChoice ? this.#findHazard(next, regions) : undefined;
+    const hasNewTitle = modes.some((mode) => mode !== "notify") && this.#showTitle(next);
+    return this.show({ regions, hazard, isBaseCopied, hasNewTitle });
+  }
+
+  #showTitle(next: Element): boolean {
+    const previous = this.#title ?? titleOf(this.base);
+    this.#title = titleOf(next);
+    if (previous !== this.#title) document.title = this.#title;
+    return previous !== this.#title;
+  }
+
+  #hasOtherUser(next: Element): boolean {
+    const users = [userOf(this.base), userOf(next)];
+    // In a copy, Turbo has left the tags of all earlier pages.
+    return this.#isExact && !users.includes(undefined) && users[0] !== users[1];
+  }
+
+  #findHazard(next: Element, regions: Region[]): Hazard | undefined {
+    if (this.#hasOtherUser(next)) return hazard("user", document.body, "is now for another user");
+    const asset = findNewAsset([this.base], [next]);
+    if (asset || !this.#isExact || !isSetupChecked()) return asset;
+    const nextRegions = regions.map((region) => region.next);
+    return findNewScript(this.base, next, nextRegions);
+  }
+}
+
+function titleOf(root: Element): string {
+  const [title] = selectAll(root, "title:not(svg *)");
+  return title ? textOf(title).trim() : "";
+}
+
+/** Returns the outermost `data-live` elements by their ID or number, or else the body. */
+export function regionsOf(root: Element): Map<string | number, Element> {
+  const regions = selectAll(root, "[data-live]:not([data-live] *)");
+  if (!regions.length) return new Map([["", bodyOf(root)]]);
+  let count = 0;
+  return new Map(regions.map((region) => [region.getAttribute("id") || count++, region]));
+}
+
+/** Returns each region in both responses. If a region has come or gone, that is the body. */
+function alignRegions(baseRoot: Element, nextRoot: Element): Region[] {
+  const bases = regionsOf(baseRoot);
+  const nexts = regionsOf(nextRoot);
+  const regions = [...nexts].flatMap(([key, next]) => {
+    const base = bases.get(key);
+    return base?.nodeName === next.nodeName ? { base, next } : [];
+  });
+  const isAligned = regions.length === nexts.size && regions.length === bases.size;
+  return isAligned ? regions : [{ base: bodyOf(baseRoot), next: bodyOf(nextRoot) }];
+}

@@ -1,0 +1,112 @@
+/** Reloads the page, and carries across what the next document needs to know. */
+
+import { ancestorsOf, isElement, selectAll } from "./dom.js";
+import type { Pace } from "./reload-pace.js";
+
+const PACE_KEY = "tidings:reloads";
+const HANDOVER_KEY = "tidings:reloaded";
+const REFUSAL_KEY = "tidings:reload";
+/** A page that a refusal has loaded is not loaded again within this time. */
+const REFUSAL_INTERVAL_MS = 30_000;
+/** Outlasts the request, should the page not get to remove the cookie. */
+const COOKIE_MAX_AGE_S = 10;
+
+interface Handover {
+  url: string;
+  message: string;
+  /** The browser restores only the position of the window. */
+  scrolled: [selector: string, left: number, top: number][];
+}
+
+function load<T>(key: string): T | undefined {
+  try {
+    return JSON.parse(sessionStorage.getItem(key) ?? "null") ?? undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns false if storage is blocked or full. */
+function store(key: string, value: unknown): boolean {
+  try {
+    sessionStorage.setItem(key, JSON.stringify(value));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+export function storedPace(): Pace | undefined {
+  return load(PACE_KEY);
+}
+
+/** Returns false if it does not, because without storage nothing would stop a loop. */
+export function reloadAsRefetch(pace: Pace, message: string, onInterrupt: () => void): boolean {
+  if (!store(PACE_KEY, pace)) return false;
+  const setCookie = (maxAgeS: number) => {
+    // biome-ignore lint/suspicious/noDocumentCookie: the Cookie Store API needs HTTPS, and waits.
+    document.cookie = `tidings-reload=1; Path=${location.pathname}; Max-Age=${maxAgeS}; SameSite=Lax`;
+  };
+  setCookie(COOKIE_MAX_AGE_S);
+  addEventListener("pagehide", () => setCookie(0), { once: true });
+  // The old page stays usable until the response arrives, and input in it would be lost.
+  const pending = new AbortController();
+  const interrupt = () => {
+    pending.abort();
+    window.stop();
+    setCookie(0);
+    store(HANDOVER_KEY, null);
+    onInterrupt();
+  };
+  for (const type of ["pointerdown", "keydown", "beforeinput"]) {
+    addEventListener(type, interrupt, { capture: true, signal: pending.signal });
+  }
+  reload(message);
+  return true;
+}
+
+export function reload(message = ""): void {
+  const scrolled = selectAll(document.body, "*")
+    .filter((element) => element.scrollTop || element.scrollLeft)
+    .map((element) => [pathTo(element), element.scrollLeft, element.scrollTop]);
+  store(HANDOVER_KEY, { url: location.href, message, scrolled });
+  // Otherwise Firefox would put the old values into the new form, beside its new hidden fields.
+  for (const field of selectAll(document, "input, select, textarea, button")) {
+    field.setAttribute("autocomplete", "off");
+  }
+  history.scrollRestoration = "auto";
+  // This makes a `GET` of a history entry that began as a `POST`.
+  history.replaceState(history.state, "", location.href);
+  location.reload();
+}
+
+/** Call in each new document. */
+export function finishReload(): void {
+  const handover = load<Handover>(HANDOVER_KEY);
+  if (!handover) return;
+  store(HANDOVER_KEY, null);
+  if (handover.url !== location.href) return;
+  if (handover.message) console.info(`Tidings: reloaded the page: ${handover.message}`);
+  for (const [selector, left, top] of handover.scrolled) {
+    selectAll(document, selector)[0]?.scrollTo({ left, top, behavior: "instant" });
+  }
+}
+
+function pathTo(element: Element): string {
+  const steps: string[] = [];
+  for (const own of ancestorsOf(element).filter(isElement)) {
+    const id = own.getAttribute("id");
+    if (id || !own.parentElement) return [id ? `#${CSS.escape(id)}` : "html", ...steps].join(">");
+    steps.unshift(`:nth-child(${selectAll(own.parentElement, ":scope > *").indexOf(own) + 1})`);
+  }
+  return "html";
+}
+
+/** Prevents a loop where something, such as a firewall, refuses refetches but not navigations. */
+export function mayShowRefusal(url: string): boolean {
+  const [lastUrl, at = 0] = load<[string, number]>(REFUSAL_KEY) ?? [];
+  const isReloaded = lastUrl === url && Math.abs(performance.timeOrigin - at) < 1000;
+  if (isReloaded && performance.now() < REFUSAL_INTERVAL_MS) return false;
+  store(REFUSAL_KEY, [url, Date.now()]);
+  return true;
+}

@@ -1,0 +1,119 @@
+/** Fetches a page or a fragment again, and reads what the recorder has put into a response. */
+
+import type { Outcome } from "../refetch/scheduler.js";
+import { selectAll } from "./dom.js";
+import { trustedPolicy } from "./trusted-types.js";
+
+const REFETCH_TIMEOUT_MS = 60_000;
+const RETRY_AFTER_MAX_MS = 600_000;
+const META = 'meta[name="tidings-recording"]';
+const USER = "data-tidings-user";
+export const REFETCH_HEADERS = { "Tidings-Refetch": "1" };
+
+export interface Result {
+  outcome: Outcome;
+  retryAfterMs?: number;
+}
+
+export interface Fetched {
+  response: Response;
+  /** Unset unless the response is a success with HTML. */
+  html: string | undefined;
+  /** Set if the request should be repeated later. */
+  failure: Result | undefined;
+}
+
+export async function fetchAgain(
+  url: string,
+  request: AbortController,
+  extraHeaders?: Record<string, string>,
+): Promise<Fetched> {
+  setTimeout(() => request.abort(), REFETCH_TIMEOUT_MS);
+  const headers = { Accept: "text/html", ...extraHeaders, ...REFETCH_HEADERS };
+  const options = { cache: "no-store", headers, signal: request.signal } as const;
+  const response = await fetch(url, { ...options, redirect: "manual" });
+  const { ok, status } = response;
+  const text = await htmlOf(response);
+  const isHtml = ok && /html/i.test(response.headers.get("Content-Type") ?? "");
+  const isTransient =
+    status >= 500 || [408, 425, 429].includes(status) || (await isFromProxy(response, options));
+  return {
+    response,
+    html: isHtml ? text : undefined,
+    failure: isTransient ? { outcome: "failed", retryAfterMs: retryAfterOf(response) } : undefined,
+  };
+}
+
+/** True if the response is known not to be the application's, as during a deploy. */
+async function isFromProxy(response: Response, options: RequestInit): Promise<boolean> {
+  if (!selectAll(document, "script[data-tidings-recorder]").length) return false;
+  const isUnmarked = ({ headers }: Response) =>
+    !headers.has("Tidings-Recorder") && !headers.has("Tidings-Recording");
+  if (response.type !== "opaqueredirect") return isUnmarked(response);
+  // A redirect's headers are hidden, so its destination decides. Another origin is a sign-in.
+  return fetch(response.url, { ...options, mode: "same-origin" }).then(isUnmarked, () => false);
+}
+
+export function reportFailure(error: Error): Result {
+  if (error.name !== "AbortError") console.warn("Tidings: the refetch failed:", error);
+  return { outcome: "failed" };
+}
+
+function retryAfterOf(response: Response): number {
+  const value = response.headers.get("Retry-After") ?? "";
+  const delayMs = Number(value) * 1000 || Date.parse(value) - Date.now() || 0;
+  return Math.min(delayMs, RETRY_AFTER_MAX_MS);
+}
+
+/** Reads the HTML of a response. The nonces that it declares become those of this document. */
+export async function htmlOf(response: Response): Promise<string> {
+  const charset = /charset="?([\w-]+)/i.exec(response.headers.get("Content-Type") ?? "")?.[1];
+  let html = new TextDecoder(charset ?? document.characterSet).decode(await response.arrayBuffer());
+  const declared = response.headers.get("Content-Security-Policy") ?? "";
+  for (const [, nonce] of declared.matchAll(/'nonce-(.+?)'/g)) {
+    const holders = selectAll<HTMLElement>(document, "[nonce]");
+    const own = (holders.find((holder) => holder.matches("style")) ?? holders[0])?.nonce;
+    if (own) html = html.replaceAll(`nonce="${nonce}"`, `nonce="${own}"`);
+  }
+  return html;
+}
+
+let policy: { createHTML: (html: string) => string } | undefined;
+
+/** Returns the `<html>` of a response of the page's origin, which is as trusted as the page. */
+export function parse(html: string): Element {
+  policy ??= trustedPolicy("tidings", { createHTML: (text: string) => text });
+  // This parser has scripting off, so it makes elements of what the page has as text. In the head,
+  // an image would even start the body.
+  const headEnd = Math.max(0, html.search(/<\/head>/i));
+  const head = html.slice(0, headEnd).replace(/<noscript>.*?<\/noscript>/gis, "");
+  const trusted = policy.createHTML(head + html.slice(headEnd));
+  const parsed = new DOMParser().parseFromString(trusted, "text/html");
+  for (const element of selectAll(parsed, "noscript")) element.replaceChildren();
+  return parsed.documentElement;
+}
+
+export function bodyOf(root: Element): Element {
+  return [...root.children].find((child) => child.localName === "body") ?? root;
+}
+
+/** The ID that a page names. It is empty if the page is known to have no recording. */
+export function recordingOf(root: ParentNode): string | undefined {
+  return selectAll(root, META).at(-1)?.getAttribute("content") ?? undefined;
+}
+
+/** Keeps the ID with the content, which Turbo and htmx store for the Back button. */
+export function setRecording(id: string): void {
+  if (id && recordingOf(document) === undefined) {
+    const meta = document.createElement("meta");
+    meta.name = "tidings-recording";
+    document.head.append(meta);
+  }
+  for (const meta of selectAll(document, META)) meta.setAttribute("content", id);
+}
+
+/** The digest of the signed-in user: empty for nobody, and unset if the recorder does not say. */
+export function userOf(root: Element): string | undefined {
+  const tag = selectAll(root, `script[data-tidings-recorder], script[${USER}]`).at(-1);
+  return tag && (tag.getAttribute(USER) ?? "");
+}

@@ -1,0 +1,159 @@
+/**
+ * Finds the changes that would undo the work of a script, or leave what it has derived outdated.
+ * Each rule compares a live element with its base, and knows no library.
+ */
+
+import { childrenOf, FIELDS, isContent, isElement, isVisible, selectWithin } from "../dom.js";
+import { needsReset, rowsAmong } from "../morph/apply.js";
+import { type Change, flatten, isEditedText, isResized } from "../morph/diff.js";
+import { changedAttributes } from "../morph/digest.js";
+import { baseOf, isSlot, liveOf, shownFor } from "../morph/links.js";
+import { isRow } from "../morph/pairing.js";
+import { CONTROLS, ROW_TICKS } from "../reader/controls.js";
+import { type Hazard, hazard } from "./hazard.js";
+
+/** Attributes from which scripts rarely derive anything. */
+export const PRESENTATION = /^(class|style|title|alt|hidden|disabled|aria-.*)$/;
+
+export function findConflict(change: Change, live: Element): Hazard | undefined {
+  const listFinding = inList(change, live);
+  if (listFinding) return hazard("list", live, listFinding);
+  const finding =
+    inElement(change, live) ??
+    inAttributes(change, live) ??
+    inChildren(change, live) ??
+    inForm(change, live);
+  return finding ? hazard("modified", live, finding) : undefined;
+}
+
+function inElement({ base }: Change, live: Element): string | undefined {
+  if (live.matches("template")) return "has changed, and scripts may have copied it";
+  if (isSlot(base)) return undefined;
+  const isField = live.matches(FIELDS);
+  if (!isField && !hasForeignNeighbour(live)) return undefined;
+  const isRestyled = changedAttributes(base, live).length > 0;
+  const isWrapped = live.parentNode !== null && !baseOf(live.parentNode);
+  // Widgets also shrink a field to a pixel, so that the browser can still focus it.
+  const isReplaced =
+    (isRestyled || isWrapped) &&
+    (isField ? hasForeignNeighbour(live) || isWrapped : true) &&
+    (live.matches("select") || isHiddenItself(live));
+  return isReplaced ? "has changed, and a script shows something else in its place" : undefined;
+}
+
+function inAttributes({ base, next, attributes }: Change, live: Element): string | undefined {
+  for (const name of attributes.filter((name) => name !== "class" && name !== "open")) {
+    const value = live.getAttribute(name);
+    if (value === next.getAttribute(name)) continue;
+    if (value !== base.getAttribute(name)) return `has a new ${name}, which a script has also set`;
+    if (PRESENTATION.test(name) || observes(live, name) || live.matches("form")) continue;
+    if (live.matches("canvas") || hasModifiedChildren(base, live)) {
+      return `has a new ${name}, and a script has made its content`;
+    }
+  }
+  return undefined;
+}
+
+function inChildren(change: Change, live: Element): string | undefined {
+  const { children, removed } = change;
+  if (needsReset(change, live)) return "has new content, where a script has removed or replaced it";
+  const isRewritten = children.filter(isEditedText).some((child) => {
+    const text = liveOf(child.base as Node)?.nodeValue;
+    return isContent(child.next) && text !== child.base?.nodeValue && text !== child.next.nodeValue;
+  });
+  if (isRewritten) return "has new text, which a script has also set";
+  const hasMovedPart = (child: Node) =>
+    selectWithin(child, "*").some((part) => {
+      const shown = liveOf(part);
+      return shown?.isConnected && !liveOf(child)?.contains(shown);
+    });
+  return removed.some(hasMovedPart) ? "loses content that a script has moved" : undefined;
+}
+
+function inList(change: Change, live: Element): string | undefined {
+  const { base, children, removed } = change;
+  if (isResized(change)) {
+    // A fragment with one element stands for the row that it has replaced.
+    const own = new Set(
+      childrenOf(base).flatMap((child) => {
+        const shown = shownFor(child).filter(isContent);
+        return shown.length === 1 ? shown : [];
+      }),
+    );
+    const others = childrenOf(live).filter((child) => isContent(child) && !own.has(child));
+    const losesFragment = removed.some((child) => shownFor(child).filter(isElement).length > 1);
+    if (losesFragment || rowsAmong(others, change).length) {
+      return "gains or loses rows, and a script or another response has added some";
+    }
+  }
+  const isListItem = (node: Node) => isRow(node) && !node.matches("[role=tabpanel]");
+  const affectsRow = children.some(
+    (child) => (child.change || !child.base) && isListItem(child.next),
+  );
+  const isReordered = change.isRearranged && !isResized(change);
+  if (!affectsRow && !isReordered && !removed.some(isListItem)) return undefined;
+  const gone = new Set(removed);
+  const rows = childrenOf(base).filter((child) => !gone.has(child) && isListItem(child));
+  const isArranged = isArrangedByScript(rows as Element[], live, change.isRearranged);
+  return isArranged ? "has rows that a script has filtered, sorted, paged or moved" : undefined;
+}
+
+function isArrangedByScript(rows: Element[], live: Element, isRearranged: boolean): boolean {
+  const positions = new Map(childrenOf(live).map((child, index) => [child, index]));
+  let previous = -1;
+  return rows.some((row) => {
+    const shown = shownFor(row).find(isElement);
+    if (!shown) return true;
+    const position = positions.get(shown);
+    // A row that is elsewhere, as in a drawer, can still be updated there.
+    if (position === undefined) return isRearranged;
+    if (position < previous) return true;
+    previous = position;
+    const isRestyled = ["class", "style", "hidden"].some(
+      (name) => shown.getAttribute(name) !== row.getAttribute(name),
+    );
+    return isRestyled && isHiddenItself(shown);
+  });
+}
+
+/** An editor keeps the text of a hidden field, and would submit the old text with a new version. */
+function inForm(change: Change, live: Element): string | undefined {
+  if (!live.matches("form")) return undefined;
+  const changes = flatten(change);
+  const fields = changes.filter(
+    ({ base, isKept }) => !isKept && base.matches(FIELDS) && !base.matches(ROW_TICKS),
+  );
+  if (!fields.length) return undefined;
+  const keepsField = changes.some(
+    ({ base, isKept }) => isKept && selectWithin(base, CONTROLS).length,
+  );
+  if (keepsField) return "has new values both inside and outside an element that is kept";
+  const isEditor = (element: Element) => !baseOf(element)?.matches("[contenteditable], iframe");
+  const hasEditor = selectWithin(live, "[contenteditable], iframe").some(isEditor);
+  const isMirrored = hasEditor && fields.some((field) => field.live && !isVisible(field.live));
+  return isMirrored ? "has new hidden values, and a script has built an editor in it" : undefined;
+}
+
+export function hasModifiedChildren(base: Element, live: Element): boolean {
+  const bases = childrenOf(base).filter(isContent);
+  const lives = childrenOf(live).filter(isContent);
+  const isIntact = (child: Node, index: number) =>
+    liveOf(child) === lives[index] && child.nodeValue === lives[index]?.nodeValue;
+  return bases.length !== lives.length || !bases.every(isIntact);
+}
+
+function hasForeignNeighbour(live: Element): boolean {
+  const neighbours = [live.previousElementSibling, live.nextElementSibling];
+  return neighbours.some((neighbour) => neighbour && !baseOf(neighbour));
+}
+
+function isHiddenItself(live: Element): boolean {
+  const { display, visibility, width } = getComputedStyle(live);
+  return display === "none" || visibility === "hidden" || width === "1px";
+}
+
+/** True if `live` is a custom element that follows this attribute by itself. */
+export function observes(live: Element, name: string): boolean {
+  const { observedAttributes } = live.constructor as { observedAttributes?: string[] };
+  return observedAttributes?.includes(name) ?? false;
+}

@@ -1,0 +1,38 @@
+/** The reasons for which an update is not made in place, and what an author can do about each. */
+
+const FORCE = 'If that is harmless, give it or an ancestor data-live="morph".';
+const OWN_SETUP = "To update in place, repeat that setup on the event tidings:updated.";
+
+const ADVICE = {
+  edited: "The update waits until that is saved or undone.",
+  "in-use": "The update waits until that has ended.",
+  modified: `${FORCE} To leave it out of updates, give it data-keep.`,
+  list: "To update in place, filter, sort and page on the server.",
+  setup: OWN_SETUP,
+  htmx: "To update in place, assign the imported htmx to window.htmx.",
+  script: `Updates run no scripts. ${OWN_SETUP}`,
+  layout: FORCE,
+  framework: "To update in place, cancel the event tidings:refetch, and call its own reload.",
+  assets: "",
+  user: "",
+  refused: "",
+  mode: "",
+  notify: "",
+};
+
+export type Cause = keyof typeof ADVICE;
+
+export interface Hazard {
+  cause: Cause;
+  element: Element;
+  message: string;
+}
+
+/** `finding` continues a sentence that begins with the element. */
+export function hazard(cause: Cause, element: Element, finding: string): Hazard {
+  const attributes = ["id", "name", "class"]
+    .filter((name) => element.getAttribute(name))
+    .map((name) => ` ${name}="${element.getAttribute(name)}"`);
+  const message = `<${element.localName}${attributes.join("")}> ${finding}. ${ADVICE[cause]}`;
+  return { cause, element, message: message.trim() };
+}

@@ -1,0 +1,235 @@
+/**
+ * Finds the elements that would lack the setup which scripts have given others at load.
+ *
+ *     at load       a script calls querySelectorAll(".copy"), and adds a listener to each match
+ *     a change      adds a row with <button class=copy>
+ *     so            that button *needs* setup, which it has once the query has been repeated
+ *
+ * This cannot know what a script has done with a result, so it errs in both directions: a list of
+ * checkboxes is taken to be remembered, and a list of rows that was only counted is not.
+ */
+
+import { ancestorsOf, FIELDS, isElement, selectAll, selectWithin } from "../dom.js";
+import { hasGlobalHtmx, isSetUpByLibrary } from "../libraries.js";
+import { type Change, insertedBy, isEditedText } from "../morph/diff.js";
+import { changedAttributes } from "../morph/digest.js";
+import { baseOf, isFilled, liveOf, shownFor } from "../morph/links.js";
+import type { QueryMethod, Trace } from "../trace.js";
+import { hasModifiedChildren, observes, PRESENTATION } from "./conflicts.js";
+import { type Hazard, hazard } from "./hazard.js";
+
+/** A script that reads the text of more elements than this searches it, or stores the page. */
+const READ_ELEMENTS_MAX = 50;
+/** As many earlier matches as it takes to tell how scripts treat them. */
+const SAMPLE_SIZE = 20;
+const LISTED_CONTROLS = `:is(${FIELDS}):not([type=hidden], [type=submit], [type=button])`;
+const HANDLERS = ["onclick", "onchange", "oninput", "onsubmit", "onkeydown", "onmouseover"];
+
+export interface Need {
+  hazard: Hazard;
+  /** Call after the update. True if the page's scripts have done the setup meanwhile. */
+  isMet: () => boolean;
+}
+
+interface Query {
+  selector: string;
+  roots: WeakMap<Node, number>;
+  /** True if the script got only the first match. */
+  isSingle: boolean;
+}
+
+/** What the trace says about one update. */
+export class Setup {
+  #trace: Trace;
+  #queries: Query[];
+
+  constructor(trace: Trace) {
+    this.#trace = trace;
+    this.#queries = Object.entries(trace.queries).flatMap(([method, queries]) =>
+      Array.from(queries, ([argument, roots]) => ({
+        selector: selectorFor(method as QueryMethod, String(argument)),
+        roots,
+        isSingle: method === "querySelector" || method === "getElementById",
+      })).filter(({ selector }) => selector && selector !== "*" && !isSetUpByLibrary(selector)),
+    );
+  }
+
+  needsOf(change: Change, live: Element): Need[] {
+    const added = insertedBy(change).flatMap((node) => selectWithin(node, "*"));
+    const removed = change.removed.flatMap(shownFor).flatMap((node) => selectWithin(node, "*"));
+    const needs = [this.#afterRead(change, live)];
+    if (added.length || removed.length || change.attributes.length) {
+      const ancestors = ancestorsOf(live);
+      for (const query of this.#queries) {
+        const root = ancestors.find((node) => query.roots.has(node)) as ParentNode | undefined;
+        if (root) needs.push(this.#afterQuery(query, root, change, added, removed));
+      }
+      needs.push(this.#afterListener(change, live), ...this.#likeSiblings(added, live));
+    }
+    return needs.filter((need) => need !== undefined);
+  }
+
+  #afterRead(change: Change, live: Element): Need | undefined {
+    const { reads } = this.#trace;
+    if (!reads.has(live) || selectAll(live, ":not(option)").length > READ_ELEMENTS_MAX) return;
+    const hasNewContent =
+      change.isRearranged || change.children.some((child) => child.change || isEditedText(child));
+    if (!hasNewContent && !change.attributes.includes("value")) return;
+    return {
+      hazard: hazard("setup", live, "has changed since a script read it"),
+      isMet: () => reads.get(live) === this.#trace.round,
+    };
+  }
+
+  #afterQuery(
+    { selector, roots, isSingle }: Query,
+    root: ParentNode,
+    change: Change,
+    added: Element[],
+    removed: Element[],
+  ): Need | undefined {
+    const live = change.live as Element;
+    const isMatch = (element: Element) => matchesIfValid(element, selector);
+    const need = (element: Element, finding: string): Need => ({
+      hazard: hazard(
+        selector.includes("hx-") ? "htmx" : "setup",
+        element,
+        `${finding}, and a script has looked for ${selector.slice(0, 80)}`,
+      ),
+      isMet: () =>
+        [...ancestorsOf(live), ...selectAll(live, ":scope > *")].some(
+          (node) => roots.get(node) === this.#trace.round,
+        ),
+    });
+
+    const setting = newSetting(change, live);
+    const namesElement = /[.#[]/.test(selector) || live.matches("time");
+    if (setting && namesElement && isMatch(live)) return need(live, `has a new ${setting}`);
+
+    const isListed = (element: Element) => !isSingle && element.matches(LISTED_CONTROLS);
+    const lost = removed.find((element) => isMatch(element) && isListed(element));
+    if (lost) return need(lost, "goes");
+
+    const isConverted =
+      change.attributes.length > 0 && isMatch(change.base) !== isMatch(change.next);
+    if (isConverted && isMatch(change.base) && this.#hasListener(live)) {
+      return need(live, "no longer matches");
+    }
+    const gained = [...added, ...(isConverted ? [change.next] : [])].filter(isMatch);
+    if (!gained.length) return undefined;
+    const earlier = selectAll(root, selector);
+    const [first] = earlier;
+    // The script still holds the first match, unless that is replaced.
+    if (isSingle && first) return removed.includes(first) ? need(first, "is replaced") : undefined;
+    const lacking = distinctLooks(gained).find((element) => {
+      const alike = earlier.filter((other) => lookOf(other) === lookOf(element));
+      const sample = (alike.length ? alike : earlier).slice(0, SAMPLE_SIZE);
+      const enhanced = sample.filter((other) => this.#isEnhanced(other));
+      return isListed(element) || 2 * enhanced.length >= sample.length;
+    });
+    return lacking && need(lacking, "is new");
+  }
+
+  /** A listener can have kept the old value, and jQuery's `data` always does. */
+  #afterListener(change: Change, live: Element): Need | undefined {
+    const setting = newSetting(change, live);
+    const hasOwnState = this.#hasListener(live) || Object.keys(live).some((key) => /^\D/.test(key));
+    if (!setting || !hasOwnState) return undefined;
+    const cause = setting.includes("hx-") ? "htmx" : "setup";
+    return {
+      hazard: hazard(cause, live, `has a new ${setting}, and a script has set it up with the old`),
+      isMet: () => this.#trace.listeners.get(live)?.at(-1)?.[0] === this.#trace.round,
+    };
+  }
+
+  /** Finds the setup that no selector reveals, as when a script walks through `table.rows`. */
+  #likeSiblings(added: Element[], live: Element): Need[] {
+    return distinctLooks(added).flatMap((element) => {
+      const alike = () => selectAll(live, lookOf(element)).filter(baseOf);
+      const earlier = new Set(alike());
+      const sample = [...earlier].slice(0, SAMPLE_SIZE);
+      const isUsual = sample.length > 0 && sample.every((other) => this.#isEnhanced(other));
+      if (!isUsual || setsItselfUp(element, added)) return [];
+      return {
+        hazard: hazard("setup", element, "is new, and a script has set up the others like it"),
+        isMet: () => alike().every((other) => earlier.has(other) || this.#isEnhanced(other)),
+      };
+    });
+  }
+
+  #hasListener(live: Element): boolean {
+    const isAssigned = (name: string) => !live.hasAttribute(name) && Reflect.get(live, name);
+    return this.#trace.listeners.has(live) || HANDLERS.some(isAssigned);
+  }
+
+  #isEnhanced(live: Element): boolean {
+    const base = baseOf(live);
+    if (!base || liveOf(base) !== live) return false;
+    return (
+      this.#hasListener(live) ||
+      this.#trace.reads.has(live) ||
+      live.matches("canvas") ||
+      changedAttributes(base, live).some((name) => name !== "open") ||
+      (!isFilled(base) && hasModifiedChildren(base, live))
+    );
+  }
+}
+
+/** Returns a changed attribute of the kind that configures a script, such as `data-url`. */
+function newSetting({ attributes, next }: Change, live: Element): string | undefined {
+  return attributes.find(
+    (name) =>
+      /[-:@]|^datetime$/.test(name) &&
+      !PRESENTATION.test(name) &&
+      !observes(live, name) &&
+      !(name.includes("hx-") && hasGlobalHtmx()) &&
+      live.getAttribute(name) !== next.getAttribute(name),
+  );
+}
+
+/** True if a new element is, or is in, a new component that sets itself up. */
+function setsItselfUp(element: Element, added: Element[]): boolean {
+  const boosted = "[hx-boost], [data-hx-boost], [hx-boost\\:inherited]";
+  if (hasGlobalHtmx() && element.matches("a, form") && element.closest(boosted)) return true;
+  const isComponent = (own: Element) =>
+    (customElements.get(own.localName) && (own === element || own.localName !== "turbo-frame")) ||
+    own.getAttributeNames().some(isSetUpByLibrary);
+  return ancestorsOf(element).some(
+    (own) => isElement(own) && isComponent(own) && added.includes(own),
+  );
+}
+
+/** A selector for the elements that play the same part in other rows. */
+function lookOf(element: Element): string {
+  const describe = ({ localName, classList }: Element) =>
+    CSS.escape(localName) + (classList[0] ? `.${CSS.escape(classList[0])}` : "");
+  const own = baseOf(element) ?? element;
+  const column = own instanceof HTMLTableCellElement ? `:nth-child(${own.cellIndex + 1})` : "";
+  return describe(own) + column;
+}
+
+function distinctLooks(elements: Element[]): Element[] {
+  return [...new Map(elements.map((element) => [lookOf(element), element])).values()];
+}
+
+function selectorFor(method: QueryMethod, argument: string): string {
+  switch (method) {
+    case "getElementById":
+      return `#${CSS.escape(argument)}`;
+    case "getElementsByClassName":
+      return argument.replace(/\s*(\S+)\s*/g, (_all, name) => `.${CSS.escape(name)}`);
+    case "getElementsByName":
+      return `[name="${CSS.escape(argument)}"]`;
+    default:
+      // jQuery confines a query to its root with one of these.
+      return argument.replace(/(:scope|#sizzle\d+|#jQuery\d+)\s*>?\s*/g, "");
+  }
+}
+
+function matchesIfValid(element: Element, selector: string): boolean {
+  try {
+    return element.matches(selector);
+  } catch {
+    return false;
+  }
+}

@@ -1,0 +1,81 @@
+/**
+ * What the loader observes before the script arrives, and hands over to it.
+ *
+ * The application serves the loader and Tidings serves the script, so they can be of different
+ * releases. Members can be added to `Trace`, but none may change its meaning.
+ */
+
+export const TRACE = Symbol.for("tidings.trace");
+/** Holds a copy of `<html>` from the end of parsing. Loaders without a trace provide it too. */
+export const COPY = Symbol.for("tidings.copy");
+
+export type QueryMethod =
+  | "querySelector"
+  | "querySelectorAll"
+  | "getElementById"
+  | "getElementsByClassName"
+  | "getElementsByName"
+  | "getElementsByTagName";
+
+export type Listener = [round: number, ...Parameters<EventTarget["addEventListener"]>];
+/** The mutations that were reported together, and the script or custom element that ran. */
+export type Batch = [author: Element | null, records: MutationRecord[]];
+
+export interface Trace {
+  /** True while the page's scripts are setting it up. Only then are their calls noted. */
+  isOn: boolean;
+  /** Counts the updates, to tell the calls that each has caused. */
+  round: number;
+  /** By method and argument: the nodes on which it was called, each with the latest round. */
+  queries: Partial<Record<QueryMethod, Map<string, WeakMap<Node, number>>>>;
+  listeners: WeakMap<EventTarget, Listener[]>;
+  /** The nodes whose text or value a script has read, each with the latest round. */
+  reads: WeakMap<Node, number>;
+  /** The events with which Turbo and htmx have announced responses. */
+  responses: Event[];
+  /** True if the page listens to `tidings:updated`. */
+  hasOwnSetup?: boolean;
+  /** True after the reader's first input. */
+  isTouched?: boolean;
+  /** The mutations until the copy was made. Unset if the loader ran after `<body>` had begun. */
+  batches?: Batch[];
+  /** The nodes from which the copy was made, in tree order. */
+  nodes?: Node[];
+}
+
+export function currentTrace(): Trace | undefined {
+  return Reflect.get(globalThis, TRACE);
+}
+
+/** Runs our own code, which must not be taken for the page's. */
+export function untraced<T>(run: () => T): T {
+  const trace = currentTrace();
+  if (!trace?.isOn) return run();
+  trace.isOn = false;
+  try {
+    return run();
+  } finally {
+    trace.isOn = true;
+  }
+}
+
+/** Leaves time for setup that waits for a timer or an imported module. */
+const SETUP_MS = 2000;
+let setupTimer = 0;
+
+/** Notes what scripts do from now on, until their setup is over or the reader acts. */
+export function traceSetup(trace = currentTrace()): void {
+  if (!trace) return;
+  trace.isOn = true;
+  clearTimeout(setupTimer);
+  setupTimer = setTimeout(() => {
+    trace.isOn = false;
+  }, SETUP_MS);
+}
+
+export function nodesInOrder(root: Node): Node[] {
+  const nodes = [root];
+  const walker = document.createTreeWalker(root);
+  while (walker.nextNode()) nodes.push(walker.currentNode);
+  return nodes;
+}

@@ -1,0 +1,155 @@
+/**
+ * Shows the responses to one request, of a page or a fragment. An update has four steps:
+ *
+ * 1. `morph/diff.ts` finds the changes.
+ * 2. `safety/review.ts` holds back those that are unsafe.
+ * 3. `morph/apply.ts` makes the others.
+ * 4. `safety/verify.ts` checks that the page's scripts have kept up.
+ *
+ * What is left is a *hazard*, for which `page.ts` reloads the page or shows the notice.
+ */
+
+import type { Reason } from "../refetch/scheduler.js";
+import { childrenOf, dispatch, isContent } from "./dom.js";
+import { announceElements, turboAllowsMorph } from "./libraries.js";
+import { apply, hasEffect } from "./morph/apply.js";
+import { diff, flatten } from "./morph/diff.js";
+import { createDigest } from "./morph/digest.js";
+import { Edits } from "./reader/edits.js";
+import type { Reader } from "./reader/state.js";
+import type { Hazard } from "./safety/hazard.js";
+import { Review } from "./safety/review.js";
+import { Setup } from "./safety/setup.js";
+import { verifySetup, watchBoxes } from "./safety/verify.js";
+import { currentTrace, traceSetup } from "./trace.js";
+
+export interface Region {
+  base: Element;
+  next: Element;
+}
+
+/** A response, ready to be shown. */
+export interface Rendering {
+  regions: Region[];
+  /** Concerns the whole response. */
+  hazard?: Hazard | undefined;
+  /** True if the bases can include the work of scripts. */
+  isBaseCopied?: boolean;
+  /** True if something outside the regions was updated. */
+  hasNewTitle?: boolean;
+}
+
+export interface Host {
+  reader: Reader;
+  /** True if the page could be reloaded right now. */
+  canReload: () => boolean;
+  /** Called when a view's hazards may have changed. */
+  step: () => void;
+  /** Called before the response to a refetch is shown. */
+  noteRefetch: (reason: Reason) => void;
+}
+
+/** False if the page does its own setup. Without the loader, nothing tells that it does not. */
+export function isSetupChecked(): boolean {
+  const trace = currentTrace();
+  return trace !== undefined && !trace.hasOwnSetup;
+}
+
+export class View {
+  #host: Host;
+  /** The latest response, while a part of it is held. */
+  #waiting: Rendering | undefined;
+  #held: Hazard[] = [];
+  /** What an update has left wrong. Only a reload repairs it. */
+  #damage: Hazard | undefined;
+
+  constructor(host: Host) {
+    this.#host = host;
+  }
+
+  get hazards(): Hazard[] {
+    return this.#damage ? [this.#damage, ...this.#held] : this.#held;
+  }
+
+  /** Returns true if the content differs from that of the previous response. */
+  show(rendering: Rendering): boolean {
+    const previous = this.#waiting;
+    const isApplied = this.#update(rendering);
+    const digest = createDigest();
+    const contentOf = (own?: Rendering) => own?.regions.map(({ next }) => digest(next)).join();
+    const isChanged =
+      isApplied ||
+      Boolean(rendering.hasNewTitle) ||
+      contentOf(previous) !== contentOf(this.#waiting);
+    if (isChanged) this.#announce();
+    return isChanged;
+  }
+
+  /** Applies the held changes that have become safe. Returns false if there are none. */
+  catchUp(): boolean {
+    const isApplied = this.#waiting !== undefined && this.#update(this.#waiting);
+    if (isApplied) this.#announce();
+    return isApplied;
+  }
+
+  #announce(): void {
+    const detail = { isPostponed: this.#waiting !== undefined };
+    this.#host.reader.disregard(() => dispatch(document, "tidings:updated", detail));
+  }
+
+  /** Returns true if it has changed the page. */
+  #update(rendering: Rendering): boolean {
+    const edits = new Edits(rendering.regions.map((region) => region.next));
+    const options = {
+      digest: createDigest(),
+      isKept: (live: Element, next: Element) => !turboAllowsMorph(live, next),
+      isSame: (live: Node, next: Node, isCertain: boolean) =>
+        edits.isSame(live, next, isCertain) &&
+        !(rendering.isBaseCopied && wouldEmptyComponent(live, next)),
+    };
+    const changes = rendering.regions.flatMap(({ base, next }) => diff(base, next, options) ?? []);
+    const trace = currentTrace();
+    const review = new Review(edits, trace && isSetupChecked() ? new Setup(trace) : undefined);
+    for (const change of changes) review.add(change, rendering.hazard);
+    // The page's scripts may do the setup by themselves. Try that only if a reload can follow.
+    const mayTry = () => !review.held.size && this.#host.canReload();
+    if (review.needs.length && !mayTry()) review.holdWhatNeedsSetup();
+    this.#held = [...review.held.values(), ...(rendering.hazard ? [rendering.hazard] : [])];
+    this.#waiting = review.held.size ? rendering : undefined;
+
+    const held = new Set(review.held.keys());
+    const applied = changes.filter((change) => hasEffect(change, held));
+    if (!applied.length) return false;
+    const regions = applied.map((change) => change.live as Element);
+    const findResizedBox = watchBoxes(applied.flatMap(flatten));
+    if (trace) trace.round++;
+    traceSetup();
+    this.#host.reader.disregard(() => {
+      const added: Element[] = [];
+      const updated: Element[] = [];
+      const onChange = (element: Element, isNew: boolean) =>
+        (isNew ? added : updated).push(element);
+      for (const change of applied) apply(change, { held, onChange });
+      edits.finish(updated);
+      announceElements(regions, added, updated);
+    });
+    if (!trace?.hasOwnSetup) this.#damage ??= findResizedBox();
+    if (review.needs.length) {
+      verifySetup(review.needs, regions).then((unmet) => {
+        this.#damage ??= unmet;
+        this.#host.step();
+      });
+    }
+    return true;
+  }
+}
+
+/**
+ * True if `live` is a custom element that may have rendered its own children. A new one does so
+ * again, whereas the old one would stay empty.
+ */
+function wouldEmptyComponent(live: Node, next: Node): boolean {
+  const isComponent =
+    live.nodeName !== "TURBO-FRAME" && customElements.get(live.nodeName.toLowerCase());
+  return Boolean(isComponent) && live.hasChildNodes() && !childrenOf(next).some(isContent);
+}

@@ -1,0 +1,481 @@
+/** How a page with the loader chooses between a morph, a reload and the notice. */
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+
+import { afterReload, nextReloadAt } from "../dist/page/reload-pace.js";
+import { launch, skip } from "./support/browser.js";
+import { until } from "./support/clock.js";
+import { openPage } from "./support/page-site.js";
+
+const NOTICE = "[data-tidings-notice]";
+const live = (html, mode = "") => `<input id=draft><main data-live="${mode}">${html}</main>`;
+const script = (code) => `<script>${code}</script>`;
+const forEach = (selector, code) =>
+  script(`for (const element of document.querySelectorAll("${selector}")) { ${code} }`);
+const times = (count, item) => Array.from({ length: count }, (_, index) => item(index)).join("");
+const list = (count, html) => `<ul>${times(count, (id) => `<li data-id=${id}>${html}</li>`)}</ul>`;
+const LISTEN = "element.addEventListener('click', () => element.append('!'))";
+
+/** By name: the cause, and the body for versions 1 and 2. */
+const UNSAFE = {
+  "text that a script has converted": [
+    "modified",
+    (version) => live(`<time>${version}</time>`) + forEach("time", "element.textContent = 'today'"),
+  ],
+  "a template": ["modified", (version) => live(`<template>${version}</template>`)],
+  "a select that a script has replaced": [
+    "modified",
+    (version) =>
+      live(`<form><select>${times(version, (id) => `<option>${id}`)}</select></form>`) +
+      forEach("select", "element.hidden = true; element.after(document.createElement('b'))"),
+  ],
+  "a field beside a kept editor": [
+    "modified",
+    (version) =>
+      live(`<form><input type=hidden name=version value=${version}>
+        <p id=editor data-keep><textarea>${version}</textarea></p></form>`),
+  ],
+  "a row whose button needs a listener": [
+    "setup",
+    (version) => live(list(version, "<button></button>")) + forEach("button", LISTEN),
+  ],
+  "the first row of an empty list": [
+    "setup",
+    (version) => live(list(version - 1, "<i class=copy></i>")) + forEach(".copy", LISTEN),
+  ],
+  "a checkbox that a script has listed": [
+    "setup",
+    (version) => live(list(3 - version, "<input type=checkbox>")) + forEach("li input", ""),
+  ],
+  "a number that a script has added up": [
+    "setup",
+    (version) => live(`<p>${version}</p>`) + forEach("p", "document.title = element.textContent"),
+  ],
+  "an attribute that a listener has kept": [
+    "setup",
+    (version) => live(`<button data-url=/${version}></button>`) + forEach("button", LISTEN),
+  ],
+  "a script outside the regions": ["script", (version) => live(version) + script(`${version}`)],
+  "a list that a script has sorted": [
+    "list",
+    (version) => live(list(2, version)) + forEach("li", "element.parentNode.prepend(element)"),
+  ],
+  "a style sheet": [
+    "assets",
+    (version) => `<link rel=stylesheet href="data:text/css,a${version}{}">${live(version)}`,
+  ],
+  "an element of a framework": ["framework", (version) => live(`<p wire:id=a>${version}</p>`)],
+  "a region that asks for reloads": ["mode", (version) => live(version, "reload")],
+};
+
+const SAFE = {
+  "text beside a button with a listener": (version) =>
+    live(list(2, `<button></button>${version}`)) + forEach("button", LISTEN),
+  "a row in a list that a script has only looked at": (version) =>
+    live(list(version, "<b></b>")) + forEach("li", ""),
+  "text beside a chart with a random ID and a token": (version) => {
+    const id = `chart-0a1b2c3d4e5${version}`;
+    const draw = `csrfToken = "abcdefgh${version}"; document.getElementById("${id}").append("Chart")`;
+    return live(`<div id=${id}></div>${script(draw)}${version}`);
+  },
+  "text among the work of scripts and components during parsing": (version) =>
+    script(`customElements.define("x-box", class extends HTMLElement {
+      connectedCallback() { this.title = "box"; this.append(document.createElement("hr")) } })`) +
+    live(`<x-box><i>${version}</i></x-box><p class=a>gone</p>${script("document.write('<b>b</b>')")}
+      ${forEach("p", "element.className = 'b'; element.firstChild.remove()")}
+      <table><i>stray</i><tr><td>${version}</table>${script("document.currentScript.remove()")}`),
+  "anything in a region that asks for morphs": (version) =>
+    live(list(version, "<button></button>"), "morph") + forEach("button", `${LISTEN}; ${version}`),
+  "a row on a page that does its own setup": (version) =>
+    live(list(version, "<button></button>")) +
+    forEach("button", `${LISTEN}; addEventListener("tidings:updated", () => ${version})`),
+};
+
+test("reloads become rarer while they repeat, and end if no write is known", () => {
+  const secondsOfReloads = (isConfirmed) => {
+    const seconds = [];
+    for (let now = 0, pace; now < 1e6; now = nextReloadAt(pace, now + 1000, isConfirmed)) {
+      pace = afterReload(pace, now, isConfirmed);
+      seconds.push(now / 1000);
+    }
+    return seconds;
+  };
+  assert.deepEqual(secondsOfReloads(true), [0, 10, 30, 70, 150, 310, 610, 910]);
+  assert.deepEqual(secondsOfReloads(false), [0, 10]);
+  const rested = afterReload({ at: 0, intervalMs: 40_000, unconfirmed: 2 }, 80_000, false);
+  assert.deepEqual(rested, { at: 80_000, intervalMs: 10_000, unconfirmed: 1 });
+});
+
+describe("a page with the loader", { skip }, () => {
+  let browser;
+  before(async () => {
+    browser = await launch();
+  });
+  after(() => browser.close());
+
+  /** Opens version 1 of a page that no cache has. `write` moves on to the next version. */
+  async function open(t, pageOf, options) {
+    let version = 1;
+    const render = (request) => {
+      const rendered = pageOf(version, request);
+      const headers = { "Cache-Control": "no-store" };
+      return typeof rendered === "string" ? { body: rendered, headers } : rendered;
+    };
+    const opened = await openPage(browser, t, render, { hasLoader: true, ...options });
+    const { page, site, tidings } = opened;
+    const is = (state) =>
+      until(
+        async () => (await page.evaluate(() => document.documentElement.dataset.tidings)) === state,
+        `the page is ${state}`,
+      );
+    await is("live");
+    await page.evaluate(() => {
+      globalThis[Symbol.for("tidings.trace")].isOn = false;
+      for (const type of ["tidings:state", "tidings:reload"]) {
+        addEventListener(type, ({ detail }) => sessionStorage.setItem(type, detail.cause));
+      }
+    });
+    const write = async () => {
+      version++;
+      const count = site.refetches.length;
+      const ids = [...tidings.subscribed];
+      for (const id of ids) await tidings.signal(id);
+      await until(() => site.refetches.length >= count + ids.length);
+    };
+    const loads = () => site.requests.filter((request) => !site.refetches.includes(request));
+    const reloaded = async () => {
+      await until(() => loads().length === 2, "the page is reloaded");
+      await tidings.follows(loads()[1].id);
+    };
+    const causeOf = (type) => page.evaluate((type) => sessionStorage.getItem(type), type);
+    return { ...opened, is, write, loads, reloaded, causeOf };
+  }
+
+  for (const [name, [cause, pageOf]] of Object.entries(UNSAFE)) {
+    test(`${name}: an untouched page is reloaded`, async (t) => {
+      const { write, reloaded, causeOf } = await open(t, pageOf);
+      await write();
+      await reloaded();
+      assert.equal(await causeOf("tidings:reload"), cause);
+    });
+
+    test(`${name}: a page in use is left alone`, async (t) => {
+      const { page, write, is, causeOf } = await open(t, pageOf);
+      const before = await page.innerHTML("main");
+      await page.fill("#draft", "mine");
+      await write();
+      await is("stale");
+      assert.equal(await causeOf("tidings:state"), cause);
+      assert.equal(await page.innerHTML("main"), before);
+    });
+  }
+
+  for (const [name, pageOf] of Object.entries(SAFE)) {
+    test(`${name} is updated in place`, async (t) => {
+      const { page, write, is, settled } = await open(t, pageOf);
+      const markup = async () => (await page.innerHTML("main")).replace(/(4e5|fgh)\d/g, "");
+      await page.fill("#draft", "mine");
+      await write();
+      await settled();
+      await is("live");
+      const updated = await markup();
+      await page.reload();
+      assert.equal(updated, await markup());
+    });
+  }
+
+  test("a reload counts as a refetch, keeps the scroll positions, and is not repeated soon", async (t) => {
+    const tall = '<p style="height: 5000px"></p>';
+    const pane = `<aside style="height: 99px; overflow: auto">${tall}</aside>`;
+    const { page, write, reloaded, loads, is } = await open(
+      t,
+      (version) => live(version, "reload") + pane + tall,
+    );
+    await page.evaluate(() => {
+      scrollTo(0, 700);
+      document.querySelector("aside").scrollTop = 300;
+    });
+    await write();
+    await reloaded();
+    assert.equal(loads()[1].headers.cookie, "tidings-reload=1");
+    const state = () => [scrollY, document.querySelector("aside").scrollTop, document.cookie];
+    assert.deepEqual(await page.evaluate(state), [700, 300, ""]);
+    await page.evaluate(() => {
+      Date.now = () => JSON.parse(sessionStorage.getItem("tidings:reloads")).at + 9000;
+    });
+    await write();
+    await is("stale");
+    assert.equal(loads().length, 2);
+  });
+
+  test("a box that a script has positioned and that grows leads to a reload", async (t) => {
+    const place = forEach("p", "element.style.cssText = 'position: absolute; top: 9px'");
+    const { write, reloaded, causeOf } = await open(
+      t,
+      (version) => live(`<p>${"a<br>".repeat(version)}</p>`) + place,
+    );
+    await write();
+    await reloaded();
+    assert.equal(await causeOf("tidings:reload"), "layout");
+  });
+
+  test("setup that is repeated after a swap reaches new rows, and doubles no listener", async (t) => {
+    const setup = script(`function setUp() {
+        for (const element of document.querySelectorAll("button")) ${LISTEN}
+        document.title += "a";
+      }
+      setUp(); addEventListener("htmx:afterSettle", setUp)`);
+    const { page, write, loads } = await open(
+      t,
+      (version) => live(list(version, "<button>b</button>")) + setup,
+    );
+    await write();
+    await until(async () => (await page.title()) === "aa");
+    for (const id of [0, 1]) await page.click(`[data-id="${id}"] button`);
+    assert.deepEqual([await page.textContent("main"), loads().length], ["b!b!", 1]);
+  });
+
+  test("what a click has shown prevents a reload until it is undone", async (t) => {
+    const panel = "<details><summary>More</summary>Text</details>";
+    const { page, write, is, loads, elapse } = await open(
+      t,
+      (version) => live(version, "reload") + panel,
+      { hasFakeClock: true },
+    );
+    await page.click("summary");
+    await page.clock.runFor(5000);
+    await write();
+    await is("stale");
+    assert.equal(loads().length, 1);
+    await page.click("summary");
+    await elapse(() => loads().length === 2);
+  });
+
+  test("the notice takes no focus, spares safe regions, and reloads on request", async (t) => {
+    const { page, write, shows, reloaded, loads } = await open(
+      t,
+      (version) => `${live(version, "notify")}<p id=safe data-live>safe ${version}</p>`,
+    );
+    await page.click("#draft");
+    await write();
+    await shows("safe 2");
+    await shows("Reload");
+    assert.equal(await page.evaluate(() => document.activeElement.id), "draft");
+    assert.equal(await page.textContent("main"), "1");
+    await page.click("text=Reload");
+    await reloaded();
+    assert.equal(loads()[1].headers.cookie, undefined);
+    await write();
+    await page.click("[aria-label=Dismiss]");
+    assert.equal(await page.locator(NOTICE).count(), 0);
+  });
+
+  test("a page can cancel the reload, and replace or suppress the notice", async (t) => {
+    const cancel = (type) =>
+      script(`addEventListener("${type}", (event) => event.preventDefault())`);
+    const template = "<template id=tidings-notice><button>Neu laden</button></template>";
+    const { page, write, shows, is, reloaded } = await open(
+      t,
+      (version) =>
+        live(version, "reload") +
+        template +
+        cancel("tidings:reload") +
+        (version > 1 ? cancel("tidings:state") : ""),
+    );
+    await write();
+    await shows("Neu laden");
+    await page.click(`${NOTICE} button`);
+    await reloaded();
+    await write();
+    await is("stale");
+    assert.equal(await page.locator(NOTICE).count(), 0);
+  });
+
+  test("the page is offline while it has no subscription", async (t) => {
+    const { tidings, is, latest } = await open(t, () => live(""));
+    tidings.isAcknowledging = false;
+    tidings.sockets[0].terminate();
+    await is("offline");
+    await until(() => tidings.sockets.length === 2 && tidings.subscribed.size);
+    tidings.ack(latest());
+    await is("live");
+  });
+
+  for (const status of [200, 302, 404]) {
+    test(`a proxy's ${status} is retried`, async (t) => {
+      let isDown = true;
+      const { page, write, is, shows, loads } = await open(t, (version, { path }) => {
+        const proxy = { isFromProxy: true, isLive: false, body: "Down" };
+        if (path === "/down") return proxy;
+        if (version > 1 && isDown) return { ...proxy, status, headers: { Location: "/down" } };
+        return live(version);
+      });
+      await write();
+      await is("offline");
+      assert.equal(await page.textContent("main"), "1");
+      isDown = false;
+      await shows("2");
+      await is("live");
+      assert.equal(loads().length, 1);
+    });
+  }
+
+  const signOuts = { refused: { status: 403 }, user: { user: "bo", body: live("Bo's") } };
+  for (const [cause, response] of Object.entries(signOuts)) {
+    test(`${cause}: typed text stays, and the other content goes`, async (t) => {
+      const body = live("Secret<div><p>Secret</p><form><textarea></textarea></form></div>");
+      const { page, write, is, causeOf } = await open(t, (version) =>
+        version > 1 ? response : { user: "al", body },
+      );
+      await page.fill("textarea", "mine");
+      await write();
+      await is("stale");
+      assert.deepEqual(
+        [await page.textContent("main"), await page.inputValue("textarea")],
+        ["", "mine"],
+      );
+      assert.equal(await causeOf("tidings:state"), cause);
+    });
+  }
+
+  test("a form that was filled from flash data counts as edited", async (t) => {
+    const pageOf = (version, { path }) => {
+      if (path === "/save") return { status: 303, headers: { Location: "/" } };
+      const fields = version > 1 ? "<textarea></textarea>" : "<textarea>Long</textarea>Invalid";
+      return live(`<p>${version}</p><form method=post>${fields}</form>`);
+    };
+    const { page, write, is } = await open(t, pageOf, { path: "/save" });
+    await write();
+    await is("stale");
+    assert.equal(await page.textContent("main"), "2LongInvalid");
+  });
+
+  test("a form whose options the reader has moved counts as edited", async (t) => {
+    const { page, write, is } = await open(t, (version) =>
+      live(`<form><input type=hidden name=version value=${version}>
+        <select multiple id=all><option>a</select><select multiple name=chosen></select>
+        <button type=button onclick="form.chosen.append(form.all[0])">Add</button></form>`),
+    );
+    await page.click("button");
+    await write();
+    await is("stale");
+    assert.equal(await page.inputValue("[name=version]"), "1");
+  });
+
+  test("a row stays until its dialog is closed", async (t) => {
+    const row = `<button onclick="nextSibling.showModal()">Open</button><dialog>
+      <button onclick="parentNode.close()">Close</button></dialog>`;
+    const { page, write, is } = await open(t, (version) => live(list(2 - version, row)));
+    await page.click("text=Open");
+    await write();
+    await is("stale");
+    await page.click("text=Close");
+    await is("live");
+    assert.equal(await page.textContent("main"), "");
+  });
+
+  test("the documented CSP allows the loader, an update and the notice", async (t) => {
+    const policy =
+      `default-src 'none'; img-src 'self'; script-src 'self' http://127.0.0.1:*/v1/recordings/script.js;
+      connect-src 'self' ws://127.0.0.1:*; require-trusted-types-for 'script';
+      trusted-types tidings tidings-loader`.replaceAll("\n", "");
+    const watch = `violations = [];
+      addEventListener("securitypolicyviolation", (event) => violations.push(event.violatedDirective))`;
+    const pageOf = (version) => ({
+      head: "<script src=/watch.js></script>",
+      body: `${live(version, "notify")}<p id=safe data-live>safe ${version}</p>`,
+      headers: { "Content-Security-Policy": policy },
+    });
+    const { page, write, shows } = await open(t, pageOf, { scripts: { "/watch.js": watch } });
+    await write();
+    await shows("safe 2");
+    await shows("Reload");
+    assert.equal(
+      await page.$eval(`${NOTICE} div`, (box) => getComputedStyle(box).position),
+      "fixed",
+    );
+    assert.deepEqual(await page.evaluate(() => violations), []);
+  });
+
+  /** Opens a page whose other paths are fragments, which are recorded only on request. */
+  async function openWithFragments(t, library, contentOf) {
+    const opened = await open(t, (version, { path, method, headers }) => {
+      const html = contentOf(version)[path];
+      if (path === "/") return { head: `<script src=/lib/${library}></script>`, body: live(html) };
+      const isLive =
+        method === "GET" && Boolean(headers["tidings-record"] || headers["tidings-refetch"]);
+      const type = html.startsWith("<turbo-stream") ? "text/vnd.turbo-stream.html" : "text/html";
+      return { isLive, fragment: html, headers: { "Content-Type": type } };
+    });
+    const has = async (text, count) => {
+      const shown = () =>
+        opened.page.evaluate(() => {
+          globalThis[Symbol.for("tidings.trace")].isOn = false;
+          return Array.from(document.querySelectorAll("p, td"), (own) => own.textContent).join(" ");
+        });
+      await until(async () => (await shown()) === text, `the page has ${text}`);
+      await until(() => opened.tidings.subscribed.size === count, `it follows ${count} recordings`);
+    };
+    return { ...opened, has };
+  }
+
+  for (const library of ["htmx2", "htmx4"]) {
+    test(`${library}: each part follows the GET that has filled it`, async (t) => {
+      const { page, site, write, has, is } = await openWithFragments(t, library, (version) => ({
+        "/": `<p>top${version}</p><div hx-get=/lazy hx-trigger=load hx-swap=outerHTML></div>
+          <p id=count>all${version}</p><button hx-get=/find hx-target=tbody>Find</button>
+          <table><tbody><tr><td>a${version}<tr><td>b</table>
+          <button hx-get=/more hx-select=.post hx-target=section hx-swap=beforeend>More</button>
+          <section><p class=post>c${version}</p></section>`,
+        "/lazy": `<div>${times(version, (id) => `<p>lazy${id}</p>`)}</div>`,
+        "/find": `${times(version - 1, (id) => `<tr><td>hit${id}</td></tr>`)}<p id=count hx-swap-oob=true>found${version}</p>`,
+        "/more": `<h1>Posts</h1><p class=post>d${version}</p>`,
+      }));
+      await has("top1 lazy0 all1 a1 b c1", 2);
+      await write();
+      await has("top2 lazy0 lazy1 all2 a2 b c2", 2);
+      await page.click("text=Find");
+      await page.click("text=More");
+      await has("top2 lazy0 lazy1 found2 hit0 c2 d2", 4);
+      await write();
+      await has("top3 lazy0 lazy1 lazy2 found3 hit0 hit1 c3 d3", 4);
+      await is("live");
+      assert.equal(site.refetches.filter(({ headers }) => headers["hx-request"]).length, 4);
+    });
+
+    test(`${library}: a POST is never repeated, and its row is live again`, async (t) => {
+      const row = (version) => `<li id=r1><p>v${version}</p>
+        <button hx-post=/save hx-target=#r1 hx-swap=outerHTML>Save</button></li>`;
+      const { page, site, write, has } = await openWithFragments(t, library, (version) => ({
+        "/": `<p>top${version}</p><ul>${row(version)}</ul>`,
+        "/save": row(2),
+      }));
+      await page.click("button");
+      await has("top1 v2", 1);
+      for (const version of [2, 3]) {
+        await write();
+        await has(`top${version} v${version}`, 1);
+      }
+      assert.equal(site.requests.filter(({ path }) => path === "/save").length, 1);
+    });
+  }
+
+  test("turbo: a navigated frame and an appended page follow their own requests", async (t) => {
+    const stream = (action, target, html) =>
+      `<turbo-stream action=${action} target=${target}><template>${html}</template></turbo-stream>`;
+    const { page, write, has, is } = await openWithFragments(t, "turbo", (version) => ({
+      "/": `<turbo-frame id=team><p>one${version}</p><a href=/two>Next</a></turbo-frame>
+        <div id=posts><p id=p1>a${version}</p></div><turbo-frame id=more src=/more></turbo-frame>`,
+      "/two": `<turbo-frame id=team><p>two${version}</p></turbo-frame>`,
+      "/more":
+        stream("append", "posts", `<p id=p2>b${version}</p>`) +
+        stream("replace", "more", "<p>end</p>"),
+    }));
+    await page.click("text=Next");
+    await has("two1 a1 b1 end", 3);
+    await write();
+    await has("two2 a2 b2 end", 3);
+    await is("live");
+  });
+});
