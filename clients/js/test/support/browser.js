@@ -9,18 +9,35 @@ import { delimiter, join } from "node:path";
 import { build } from "esbuild";
 import { chromium } from "playwright-core";
 
+import { launchFirefox } from "./firefox.js";
 import { skipUnless } from "./skip.js";
 import { noBinary, Tidings } from "./tidings.js";
+import { findWebKit, launchWebKit } from "./webkit/launch.js";
 
-const EXECUTABLE = findBrowser("chromium", "chromium-browser", "google-chrome");
+/** What `launch` starts. Only the tests of live pages are written for all three. */
+export const BROWSER = process.env.TIDINGS_BROWSER || "chromium";
+
+const FINDERS = {
+  chromium: () => findChromium("chromium", "chromium-browser", "google-chrome"),
+  firefox: () => findOnPath("firefox-esr", "firefox"),
+  webkit: findWebKit,
+};
+if (!FINDERS[BROWSER]) {
+  throw new Error(`TIDINGS_BROWSER is "${BROWSER}"; set it to chromium, firefox or webkit`);
+}
+
+const EXECUTABLE = FINDERS[BROWSER]();
 
 /** Takes half the CPU time of the whole browser, but has no back/forward cache. */
-const HEADLESS_SHELL = findBrowser("chromium-headless-shell") ?? EXECUTABLE;
+const HEADLESS_SHELL = findChromium("chromium-headless-shell") ?? FINDERS.chromium();
 
-function findBrowser(...names) {
+function findChromium(...names) {
+  return process.env.TIDINGS_CHROMIUM ?? findOnPath(...names);
+}
+
+function findOnPath(...names) {
   const dirs = (process.env.PATH ?? "").split(delimiter);
-  const paths = names.flatMap((name) => dirs.map((dir) => join(dir, name)));
-  return process.env.TIDINGS_CHROMIUM ?? paths.find(existsSync);
+  return names.flatMap((name) => dirs.map((dir) => join(dir, name))).find(existsSync);
 }
 
 /** Quiet: nothing of the browser's own goes to the network. */
@@ -38,8 +55,25 @@ export const skip =
   noBinary ||
   skipUnless(
     EXECUTABLE && existsSync(EXECUTABLE),
-    "JavaScript browser tests: put chromium on PATH, or set TIDINGS_CHROMIUM",
+    BROWSER === "chromium"
+      ? "JavaScript browser tests: put chromium on PATH, or set TIDINGS_CHROMIUM"
+      : `the page tests in ${BROWSER}: run \`cargo xtask browsers\` as root on Debian`,
   );
+
+/**
+ * Hides or shows a tab, as its current document sees it. Playwright keeps every tab visible.
+ * @param {import("playwright-core").Page} page
+ * @param {boolean} isVisible
+ */
+export function setVisible(page, isVisible) {
+  return page.evaluate((isVisible) => {
+    Object.defineProperties(document, {
+      hidden: { value: !isVisible, configurable: true },
+      visibilityState: { value: isVisible ? "visible" : "hidden", configurable: true },
+    });
+    document.dispatchEvent(new Event("visibilitychange", { bubbles: true }));
+  }, isVisible);
+}
 
 export class Browser {
   #browser;
@@ -104,7 +138,9 @@ export class Browser {
 }
 
 /** WebTransport needs `quic`. */
-export function launch({ quic = false, backForwardCache = false } = {}) {
+export async function launch({ quic = false, backForwardCache = false } = {}) {
+  if (BROWSER === "firefox") return launchFirefox(EXECUTABLE);
+  if (BROWSER === "webkit") return launchWebKit(EXECUTABLE);
   const args = FLAGS.filter((flag) => !quic || flag !== "--disable-quic");
   const executablePath = backForwardCache ? EXECUTABLE : HEADLESS_SHELL;
   return chromium.launch({ ...launchOptions(), executablePath, args });
