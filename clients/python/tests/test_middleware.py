@@ -24,6 +24,8 @@ from fastapi.testclient import TestClient
 from flask_caching import Cache
 from recordings_mock import RecordingsMock
 from starlette.applications import Starlette
+from starlette.authentication import SimpleUser
+from starlette.middleware.authentication import AuthenticationMiddleware
 from starlette.middleware.sessions import SessionMiddleware
 from starlette.routing import Mount, Route
 from tidings import asgi, wsgi
@@ -254,7 +256,9 @@ def test_a_name_has_the_patterns_of_routers_and_mounts(mock):
     ]:
         response = client.get(f"/proxy{path}")
         assert recording(mock, response)["name"] == name
-        [source] = re.findall(r'src="(/proxy/.+?)" async nonce="a&quot;b"', response.text)
+        [source] = re.findall(
+            r'src="(/proxy/.+?)" data-tidings-recorder nonce="a&quot;b"', response.text
+        )
         assert "immutable" in client.get(source).headers["Cache-Control"]
 
 
@@ -299,6 +303,42 @@ def test_a_refetch_bypasses_flask_caching(mock):
     assert page_id(client.get("/cached")) == page_id(first)
     views = [client.get("/fragment", headers=headers) for headers in [{}, {}, REFETCH]]
     assert [markers(mock, view) for view in views] == [["fragment"], [], ["fragment"]]
+
+
+def test_a_cached_tag_of_an_earlier_version_is_renewed(mock):
+    app = create_flask()
+    Cache(app, config={"CACHE_TYPE": "SimpleCache"})
+    # Another test serves this file, and must not find a tag in it.
+    tag = '<meta name="tidings-recording" content=' + '"old"><script src="/loader" async></script>'
+    fragment = "{% cache 60, 'key' %}" + tag + "{% endcache %}"
+    app.get("/fragment")(lambda: flask.render_template_string(fragment))
+    assert page_id(flask_client(app).get("/fragment")) == "id-1"
+
+
+def test_the_tag_promises_nothing_within_a_layer_that_can_refuse(mock):
+    wrapped = create_flask()
+    wrapped.wsgi_app = ProxyFix(wrapped.wsgi_app)
+    within = create_fastapi()
+    within.add_middleware(GZipMiddleware)
+    handled = create_fastapi()
+    handled.add_exception_handler(Exception, lambda _request, _error: HTMLResponse("", 403))
+    mounted = Starlette(routes=[Mount("/", create_fastapi())])
+    for client in [flask_client(wrapped), *map(TestClient, [within, handled, mounted])]:
+        assert re.search(r'<script src="[^"]+">', client.get("/pages/a").text)
+
+
+def test_the_tag_has_the_user_of_flask_login_or_starlette(mock):
+    async def authenticate(_connection):
+        return None, SimpleUser("ann")
+
+    flask_app = create_flask()
+    flask_app.get("/")(lambda: flask.session.update(_user_id="ann") or wsgi.script_tag())
+    app = FastAPI()
+    app.add_middleware(AuthenticationMiddleware, backend=SimpleNamespace(authenticate=authenticate))
+    app.add_middleware(asgi.LiveMiddleware)
+    app.get("/")(lambda: HTMLResponse(asgi.script_tag()))
+    for client in [flask_client(flask_app), TestClient(app)]:
+        assert "data-tidings-user" in client.get("/").text
 
 
 def test_the_web_server_gets_its_own_file_wrapper(mock):

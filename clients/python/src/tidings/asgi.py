@@ -10,10 +10,12 @@ from .gateway import visit as gateway
 from .gateway.engines import engine_filter
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
+from .gateway.starlette import find_user, is_outermost, request_header, without_session_cookie
 from .gateway.visit import Headers, allow_our_headers, remove_tag, without_our_headers
 from .recording.configuration import configured_recorder, public_url
 from .recording.context import propagate_to_threads, working_for
 from .recording.recorder import warn_once
+from .recording.reload import is_reload
 from .recording.script import serve_loader
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "script_tag"]
@@ -56,14 +58,19 @@ class LiveMiddleware:
             await self._record(scope, receive, send)
 
     async def _record(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
+        names = (b"cookie", b"sec-fetch-mode", b"accept")
+        is_reloading = is_reload(*(request_header(scope, name) for name in names))
+        if is_reloading:
+            scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
         headers = dict(scope["headers"])
         visit = self._create_visit(
             scope["path"].removeprefix(_application_root(scope)),
             accepts_html=b"text/html" in headers.get(b"accept", b""),
             is_refetch=headers.get(b"tidings-refetch") == b"1",
+            is_reload=is_reloading,
             is_requested=headers.get(b"tidings-record") == b"1",
         )
-        visit.attach(scope, send)
+        visit.attach(self, scope, send)
         if visit.needs_start:
             await visit.start_async()
         try:
@@ -87,8 +94,9 @@ class LiveMiddleware:
 
 
 class _Visit(gateway.Visit):
-    def attach(self, scope: _Scope, send: _Send) -> None:
+    def attach(self, middleware: LiveMiddleware, scope: _Scope, send: _Send) -> None:
         """Runs before the application. It keeps `scope`, where the router names the route."""
+        self._is_outermost = is_outermost(middleware, scope)
         self._scope = scope
         self._send_message = send
         self._error_start: _Message | None = None
@@ -106,6 +114,14 @@ class _Visit(gateway.Visit):
     def root_path(self) -> str:
         return str(self._scope.get("root_path", ""))
 
+    @property
+    def is_outermost(self) -> bool:
+        return self._is_outermost
+
+    @property
+    def user(self) -> str:
+        return find_user(self._scope)
+
     async def send(self, message: _Message) -> None:
         """Passes on a message of the application."""
         is_last = message["type"] in _BODY_TYPES and not message.get("more_body")
@@ -121,6 +137,8 @@ class _Visit(gateway.Visit):
             if self._error_start and message["type"] in _BODY_TYPES:
                 await self._send_message(self._error_start)
                 self._error_start = None
+            if "body" in message:
+                message = {**message, "body": self.without_shared_user(message["body"])}
             # Background tasks and the exit code of dependencies cannot change the response.
             if is_last:
                 self.finish()
@@ -132,7 +150,7 @@ class _Visit(gateway.Visit):
             self.route = self.route or _route(self._scope)
         headers = self.respond(message["status"], _decode(message))
         if self.is_refetch:
-            headers = _without_session_cookie(headers, self._scope)
+            headers = without_session_cookie(headers, self._scope, self.is_reload)
         message = {**message, "headers": _encode(headers)}
         if self.is_over and self.has_tag and "html" in gateway.header(headers, "content-type"):
             self._error_start = message
@@ -173,21 +191,6 @@ def _mounts(router: Any, prefix: str) -> tuple[str, Any]:
             return mount.path + pattern, innermost
     # The prefix itself can hold values.
     return "/{prefix}", None
-
-
-def _without_session_cookie(headers: Headers, scope: _Scope) -> Headers:
-    middleware = getattr(scope.get("app"), "user_middleware", [])
-    configured = [getattr(entry, "kwargs", {}).get("session_cookie") for entry in middleware]
-
-    def is_session_cookie(cookie: str) -> bool:
-        name = cookie.partition("=")[0].strip()
-        return "session" in name.lower() or name in configured
-
-    return [
-        (name, value)
-        for name, value in headers
-        if not (name.lower() == "set-cookie" and is_session_cookie(value))
-    ]
 
 
 async def _send_loader(scope: _Scope, send: _Send) -> None:

@@ -8,12 +8,13 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from .gateway import visit as gateway
 from .gateway.engines import engine_filter
-from .gateway.flask import observe_flask
+from .gateway.flask import find_user, is_outermost, observe_flask
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
 from .gateway.visit import Headers, allow_our_headers, remove_tag, without_our_headers
 from .recording.configuration import configured_recorder, public_url
 from .recording.context import propagate_to_threads, working_for
+from .recording.reload import mark_reload
 from .recording.script import serve_loader
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "script_tag"]
@@ -47,13 +48,15 @@ class LiveMiddleware:
         return self._record(environ, start_response)
 
     def _record(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        is_reload = mark_reload(environ)
         visit = self._create_visit(
             _text(environ.get("PATH_INFO", "")),
             accepts_html="text/html" in environ.get("HTTP_ACCEPT", ""),
             is_refetch=environ.get("HTTP_TIDINGS_REFETCH") == "1",
+            is_reload=is_reload,
             is_requested=environ.get("HTTP_TIDINGS_RECORD") == "1",
         )
-        visit.attach(environ, start_response)
+        visit.attach(self, environ, start_response)
         if visit.needs_start:
             visit.start()
         try:
@@ -76,8 +79,11 @@ class LiveMiddleware:
 
 
 class _Visit(gateway.Visit):
-    def attach(self, environ: WSGIEnvironment, start_response: StartResponse) -> None:
+    def attach(
+        self, middleware: LiveMiddleware, environ: WSGIEnvironment, start_response: StartResponse
+    ) -> None:
         """Runs before the application."""
+        self._middleware = middleware
         self._environ = environ
         self._start_response = start_response
         self._has_returned = False
@@ -96,6 +102,14 @@ class _Visit(gateway.Visit):
     def nonce(self) -> str:
         """That of Flask-Talisman."""
         return str(getattr(self._environ.get("werkzeug.request"), "csp_nonce", None) or "")
+
+    @property
+    def is_outermost(self) -> bool:
+        return is_outermost(self._middleware)
+
+    @property
+    def user(self) -> str:
+        return "" if self.may_fill_cache else find_user()
 
     def start_response(
         self, status: str, headers: Headers, *error: Any
@@ -141,7 +155,7 @@ class _Stream:
 
     def __iter__(self) -> Iterator[bytes]:
         with working_for(self._visit):
-            return self._visit.record_stream(iter(self._body))
+            return self._visit.record_stream(map(self._visit.without_shared_user, self._body))
 
     def close(self) -> None:
         self._visit.is_over = True

@@ -6,10 +6,8 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 
-from .configuration import setting
+from .configuration import MIDDLEWARE, setting
 from .database import observe_statements
-
-_MIDDLEWARE = "tidings.django.LiveMiddleware"
 
 
 class TidingsConfig(AppConfig):  # type: ignore[misc]
@@ -26,12 +24,12 @@ class TidingsConfig(AppConfig):  # type: ignore[misc]
 
 
 def _check_middleware(**_options: Any) -> list[Any]:
-    if _MIDDLEWARE not in settings.MIDDLEWARE:
+    if MIDDLEWARE not in settings.MIDDLEWARE:
         message = "no page is live, because LiveMiddleware is not in MIDDLEWARE"
-        return [checks.Warning(message, hint=f"Put {_MIDDLEWARE!r} first.", id="tidings.W001")]
-    if settings.MIDDLEWARE[0] != _MIDDLEWARE:
+        return [checks.Warning(message, hint=f"Put {MIDDLEWARE!r} first.", id="tidings.W001")]
+    if settings.MIDDLEWARE[0] != MIDDLEWARE:
         message = f"statements of {settings.MIDDLEWARE[0]} are not recorded"
-        return [checks.Warning(message, hint=f"Put {_MIDDLEWARE!r} first.", id="tidings.W002")]
+        return [checks.Warning(message, hint=f"Put {MIDDLEWARE!r} first.", id="tidings.W002")]
     return []
 
 

@@ -4,6 +4,8 @@ from django.conf import settings
 
 from ..recording.configuration import variable
 
+MIDDLEWARE = "tidings.django.LiveMiddleware"
+
 
 def setting(name: str) -> str:
     """Returns the Django setting or else the environment variable, or an empty string."""

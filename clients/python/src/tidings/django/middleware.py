@@ -9,12 +9,14 @@ from django.utils.cache import patch_vary_headers
 from ..recording.configuration import configured_recorder
 from ..recording.context import propagate_to_threads, working_for
 from ..recording.recorder import PLACEHOLDER, warn_once
+from ..recording.reload import mark_reload
+from ..recording.user import is_shareable
 from ..recording.visit import REQUEST_HEADERS, RESPONSE_HEADER
 from . import refetch
 from .caches import observe_caches
 from .configuration import setting
 from .database import observe_statements
-from .script import loader_path, loader_response, remove_tag
+from .script import loader_path, loader_response, remove_tag, remove_user
 from .visit import Visit, current_visit
 
 
@@ -58,9 +60,10 @@ class LiveMiddleware:
     def _begin(self, request: Any) -> Visit | None:
         if request.method != "GET":
             return None
+        is_reload = mark_reload(request.META)
         visit = Visit(request, self._recorder, self._pages)
         if visit.is_refetch:
-            refetch.prepare(request)
+            refetch.prepare(request, is_reload)
         return visit
 
 
@@ -97,6 +100,8 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         if visit.has_tag:
             remove_tag(response)
         return response
+    if not visit.has_tag or is_shareable(response.get("Cache-Control", "")):
+        remove_user(response)
     if visit.is_live:
         # The statements of a cached response are unknown, so its client must refetch.
         is_recorded = not visit.is_from_page_cache and visit.start()

@@ -1,5 +1,6 @@
 """The tag and the loader, in Django's requests and responses."""
 
+import re
 from contextlib import suppress
 from typing import Any
 
@@ -9,6 +10,7 @@ from django.utils.safestring import mark_safe
 
 from ..recording.configuration import public_url
 from ..recording.script import LOADER_PATH, TAG, TAG_BYTES, decompress, render_tag, serve_loader
+from ..recording.user import USER_ATTRIBUTE
 from .configuration import setting
 from .visit import current_visit
 
@@ -21,8 +23,10 @@ def script_tag() -> Any:
     visit.has_tag = True
     # Middleware can render a page without a view or a statement.
     visit.start()
+    is_for_page_cache = getattr(visit.request, "_cache_update_cache", False)
+    user = "" if is_for_page_cache else visit.settle_user()
     return mark_safe(
-        render_tag(visit.id, loader_path(), public_url(setting), _nonce(visit.request))
+        render_tag(visit, loader_path(), public_url(setting), _nonce(visit.request), user)
     )
 
 
@@ -41,11 +45,13 @@ def contains_tag(response: Any) -> bool:
 
 def remove_tag(response: Any) -> None:
     """Keeps an error page from subscribing. Its status was not known when the tag was rendered."""
-    content, count = TAG_BYTES.subn(b"", _plain_content(response))
-    if count:
-        response.content = content
-        response["Content-Length"] = len(content)
-        del response["Content-Encoding"]
+    _remove(TAG_BYTES, response)
+
+
+def remove_user(response: Any) -> None:
+    """Takes a response that may have come from a shared cache, or may go to one."""
+    if "html" in response.get("Content-Type", ""):
+        _remove(USER_ATTRIBUTE, response)
 
 
 def loader_path() -> str:
@@ -67,6 +73,14 @@ def _nonce(request: Any) -> str:
             if (nonce := getattr(request, name, None)) is not None:
                 return str(nonce)
     return ""
+
+
+def _remove(pattern: re.Pattern[bytes], response: Any) -> None:
+    content, count = pattern.subn(b"", _plain_content(response))
+    if count:
+        response.content = content
+        response["Content-Length"] = len(content)
+        del response["Content-Encoding"]
 
 
 def _plain_content(response: Any) -> bytes:

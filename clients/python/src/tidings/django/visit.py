@@ -11,18 +11,24 @@ from functools import wraps
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import iscoroutinefunction
+from django.conf import settings
 
 from ..recording import visit as recording
 from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder
 from ..recording.sessions import forget_descriptions
+from .configuration import MIDDLEWARE
 from .routes import find_route
+from .user import loaded_user_digest
 
 _View = TypeVar("_View", bound=Callable[..., Any])
 
 
 def is_refetch(request: Any) -> bool:
     """True if no person asked for this request, so that it should not count as a visit."""
+    if visit := current_visit():
+        # From here on, a first view could load a user that its refetches do not.
+        visit.settle_user()
     return bool(request.method == "GET" and request.META.get("HTTP_TIDINGS_REFETCH") == "1")
 
 
@@ -64,6 +70,7 @@ class Visit(recording.Visit):
         self._lock = threading.Lock()
         self._is_decided = False
         self._decided_route: str | None = None
+        self._user: str | None = None
 
     @property
     def is_exempt(self) -> bool:
@@ -72,6 +79,16 @@ class Visit(recording.Visit):
     @property
     def is_live(self) -> bool:
         return super().is_live and not self.is_exempt
+
+    @property
+    def is_outermost(self) -> bool:
+        return MIDDLEWARE in settings.MIDDLEWARE[:1]
+
+    def settle_user(self) -> str:
+        """Returns the digest of the user that was loaded before the first call, if any."""
+        if self._user is None:
+            self._user = loaded_user_digest(self.request)
+        return self._user
 
     def needs_start(self) -> bool:
         """True if `start` would call Tidings."""

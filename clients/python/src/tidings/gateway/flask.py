@@ -1,4 +1,4 @@
-"""Names Flask's routes, and keeps a refetch from its session and from Flask-Caching."""
+"""Names Flask's routes and users, and keeps a refetch from its session and from Flask-Caching."""
 
 import sys
 from collections.abc import Callable
@@ -6,15 +6,42 @@ from functools import cache, wraps
 from importlib import import_module
 from typing import Any
 
+from ..recording.context import current
+from ..recording.reload import has_csrf_token
 from ..recording.script import TAG
+from ..recording.user import user_digest
 from .helpers import is_refetch, script_tag
-from .visit import current_visit
+from .visit import Visit, current_visit
 
 
 def observe_flask() -> None:
     """Does nothing unless the application has imported Flask."""
     if flask := sys.modules.get("flask"):
         flask.request_started.connect(_prepare)
+
+
+def is_outermost(middleware: Any) -> bool:
+    """True within a Flask application, unless it has other WSGI middleware outside this one."""
+    context = _request_context()
+    return bool(context) and (context.app.wsgi_app is middleware or middleware.app is context.app)
+
+
+def find_user() -> str:
+    """Returns the digest of Flask-Login's user or of `session["user_id"]`, or an empty string."""
+    context = _request_context()
+    # Using `flask.session`, or the session's own `get`, would add `Vary: Cookie`.
+    session = context and vars(context).get("_session", vars(context).get("session"))
+    if not isinstance(session, dict):
+        return ""
+    user_id = dict.get(session, "_user_id", dict.get(session, "user_id"))
+    return user_digest(user_id, context.app.secret_key)
+
+
+def _request_context() -> Any:
+    flask = sys.modules.get("flask")
+    if not (flask and flask.has_request_context()):
+        return None
+    return flask.globals.request_ctx._get_current_object()
 
 
 def _prepare(app: Any, **_extra: Any) -> None:
@@ -28,6 +55,7 @@ def _prepare(app: Any, **_extra: Any) -> None:
         _observe_caches()
     if visit.is_refetch:
         _skip_saving_on_refetches(app.session_interface.__class__)
+        visit.lacked_csrf_token = not has_csrf_token(flask.session)
         # Pending messages are for the next page that the user opens, and stay in the saved session.
         if "_flashes" in flask.session:
             del flask.session["_flashes"]
@@ -39,9 +67,15 @@ def _skip_saving_on_refetches(interface: Any) -> None:
 
     @wraps(save)
     def save_unless_refetch(*args: Any, **kwargs: Any) -> Any:
-        return None if is_refetch() else save(*args, **kwargs)
+        return None if is_refetch() and not _has_new_csrf_token() else save(*args, **kwargs)
 
     interface.save_session = save_unless_refetch
+
+
+def _has_new_csrf_token() -> bool:
+    visit = current.get()
+    is_needed = isinstance(visit, Visit) and visit.is_reload and visit.lacked_csrf_token
+    return is_needed and has_csrf_token(sys.modules["flask"].session)
 
 
 @cache
@@ -52,7 +86,11 @@ def _observe_caches() -> None:
 
     @wraps(is_bypassed)
     def observed_is_bypassed(*args: Any, **kwargs: Any) -> Any:
-        return _bypasses_caches() or is_bypassed(*args, **kwargs)
+        if _bypasses_caches() or is_bypassed(*args, **kwargs):
+            return True
+        if visit := current_visit():
+            visit.may_fill_cache = True
+        return False
 
     cache_class._bypass_cache = observed_is_bypassed
     extension = import_module("flask_caching.jinja2ext").CacheExtension

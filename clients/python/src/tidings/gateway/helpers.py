@@ -28,7 +28,7 @@ def script_tag(nonce: str | None = None) -> str:
     # A path that begins with two slashes would name another host.
     path = "/" + quote(visit.root_path + LOADER_PATH, errors="replace").lstrip("/")
     path = variable("TIDINGS_LOADER_PATH") or path
-    return _Html(render_tag(visit.id, path, public_url(), str(nonce or visit.nonce)))
+    return _Html(render_tag(visit, path, public_url(), str(nonce or visit.nonce), visit.user))
 
 
 def is_loader_path(path: str) -> bool:

@@ -10,7 +10,8 @@ from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder
 from ..recording.script import TAG_BYTES, decompress
 from ..recording.sessions import forget_descriptions
-from ..recording.visit import NAME_CHARS_MAX, REQUEST_HEADERS, RESPONSE_HEADER
+from ..recording.user import blank_user, is_shareable
+from ..recording.visit import NAME_CHARS_MAX, RECORDER_HEADER, REQUEST_HEADERS, RESPONSE_HEADER
 from .routes import Routes
 
 Headers = list[tuple[str, str]]
@@ -31,14 +32,20 @@ class Visit(recording.Visit):
         *,
         accepts_html: bool,
         is_refetch: bool,
+        is_reload: bool,
         is_requested: bool,
     ) -> None:
         """`is_followed` takes an engine. `path` is relative to the application's root."""
         super().__init__(recorder, is_refetch=is_refetch, is_requested=is_requested)
         self.is_followed = is_followed
+        self.is_reload = is_reload
+        self.lacked_csrf_token = False
+        self.may_fill_cache = False
         self.route: str | None = None
         self.orm_sessions: WeakSet[Any] = WeakSet()
         """The sessions that the request has used."""
+        self._is_html = False
+        self._is_shareable = False
         self._routes = routes
         self._prediction = routes.predict(path, accepts_html)
 
@@ -50,6 +57,11 @@ class Visit(recording.Visit):
     @property
     def nonce(self) -> str:
         """The nonce of the response's Content Security Policy, if the framework has one."""
+        return ""
+
+    @property
+    def user(self) -> str:
+        """The digest of the signed-in user, if that is known."""
         return ""
 
     @property
@@ -71,8 +83,10 @@ class Visit(recording.Visit):
     def respond(self, status: int, headers: Headers) -> Headers:
         """Returns the headers to send. Afterwards, `is_over` is true if the body is irrelevant."""
         if self.is_refetch:
-            headers = _without(headers, "cache-control", "expires")
-            headers.append(("Cache-Control", "no-store"))
+            headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
+            headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
+        self._is_html = "html" in header(headers, "content-type")
+        self._is_shareable = is_shareable(header(headers, "cache-control"))
         if not 200 <= status < 300:
             self.is_over = True
             if status == _NOT_MODIFIED:
@@ -81,9 +95,14 @@ class Visit(recording.Visit):
             headers = [*_without(headers, RESPONSE_HEADER.lower()), (RESPONSE_HEADER, self.id)]
             headers = _append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
             headers = _append(headers, "Vary", ", ".join(REQUEST_HEADERS))
-        elif "html" not in header(headers, "content-type"):
+        elif not self._is_html:
             self.finish()
         return headers
+
+    def without_shared_user(self, chunk: bytes) -> bytes:
+        """Removes the user from a page that came from a cache, or may go to a shared one."""
+        is_shared = self._is_shareable or not self.has_tag
+        return blank_user(chunk) if self._is_html and is_shared else chunk
 
     def finish(self) -> None:
         if self.is_over:

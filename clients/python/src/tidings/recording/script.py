@@ -14,18 +14,22 @@ from hashlib import sha256
 from html import escape
 from importlib.resources import files
 
+from .visit import Visit
+
 LOADER_PATH = "/_tidings/loader"
 TAG = re.compile(r'<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>')
 TAG_BYTES = re.compile(TAG.pattern.encode())
 
 
-def render_tag(recording_id: str, loader_path: str, server_url: str, nonce: str) -> str:
+def render_tag(visit: Visit, loader_path: str, server_url: str, nonce: str, user: str) -> str:
     """Returns the HTML that `TAG` matches."""
     source = f"{escape(loader_path)}?v={_loader(server_url)[1]}"
-    attribute = f' nonce="{escape(nonce)}"' if nonce else ""
+    attributes = " data-tidings-recorder" if visit.is_outermost else ""
+    attributes += f' data-tidings-user="{user}"' if user else ""
+    attributes += f' nonce="{escape(nonce)}"' if nonce else ""
     return (
-        f'<meta name="tidings-recording" content="{recording_id}">'
-        f'<script src="{source}" async{attribute}></script>'
+        f'<meta name="tidings-recording" content="{visit.id}">'
+        f'<script src="{source}"{attributes}></script>'
     )
 
 

@@ -9,6 +9,7 @@ from .recorder import PLACEHOLDER, Recorder, warn_once
 from .statements import Statements
 
 RESPONSE_HEADER = "Tidings-Recording"
+RECORDER_HEADER = "Tidings-Recorder"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
 
@@ -36,6 +37,11 @@ class Visit:
     def is_live(self) -> bool:
         """True if a successful response names a recording."""
         return self.has_tag or self.is_requested
+
+    @property
+    def is_outermost(self) -> bool:
+        """True if every refusal passes through the recorder, and so gets `RECORDER_HEADER`."""
+        return False
 
     @property
     def id(self) -> str:

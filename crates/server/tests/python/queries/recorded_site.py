@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from functools import cache
 
 SITE = json.loads(os.environ["SITE"])
 if SITE["driver"] == "psycopg2":
@@ -34,13 +35,21 @@ settings.configure(
         "default": SITE["database"],
         "other": {"ENGINE": "django.db.backends.sqlite3", "NAME": "other.db"},
     },
-    INSTALLED_APPS=["django.contrib.sessions", "django.contrib.messages", "tidings.django"],
+    INSTALLED_APPS=[
+        "django.contrib.auth",
+        "django.contrib.contenttypes",
+        "django.contrib.sessions",
+        "django.contrib.messages",
+        "tidings.django",
+    ],
     MIDDLEWARE=[
+        *SITE.get("outer_middleware", []),
         "tidings.django.LiveMiddleware",
         "django.middleware.gzip.GZipMiddleware",
         "django.middleware.http.ConditionalGetMiddleware",
         "django.contrib.sessions.middleware.SessionMiddleware",
         "django.middleware.common.CommonMiddleware",
+        "django.contrib.auth.middleware.AuthenticationMiddleware",
         "django.contrib.messages.middleware.MessageMiddleware",
         f"{__name__}.early_middleware",
         *SITE.get("middleware", []),
@@ -65,20 +74,22 @@ settings.configure(
 django.setup()
 
 from asgiref.sync import iscoroutinefunction, sync_to_async  # noqa: E402
-from django.contrib import messages  # noqa: E402
+from django.contrib import auth, messages  # noqa: E402
+from django.contrib.auth.decorators import login_required, permission_required  # noqa: E402
 from django.contrib.sessions.models import Session  # noqa: E402
 from django.core.asgi import get_asgi_application  # noqa: E402
 from django.core.management import call_command  # noqa: E402
 from django.core.wsgi import get_wsgi_application  # noqa: E402
 from django.db import DatabaseError, connection, connections, models, transaction  # noqa: E402
 from django.http import HttpResponse, JsonResponse, StreamingHttpResponse  # noqa: E402
+from django.middleware.csrf import get_token  # noqa: E402
 from django.shortcuts import render  # noqa: E402
 from django.template.loader import render_to_string  # noqa: E402
 from django.template.response import TemplateResponse  # noqa: E402
 from django.urls import include, path, register_converter  # noqa: E402
 from django.utils.decorators import sync_and_async_middleware  # noqa: E402
 from django.utils.functional import SimpleLazyObject  # noqa: E402
-from django.views.decorators.cache import cache_page  # noqa: E402
+from django.views.decorators.cache import cache_control, cache_page  # noqa: E402
 from django.views.decorators.http import etag  # noqa: E402
 from tidings.django import database as recorder_hooks  # noqa: E402
 from tidings.django import exempt, follow, is_refetch  # noqa: E402
@@ -249,6 +260,24 @@ def sign_in(request):
     return HttpResponse()
 
 
+def login(request, name):
+    auth.login(request, auth.get_user_model().objects.get_or_create(username=name)[0])
+    return HttpResponse()
+
+
+def greeting(request):
+    return render(request, "page", {"rows": [] if is_refetch(request) else [str(request.user)]})
+
+
+def form(request):
+    return render(request, "page", {"rows": ["|", get_token(request)]})
+
+
+@cache
+def memoized_page():
+    return render_to_string("page", {"rows": ["long enough for gzip"] * 100})
+
+
 def count_visit(request):
     request.session["visits"] = request.session.get("visits", 0) + 1
     if "cycle" in request.GET:
@@ -295,8 +324,15 @@ urlpatterns = [
     *(
         path(view.__name__, view)
         for view in [count_visit, fragment, hidden, lazy, local_search_path, many, page]
-        + [sign_in, sometimes, stream, values]
+        + [form, greeting, sign_in, sometimes, stream, values]
     ),
+    path("login/<name>", login),
+    path("account/plain", login_required(page)),
+    path("account/cached", login_required(cache_page(600)(page))),
+    path("account/public", login_required(cache_control(public=True)(page))),
+    path("account/memoized", login_required(lambda request: HttpResponse(memoized_page()))),
+    path("account/fragment", login_required(fragment)),
+    path("forbidden", permission_required("none", raise_exception=True)(page)),
     path("notes/<marker>", page),
     path("converted/<reading:marker>", page),
     path("nested/<int:number>/", include([path("<marker>", lambda request, **_: page(request))])),

@@ -17,6 +17,7 @@ from waiting import PATIENCE_S, wait_for
 
 RECORD = {"Tidings-Record": "1"}
 REFETCH = {"Tidings-Refetch": "1"}
+NAVIGATE = {"Sec-Fetch-Mode": "navigate"}
 # The driver, the interface, and further settings of the database.
 VARIANTS = {
     "sqlite-wsgi": ("sqlite", "wsgi", {"ATOMIC_REQUESTS": True, "CONN_MAX_AGE": None}),
@@ -107,6 +108,12 @@ def site(request, sites):
 
 def page_id(response):
     found = re.search(r'<meta name="tidings-recording" content="([^"]+)">', response.text)
+    return found and found[1]
+
+
+def user(response):
+    assert page_id(response)
+    found = re.search(r'data-tidings-user="(\w+)"', response.text)
     return found and found[1]
 
 
@@ -438,6 +445,78 @@ def test_pages_are_served_while_tidings_refuses_and_recover(site):
     assert (response.status_code, page_id(response)) == (200, "unavailable")
     assert response.headers["Tidings-Recording"] == "unavailable"
     wait_for(lambda: page_id(site.get("/page", REFETCH)) != "unavailable")
+
+
+@variants("sqlite-wsgi", "sqlite-asgi")
+def test_responses_to_refetches_are_marked_as_the_tag_promises(site):
+    assert re.search(r'<script src="[^"]+" data-tidings-recorder>', site.get("/page").text)
+    statuses = {"/exempt": 200, "/account/plain": 302, "/forbidden": 403, "/none": 404, "/raw": 500}
+    for path, status in statuses.items():
+        response = site.get(path, REFETCH)
+        assert (response.status_code, response.headers["Tidings-Recorder"]) == (status, "1")
+
+
+def test_the_tag_promises_nothing_within_other_middleware(tmp_path):
+    outer = ["django.middleware.security.SecurityMiddleware"]
+    with running_site(tmp_path, None, *VARIANTS["sqlite-wsgi"], outer_middleware=outer) as site:
+        assert re.search(r'<script src="[^"]+">', site.get("/page").text)
+
+
+@variants("sqlite-wsgi", "sqlite-asgi")
+def test_only_a_navigation_with_the_cookie_is_a_reload(site):
+    assert not site.get("/hidden", NAVIGATE).json()["is_refetch"]
+    site.http.cookies.set("tidings-reload", "1")
+    assert site.get("/hidden", NAVIGATE).json()["is_refetch"]
+    assert not site.get("/hidden").json()["is_refetch"]
+
+
+@pytest.mark.parametrize("uses_sessions", [False, True])
+def test_a_reload_keeps_only_a_new_csrf_token(tmp_path, uses_sessions):
+    options = {
+        "middleware": ["django.middleware.csrf.CsrfViewMiddleware"],
+        "settings": {"CSRF_USE_SESSIONS": uses_sessions},
+    }
+    with running_site(tmp_path, None, *VARIANTS["sqlite-asgi"], **options) as site:
+        site.http.cookies.set("tidings-reload", "1")
+        reloads = [site.get("/form", NAVIGATE) for _reload in range(2)]
+        assert "Set-Cookie" not in reloads[1].headers
+        for response in reloads:
+            headers = {"X-CSRFToken": response.text.split("|")[1]}
+            assert site.http.post("/form", headers=headers).status_code == 200
+        assert site.http.post("/form").status_code == 403
+
+
+@variants("sqlite-wsgi", "sqlite-asgi")
+def test_the_digest_depends_only_on_the_user_and_no_cache_passes_it_on(site):
+    digests = []
+    memoized = []
+    for name in ["ann", "bob", "ann"]:
+        site.get(f"/login/{name}")
+        digests.append(user(site.get("/account/plain")))
+        assert user(site.get("/account/plain", REFETCH)) == digests[-1]
+        assert user(site.get("/account/fragment", key="account")) == digests[-1]
+        assert user(site.get("/account/cached")) is None
+        assert user(site.get("/account/public")) is None
+        memoized.append(user(site.get("/account/memoized")))
+    assert digests[0] == digests[2] != digests[1]
+    assert memoized == [digests[0], None, None]
+
+
+@variants("sqlite-wsgi")
+def test_a_page_has_no_digest_unless_its_refetch_loads_the_user(site):
+    site.get("/login/ann")
+    assert user(site.get("/greeting")) is None
+    refetch = site.get("/greeting", REFETCH)
+    assert user(refetch) is None
+    assert "auth_user" not in str(site.mock.body(page_id(refetch)))
+    assert "auth_user" in str(site.record("/greeting"))
+
+
+@variants("sqlite-wsgi")
+def test_a_fragment_is_recorded_on_request(site):
+    for headers in [{"HX-Request": "true"}, {"Accept": "text/vnd.turbo-stream.html"}]:
+        for request_header in [RECORD, REFETCH]:
+            assert markers(site.record("/sometimes", headers | request_header)) == ["partial"]
 
 
 def follow(site, path, params):
