@@ -110,6 +110,8 @@ class TeamsController < ActionController::Base
     end
   end
 
+  def fragment = render(plain: read_team[:name], content_type: "text/vnd.turbo-stream.html")
+
   def page = render("/page", layout: "page")
 
   private
@@ -118,6 +120,45 @@ class TeamsController < ActionController::Base
     team = Team.find(params[:id])
     Thread.pass
     { name: team.name, titles: notes.where(team_id: team.id).order(:id).pluck(:title) }
+  end
+end
+
+# What Rails 8 generates for authentication.
+class Current < ActiveSupport::CurrentAttributes
+  attribute :session
+end
+
+# The routes of the shared scenarios that have a session.
+class AccountController < ActionController::Base
+  protect_from_forgery with: :exception
+
+  def login
+    reset_session
+    session[:user_id] = params[:user]
+    redirect_to "/account/plain"
+  end
+
+  # Only the flash loads the session, and a refetch does not read that.
+  def plain = render(inline: "<%= notice %><%= tidings_script %>")
+
+  def public = plain && expires_in(1.minute, public: true)
+
+  def cached = render(html: Rails.cache.fetch("account") { flash && helpers.tidings_script })
+
+  def form
+    parts = [helpers.tidings_script, form_authenticity_token, request.headers["Tidings-Refetch"]]
+    render html: helpers.safe_join(parts, "|")
+  end
+
+  def current
+    Current.session = Struct.new(:user_id).new(params[:user])
+    plain
+  end
+
+  def devise
+    request.env["warden"] = Struct.new(:config).new(Struct.new(:default_scope).new(:member))
+    session["warden.user.member.key"] = [[params[:user].to_i], SecureRandom.hex]
+    plain
   end
 end
 
@@ -238,12 +279,15 @@ class LiveController < TeamsController
 end
 
 Scenarios.routes.draw do
+  AccountController.action_methods.each do |action|
+    match "account/#{action}", to: "account##{action}", via: %i[get post]
+  end
   get "live/:id", to: "live#live"
   RailsController.instance_methods(false).each do |action|
     get "#{action}/:id", to: "rails##{action}"
   end
   match "teams/:id", to: "teams#show", via: %i[get post]
-  %w[transaction stream error many values write tenant page].each do |action|
+  %w[transaction stream error many values write tenant page fragment].each do |action|
     get "#{action}/:id", to: "teams##{action}"
   end
 end

@@ -7,6 +7,13 @@ module Tidings
     RESPONSE_HEADER = "Tidings-Recording"
     REQUEST_HEADERS = "Tidings-Record, Tidings-Refetch"
 
+    # @param env [Hash] as it arrives, with the traces of any authentication in `config.ru`
+    # @return [Boolean] true if no known layer can refuse a request unseen
+    def self.outermost?(env)
+      Rails.application.middleware.first == self &&
+        env.values_at("REMOTE_USER", "rack.session", "warden").none?
+    end
+
     def initialize(app)
       @app = app
       @pages = Concurrent::Map.new
@@ -21,6 +28,7 @@ module Tidings
       return pass(env, method) if method != "GET"
       return Script.loader_response(request) if request.path_info.end_with?(Script::LOADER_PATH)
 
+      Refetch.mark_reload(env)
       record(request, Visit.new(request, @pages))
     end
 
@@ -43,7 +51,7 @@ module Tidings
       Refetch.prepare_request(request) if visit.refetch?
       status, headers, body = Context.with(visit) { @app.call(request.env) }
       headers = Headers[headers.to_hash]
-      forbid_storing(headers) if visit.refetch?
+      mark_refetch(headers) if visit.refetch?
       is_successful = (200..299).cover?(status.to_i)
       return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
 
@@ -59,7 +67,8 @@ module Tidings
       env["rack-cache.force-pass"] = true
     end
 
-    def forbid_storing(headers)
+    def mark_refetch(headers)
+      headers["Tidings-Recorder"] = "1"
       headers["Cache-Control"] = "no-store"
       headers.delete("Expires")
     end
@@ -78,7 +87,8 @@ module Tidings
 
     # A streamed template renders its tag after the headers are sent.
     def observe(body, headers, visit)
-      return Body.new(body, visit) if visit.live? || headers["Content-Type"].to_s.include?("html")
+      is_html = headers["Content-Type"].to_s.include?("html")
+      return Body.new(body, visit, headers) if visit.live? || is_html
 
       visit.finish
       body

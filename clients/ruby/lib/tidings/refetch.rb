@@ -3,10 +3,25 @@
 module Tidings
   # Keeps a refetch from acting as a visit, and from being served by a cache.
   module Refetch
+    IS_RELOAD = "tidings.is_reload"
+    RELOAD_COOKIE = /(\A|[;,])\s*tidings-reload=1\s*([;,]|\z)/
+
     # @return [void]
     def self.install
       require "rack/session/abstract/id"
       Rack::Session::Abstract::Persisted.prepend(SessionStore)
+    end
+
+    # A reload by the page's script counts as a refetch, but can send only a cookie.
+    #
+    # @param env [Hash] of a GET request
+    # @return [void]
+    def self.mark_reload(env)
+      mode = env["HTTP_SEC_FETCH_MODE"]
+      is_navigation = mode ? mode == "navigate" : env["HTTP_ACCEPT"].to_s.include?("text/html")
+      return unless is_navigation && RELOAD_COOKIE.match?(env["HTTP_COOKIE"].to_s.b)
+
+      env.update("HTTP_TIDINGS_REFETCH" => "1", IS_RELOAD => true)
     end
 
     # @param request [ActionDispatch::Request]
@@ -31,7 +46,17 @@ module Tidings
     module SessionStore
       # @return [void]
       def commit_session(request, _response)
-        super unless Tidings.refetch?(request)
+        super if !Tidings.refetch?(request) || reload_created_token?(request)
+      end
+
+      private
+
+      # The forms of a reloaded page would be refused if their CSRF token were discarded.
+      def reload_created_token?(request)
+        return false unless request.env[IS_RELOAD] && loaded_session?(request.session)
+
+        token = request.session["_csrf_token"]
+        token && token != load_session(request).last["_csrf_token"]
       end
     end
   end

@@ -7,7 +7,7 @@ module Tidings
   # that retries. It is not inline, so a Content Security Policy can allow it by origin or by nonce.
   module Script
     LOADER_PATH = "/_tidings/loader"
-    LOADER_FILE = File.expand_path("../../../python/src/tidings/recording/loader.js", __dir__)
+    LOADER_FILE = File.expand_path("loader.js", __dir__)
     # Keeps the tag's place in a fragment that is cached during a response that is not live.
     NO_TAG = "<!--not live-->"
     TAG = %r{<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>|#{NO_TAG}}
@@ -32,7 +32,8 @@ module Tidings
         source = ERB::Util.h("#{visit.root_path.chomp("/")}#{LOADER_PATH}?v=#{digest}")
         <<~HTML.delete("\n").html_safe
           <meta name="tidings-recording" content="#{id || own_id}">
-          <script src="#{source}" async#{attributes(controller.request)}></script>
+          <script src="#{source}"#{" data-tidings-recorder" if visit.outermost?}
+          #{attributes(controller)}></script>
         HTML
       end
 
@@ -64,9 +65,11 @@ module Tidings
       private
 
       # Rails sends `Vary: Accept`, so the script needs that header to find the page in the cache.
-      def attributes(request)
+      def attributes(controller)
+        request = controller.request
         accept = request.get_header("HTTP_ACCEPT").to_s.b[/\A[ -~]+\z/]&.encode("UTF-8")
-        values = { nonce: request.content_security_policy_nonce, "data-tidings-accept": accept }
+        values = { "data-tidings-user": User.digest(controller), "data-tidings-accept": accept,
+                   nonce: request.content_security_policy_nonce }
         values.compact.map { |name, value| %( #{name}="#{ERB::Util.h(value)}") }.join
       end
 

@@ -22,6 +22,7 @@ module Tidings
       @root_path = request.script_name.presence || Rails.configuration.relative_url_root.to_s
       @is_refetch = Tidings.refetch?(request)
       @is_requested = @is_refetch || request.get_header("HTTP_TIDINGS_RECORD") == "1"
+      @is_outermost = Middleware.outermost?(request.env)
       @started_at_ms = now_ms
       @statements = Recording::Statements.new
       @tables = Concurrent::Set.new
@@ -32,6 +33,9 @@ module Tidings
 
     # @return [Boolean]
     def refetch? = @is_refetch
+
+    # @return [Boolean] true if every refusal passes through the middleware
+    def outermost? = @is_outermost
 
     # @return [Boolean] true if the client has asked for a recording
     def requested? = @is_requested

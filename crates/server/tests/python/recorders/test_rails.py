@@ -142,6 +142,22 @@ def test_a_refetch_leaves_the_flash_and_the_session_alone(site):
     assert "Set-Cookie" in visit.headers
 
 
+def test_each_convention_gives_a_user_the_same_digest(site):
+    digests = set()
+    for route in ["current", "devise", "login"]:
+        site.http.cookies.clear()
+        response = site.http.get(f"/account/{route}?user=7", follow_redirects=True)
+        digests.add(re.search(r'data-tidings-user="(\w+)"', response.text)[1])
+    assert len(digests) == 1
+
+
+def test_finding_the_user_does_not_load_the_session(site):
+    site.http.get("/account/login?user=7")
+    response = site.http.get(f"/cached/{TEAM}")
+    assert tag_ids(response)
+    assert "Set-Cookie" not in response.headers
+
+
 def test_the_tag_has_the_nonce_of_the_policy(site):
     response = site.http.get(f"/page/{TEAM}")
     [nonce] = re.findall(r'nonce="(\w+)"', response.text)
@@ -221,8 +237,7 @@ def test_the_gem_installs_from_git_and_runs_the_guide(sqlite_backend, tmp_path):
         pytest.skip("the rails recorder: install bundler")
     gem_line, layout_source, _ = guide_samples()
     repository = tmp_path / "repository"
-    for folder in ["clients/ruby", "clients/python/src/tidings/recording"]:
-        shutil.copytree(ROOT / folder, repository / folder)
+    shutil.copytree(ROOT / "clients/ruby", repository / "clients/ruby")
     shutil.copy(ROOT / "tidings.gemspec", repository)
     git = ["git", "-C", repository, "-c", "user.name=test", "-c", "user.email=test@localhost"]
     for arguments in [["init"], ["add", "."], ["commit", "--message=Add the gem"]]:
