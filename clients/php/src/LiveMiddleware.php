@@ -57,6 +57,14 @@ final class LiveMiddleware
         }
     }
 
+    /** Runs for each response of the kernel, even one that has not reached this middleware. */
+    public static function markRefetch(RequestHandled $event): void
+    {
+        if (Tidings::isRefetch($event->request) && $event->response instanceof Response) {
+            $event->response->headers->set('Tidings-Recorder', '1');
+        }
+    }
+
     private static function handleRefetch(Request $request, Closure $next): mixed
     {
         $request->headers->remove('If-None-Match');
@@ -83,6 +91,7 @@ final class LiveMiddleware
             Script::removeTag($response);
             return;
         }
+        Script::removeSharedUser($response, isFromCache: !$visit->hasTag);
         if (!$visit->isLive()) {
             return;
         }

@@ -60,7 +60,7 @@ final class ReadOnlySession
         $session = null;
         $handler = null;
         $disarm = static function (Request $request) use ($next, &$session, &$handler): mixed {
-            if ($request->hasSession() && $request->session() instanceof Store) {
+            if (self::appliesTo($request)) {
                 $session = $request->session();
                 $handler = $session->getHandler();
                 self::setHandler($session, new NullSessionHandler());
@@ -81,6 +81,17 @@ final class ReadOnlySession
             self::removeCookies($response, [$session->getName(), 'XSRF-TOKEN']);
         }
         return $response;
+    }
+
+    /** A reload must save a new session, or the CSRF token of its forms would be refused. */
+    private static function appliesTo(Request $request): bool
+    {
+        if (!$request->hasSession() || !$request->session() instanceof Store) {
+            return false;
+        }
+        $session = $request->session();
+        return !$request->attributes->has(Reload::ATTRIBUTE)
+            || $session->getHandler()->read($session->getId());
     }
 
     /** Laravel 8 lacks `Store::setHandler`. */

@@ -18,16 +18,19 @@ final class Script
 {
     public const LOADER_PATH = '/_tidings/loader';
 
-    private const LOADER_FILE = __DIR__ . '/../../python/src/tidings/recording/loader.js';
+    private const LOADER_FILE = __DIR__ . '/loader.js';
     private const TAG = '~<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>~';
+    private const USER = '~ data-tidings-user="[0-9a-f]{16}"~';
 
-    public static function tag(string $id, string $baseUrl, ?string $nonce): string
+    public static function tag(string $id, string $baseUrl, ?string $nonce, ?string $user): string
     {
         return sprintf(
-            '<meta name="tidings-recording" content="%s"><script src="%s?v=%s" async%s></script>',
+            '<meta name="tidings-recording" content="%s">'
+            . '<script src="%s?v=%s" data-tidings-recorder%s%s></script>',
             $id,
             e($baseUrl . self::LOADER_PATH),
             self::digest(self::loader()),
+            $user ? " data-tidings-user=\"$user\"" : '',
             $nonce ? ' nonce="' . e($nonce) . '"' : '',
         );
     }
@@ -40,12 +43,27 @@ final class Script
     /** Keeps an error page from subscribing. Its status was not known when it was rendered. */
     public static function removeTag(Response $response): void
     {
-        if (!self::containsTag($response)) {
+        self::remove(self::TAG, $response);
+    }
+
+    /** Another user's digest would look like a sign-out, whereas a first view can lack one. */
+    public static function removeSharedUser(Response $response, bool $isFromCache): void
+    {
+        $cacheControl = (string) $response->headers->get('Cache-Control');
+        $isHtml = str_contains($response->headers->get('Content-Type', 'html'), 'html');
+        if ($isHtml && ($isFromCache || !preg_match('/private|no-store/', $cacheControl))) {
+            self::remove(self::USER, $response);
+        }
+    }
+
+    private static function remove(string $pattern, Response $response): void
+    {
+        if (!preg_match($pattern, (string) $response->getContent())) {
             return;
         }
         // `setContent` also replaces the view, which the application's tests inspect.
         $view = $response->original ?? null;
-        $response->setContent(preg_replace(self::TAG, '', $response->getContent()));
+        $response->setContent(preg_replace($pattern, '', $response->getContent()));
         $response->headers->remove('Content-Length');
         if ($response instanceof LaravelResponse) {
             $response->original = $view;

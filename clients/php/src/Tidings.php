@@ -47,7 +47,10 @@ final class Tidings
         $visit->hasTag = true;
         $visit->start();
         $nonce ??= app()->resolved(Vite::class) ? app(Vite::class)->cspNonce() : null;
-        return new HtmlString(Script::tag($visit->id(), $visit->request->getBaseUrl(), $nonce));
+        $request = $visit->request;
+        return new HtmlString(
+            Script::tag($visit->id(), $request->getBaseUrl(), $nonce, User::digest($request)),
+        );
     }
 
     private static function tableName(string $name): string

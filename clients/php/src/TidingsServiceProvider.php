@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Tidings\Laravel;
 
 use Illuminate\Contracts\Http\Kernel;
+use Illuminate\Foundation\Http\Events\RequestHandled;
 use Illuminate\Routing\Events\RouteMatched;
 use Illuminate\Support\ServiceProvider;
 use Illuminate\View\Compilers\BladeCompiler;
@@ -30,6 +31,7 @@ final class TidingsServiceProvider extends ServiceProvider
 
         $events = $this->app->make('events');
         (new Listener($store))->subscribe($events);
+        $events->listen(RequestHandled::class, LiveMiddleware::markRefetch(...));
         $events->listen(RouteMatched::class, static function (RouteMatched $event): void {
             Visit::current()?->noteRoute($event->route->uri());
         });

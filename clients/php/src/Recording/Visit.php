@@ -8,6 +8,7 @@ use Closure;
 use Illuminate\Container\Container;
 use Illuminate\Http\Request;
 use Throwable;
+use Tidings\Laravel\Reload;
 use Tidings\Laravel\Tidings;
 
 /**
@@ -56,6 +57,7 @@ final class Visit
         if (self::current()?->request !== $request) {
             app()->forgetInstance(self::class);
             if ($request->getRealMethod() === 'GET') {
+                Reload::mark($request);
                 app()->instance(self::class, new self($request, app(Store::class)));
             }
         }

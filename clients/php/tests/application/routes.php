@@ -2,11 +2,13 @@
 
 declare(strict_types=1);
 
+use Illuminate\Auth\GenericUser;
 use Illuminate\Contracts\Http\Kernel;
 use Illuminate\Cookie\Middleware\AddQueuedCookiesToResponse;
 use Illuminate\Database\Eloquent\Builder;
 use Illuminate\Database\Eloquent\Model;
 use Illuminate\Database\QueryException;
+use Illuminate\Foundation\Http\Middleware\VerifyCsrfToken;
 use Illuminate\Http\Middleware\SetCacheHeaders;
 use Illuminate\Http\Request;
 use Illuminate\Session\Middleware\StartSession;
@@ -74,6 +76,24 @@ Route::get('tenant/{id}', static fn (int $id): array
 
 Route::get('page/{id}', static fn (int $id): mixed
     => response()->view('page', $readTeam($id), (int) request('status', 200)));
+
+Route::get('fragment/{id}', static fn (int $id): mixed
+    => response($readTeam($id)['name'], 200, ['Content-Type' => 'text/vnd.turbo-stream.html']));
+
+Route::prefix('account')->middleware(StartSession::class)->group(static function (): void {
+    $tag = static fn (): string => (string) Tidings::script();
+    // There is no table of users, so loading one would fail.
+    Route::get('login', static function (): mixed {
+        auth()->login(new GenericUser(['id' => request('user')]));
+        return redirect('account/plain');
+    });
+    Route::get('plain', $tag);
+    Route::get('public', $tag)->middleware(SetCacheHeaders::class . ':public;max_age=60');
+    Route::get('cached', static fn (): string => Cache::store('file')->remember('tag', 600, $tag));
+    Route::get('form', static fn (): string
+        => implode('|', [$tag(), csrf_token(), request()->header('Tidings-Refetch')]));
+    Route::post('form', $tag)->middleware(VerifyCsrfToken::class);
+});
 
 // The routes for Laravel's own tests.
 

@@ -30,6 +30,7 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
         'auth.providers.users' => ['driver' => 'database', 'table' => 'users'],
         'cache' => ['default' => 'database', 'stores' => [
             'database' => ['driver' => 'database', 'table' => 'cache'],
+            'file' => ['driver' => 'file', 'path' => "$storage/cache"],
         ]],
         'database' => ['default' => 'main', 'connections' => [
             'main' => $database,
@@ -43,9 +44,10 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
         'session' => [
             'cookie' => 'session',
             'domain' => null,
-            'driver' => getenv('SESSION_DRIVER') ?: 'database',
+            'driver' => getenv('SESSION_DRIVER') ?: 'file',
             'encrypt' => false,
             'expire_on_close' => false,
+            'files' => $storage,
             'lifetime' => 120,
             'lottery' => [0, 1],
             'path' => '/',
@@ -58,6 +60,7 @@ $app->afterBootstrapping(LoadConfiguration::class, static function () use ($stor
 
 $app->afterBootstrapping(BootProviders::class, static function (): void {
     if (request()->is('boot')) {
+        abort_if(request()->has('refuse'), 403);
         DB::table('visits')->count();
     }
     require __DIR__ . '/../routes.php';

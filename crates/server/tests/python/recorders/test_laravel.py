@@ -39,7 +39,10 @@ def backend(postgres_backend):
 
 @pytest.fixture(scope="module")
 def site(backend, tmp_path_factory):
-    with running(SERVER, backend, tmp_path_factory.mktemp("laravel")) as site:
+    application = replace(SERVER, command=["env", "SESSION_DRIVER=database", *SERVER.command])
+    if not shutil.which("php"):
+        pytest.skip("the laravel recorder: install php")
+    with running(application, backend, tmp_path_factory.mktemp("laravel")) as site:
         yield site
 
 
@@ -160,6 +163,11 @@ def test_reads_of_providers_and_subrequests_belong_to_the_request(site, path, ta
     assert table in json.dumps(site.proxy.body(recording_id)["statements"])
 
 
+def test_a_refusal_before_any_middleware_is_marked(site):
+    response = site.http.get("/boot?refuse", headers=REFETCH)
+    assert (response.status_code, response.headers["Tidings-Recorder"]) == (403, "1")
+
+
 def test_the_response_does_not_wait_for_the_put(site, monkeypatch):
     has_response = threading.Event()
     keep = site.proxy.keep
@@ -223,8 +231,7 @@ def test_the_guide_installs_the_package_from_git(sqlite_backend, tmp_path):
         pytest.skip("the Laravel guide: install composer")
     repository = tmp_path / "repository"
     project = tmp_path / "project"
-    for folder in ["clients/php", "clients/python/src/tidings/recording"]:
-        shutil.copytree(ROOT / folder, repository / folder)
+    shutil.copytree(ROOT / "clients/php", repository / "clients/php")
     shutil.copy(ROOT / "composer.json", repository)
     shutil.copytree(ROOT / DIRECTORY, project)
     # Debian provides Laravel.
