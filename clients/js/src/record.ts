@@ -11,6 +11,7 @@
  */
 
 import { currentRecording } from "./record/context.js";
+import { isFirstLayer } from "./record/handlers/express.js";
 import { recordFetch } from "./record/handlers/fetch.js";
 import { asksForRefetch, type RequestHead } from "./record/handlers/headers.js";
 import {
@@ -56,7 +57,10 @@ export function liveMiddleware(
   options: ServerOptions = {},
 ): (request: object, response: object, next: () => void) => void {
   if (options.pages) templatePages().isOn = true;
-  return (request, response, next) => void recordNode(next, [request, response], options);
+  return function middleware(request, response, next) {
+    const isOutermost = isFirstLayer(request, middleware);
+    recordNode(next, [request, response], { ...options, isOutermost });
+  };
 }
 
 /**

@@ -87,6 +87,15 @@ describe("the Node recorder", { skip: noBinary }, () => {
     await proxy.stop();
   });
 
+  // It precedes `liveServer`, which sees every refusal in the process from then on.
+  test("a template's tag promises nothing within other middleware", async (t) => {
+    const app = express().use(compression(), liveMiddleware({ pages: true }));
+    app.use((_request, response) => response.send(scriptTag()));
+    const response = await fetch(await serve(t, createServer(app)), { headers: REFETCH });
+    assert.match(await response.text(), /<script src="[^"]+">/);
+    await proxy.recordingOf(response);
+  });
+
   describe("a handler of requests", () => {
     test("is left alone by requests that do not ask for a recording", () => {
       const response = new Response("plain");

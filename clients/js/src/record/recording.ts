@@ -19,6 +19,10 @@ export class Recording {
   hasFailed: () => boolean = () => false;
   /** True if the ID was rendered into a response that then failed. Each refetch would reload it. */
   isInErrorPage = false;
+  /** True if every refusal passes through the recorder, and so gets `Tidings-Recorder`. */
+  isOutermost = false;
+  /** Returns the digest of the signed-in user, if that is known. */
+  findUser: () => string = () => "";
   /** How often a cache has hidden statements. */
   cacheHits = 0;
   readonly #tables = new Set<string>();

@@ -54,6 +54,36 @@ async function writeStream(response, id) {
   response.end();
 }
 
+async function accountRoutes(express) {
+  const { default: session } = await import("express-session");
+  const { default: cookieSession } = await import("cookie-session");
+  const sessions = ormName === "knex-pg" ? cookieSession : session;
+  let cached;
+  return express
+    .Router()
+    .use(sessions({ secret: "scenarios", resave: false, saveUninitialized: false }))
+    .get("/login", ({ session, query }, response) => {
+      session.passport = { user: query.user };
+      response.redirect("/account/plain");
+    })
+    .get("/plain", (_request, response) => response.send(scriptTag()))
+    .get("/public", (_request, response) => {
+      const html = scriptTag();
+      response.set("Cache-Control", "public, max-age=60").send(html);
+    })
+    .get("/cached", (_request, response) => {
+      cached ??= scriptTag();
+      response.send(cached);
+    })
+    .get("/form", ({ session, headers }, response) => {
+      session.csrfToken ??= crypto.randomUUID();
+      response.send([scriptTag(), session.csrfToken, headers["tidings-refetch"]].join("|"));
+    })
+    .post("/form", ({ session, headers }, response) =>
+      response.sendStatus(session.csrfToken === headers["x-csrf-token"] ? 200 : 403),
+    );
+}
+
 const FRAMEWORKS = {
   async hono() {
     const { getRequestListener } = await import("@hono/node-server");
@@ -78,6 +108,11 @@ const FRAMEWORKS = {
     app.use(liveMiddleware({ pages: true }));
     app.locals.tidingsScript = scriptTag;
     app.set("views", import.meta.dirname).set("view engine", "ejs");
+    app.use("/account", await accountRoutes(express));
+    app.get("/fragment/:id", async ({ params }, response) => {
+      const { name } = await readTeam(db, Number(params.id));
+      response.type("text/vnd.turbo-stream.html").send(name);
+    });
     app.all("/page/:id", async ({ params }, response) => {
       const team = await readTeam(db, Number(params.id));
       response.status(team ? 200 : 404).render("page", { name: team?.name });

@@ -1,10 +1,21 @@
 /** What Express, Connect and their session middleware need beyond Node's own requests. */
 
 import { runInScope } from "../context.js";
+import { header } from "./headers.js";
 import { guessPattern, parameterNames } from "./names.js";
 import { type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
+import { hasCsrfToken, isReload } from "./reload.js";
 
 const IS_PATCHED = Symbol.for("tidings.record.isPatched");
+
+/** True if Express runs `middleware` before any code that could refuse the request. */
+export function isFirstLayer(request: object, middleware: unknown): boolean {
+  const { app } = request as NodeRequest;
+  const layers = (app?._router ?? app?.router)?.stack;
+  // Express 4 begins with two layers of its own.
+  const first = layers?.find(({ name }) => name !== "query" && name !== "expressInit");
+  return first?.handle === middleware && !app?.parent;
+}
 
 /** Follows a request through Express's routers. The result returns its route's pattern. */
 export function observeRouting(request: NodeRequest): () => string | undefined {
@@ -52,13 +63,20 @@ export function freezeSession(request: NodeRequest, response: NodeResponse): voi
   let isWrapped = false;
   observe(request, "session", () => {
     if (!request.sessionStore || !request.session) return;
-    const save = (done?: () => void) => void done?.();
-    Object.defineProperty(request.session, "save", { value: save, configurable: true });
+    // A CSRF token can be bound to the ID of a session that the reload has just created.
+    if (isReload(request) && !header(request, "cookie").includes(request.sessionID ?? "")) return;
+    const needsToken = isReload(request) && !hasCsrfToken(request);
+    const { session } = request;
+    const saveSession = Object(session).save?.bind(session);
+    const hasNewToken = () => needsToken && hasCsrfToken(request);
+    const save = (done?: () => void) => (hasNewToken() ? saveSession(done) : void done?.());
+    Object.defineProperty(session, "save", { value: save, configurable: true });
     if (isWrapped) return;
     isWrapped = true;
     // By now the middleware has hooked both methods. Its hooks ignore a session without an ID.
     for (const method of ["writeHead", "end"] as const) {
       wrap(response, method, (original, args) => {
+        if (hasNewToken()) return original(...args);
         const { sessionID } = request;
         request.sessionID = undefined;
         try {
@@ -71,9 +89,11 @@ export function freezeSession(request: NodeRequest, response: NodeResponse): voi
   });
 }
 
-/** The names of the cookies of cookie-session. */
-export function sessionCookies({ sessionOptions }: NodeRequest): string[] {
+/** The names of the cookies of cookie-session that a refetch must not send. */
+export function sessionCookies(request: NodeRequest): string[] {
+  const { sessionOptions } = request;
   if (!sessionOptions) return [];
+  if (isReload(request) && hasCsrfToken(request) && request.session?.isChanged) return [];
   const name = sessionOptions.name ?? "session";
   return [name, `${name}.sig`];
 }

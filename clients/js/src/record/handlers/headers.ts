@@ -59,6 +59,7 @@ export function setRecording(headers: ResponseHeaders, id: string): void {
  * one could hold a refresh token that has just replaced the previous one.
  */
 export function markRefetch(headers: ResponseHeaders, sessionCookies: readonly string[]): void {
+  headers.set("Tidings-Recorder", "1");
   headers.set("Cache-Control", "no-store");
   for (const name of ["Expires", "Surrogate-Control"]) headers.delete(name);
   for (const vendor of ["", "Cloudflare-", "Netlify-", "Vercel-"]) {

@@ -7,7 +7,7 @@ export const SCOPE = Symbol.for("tidings.record.scope");
 export const NEXT_META = Symbol.for("NextInternalRequestMeta");
 
 type Method = (...args: unknown[]) => unknown;
-type Router = { stack?: object[] };
+type Router = { stack?: { name?: string; handle?: unknown }[] };
 
 export interface NodeRequest {
   method?: string;
@@ -19,15 +19,21 @@ export interface NodeRequest {
   [SCOPE]?: Scope | undefined;
   [NEXT_META]?: { match?: { definition?: { pathname?: string } } };
   // Express and its middleware.
-  app?: { _router?: Router; router?: Router };
+  app?: { _router?: Router; router?: Router; parent?: unknown };
   baseUrl?: string;
   originalUrl?: string;
   params?: unknown;
   route?: { path?: unknown };
-  session?: object;
+  secret?: string;
+  session?: {
+    isChanged?: boolean;
+    passport?: { user?: unknown };
+    user?: unknown;
+    userId?: unknown;
+  };
   sessionID?: string | undefined;
   sessionStore?: unknown;
-  sessionOptions?: { name?: string };
+  sessionOptions?: { name?: string; secret?: string };
 }
 
 export interface NodeResponse {
@@ -40,6 +46,7 @@ export interface NodeResponse {
   removeHeader(name: string): void;
   emit: Method;
   writeHead: Method;
+  write: Method;
   end: Method;
 }
 

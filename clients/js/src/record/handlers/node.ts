@@ -14,12 +14,18 @@ import {
 } from "./headers.js";
 import { guessPattern } from "./names.js";
 import { NEXT_META, type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.js";
-import { asksForLoader, serveLoader } from "./pages.js";
+import { asksForLoader, serveLoader, templatePages } from "./pages.js";
+import { markReload } from "./reload.js";
+import { observeUser } from "./user.js";
 import { isSuccess, type RecordOptions, Visit } from "./visit.js";
 
 export interface ServerOptions extends RecordOptions {
   /** Also records a browser's requests for pages, which a template's `scriptTag` makes live. */
   pages?: boolean | undefined;
+}
+
+interface WrapperOptions extends ServerOptions {
+  isOutermost?: boolean;
 }
 
 /**
@@ -57,9 +63,10 @@ export function isNodeCall([request, response]: unknown[]): boolean {
 }
 
 /** Calls `work`, which handles the request and the response that `args` starts with. */
-export function recordNode(work: () => unknown, args: unknown[], options: ServerOptions): unknown {
+export function recordNode(work: () => unknown, args: unknown[], options: WrapperOptions): unknown {
   const [request, response] = args as [NodeRequest, NodeResponse];
-  if (options.pages && asksForLoader(request)) return serveLoader(response);
+  if (options.pages && asksForLoader(request)) return serveLoader(request, response);
+  markReload(request);
   // An outer wrapper without the option `pages` has not recorded a page.
   if (request[SCOPE] || (SCOPE in request && !(options.pages && isLivePage(request, options)))) {
     const scope = request[SCOPE];
@@ -86,7 +93,7 @@ function isLivePage(request: NodeRequest, { pages = false }: ServerOptions): boo
 async function record(
   work: () => unknown,
   args: unknown[],
-  options: ServerOptions,
+  options: WrapperOptions,
 ): Promise<unknown> {
   const [request, response] = args as [NodeRequest, NodeResponse];
   const [path = "/"] = (request.originalUrl ?? request.url ?? "/").split("?");
@@ -95,6 +102,8 @@ async function record(
   if (response.destroyed) return;
   const { scope } = visit;
   scope.recording.hasFailed = () => !isSuccess(response.statusCode);
+  scope.recording.isOutermost = wholeServer().isRecorded || Boolean(options.isOutermost);
+  if (templatePages().isOn) observeUser(scope.recording, request, response);
   const key = crypto.randomUUID();
   request.headers[PARENT_HEADER] = key;
   scopesByKey().set(key, scope);

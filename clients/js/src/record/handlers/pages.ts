@@ -8,13 +8,11 @@
 import { currentRecording, shared } from "../context.js";
 import { publicUrl } from "../server.js";
 import { warnOnce } from "../warnings.js";
+import { digest } from "./digest.js";
 import { LOADER } from "./loader.js";
 import type { NodeRequest, NodeResponse } from "./node-types.js";
 
 const LOADER_PATH = "/_tidings/loader";
-
-/** Its URL has no version, so a new `TIDINGS_PUBLIC_URL` takes this long to reach every browser. */
-const LOADER_MAX_AGE_S = 300;
 
 /** Whether any wrapper of this process has the option `pages`. */
 export function templatePages(): { isOn: boolean } {
@@ -34,25 +32,39 @@ export function scriptTag({ nonce }: { nonce?: string | undefined } = {}): strin
   const recording = currentRecording();
   if (!recording || recording.hasFailed()) return "";
   recording.isInPage = true;
-  const attribute = nonce ? ` nonce="${escapeAttribute(nonce)}"` : "";
+  const user = recording.findUser();
+  const attributes = [
+    recording.isOutermost ? " data-tidings-recorder" : "",
+    user ? ` data-tidings-user="${user}"` : "",
+    nonce ? ` nonce="${escapeAttribute(nonce)}"` : "",
+  ];
   return (
     `<meta name="tidings-recording" content="${escapeAttribute(recording.id)}">` +
-    `<script src="${LOADER_PATH}" async${attribute}></script>`
+    `<script src="${loaderUrl()}"${attributes.join("")}></script>`
   );
 }
 
 export function asksForLoader({ method, url }: NodeRequest): boolean {
-  return method === "GET" && url === LOADER_PATH;
+  return method === "GET" && url?.split("?")[0] === LOADER_PATH;
 }
 
-export function serveLoader(response: NodeResponse): void {
-  const scriptUrl = `${publicUrl().replace(/\/+$/, "")}/v1/recordings/script.js`;
+export function serveLoader({ url }: NodeRequest, response: NodeResponse): void {
   response.writeHead(200, {
-    "Cache-Control": `public, max-age=${LOADER_MAX_AGE_S}`,
+    "Cache-Control": url === loaderUrl() ? "public, max-age=31536000, immutable" : "no-cache",
     "Content-Type": "text/javascript; charset=utf-8",
     "X-Content-Type-Options": "nosniff",
   });
-  response.end(LOADER.replace('"SCRIPT_URL"', () => JSON.stringify(scriptUrl)));
+  response.end(loaderSource());
+}
+
+/** It has a digest, so browsers can keep the loader. */
+function loaderUrl(): string {
+  return `${LOADER_PATH}?v=${digest(loaderSource())}`;
+}
+
+function loaderSource(): string {
+  const scriptUrl = `${publicUrl().replace(/\/+$/, "")}/v1/recordings/script.js`;
+  return LOADER.replace('"SCRIPT_URL"', () => JSON.stringify(scriptUrl));
 }
 
 function escapeAttribute(text: string): string {
