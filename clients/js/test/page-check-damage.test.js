@@ -1,0 +1,176 @@
+/** The page check finds each kind of damage, and does none itself. */
+
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { after, before, describe, test } from "node:test";
+
+import { compare, madeSince } from "../dist/page-check/differences.js";
+import { lostInput, mixedForms } from "../dist/page-check/reader.js";
+import { formatReport } from "../dist/page-check.js";
+import { GALLERY } from "./gallery/index.js";
+import { JQUERY } from "./gallery/markup.js";
+import { GallerySite } from "./gallery/site.js";
+import { launch, skip } from "./support/browser.js";
+
+const onUpdate = (source) => `document.addEventListener("tidings:updated", () => { ${source} });`;
+
+/** Pages of the gallery, a write that a morph gets wrong, and what the report must say. */
+const MORPH_DAMAGE = [
+  ["select all", "insert", /click, missing: .* shows input "ids" \(7\) of 7 = ticked/],
+  ["Bootstrap tooltips", "insert", /listener, missing: click on button "Stock" of 7/],
+  ["Chart.js in an inline script", "restock", /graphic, missing: canvas/],
+  ["Masonry", "lengthen", /overlap, unexpected: ".*" overlaps/],
+  ["local times", "insert", /text, unexpected: .*2020-01-17T23:00Z/],
+];
+
+/** Each handler sends a request in another way. */
+const SENDERS = [
+  "fetch('/write', { method: 'DELETE' })",
+  "const request = new XMLHttpRequest(); request.open('GET', '/write'); request.send()",
+  "navigator.sendBeacon('/write')",
+  "document.forms[0].submit()",
+  "window.open('/write')",
+  "location.href = '/write'",
+  "new Image().src = '/write'",
+];
+
+describe("in a browser", { skip, concurrency: 4 }, () => {
+  let browser;
+  before(async () => {
+    browser = await launch();
+  });
+  after(() => browser?.close());
+
+  async function assertFinds(context, page, write, options, ...patterns) {
+    const site = await new GallerySite({ mode: "morph", ...page }).serve(context);
+    const report = await site.check(browser, write, { actions: [], clicks: 1, ...options });
+    for (const pattern of patterns) assert.match(formatReport(report), pattern);
+    assert.equal(report.isPassed, false);
+  }
+
+  for (const [name, write, pattern] of MORPH_DAMAGE) {
+    test(`a forced morph of ${name} fails`, (context) =>
+      assertFinds(context, GALLERY[name], write, {}, pattern));
+  }
+
+  test("a misleading widget, doubled handlers and an error fail", (context) => {
+    const page = {
+      files: [JQUERY],
+      body: () => `<select hidden name="who"><option>Ada<option>Ben</select><p>Ada</p>
+        <button>Star</button>`,
+      script: `const setUp = () => $("button").on("click", () => $.post("/stars"));
+        setUp(); ${onUpdate('setUp(); $("select").val("Ben"); throw new Error("broken");')}`,
+    };
+    const patterns = [
+      /form, unexpected: select "who" = Ben/,
+      /widget, unexpected: select "who" holds "Ben"/,
+      /listener, unexpected: click \(jQuery\) on button/,
+      /click, unexpected: button "Star" sends POST \/stars/,
+      /error, unexpected: .*broken/,
+    ];
+    return assertFinds(context, page, "visit", {}, ...patterns);
+  });
+
+  test("lost text, a lost choice and a tick on another record fail", (context) => {
+    const page = {
+      body: (data) => `${GALLERY["a list with ticks"].body(data)}<form><input name="note">
+        <select name="who"><option>Ada<option>Ben</select></form>`,
+      script: onUpdate(`const [first, second] = document.getElementsByName("ids");
+        second.checked = first.checked;
+        first.checked = false;
+        document.forms[1].reset();`),
+    };
+    const patterns = [
+      /was "draft"/,
+      /was "Ben"/,
+      /of 1 was "ticked"/,
+      /unexpected: .* of 2 = ticked/,
+    ];
+    return assertFinds(context, page, "visit", { actions: undefined, clicks: 0 }, ...patterns);
+  });
+
+  test("a notice fails in an untouched tab", (context) => {
+    const page = { mode: "notify", body: () => "" };
+    return assertFinds(context, page, "visit", {}, /nobody has touched it/);
+  });
+
+  test("a page that keeps refetching fails", (context) => {
+    const refetch = 'fetch("/", { headers: { "Tidings-Refetch": "1" } })';
+    const page = { body: () => "", script: `setInterval(() => ${refetch}, 1000);` };
+    return assertFinds(context, page, "visit", { restMs: 60_000 }, /rest, unexpected/);
+  });
+
+  test("tokens, clocks and text outside the live regions pass", async (context) => {
+    const body = (data) => `<p>At ${new Date().toTimeString()}</p><p>Request ${randomUUID()}</p>
+      </main><footer>Outside: ${data.visits}</footer>`;
+    const site = await new GallerySite({ body }).serve(context);
+    const report = await site.check(browser, "visit", { actions: [] });
+    assert.ok(report.isPassed, formatReport(report));
+    assert.deepEqual(report.writes[0].idle.outside, ["Outside: 1"]);
+  });
+
+  for (const [write, isNeedless] of Object.entries({ visit: true, insert: false })) {
+    test(`a forced morph shows that a reload was ${isNeedless ? "needless" : "needed"}`, async (context) => {
+      const page = { ...GALLERY["local times"], mode: "reload" };
+      const site = await new GallerySite(page).serve(context);
+      const { writes } = await site.check(browser, write, { actions: [], tryMorph: true });
+      assert.equal(writes[0].idle.outcome, "reloaded");
+      assert.ok(writes[0].idle.cause);
+      assert.equal(writes[0].isReloadNeedless, isNeedless);
+    });
+  }
+
+  test("clicks and automatic input never reach the application", async (context) => {
+    const buttons = SENDERS.map((source) => `<button onclick="${source}">Send</button>`);
+    const page = {
+      body: () => `<form method="post" action="/write"><button>Save</button></form>
+        <a href="/write">Delete</a>
+        <a href="/write" target="_blank" onclick="event.stopPropagation()">Open</a>
+        <textarea oninput="fetch('/write')"></textarea>${buttons.join("")}`,
+      // The errors of the updated tab count its clicks.
+      script: onUpdate('addEventListener("click", () => { throw new Error("clicked"); }, true);'),
+    };
+    const site = await new GallerySite(page).serve(context);
+    const { writes } = await site.check(browser, "visit", { clicks: 20 });
+    assert.equal(writes[0].idle.differences[0].unexpected.length, SENDERS.length + 3);
+    assert.equal(writes[0].reader.actions.length, 1);
+    assert.deepEqual(
+      site.requests.filter(({ path }) => path === "/write"),
+      [],
+    );
+  });
+});
+
+test("a token does not hide a difference in the same line", () => {
+  const sent = (id, token) => ({ click: [`POST /stars id=${id}&token=${token}`] });
+  assert.deepEqual(compare(sent(9, "a"), sent(9, "b"), sent(9, "c")), []);
+  assert.equal(compare(sent(1, "a"), sent(9, "b"), sent(9, "c")).length, 1);
+});
+
+test("rows in another order differ, unless fresh loads shuffle them", () => {
+  const rows = (letters) => ({ text: [...letters] });
+  assert.equal(compare(rows("bac"), rows("abc"), rows("abc")).length, 1);
+  assert.deepEqual(compare(rows("bac"), rows("abc"), rows("cab")), []);
+});
+
+test("a notice excuses outdated rows, but not an undone search", () => {
+  const actual = { text: ["odd 1", "even 2"] };
+  const found = compare(actual, { text: ["odd 1", "odd 3"] });
+  assert.deepEqual(madeSince({ text: ["odd 1"] }, actual, found), [
+    { kind: "text", unexpected: ["even 2"], missing: [] },
+  ]);
+});
+
+test("a notice does not excuse a new lock version beside old text", () => {
+  const form = (version, text) => ({ form: [`form > lock = ${version}`, `form > text = ${text}`] });
+  const fresh = form(2, "new");
+  const find = (actual) => mixedForms(form(1, "old"), actual, fresh, compare(actual, fresh));
+  assert.deepEqual(find(form(1, "old")), []);
+  assert.equal(find(form(2, "old")).length, 1);
+});
+
+test("a tick may go with its record, but typed text may not", () => {
+  const entered = { tick: "ticked", note: "draft" };
+  const [{ unexpected }] = lostInput({ entered }, entered, {});
+  assert.deepEqual(unexpected, ['note was "draft", and is gone']);
+});
