@@ -5,7 +5,7 @@ import os
 import shutil
 
 import pytest
-from terminal import DEADLINE_S
+from terminal import DEADLINE_S, wait_until
 
 
 def command(profile):
@@ -33,11 +33,12 @@ def command(profile):
 class Tab:
     """A page, opened through the browser's DevTools WebSocket."""
 
-    def __init__(self, devtools, url):
+    def __init__(self, devtools, url, is_visible=True):
         self.devtools = devtools
         self.session = {}
         target = self.call("Target.createTarget", url="about:blank")
         self.session = self.call("Target.attachToTarget", flatten=True, **target)
+        self.set_visible(is_visible)
         navigation = self.call("Page.navigate", url=url)
         assert "errorText" not in navigation, f"{url}: {navigation}"
 
@@ -53,6 +54,20 @@ class Tab:
         result = self.call("Runtime.evaluate", expression=expression)
         assert "exceptionDetails" not in result, f"{expression}: {result}"
         return result["result"].get("value")
+
+    def set_visible(self, is_visible):
+        """Shows or hides this tab alone. By itself, Chromium hides a tab when another opens."""
+        # Emulated focus keeps a tab visible, even in a minimised window.
+        self.call("Emulation.setFocusEmulationEnabled", enabled=is_visible)
+        if not is_visible:
+            window = self.call("Browser.getWindowForTarget")["windowId"]
+            # A tab that opened in a minimised window is visible until that is minimised again.
+            for state in ["normal", "minimized"]:
+                self.call("Browser.setWindowBounds", windowId=window, bounds={"windowState": state})
+        wait_until(
+            lambda: self.evaluate("document.hidden") != is_visible,
+            lambda: f"the tab is still {self.evaluate('document.visibilityState')}",
+        )
 
     def reload(self):
         self.navigate("Page.reload")
