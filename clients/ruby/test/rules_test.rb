@@ -8,6 +8,7 @@ require_relative "../lib/tidings/body"
 require_relative "../lib/tidings/context"
 require_relative "../lib/tidings/database/text"
 require_relative "../lib/tidings/recording/statements"
+require_relative "../lib/tidings/user"
 
 # The classification of statements, the limits of a recording, and its end.
 class RulesTest < Minitest::Test

@@ -5,9 +5,10 @@ import os
 import sys
 from typing import Annotated
 
+import account
 import uvicorn
 from fastapi import Depends, FastAPI, HTTPException, Request
-from fastapi.responses import StreamingResponse
+from fastapi.responses import HTMLResponse, StreamingResponse
 from fastapi.templating import Jinja2Templates
 from jinja2 import DictLoader, Environment
 from models import (
@@ -22,12 +23,14 @@ from models import (
     titles_of,
 )
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
+from starlette.middleware.sessions import SessionMiddleware
 from tidings.asgi import LiveMiddleware, script_tag
 
 engine = create_async_engine(database_url(sys.argv[1]), **POOL)
 templates = Jinja2Templates(env=Environment(loader=DictLoader({"page": PAGE}), autoescape=True))
 templates.env.globals["tidings_script"] = script_tag
 app = FastAPI()
+app.add_middleware(SessionMiddleware, secret_key="scenarios")
 
 
 @app.middleware("http")
@@ -108,6 +111,17 @@ async def tenant(team_id: int, session: Database):
 @app.get("/page/{team_id}")
 async def page(team_id: int, session: Database, request: Request):
     return templates.TemplateResponse(request, "page", await read_team(session, team_id))
+
+
+@app.get("/fragment/{team_id}")
+async def fragment(team_id: int, session: Database):
+    team = await read_team(session, team_id)
+    return HTMLResponse(team["name"], media_type="text/vnd.turbo-stream.html")
+
+
+@app.api_route("/account/{action}", methods=["GET", "POST"])
+async def account_route(action: str, request: Request, user: str = ""):
+    return HTMLResponse(*account.respond(action, request, request.scope["session"], user))
 
 
 uvicorn.run(app, host="127.0.0.1", port=int(os.environ["PORT"]), access_log=False)

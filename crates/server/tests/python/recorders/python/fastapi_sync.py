@@ -5,9 +5,10 @@ import os
 import sys
 from typing import Annotated
 
+import account
 import uvicorn
 from fastapi import Depends, FastAPI, HTTPException, Request
-from fastapi.responses import StreamingResponse
+from fastapi.responses import HTMLResponse, StreamingResponse
 from fastapi.templating import Jinja2Templates
 from jinja2 import DictLoader, Environment
 from models import (
@@ -23,11 +24,13 @@ from models import (
 )
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
+from starlette.middleware.sessions import SessionMiddleware
 from tidings.asgi import LiveMiddleware, script_tag
 
 engine = create_engine(database_url(sys.argv[1]), **POOL)
 templates = Jinja2Templates(env=Environment(loader=DictLoader({"page": PAGE}), autoescape=True))
 app = FastAPI()
+app.add_middleware(SessionMiddleware, secret_key="scenarios")
 app.add_middleware(LiveMiddleware, engine=engine)
 templates.env.globals["tidings_script"] = script_tag
 
@@ -102,6 +105,17 @@ def tenant(team_id: int, session: Database):
 @app.get("/page/{team_id}")
 def page(team_id: int, session: Database, request: Request):
     return templates.TemplateResponse(request, "page", read_team(session, team_id))
+
+
+@app.get("/fragment/{team_id}")
+def fragment(team_id: int, session: Database):
+    team = read_team(session, team_id)
+    return HTMLResponse(team["name"], media_type="text/vnd.turbo-stream.html")
+
+
+@app.api_route("/account/{action}", methods=["GET", "POST"])
+def account_route(action: str, request: Request, user: str = ""):
+    return HTMLResponse(*account.respond(action, request, request.scope["session"], user))
 
 
 uvicorn.run(app, host="127.0.0.1", port=int(os.environ["PORT"]), access_log=False)

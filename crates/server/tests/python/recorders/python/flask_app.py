@@ -4,7 +4,8 @@ import json
 import os
 import sys
 
-from flask import Flask, jsonify, render_template_string, request, stream_with_context
+import account
+from flask import Flask, jsonify, render_template_string, request, session, stream_with_context
 from flask_sqlalchemy import SQLAlchemy
 from gunicorn.app.base import BaseApplication
 from models import (
@@ -22,6 +23,7 @@ from models import (
 from tidings.wsgi import LiveMiddleware, script_tag
 
 app = Flask(__name__)
+app.secret_key = "scenarios"
 app.config["SQLALCHEMY_DATABASE_URI"] = database_url(sys.argv[1])
 db = SQLAlchemy(app, metadata=Base.metadata, engine_options=POOL)
 app.wsgi_app = LiveMiddleware(app.wsgi_app, db)
@@ -89,6 +91,16 @@ def tenant(team_id):
 @app.get("/page/<int:team_id>")
 def page(team_id):
     return render_template_string(PAGE, **read_team(team_id))
+
+
+@app.get("/fragment/<int:team_id>")
+def fragment(team_id):
+    return read_team(team_id)["name"], {"Content-Type": "text/vnd.turbo-stream.html"}
+
+
+@app.route("/account/<action>", methods=["GET", "POST"])
+def account_route(action):
+    return account.respond(action, request, session, request.args.get("user"))
 
 
 class Server(BaseApplication):

@@ -1,0 +1,27 @@
+"""The routes below `/account`, for FastAPI and Flask."""
+
+from functools import cache
+from uuid import uuid4
+
+from tidings.wsgi import script_tag
+
+cached_tag = cache(script_tag)
+
+
+def respond(action, request, session, user):
+    """Returns the body, the status and the headers."""
+    match action:
+        case "login":
+            session["user_id"] = user
+            return "", 302, {"Location": "/account/plain"}
+        case "public":
+            return script_tag(), 200, {"Cache-Control": "public, max-age=60"}
+        case "cached":
+            return cached_tag(), 200, {}
+        case "form" if request.method == "POST":
+            is_valid = session.get("csrf_token") == request.headers["X-CSRF-Token"]
+            return "", 200 if is_valid else 403, {}
+        case "form":
+            token = session.setdefault("csrf_token", uuid4().hex)
+            return f"{script_tag()}|{token}|{request.headers.get('Tidings-Refetch', '')}", 200, {}
+    return script_tag(), 200, {}
