@@ -15,6 +15,7 @@ const forEach = (selector, code) =>
   script(`for (const element of document.querySelectorAll("${selector}")) { ${code} }`);
 const times = (count, item) => Array.from({ length: count }, (_, index) => item(index)).join("");
 const list = (count, html) => `<ul>${times(count, (id) => `<li data-id=${id}>${html}</li>`)}</ul>`;
+const uuid = (version) => `0f2b8c1e-1111-4222-8333-abcdefabcde${version}`;
 const LISTEN = "element.addEventListener('click', () => element.append('!'))";
 
 /** By name: the cause, and the body for versions 1 and 2. */
@@ -57,6 +58,7 @@ const UNSAFE = {
     (version) => live(`<button data-url=/${version}></button>`) + forEach("button", LISTEN),
   ],
   "a script outside the regions": ["script", (version) => live(version) + script(`${version}`)],
+  "a record's UUID in a script": ["script", (version) => live("") + script(`"${uuid(version)}"`)],
   "a list that a script has sorted": [
     "list",
     (version) => live(list(2, version)) + forEach("li", "element.parentNode.prepend(element)"),
@@ -85,6 +87,11 @@ const SAFE = {
     live(`<x-box><i>${version}</i></x-box><p class=a>gone</p>${script("document.write('<b>b</b>')")}
       ${forEach("p", "element.className = 'b'; element.firstChild.remove()")}
       <table><i>stray</i><tr><td>${version}</table>${script("document.currentScript.remove()")}`),
+  "a record's UUID": (version) =>
+    live(`<p id=order-${uuid(version)} hx-vals='{"csrf": "a", "id": "${uuid(version)}"}'></p>`),
+  "a tab that a script has hidden": (version) =>
+    live(`<p class=tab>${version}</p><p class=tab></p>`) + forEach("p", "element.hidden = true"),
+  "text beside a monitoring agent": (version) => live(version) + script(`queueTime = ${version}`),
   "anything in a region that asks for morphs": (version) =>
     live(list(version, "<button></button>"), "morph") + forEach("button", `${LISTEN}; ${version}`),
   "a row on a page that does its own setup": (version) =>
@@ -136,10 +143,9 @@ describe("a page with the loader", { skip }, () => {
         addEventListener(type, ({ detail }) => sessionStorage.setItem(type, detail.cause));
       }
     });
-    const write = async () => {
+    const write = async (ids = [...tidings.subscribed]) => {
       version++;
       const count = site.refetches.length;
-      const ids = [...tidings.subscribed];
       for (const id of ids) await tidings.signal(id);
       await until(() => site.refetches.length >= count + ids.length);
     };
@@ -224,6 +230,7 @@ describe("a page with the loader", { skip }, () => {
     const setup = script(`function setUp() {
         for (const element of document.querySelectorAll("button")) ${LISTEN}
         document.title += "a";
+        addEventListener("click", ({ target }) => target.append("?"));
       }
       setUp(); addEventListener("htmx:afterSettle", setUp)`);
     const { page, write, loads } = await open(
@@ -233,7 +240,7 @@ describe("a page with the loader", { skip }, () => {
     await write();
     await until(async () => (await page.title()) === "aa");
     for (const id of [0, 1]) await page.click(`[data-id="${id}"] button`);
-    assert.deepEqual([await page.textContent("main"), loads().length], ["b!b!", 1]);
+    assert.deepEqual([await page.textContent("main"), loads().length], ["b!?b!?", 1]);
   });
 
   test("what a click has shown prevents a reload until it is undone", async (t) => {
@@ -402,11 +409,16 @@ describe("a page with the loader", { skip }, () => {
   async function openWithFragments(t, library, contentOf) {
     const opened = await open(t, (version, { path, method, headers }) => {
       const html = contentOf(version)[path];
-      if (path === "/") return { head: `<script src=/lib/${library}></script>`, body: live(html) };
+      if (["/", "/other"].includes(path))
+        return { head: `<script src=/lib/${library}></script>`, body: live(html) };
       const isLive =
         method === "GET" && Boolean(headers["tidings-record"] || headers["tidings-refetch"]);
       const type = html.startsWith("<turbo-stream") ? "text/vnd.turbo-stream.html" : "text/html";
-      return { isLive, fragment: html, headers: { "Content-Type": type } };
+      return {
+        isLive,
+        fragment: html,
+        headers: { "Content-Type": type, ...(path === "/vote" && { "Tidings-Wrote": "1" }) },
+      };
     });
     const has = async (text, count) => {
       const shown = () =>
@@ -460,6 +472,98 @@ describe("a page with the loader", { skip }, () => {
       assert.equal(site.requests.filter(({ path }) => path === "/save").length, 1);
     });
   }
+
+  test("a click's GET that has written is not repeated", async (t) => {
+    const { page, site, write, has } = await openWithFragments(t, "htmx2", (version) => ({
+      "/": `<p>${version}</p><button hx-get=/vote hx-target=p>Vote</button>`,
+      "/vote": "7",
+    }));
+    await page.click("button");
+    await has("7", 1);
+    await write();
+    await has("2", 1);
+    assert.equal(site.requests.filter(({ path }) => path === "/vote").length, 1);
+  });
+
+  test("a lazy fragment whose URL changes is loaded again", async (t) => {
+    const { tidings, page, write, has } = await openWithFragments(t, "htmx2", (version) => ({
+      "/": `<div hx-get=/${version} hx-trigger=load></div>`,
+      "/1": "<p>first</p>",
+      "/2": "<p>second</p>",
+    }));
+    await has("first", 2);
+    await page.fill("#draft", "mine");
+    await write([...tidings.subscribed].slice(0, 1));
+    await has("second", 2);
+  });
+
+  const posts = (...ids) => ids.map((id) => `<p id=p${id}>${id}</p>`).join("");
+  /** By name: the attributes of the button, its response, and the posts after it and after a write. */
+  const POSTS = {
+    "a row that the page has already": [
+      "hx-target=#posts hx-swap=beforeend",
+      posts(2),
+      "1 2 2",
+      "1 2 3 4",
+    ],
+    "a list between two versions": [
+      "hx-target=#posts hx-swap=outerHTML",
+      `<div id=posts>${posts(1, 2, 3)}</div>`,
+      "1 2 3",
+      "1 2 3 4",
+    ],
+    "the region itself": [
+      "hx-target=main hx-swap=outerHTML",
+      `<main data-live><button>Post</button><div id=posts>${posts(1, 2, 3)}</div></main>`,
+      "1 2 3",
+      "1 2 3 4",
+    ],
+    "a search result": [
+      "hx-target=#posts hx-swap=outerHTML",
+      `<div id=posts>${posts(2)}</div>`,
+      "2",
+      "2",
+    ],
+  };
+  for (const [name, [attributes, response, posted, updated]] of Object.entries(POSTS)) {
+    test(`a POST brings ${name}`, async (t) => {
+      const { page, write, has, is } = await openWithFragments(t, "htmx2", (version) => ({
+        "/": `<button hx-post=/post ${attributes}>Post</button>
+          <div id=posts>${version > 1 ? posts(1, 2, 3, 4) : posts(1, 2)}</div>`,
+        "/post": response,
+      }));
+      await page.click("button");
+      await has(posted, 1);
+      await write();
+      await is(posted === updated ? "stale" : "live");
+      await has(updated, 1);
+    });
+  }
+
+  test("turbo: after Back, a draft is still state, and an appended page is still live", async (t) => {
+    const { page, write, has, is, loads } = await openWithFragments(t, "turbo", (version) => ({
+      "/": `<a href=/more data-turbo-stream>More</a> <a href=/other>Other</a><div id=posts></div>
+        <b data-live=reload>${version}</b>`,
+      "/more": `<turbo-stream action=append target=posts><template><p>a${version}</p></template></turbo-stream>`,
+      "/other": "<p>other</p>",
+    }));
+    await page.fill("#draft", "mine");
+    await page.click("text=More");
+    await has("a1", 2);
+    await page.click("text=Other");
+    await has("other", 1);
+    await page.goBack();
+    await has("a1", 2);
+    await page.evaluate(() => {
+      const now = performance.now.bind(performance);
+      performance.now = () => now() + 5000;
+    });
+    await write();
+    await is("stale");
+    await has("a2", 2);
+    assert.equal(loads().filter(({ path }) => path === "/").length, 1);
+    assert.equal(await page.inputValue("#draft"), "mine");
+  });
 
   test("turbo: a navigated frame and an appended page follow their own requests", async (t) => {
     const stream = (action, target, html) =>

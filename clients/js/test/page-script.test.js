@@ -1,9 +1,9 @@
-/** The page's script in Chromium, with a Tidings whose frames the test chooses. */
+/** The page's script in a browser, with a Tidings whose frames the test chooses. */
 
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 
-import { launch, skip } from "./support/browser.js";
+import { BROWSER, launch, skip } from "./support/browser.js";
 import { until } from "./support/clock.js";
 import { openPage } from "./support/page-site.js";
 
@@ -78,6 +78,7 @@ describe("the page's script", { skip }, () => {
   });
 
   test("a loader's early copy keeps the work of scripts on a page that is not cached", async (t) => {
+    if (BROWSER === "webkit") return t.skip("WebKitGTK sends only-if-cached requests on a miss");
     let count = 0;
     const copy = `globalThis[Symbol.for("tidings.copy")] = document.documentElement.cloneNode(true);
       document.querySelector("main").append(document.createElement("input"));
@@ -141,6 +142,7 @@ describe("the page's script", { skip }, () => {
   }
 
   test("a refusal does not cancel the user's own navigation", async (t) => {
+    if (BROWSER !== "chromium") return t.skip("a navigation aborts this browser's fetches");
     const form = "<form method=post><button>Delete</button></form>";
     const { page, site, tidings, latest, shows } = await open(t, () => live(form));
     const refetched = page.waitForResponse((response) => response.status() === 404);
@@ -181,7 +183,11 @@ describe("the page's script", { skip }, () => {
     const responses = [
       { status: 500, body: live("error") },
       { status: 429, headers: { "Retry-After": "5" } },
-      { headers: { "Content-Encoding": "gzip" } },
+      // WebKitGTK accepts a body that it cannot decode.
+      {
+        headers:
+          BROWSER === "webkit" ? { "Content-Length": [1, 2] } : { "Content-Encoding": "gzip" },
+      },
       live("new"),
     ];
     site.render = async () => {
@@ -232,10 +238,16 @@ describe("the page's script", { skip }, () => {
   test("a pushed URL is followed if the server has it, and else left alone", async (t) => {
     const render = ({ path }) => (path === "/modal" ? { status: 404 } : live(path));
     const { page, site, tidings, settled, shows } = await open(t, render);
-    await page.evaluate(() => history.pushState(null, "", "/modal"));
+    const push = (url) =>
+      page.evaluate((url) => {
+        history.pushState(null, "", url);
+        // Without the Navigation API, the script notices the URL at the next mutation.
+        if (!globalThis.navigation) document.body.append("");
+      }, url);
+    await push("/modal");
     await until(() => site.refetches.length && !tidings.subscribed.size);
     await shows("/");
-    await page.evaluate(() => history.pushState(null, "", "/?page=2"));
+    await push("/?page=2");
     await shows("/?page=2");
     await settled();
     assert.equal(site.requests.length, 3);
@@ -247,7 +259,7 @@ describe("the page's script", { skip }, () => {
       const nonce = `nonce${++count}`;
       const policy = `default-src 'none'; script-src 'nonce-${nonce}'; style-src 'nonce-${nonce}';
         connect-src 'self' ws://127.0.0.1:*; require-trusted-types-for 'script';
-        trusted-types tidings`;
+        trusted-types tidings; img-src 'self'`;
       const style = `<style nonce="${nonce}" id=s${count}>p { order: ${count} }</style>`;
       return {
         nonce,

@@ -12,7 +12,7 @@
 
 import { detach, isElement, selectAll } from "./dom.js";
 import { baseOf, inertCopy, link, linkInOrder, unlink } from "./morph/links.js";
-import { htmlOf, parse, recordingOf } from "./response.js";
+import { htmlOf, parse, REFETCH_HEADERS, recordingOf } from "./response.js";
 import { type Batch, COPY, currentTrace } from "./trace.js";
 
 const ACCEPT = "data-tidings-accept";
@@ -100,6 +100,7 @@ function restoreAttribute(
 
 /** A node that a script had removed by the end of parsing is copied now. */
 function copyOf(live: Node): Node {
+  if (!baseOf(live) && live.parentElement) copyOf(live.parentElement);
   const known = baseOf(live);
   if (known) return known;
   const copy = inertCopy(live, live instanceof HTMLTemplateElement);
@@ -113,7 +114,9 @@ export async function readFromCache(url: string, id: string): Promise<Element | 
   try {
     // With `Vary: Accept`, the cache has the page only for the header of its own request.
     const accept = selectAll(document, `[${ACCEPT}]`)[0]?.getAttribute(ACCEPT);
-    const headers = { Accept: accept ?? "*/*" };
+    // WebKit asks the server after a miss, which must not count as a visit.
+    const isWebKit = navigator.vendor.startsWith("Apple");
+    const headers = { Accept: accept ?? "*/*", ...(isWebKit && REFETCH_HEADERS) };
     const response = await fetch(url, { cache: "only-if-cached", mode: "same-origin", headers });
     const root = parse(await htmlOf(response));
     return recordingOf(root) === id ? root : undefined;

@@ -108,9 +108,10 @@ function traceListeners(trace: Trace): void {
   const original = EventTarget.prototype.addEventListener;
   EventTarget.prototype.addEventListener = function (...listener) {
     if (listener[0] === "tidings:updated") trace.hasOwnSetup = true;
-    if (trace.isOn && this instanceof Element) {
-      if (!trace.listeners.has(this)) trace.listeners.set(this, []);
-      trace.listeners.get(this)?.push([trace.round, ...listener]);
+    if (trace.isOn) {
+      const target = this ?? window;
+      if (!trace.listeners.has(target)) trace.listeners.set(target, []);
+      trace.listeners.get(target)?.push([trace.round, ...listener]);
     }
     return original.apply(this, listener);
   };

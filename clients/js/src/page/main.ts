@@ -4,6 +4,7 @@
  */
 
 import { LivePage } from "./page.js";
+import { watchSubmittedForms } from "./reader/flash.js";
 import { watchInput } from "./reader/input.js";
 import { finishReload } from "./reload.js";
 
@@ -18,6 +19,7 @@ if (!(STARTED in globalThis)) {
     new LivePage(new URL("../..", src).href).start();
   };
   watchInput();
+  watchSubmittedForms();
   // This precedes deferred scripts and DOMContentLoaded, which may change the page.
   if (document.readyState !== "loading") start();
   else document.addEventListener("readystatechange", start, { once: true });

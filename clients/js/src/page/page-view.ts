@@ -2,8 +2,11 @@
 
 import { selectAll, textOf } from "./dom.js";
 import type { FirstResponse } from "./first-response.js";
-import { linkedCopy, linkSimilar, liveOf } from "./morph/links.js";
-import { noteFlashedForms } from "./reader/input.js";
+import type { Swap } from "./fragments/swap.js";
+import { adopt } from "./morph/adopt.js";
+import { linkedCopy, linkSimilar, liveOf, shownFor } from "./morph/links.js";
+import { alignRandomIds } from "./morph/random-ids.js";
+import { noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
 import { findNewAsset, findNewScript } from "./safety/document.js";
 import { type Hazard, hazard } from "./safety/hazard.js";
@@ -15,6 +18,8 @@ export class PageView extends View {
   base: Element;
   /** True if a redirect has led here, so that the first response can have had flash data. */
   isRedirected = false;
+  /** The fragments that it had when the reader left it. */
+  swaps: Swap[] = [];
   #isExact: boolean;
   #isUpdated = false;
   #title: string | undefined;
@@ -47,6 +52,8 @@ export class PageView extends View {
     if (!this.#isUpdated && this.isRedirected) noteFlashedForms(this.base, next);
     const isBaseCopied = !this.#isExact && !this.#isUpdated;
     this.#isUpdated = true;
+    alignRandomIds(this.base, next);
+    adoptRegions(this.base, next);
     const regions = alignRegions(this.base, next);
     const modes = regions.map(({ base }) => modeOf(liveOf(base) ?? base));
     const isOurChoice = modes.some((mode) => !mode || mode === "reload");
@@ -88,6 +95,17 @@ export function regionsOf(root: Element): Map<string | number, Element> {
   if (!regions.length) return new Map([["", bodyOf(root)]]);
   let count = 0;
   return new Map(regions.map((region) => [region.getAttribute("id") || count++, region]));
+}
+
+/** Finds the regions again that a script, or the response to a `POST`, has replaced. */
+function adoptRegions(baseRoot: Element, nextRoot: Element): void {
+  for (const [key, base] of regionsOf(baseRoot)) {
+    if (shownFor(base).some((node) => node.isConnected)) continue;
+    const live = regionsOf(document.documentElement).get(key);
+    const next = regionsOf(nextRoot).get(key);
+    if (!live || !next || adopt(live, { base, next }, true)) continue;
+    if (modeOf(live) === "morph") base.replaceWith(linkedCopy(live));
+  }
 }
 
 /** Returns each region in both responses. If a region has come or gone, that is the body. */

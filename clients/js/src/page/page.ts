@@ -33,18 +33,15 @@ import { Visits } from "./visits.js";
 
 /** How long a page that has cancelled `tidings:refetch` has to load a new recording. */
 const TAKEOVER_TIMEOUT_MS = 10_000;
-/** How long a navigation pauses refetching. No event tells that it was cancelled, or a download. */
-const LEAVING_MS = 10_000;
-/** A reload follows a successful refetch within this time, so that it does not end in an error. */
-const FRESH_MS = 2000;
 /** Outlasts the animation with which a dialog closes. */
 const CATCH_UP_MS = 700;
-/** How often a stale page checks whether its reader still has state. */
-const RECHECK_MS = 5000;
 
 export class LivePage implements Host {
   reader = new Reader();
-  #reloader = new Reloader(this.reader);
+  #reloader = new Reloader(this.reader, {
+    recheck: () => this.#recheck(),
+    refetch: () => this.#signal("unsure"),
+  });
   #status = new Status();
   #visits = new Visits(this);
   #scheduler = new Scheduler(Math.random);
@@ -67,10 +64,7 @@ export class LivePage implements Host {
   #request = new AbortController();
   /** Set while the page refreshes itself. */
   #endTakeover: ((result: Result) => void) | undefined;
-  #fetchedAt = -Infinity;
-  #leavingUntil = 0;
   #refetchTimer = 0;
-  #reloadTimer = 0;
 
   constructor(serverUrl: string) {
     this.#serverUrl = serverUrl;
@@ -99,7 +93,6 @@ export class LivePage implements Host {
 
   noteRefetch(reason: Reason): void {
     this.#reloader.noteRefetch(reason);
-    this.#fetchedAt = performance.now();
   }
 
   step(): void {
@@ -116,10 +109,6 @@ export class LivePage implements Host {
     addEventListener("popstate", () => setTimeout(advance));
     addEventListener("turbo:before-render", () => traceSetup());
     document.addEventListener("visibilitychange", () => this.step());
-    addEventListener("beforeunload", () => {
-      this.#leavingUntil = performance.now() + LEAVING_MS;
-    });
-    addEventListener("pageshow", ({ persisted }) => persisted && this.#stay());
   }
 
   #watchLibraries(): void {
@@ -170,8 +159,10 @@ export class LivePage implements Host {
     this.#advance();
   }
 
-  #stay(): void {
-    this.#leavingUntil = 0;
+  /** No event tells that a tooltip has gone. */
+  #recheck(): void {
+    const waitsForUse = (view: View) => view.hazards.some(({ cause }) => cause === "in-use");
+    for (const view of this.#views().filter(waitsForUse)) view.catchUp();
     this.step();
   }
 
@@ -186,36 +177,21 @@ export class LivePage implements Host {
     else this.#fragments.stop();
     if (this.#id !== undefined && pageUrl() !== this.#url) this.#openPushedUrl();
     const dueAt = this.#scheduler.dueAt;
-    if (dueAt === undefined || document.hidden) return;
-    const delayMs = Math.max(dueAt, this.#leavingUntil) - performance.now();
+    if (dueAt === undefined || document.hidden || this.#reloader.isLeaving) return;
+    const delayMs = dueAt - performance.now();
     if (delayMs > 0) this.#refetchTimer = setTimeout(() => this.#advance(), delayMs);
     else this.#refetch();
   }
 
   /** Reloads the page if it has a hazard and may be reloaded, and otherwise publishes its state. */
   #resolveHazards(): void {
-    clearTimeout(this.#reloadTimer);
     if (this.#opening || isTurboVisiting()) return;
     const hazards = this.#views().flatMap((view) => view.hazards);
+    this.#reloader.consider(this.#isFailing ? [] : hazards);
+    // Firefox closes the socket as soon as a navigation begins.
+    if (this.#reloader.isLeaving) return;
     const [first = this.#refusal] = hazards;
     const isFailing = this.#isFailing || this.#fragments.all.some((fragment) => fragment.isFailing);
-    this.#reloader.noteHazard(hazards.length > 0);
-    if (first && !this.#refusal && hazards.every(({ cause }) => cause !== "notify")) {
-      const isLeaving = performance.now() < this.#leavingUntil;
-      const delayMs = isLeaving || this.#isFailing ? Infinity : this.#reloader.delayMs();
-      const retry = () => {
-        if (first.cause === "in-use") for (const view of this.#views()) view.catchUp();
-        this.step();
-      };
-      this.#reloadTimer = setTimeout(retry, Math.min(delayMs || Infinity, RECHECK_MS));
-      if (isLeaving) return;
-      const isFresh = performance.now() - this.#fetchedAt < FRESH_MS;
-      if (delayMs === 0 && !isFresh) this.#signal("unsure");
-      if (delayMs === 0 && isFresh && this.#reloader.reload(first, () => this.#stay())) {
-        this.#leavingUntil = performance.now() + LEAVING_MS;
-        return;
-      }
-    }
     if (first) this.#status.set("stale", first);
     else if (!this.#view || this.#isConnected === undefined) this.#status.set(undefined);
     else this.#status.set(this.#isConnected && !isFailing ? "live" : "offline");
@@ -238,6 +214,7 @@ export class LivePage implements Host {
   #open(id: string | undefined, isPartial = false): void {
     const isRefresh = Boolean(id) && this.#isTakenOver(pageUrl());
     const isNewPage = this.#url !== "" && !isRefresh && Boolean(id);
+    if (this.#view) this.#view.swaps = this.#fragments.swaps;
     this.#close(isRefresh);
     this.#follow(id);
     if (isNewPage) this.reader.reset();
@@ -251,7 +228,7 @@ export class LivePage implements Host {
       if (this.#opening !== opening) return;
       this.#opening = undefined;
       this.#view = view;
-      this.#fragments.reopenFrames();
+      this.#fragments.reopen(view.swaps.splice(0));
       this.step();
     });
   }
@@ -302,7 +279,7 @@ export class LivePage implements Host {
     if (scheduler === this.#scheduler) {
       this.#endTakeover = undefined;
       this.#isFailing = outcome === "failed";
-      if (!this.#isFailing) this.#fetchedAt = performance.now();
+      if (!this.#isFailing) this.noteRefetch(reason);
     }
     this.step();
   }
@@ -344,7 +321,7 @@ export class LivePage implements Host {
   /** Removes the content, and lets the browser show what the URL has now, unless text is unsaved. */
   #showRefusal(refusal: Hazard): void {
     // The reader may have deleted this very record, and a load would cancel the redirect.
-    const isLeaving = performance.now() < this.#leavingUntil || isSubmitting();
+    const isLeaving = this.#reloader.isLeaving || isSubmitting();
     if (isLeaving || !mayShowRefusal(this.#url)) return;
     const hasDraft = this.reader.drafts.length > 0;
     // The reader can cancel the navigation, and it can end in a download.

@@ -2,6 +2,7 @@
 
 import { ancestorsOf, isElement, selectAll } from "./dom.js";
 import type { Pace } from "./reload-pace.js";
+import { load, store } from "./storage.js";
 
 const PACE_KEY = "tidings:reloads";
 const HANDOVER_KEY = "tidings:reloaded";
@@ -16,24 +17,6 @@ interface Handover {
   message: string;
   /** The browser restores only the position of the window. */
   scrolled: [selector: string, left: number, top: number][];
-}
-
-function load<T>(key: string): T | undefined {
-  try {
-    return JSON.parse(sessionStorage.getItem(key) ?? "null") ?? undefined;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Returns false if storage is blocked or full. */
-function store(key: string, value: unknown): boolean {
-  try {
-    sessionStorage.setItem(key, JSON.stringify(value));
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 export function storedPace(): Pace | undefined {

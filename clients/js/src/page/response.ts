@@ -44,9 +44,14 @@ export async function fetchAgain(
   };
 }
 
+/** True if the page's recorder sends `Tidings-Recorder` and `Tidings-Wrote`. */
+export function hasRecorderHeaders(): boolean {
+  return selectAll(document, "script[data-tidings-recorder]").length > 0;
+}
+
 /** True if the response is known not to be the application's, as during a deploy. */
 async function isFromProxy(response: Response, options: RequestInit): Promise<boolean> {
-  if (!selectAll(document, "script[data-tidings-recorder]").length) return false;
+  if (!hasRecorderHeaders()) return false;
   const isUnmarked = ({ headers }: Response) =>
     !headers.has("Tidings-Recorder") && !headers.has("Tidings-Recording");
   if (response.type !== "opaqueredirect") return isUnmarked(response);

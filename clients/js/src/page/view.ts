@@ -17,11 +17,14 @@ import { diff, flatten } from "./morph/diff.js";
 import { createDigest } from "./morph/digest.js";
 import { Edits } from "./reader/edits.js";
 import type { Reader } from "./reader/state.js";
-import type { Hazard } from "./safety/hazard.js";
+import type { Cause, Hazard } from "./safety/hazard.js";
 import { Review } from "./safety/review.js";
 import { Setup } from "./safety/setup.js";
 import { verifySetup, watchBoxes } from "./safety/verify.js";
 import { currentTrace, traceSetup } from "./trace.js";
+
+/** The reader can end these, for example by undoing an edit or clearing a filter. */
+const TEMPORARY_CAUSES: Cause[] = ["edited", "in-use", "list", "modified"];
 
 export interface Region {
   base: Element;
@@ -87,7 +90,9 @@ export class View {
 
   /** Applies the held changes that have become safe. Returns false if there are none. */
   catchUp(): boolean {
-    const isApplied = this.#waiting !== undefined && this.#update(this.#waiting);
+    const canEnd = ({ cause }: Hazard) => TEMPORARY_CAUSES.includes(cause);
+    const isApplied =
+      this.#waiting !== undefined && this.#held.some(canEnd) && this.#update(this.#waiting);
     if (isApplied) this.#announce();
     return isApplied;
   }

@@ -3,9 +3,13 @@
 import { Follower } from "../../refetch/follower.js";
 import { type Reason, Scheduler } from "../../refetch/scheduler.js";
 import { childrenOf, isContent } from "../dom.js";
-import { createSlot, fillers, isDisplaced, liveOf } from "../morph/links.js";
+import { diff } from "../morph/diff.js";
+import { createDigest } from "../morph/digest.js";
+import { createSlot, fillers, isDisplaced, liveOf, unlink } from "../morph/links.js";
+import { alignRandomIds } from "../morph/random-ids.js";
 import { fetchAgain, type Result, reportFailure } from "../response.js";
 import { findNewAsset } from "../safety/document.js";
+import { hazard } from "../safety/hazard.js";
 import { type Host, View } from "../view.js";
 import { type Piece, piecesOf, type Swap } from "./swap.js";
 
@@ -15,7 +19,8 @@ export class Fragment {
   slots: Map<string, Element>;
   isFailing = false;
   #host: Host;
-  #swap: Swap;
+  /** With the latest response. */
+  swap: Swap;
   #follower: Follower;
   #scheduler = new Scheduler(Math.random);
   #request = new AbortController();
@@ -28,7 +33,7 @@ export class Fragment {
     this.view = new View(host);
     this.slots = slots;
     this.#host = host;
-    this.#swap = swap;
+    this.swap = swap;
     this.#follower = new Follower(serverUrl, (reason) => this.#signal(reason));
     this.#follow(swap.recording);
     // The redirect of a form's submission does not ask for a recording.
@@ -59,7 +64,7 @@ export class Fragment {
 
   /** False while Turbo is loading other content into the frame. */
   #isIdle(): boolean {
-    const { kind, target } = this.#swap;
+    const { kind, target } = this.swap;
     return (
       this.isShown && !(kind === "frame" && target.isConnected && target.matches("[aria-busy]"))
     );
@@ -85,19 +90,24 @@ export class Fragment {
   }
 
   async #load(reason: Reason): Promise<Result> {
-    const { url, headers, kind } = this.#swap;
+    const { url, headers, kind } = this.swap;
     this.#request = new AbortController();
     const { response, html, failure } = await fetchAgain(url, this.#request, headers);
     if (!this.#isIdle()) return { outcome: "failed" };
     if (failure) return failure;
     this.#host.noteRefetch(reason);
-    const pieces = html === undefined ? undefined : piecesOf(this.#swap, html);
+    const pieces = html === undefined ? undefined : piecesOf(this.swap, html);
     if (!response.ok || (kind === "frame" && !pieces?.size)) {
-      this.#showRefusal();
+      this.#showRefusal(response.status);
       return { outcome: "changed" };
     }
-    this.#follow(response.headers.get("Tidings-Recording"));
-    return { outcome: pieces && this.#show(pieces) ? "changed" : "unchanged" };
+    const recording = response.headers.get("Tidings-Recording") ?? "";
+    this.#follow(recording);
+    const isChanged = pieces !== undefined && this.#show(pieces);
+    this.swap = { ...this.swap, recording, html: html ?? "" };
+    // Nothing would update it, so the page's own changes must not pass it by.
+    if (!this.#isRecorded) for (const slot of this.slots.values()) unlink(slot);
+    return { outcome: isChanged ? "changed" : "unchanged" };
   }
 
   #show(pieces: Map<string, Piece>): boolean {
@@ -107,22 +117,34 @@ export class Fragment {
     }));
     const bases = [...this.slots.values()];
     const nexts = regions.map((region) => region.next);
-    const hazard = findNewAsset(bases, nexts);
-    const isChanged = this.view.show({ regions, hazard, isBaseCopied: !this.#swap.html });
-    // The response to a `POST` has taken its place, and shows something else.
-    if (isChanged && bases.every(isDisplaced)) this.stop();
-    return isChanged;
+    for (const { base, next } of regions) {
+      alignRandomIds(base, next);
+      // This adopts what the response to a `POST` has put in its place, if that is the same thing.
+      if (isDisplaced(base)) diff(base, next, { digest: createDigest() });
+    }
+    if (bases.every(isDisplaced)) {
+      this.stop();
+      return false;
+    }
+    const asset = findNewAsset(bases, nexts);
+    return this.view.show({ regions, hazard: asset, isBaseCopied: !this.swap.html });
   }
 
-  #showRefusal(): void {
-    const nodes = [...this.slots.values()]
-      .flatMap(childrenOf)
-      .flatMap((base) => liveOf(base) ?? []);
+  #showRefusal(status: number): void {
+    const { kind, target } = this.swap;
+    const bases = [...this.slots.values()].flatMap(childrenOf);
+    const nodes = bases.flatMap((base) => liveOf(base) ?? []);
+    const isForbidden = status === 401 || status === 403;
+    if (!target.closest("form") && (kind === "frame" || isForbidden)) {
+      this.#host.reader.removeAllButDrafts(nodes);
+    }
+    if (nodes.some((node) => node.isConnected)) {
+      this.view.show({ regions: [], hazard: hazard("refused", target, "is no longer served") });
+      return;
+    }
     this.stop();
-    this.#host.reader.removeAllButDrafts(nodes);
-    const frame = this.#swap.target as Element & { reload?: () => void };
     // Turbo shows the refusal or follows the redirect, as on a first load.
-    if (this.#swap.kind === "frame" && !nodes.some((node) => node.isConnected)) frame.reload?.();
+    if (kind === "frame") (target as Element & { reload: () => void }).reload();
   }
 }
 

@@ -5,7 +5,8 @@
  */
 
 import { childrenOf, KEPT, selectAll } from "../dom.js";
-import { liveOf } from "../morph/links.js";
+import { swapTargets } from "../morph/adopt.js";
+import { baseOf, liveOf } from "../morph/links.js";
 import type { Host } from "../view.js";
 import { Fragment } from "./fragment.js";
 import { fill, locate } from "./locate.js";
@@ -29,7 +30,9 @@ export class Fragments {
 
   add(swap: Swap): void {
     this.#known.add(swap.target);
-    if (!swap.isRepeatable || !isOwnOrigin(swap.url)) return;
+    swapTargets.add(swap.target);
+    const mayBeRecorded = swap.recording !== "" || swap.isRedirected;
+    if (!swap.isRepeatable || !mayBeRecorded || !isOwnOrigin(swap.url)) return;
     if (typeof swap.html === "string") {
       this.#queue.push({ swap, html: swap.html });
       return;
@@ -66,8 +69,17 @@ export class Fragments {
     for (const fragment of this.all.splice(0)) fragment.stop();
   }
 
-  /** Call when the page has a new base, which has claimed the content of the frames. */
-  reopenFrames(): void {
+  /** The latest responses, apart from those of frames, whose `src` tells how to get them again. */
+  get swaps(): Swap[] {
+    return this.all.map((fragment) => fragment.swap).filter((swap) => swap.kind !== "frame");
+  }
+
+  /** Call when the page's base was linked anew, with the `swaps` that it had when it was left. */
+  reopen(swaps: Swap[]): void {
+    for (const swap of swaps) {
+      const base = baseOf(swap.target);
+      this.add({ ...swap, target: (base && liveOf(base)) ?? swap.target });
+    }
     for (const frame of selectAll(document, "turbo-frame")) {
       if (!this.#queue.some(({ swap }) => swap.target === frame)) this.#known.delete(frame);
     }

@@ -14,6 +14,9 @@ import { createDigest } from "../morph/digest.js";
 import { baseOf, createSlot, fillers, linkSimilar, liveOf, replacements } from "../morph/links.js";
 import { Pairing } from "../morph/pairing.js";
 
+/** The element that each slot has replaced. */
+const origins = new WeakMap<Element, Element>();
+
 /** Returns a slot that is linked to the page's nodes, unless the page does not show `nodes`. */
 export function locate(nodes: Node[], target: Element): Element | undefined {
   const unowned = (parent: Element) => childrenOf(parent).filter((child) => !baseOf(child));
@@ -30,7 +33,12 @@ export function locate(nodes: Node[], target: Element): Element | undefined {
   const formerParent = baseOf(target)?.parentElement;
   const parent = target.parentElement ?? (formerParent && liveOf(formerParent));
   const slot = parent?.isConnected ? claim(nodes, parent, unowned(parent)) : undefined;
-  if (slot && !target.isConnected) replacements.set(target, slot);
+  if (!slot || target.isConnected) return slot;
+  // An element that polls by replacing itself would otherwise make a chain of all its responses.
+  const isAlone = formerParent && childrenOf(formerParent).filter(isContent).length === 1;
+  const origin = (isAlone && origins.get(formerParent)) || target;
+  replacements.set(origin, slot);
+  origins.set(slot, origin);
   return slot;
 }
 

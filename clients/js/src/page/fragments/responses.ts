@@ -25,7 +25,9 @@ export interface LibraryRequest {
 export function watchResponses(responses: Event[]): void {
   watchRequests(({ url, headers, target }) => {
     const isOwn = new URL(url, document.baseURI).origin === location.origin;
-    if (isOwn && isInRegion(target)) headers["Tidings-Record"] = "1";
+    // Turbo's event can be on a form that is far from where the response will go.
+    const isForTurbo = headers["Turbo-Frame"] || headers.Accept?.includes("turbo-stream");
+    if (isOwn && (isForTurbo || isInRegion(target))) headers["Tidings-Record"] = "1";
   });
   const collect = (event: Event) => {
     if (responses.push(event) > RESPONSES_MAX) responses.shift();

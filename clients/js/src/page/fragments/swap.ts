@@ -2,8 +2,9 @@
 
 import { childrenOf, detach, matches, selectAll } from "../dom.js";
 import { baseOf } from "../morph/links.js";
-import { bodyOf, htmlOf, parse } from "../response.js";
+import { bodyOf, hasRecorderHeaders, htmlOf, parse } from "../response.js";
 
+const WROTE = "Tidings-Wrote";
 const STREAM_TYPE = "text/vnd.turbo-stream.html";
 
 export interface Swap {
@@ -29,10 +30,11 @@ export function swapOf(event: Event): Swap | undefined {
   const { detail } = event as CustomEvent;
   if (detail.fetchResponse) return turboSwap(event, detail.fetchResponse.response);
   if (detail.ctx?.response) {
-    const { request, response, text, target, select } = detail.ctx;
-    const isGet = /^get$/i.test(request.method);
+    const { request, response, text, target, select, sourceEvent } = detail.ctx;
+    const isRead =
+      /^get$/i.test(request.method) && !mayBeAction(sourceEvent, response.headers.get(WROTE));
     const { headers } = request;
-    return { ...describe(response.raw, isGet), kind: "htmx", headers, html: text, target, select };
+    return { ...describe(response.raw, isRead), kind: "htmx", headers, html: text, target, select };
   }
   const { xhr, requestConfig, target, pathInfo } = detail;
   if (!xhr || announced.has(xhr)) return undefined;
@@ -54,13 +56,22 @@ export function swapOf(event: Event): Swap | undefined {
     kind: "htmx",
     url: xhr.responseURL,
     headers: Object.fromEntries(headers),
-    isRepeatable: xhr.status < 300 && requestConfig.verb === "get",
+    isRepeatable:
+      xhr.status < 300 &&
+      requestConfig.verb === "get" &&
+      !mayBeAction(requestConfig.triggeringEvent, header(WROTE)),
     isRedirected,
     recording: header("Tidings-Recording") ?? "",
     html: xhr.responseText,
     target,
     select: header("HX-Reselect") ?? detail.select ?? inherited,
   };
+}
+
+/** True unless a `GET` is known not to be one like `/vote`, which must not be repeated. */
+function mayBeAction(trigger: Event | undefined, wroteHeader: string | null | undefined): boolean {
+  const isCommand = /click$|^change$/.test(trigger?.type ?? "");
+  return isCommand && (Boolean(wroteHeader) || !hasRecorderHeaders());
 }
 
 function turboSwap({ type, target: eventTarget }: Event, response: Response): Swap {

@@ -11,18 +11,10 @@
  * last would undo such work, which `safety/` notices before it is applied.
  */
 
-import { childrenOf, isContent, isElement, KEPT, matches } from "../dom.js";
+import { childrenOf, isContent, isElement, KEPT } from "../dom.js";
+import { adoptChildren } from "./adopt.js";
 import { changedAttributes, type Digest } from "./digest.js";
-import {
-  baseOf,
-  foreignChildren,
-  inertCopy,
-  isFilled,
-  linkedCopy,
-  linkSimilar,
-  liveOf,
-  shownFor,
-} from "./links.js";
+import { isFilled, liveOf, shownFor } from "./links.js";
 import { Pairing } from "./pairing.js";
 
 /** An element that differs between the two responses, in itself or in a descendant. */
@@ -73,7 +65,8 @@ export function diff(base: Element, next: Element, options: DiffOptions): Change
     isRearranged: false,
   };
   if (change.isKept) return change;
-  if (!live) return isLeftToFragment(base, next) ? undefined : change;
+  const isLeftToFragment = () => shownFor(base).length > 0 && !hasOtherSource(base, next);
+  if (!live) return isLeftToFragment() ? undefined : change;
   change.attributes = changedAttributes(base, next);
   if (!isFilled(base) && !base.matches("script")) diffChildren(change, live, options);
   const isEmpty =
@@ -83,10 +76,10 @@ export function diff(base: Element, next: Element, options: DiffOptions): Change
   return isEmpty && !base.matches("template") ? undefined : change;
 }
 
-/** True if a fragment has replaced `base`, and `next` would still load the same one. */
-function isLeftToFragment(base: Element, next: Element): boolean {
+/** True if `next` would load another fragment than `base`. */
+function hasOtherSource(base: Node, next: Node): boolean {
   const isUrl = (name: string) => /^src$|^href$|hx-(get|vals)$/.test(name);
-  return shownFor(base).length > 0 && !changedAttributes(base, next).some(isUrl);
+  return changedAttributes(base as Element, next as Element).some(isUrl);
 }
 
 function diffChildren(change: Change, live: Element, options: DiffOptions): void {
@@ -94,11 +87,13 @@ function diffChildren(change: Change, live: Element, options: DiffOptions): void
   const { partners, certain } = new Pairing(nexts, childrenOf(change.base), options.digest);
   const children = nexts.map((next): Child => {
     const base = partners.get(next);
+    // A new placeholder loads its own fragment.
+    if (base && isFilled(base) && hasOtherSource(base, next)) return { next };
     const shown = base && liveOf(base);
     const isOther = shown && options.isSame?.(shown, next, certain.has(next)) === false;
     return isOther ? { next } : { next, base };
   });
-  adoptForeign(change.base, live, children, options);
+  adoptChildren(change.base, live, children, options.digest);
   for (const child of children) {
     if (isElement(child.base)) child.change = diff(child.base, child.next as Element, options);
   }
@@ -108,58 +103,6 @@ function diffChildren(change: Change, live: Element, options: DiffOptions): void
   change.removed = bases.filter((base) => !staying.has(base));
   change.isRearranged =
     change.removed.length > 0 || children.some(({ base }, index) => !base || base !== bases[index]);
-}
-
-/**
- * Gives a base to the foreign nodes that the server renders too, such as a row that the response to
- * a `POST` has added or replaced.
- */
-function adoptForeign(parent: Node, live: Node, children: Child[], { digest }: DiffOptions): void {
-  const foreign = foreignChildren(live);
-  if (!foreign.length) return;
-  const absent = children.filter(({ base }) => !base || !shownFor(base).length);
-  const nexts = absent.map((child) => child.next);
-  const { partners, certain } = new Pairing(nexts, foreign, digest);
-  for (const child of absent) {
-    const node = partners.get(child.next);
-    if (!node) continue;
-    const model = [child.next, child.base].find((markup) => markup && shows(node, markup));
-    if (!model && (child.base || !certain.has(child.next))) continue;
-    const base = model ? inertCopy(model) : linkedCopy(node);
-    if (model) linkSimilar(base, node, digest);
-    if (child.base) parent.replaceChild(base, child.base);
-    else parent.insertBefore(base, followingBase(node, parent));
-    child.base = base;
-  }
-}
-
-function followingBase(live: Node, parent: Node): Node | null {
-  for (let sibling = live.nextSibling; sibling; sibling = sibling.nextSibling) {
-    const base = baseOf(sibling);
-    if (base?.parentNode === parent) return base;
-  }
-  return null;
-}
-
-/** True if `live` equals `markup`, apart from white space and the marks that libraries add. */
-function shows(live: Node, markup: Node): boolean {
-  if (live.nodeName !== markup.nodeName) return false;
-  if (!isElement(live) || !isElement(markup)) {
-    return live.nodeValue?.trim() === markup.nodeValue?.trim();
-  }
-  const classes = (element: Element) =>
-    [...element.classList].filter((name) => !name.startsWith("htmx-")).join();
-  const isMark = (name: string) =>
-    name === "class"
-      ? classes(live) === classes(markup)
-      : !markup.hasAttribute(name) && (name.includes("-") || matches(live, "turbo-frame"));
-  const lives = childrenOf(live).filter(isContent);
-  const wanted = childrenOf(markup).filter(isContent);
-  return (
-    changedAttributes(live, markup).every(isMark) &&
-    lives.length === wanted.length &&
-    lives.every((child, index) => shows(child, wanted[index] as Node))
-  );
 }
 
 export function isEditedText({ base, next }: Child): boolean {

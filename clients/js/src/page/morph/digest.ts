@@ -1,15 +1,13 @@
-/** Compares markup, apart from what differs in every response: nonces, tokens and random IDs. */
+/** Compares markup, apart from what differs in every response, such as nonces and tokens. */
 
-import { isElement, textOf } from "../dom.js";
+import { childrenOf, isElement } from "../dom.js";
+import { renamedCode } from "./random-ids.js";
 
 const TOKEN_NAME = /csrf|xsrf|authenticity_token|^_token$|verificationtoken|^tidings-recording$/i;
-const TOKEN = /[\w+/=-]{32,}/g;
-/** A UUID, or a long word in which letters and digits alternate. */
-const RANDOM =
-  /[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}|(?<![a-z\d])((?=\d*[a-f])(?=[a-f]*\d)[\da-f]{8,}\b|(?=[a-z]*\d+[a-z])[a-z\d]{10,})/gi;
-/** In a script, the string that follows such a name. */
-const NAMED_TOKEN = /((?:csrf|xsrf|token|nonce)[\w-]*\W{1,8})[\w+/=.:-]{8,}/gi;
-const ID_REFERENCE = /^(id|for|form|list|aria-(controls|describedby|labelledby))$/;
+/** In code, the value that follows the name of a token, or of a monitoring agent's measurement. */
+const NAMED_TOKEN =
+  /((?:csrf|xsrf|token|nonce|(?:request|trace|span)_?id)[\w-]*\W{1,8})[\w+/=.:-]{8,}/gi;
+const NAMED_TIME = /((?:application|queue|render|request|server)_?time\W{1,4})[\d.]+/gi;
 /** Some applications end the name of each form with random digits, against autofill. */
 const RANDOM_SUFFIX = /-[\da-f]{8,}$/;
 
@@ -64,16 +62,12 @@ export function stableValue(element: Element, name: string): string | null {
   }
   if (name === "name" && element.localName === "form") return value.replace(RANDOM_SUFFIX, "");
   if (TOKEN_NAME.test(name)) return "";
-  if (ID_REFERENCE.test(name)) {
-    // The ID of a row is more likely a record's UUID.
-    return element.matches("li, tr, article") ? value : value.replace(RANDOM, "");
-  }
-  if (value.startsWith("#") && /href|target/.test(name)) return value.replace(RANDOM, "");
-  return name.includes("-") && TOKEN_NAME.test(value) ? value.replace(TOKEN, "") : value;
+  return name.includes("-") && TOKEN_NAME.test(value) ? value.replace(NAMED_TOKEN, "$1") : value;
 }
 
 export function stableCode(script: Element): string {
-  return textOf(script).replace(NAMED_TOKEN, "$1").replace(RANDOM, "");
+  const parts = childrenOf(script).map((text) => renamedCode.get(text) ?? text.nodeValue);
+  return parts.join("").replace(NAMED_TOKEN, "$1").replace(NAMED_TIME, "$1");
 }
 
 /** The names of the attributes that differ between two elements. */

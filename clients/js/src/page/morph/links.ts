@@ -33,7 +33,8 @@ export function link(base: Node, live: Node): void {
 export function unlink(root: Node): void {
   for (const base of nodesInOrder(root)) {
     const live = lives.get(base);
-    if (live) bases.delete(live);
+    if (live && bases.get(live) === base) bases.delete(live);
+    lives.delete(base);
   }
 }
 
@@ -101,7 +102,7 @@ export function isSlot(base: Node | null): boolean {
 export function isFilled(base: Node): boolean {
   const live = liveOf(base);
   const slot = live && fillers.get(live);
-  return slot !== undefined && !isSlot(base) && !isDisplaced(slot);
+  return slot !== undefined && lives.has(slot) && !isSlot(base) && !isDisplaced(slot);
 }
 
 /** True if a script, or the response to a `POST`, has removed all that a slot showed. */

@@ -108,16 +108,14 @@ export class Pairing {
   constructor(left: Node[], right: Node[], digest: Digest) {
     this.#left = left;
     this.#right = right;
-    const exactly = (node: Node) => `${digest(node)} ${isElement(node) && node.getAttribute("id")}`;
     // Equal siblings, such as the cells of a row, stay in their places.
     for (const [index, node] of left.length === right.length ? left.entries() : []) {
       const other = right[index] as Node;
-      if (exactly(node) === exactly(other)) this.#pair(node, other, true);
+      if (digest(node) === digest(other)) this.#pair(node, other, true);
     }
     if (this.partners.size === left.length) return;
-    this.#byValue(exactly);
-    this.#byId();
     this.#byValue(digest);
+    this.#byId();
     if (this.#needsClues()) {
       for (const clue of CERTAIN_CLUES) this.#byClue(clue, true);
       this.#byClue(textsIn, false);

@@ -145,9 +145,12 @@ function rowOf(unit: Element): Element | undefined {
     if (!textOf(row).trim()) continue;
     if (isAnonymous) labelled ??= row;
     const shape = shapeOf(row);
-    const isAlike = (sibling: Element) =>
-      sibling !== row && shapeOf(sibling) === shape && selectWithin(sibling, unit.localName).length;
-    if (selectAll(row.parentElement, ":scope > *").some(isAlike)) return row;
+    const isAlike = (sibling: Element | null) =>
+      sibling && shapeOf(sibling) === shape && selectWithin(sibling, unit.localName).length;
+    // Rows can have a separator between them.
+    const { previousElementSibling: before, nextElementSibling: after } = row;
+    const nearby = [before, after, before?.previousElementSibling, after?.nextElementSibling];
+    if (nearby.some((sibling) => isAlike(sibling ?? null))) return row;
   }
   return labelled;
 }

@@ -1,10 +1,9 @@
 /** Finds what has been entered and not saved, also where a widget holds it. */
 
-import { FIELDS, isElement, matches, onEvents, selectAll, selectWithin } from "../dom.js";
+import { FIELDS, isElement, onEvents, selectAll, selectWithin } from "../dom.js";
 import { watchSubmissions } from "../libraries.js";
 import { baseOf, liveOf } from "../morph/links.js";
-import { keyOf } from "../morph/pairing.js";
-import { CONTROLS, controlsOf, defaultOf, isDirty, stateOf, TICKS, unitOf } from "./controls.js";
+import { CONTROLS, controlsOf, isDirty, stateOf, unitOf } from "./controls.js";
 
 /** Widgets write to these, and the browser keeps no default for them. */
 const WITHOUT_DEFAULT = "[type=hidden], [contenteditable]";
@@ -123,28 +122,6 @@ export function changedElements(): Element[] {
   return [...selectAll(document, CONTROLS).filter(isChanged), ...assumed, ...rebuilt];
 }
 
-/**
- * Takes as edited each form with values that the first refetch after a redirect lacks. They can be
- * rejected input, which the application has kept for one request.
- */
-export function noteFlashedForms(base: Element, next: Element): void {
-  const entriesOf = (form: Element) =>
-    selectAll(form, FIELDS)
-      .filter((field) => !field.matches("[type=submit], [type=button], [type=hidden]:not([id])"))
-      .filter((field) => !field.matches("[name*=csrf i], [name*=token i]"))
-      .map((field) => ({ key: keyOf(field), value: defaultOf(field), field }));
-  const formsOf = (root: Element) => selectAll(root, "form[method=post i]");
-  const nextForms = new Map(formsOf(next).map((form) => [keyOf(form), form]));
-  for (const form of formsOf(base)) {
-    const live = liveOf(form);
-    const nextForm = nextForms.get(keyOf(form));
-    if (!live || !nextForm) continue;
-    const later = entriesOf(nextForm);
-    const isLost = ({ key, value, field }: (typeof later)[number]) => {
-      const others = later.filter((other) => other.key === key);
-      if (!others.length) return value !== "" && !matches(field, TICKS);
-      return others.every((other) => other.value !== value);
-    };
-    if (entriesOf(form).some(isLost)) assumed.add(live);
-  }
+export function assumeEdited(element: Element): void {
+  assumed.add(element);
 }

@@ -24,6 +24,8 @@ export class Reader {
   /** The values that scripts had set when the page was opened. */
   #presets = new Map<Element, string>();
   #isPressing = false;
+  /** True after Back, when the browser or Turbo fills in what the reader had entered. */
+  #isRestored = navigationEntry()?.type === "back_forward";
 
   start(): void {
     onEvents(INPUT_EVENTS, (event) => {
@@ -38,17 +40,20 @@ export class Reader {
     onEvents(["pointerdown", "pointerup", "pointercancel", "contextmenu"], ({ type }) => {
       this.#isPressing = type === "pointerdown";
     });
+    onEvents(["popstate", "click"], ({ type }) => {
+      this.#isRestored = type === "popstate";
+    });
     const trace = currentTrace();
     // What the reader did before the script arrived is unknown, so no fingerprint will match.
     if (trace?.isTouched) this.#expected = Number.NaN;
-    // After Back, the browser fills in what the reader had entered.
-    else if (trace && navigationEntry()?.type !== "back_forward") this.reset();
+    else if (trace) this.reset();
   }
 
   /** Call when the document shows a new page. */
   reset(): void {
+    const presets = this.#isRestored ? [] : changedElements();
+    this.#presets = new Map(presets.map((control) => [control, stateOf(control)]));
     this.#expected = undefined;
-    this.#presets = new Map(changedElements().map((control) => [control, stateOf(control)]));
   }
 
   /** Runs an update, whose changes are not the reader's. */

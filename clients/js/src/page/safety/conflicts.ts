@@ -47,7 +47,11 @@ function inAttributes({ base, next, attributes }: Change, live: Element): string
     if (value === next.getAttribute(name)) continue;
     if (value !== base.getAttribute(name)) return `has a new ${name}, which a script has also set`;
     if (PRESENTATION.test(name) || observes(live, name) || live.matches("form")) continue;
-    if (live.matches("canvas") || hasModifiedChildren(base, live)) {
+    const isMadeByScript = (part: Element) => {
+      const shown = liveOf(part);
+      return part.matches("canvas") || !shown || hasModifiedChildren(part, shown);
+    };
+    if (selectWithin(base, "*").some(isMadeByScript)) {
       return `has a new ${name}, and a script has made its content`;
     }
   }
@@ -112,7 +116,8 @@ function isArrangedByScript(rows: Element[], live: Element, isRearranged: boolea
     const isRestyled = ["class", "style", "hidden"].some(
       (name) => shown.getAttribute(name) !== row.getAttribute(name),
     );
-    return isRestyled && isHiddenItself(shown);
+    const mayBeTab = !isRearranged && !row.matches("li, tr, article, [data-id], [data-pk]");
+    return isRestyled && !mayBeTab && isHiddenItself(shown);
   });
 }
 

@@ -4,21 +4,32 @@ import { KEPT, selectAll } from "../dom.js";
 import { stableCode } from "../morph/digest.js";
 import { type Hazard, hazard } from "./hazard.js";
 
+const CLOCK_SKEW_S = 30;
 const ASSETS = "script[src], link[rel~=stylesheet]";
 /** Data for search engines and for the browser's prefetching, which no script reads. */
 const UNREAD = '[type="application/ld+json"], [type=speculationrules]';
 
 export function findNewAsset(bases: Element[], nexts: Element[]): Hazard | undefined {
-  const urlOf = (asset: Element) => asset.getAttribute("src") ?? asset.getAttribute("href");
+  const urlOf = (asset: Element) => asset.getAttribute("src") ?? asset.getAttribute("href") ?? "";
   const assetsOf = (root: ParentNode) => selectAll(root, ASSETS);
   const loaded = new Set(bases.flatMap(assetsOf).map(urlOf));
   const isOurs = (asset: Element) =>
     asset.previousElementSibling?.matches("meta[name=tidings-recording]");
-  const asset = nexts.flatMap(assetsOf).find((own) => !loaded.has(urlOf(own)) && !isOurs(own));
+  const isNew = (asset: Element) =>
+    !loaded.has(urlOf(asset)) &&
+    !hasCurrentTime(urlOf(asset)) &&
+    !isOurs(asset) &&
+    !asset.closest(KEPT);
+  const asset = nexts.flatMap(assetsOf).find(isNew);
   return asset && hazard("assets", asset, `loads ${urlOf(asset)}, which the page does not have`);
 }
 
-/** Returns the inline scripts and data blocks outside `regions` that are new or different. */
+/** Some applications defeat caches with the time of the request, which is no new version. */
+function hasCurrentTime(url: string): boolean {
+  return Math.abs(Number(/[?=](\d{10})/.exec(url)?.[1]) - Date.now() / 1000) < CLOCK_SKEW_S;
+}
+
+/** Finds an inline script or a data block outside `regions` that is new or different. */
 export function findNewScript(
   base: Element,
   next: Element,

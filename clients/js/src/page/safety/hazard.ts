@@ -10,7 +10,7 @@ const ADVICE = {
   list: "To update in place, filter, sort and page on the server.",
   setup: OWN_SETUP,
   htmx: "To update in place, assign the imported htmx to window.htmx.",
-  script: `Updates run no scripts. ${OWN_SETUP}`,
+  script: `Updates run no scripts. ${OWN_SETUP} If it need not run, give it data-keep.`,
   layout: FORCE,
   framework: "To update in place, cancel the event tidings:refetch, and call its own reload.",
   assets: "",

@@ -57,7 +57,7 @@ export class Setup {
   needsOf(change: Change, live: Element): Need[] {
     const added = insertedBy(change).flatMap((node) => selectWithin(node, "*"));
     const removed = change.removed.flatMap(shownFor).flatMap((node) => selectWithin(node, "*"));
-    const needs = [this.#afterRead(change, live)];
+    const needs = [this.#afterRead(change, live), this.#afterRemoval(removed)];
     if (added.length || removed.length || change.attributes.length) {
       const ancestors = ancestorsOf(live);
       for (const query of this.#queries) {
@@ -79,6 +79,24 @@ export class Setup {
       hazard: hazard("setup", live, "has changed since a script read it"),
       isMet: () => reads.get(live) === this.#trace.round,
     };
+  }
+
+  /** What a script has read and left as it was has gone into something else, such as a total. */
+  #afterRemoval(removed: Element[]): Need | undefined {
+    const source = removed.find((element) => {
+      const base = baseOf(element);
+      const isRead = this.#trace.reads.has(element) && !element.matches(`script, ${FIELDS}`);
+      return isRead && base && !hasModifiedChildren(base, element);
+    });
+    return (
+      source && {
+        hazard: hazard("setup", source, "goes, and a script has read it"),
+        isMet: () =>
+          selectAll(document, lookOf(source)).some(
+            (other) => this.#trace.reads.get(other) === this.#trace.round,
+          ),
+      }
+    );
   }
 
   #afterQuery(
@@ -133,7 +151,10 @@ export class Setup {
   /** A listener can have kept the old value, and jQuery's `data` always does. */
   #afterListener(change: Change, live: Element): Need | undefined {
     const setting = newSetting(change, live);
-    const hasOwnState = this.#hasListener(live) || Object.keys(live).some((key) => /^\D/.test(key));
+    const belongsToHtmx =
+      hasGlobalHtmx() && live.getAttributeNames().some((name) => name.includes("hx-"));
+    const hasProperty = Object.keys(live).some((key) => !/^\d|^sizzle|htmx/.test(key));
+    const hasOwnState = hasProperty || (this.#hasListener(live) && !belongsToHtmx);
     if (!setting || !hasOwnState) return undefined;
     const cause = setting.includes("hx-") ? "htmx" : "setup";
     return {

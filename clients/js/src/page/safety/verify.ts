@@ -35,8 +35,8 @@ export async function verifySetup(needs: Need[], regions: Element[]): Promise<Ha
 
 /** Returns false if that has failed, or has left an element with a listener twice. */
 function repeatSetup(regions: Element[]): boolean {
-  const elements = selectAll(document.body, "*");
-  const counts = elements.map(countJQueryHandlers);
+  const targets = [window, document, ...selectAll(document, "*")];
+  const counts = targets.map(countJQueryHandlers);
   let hasFailed = false;
   const onError = (event: Event) => {
     hasFailed = true;
@@ -46,30 +46,41 @@ function repeatSetup(regions: Element[]): boolean {
   addEventListener("error", onError);
   requestSetup(regions);
   removeEventListener("error", onError);
-  for (const element of elements) removeRepeatedListeners(element);
-  const isDoubled = (element: Element, index: number) =>
-    counts[index] && countJQueryHandlers(element) > counts[index];
-  return !hasFailed && !elements.some(isDoubled);
+  const isDoubled = (target: EventTarget, index: number) =>
+    counts[index] && countJQueryHandlers(target) > counts[index];
+  return !hasFailed && !targets.some(isDoubled) && targets.every(removeRepeatedListeners);
 }
 
-/** Of two listeners with the same code, the new one stays, because it knows the new elements. */
-function removeRepeatedListeners(element: Element): void {
+/**
+ * Of two listeners with the same code, the new one stays, because it knows the new elements.
+ * Returns false if it is unclear which are repeated, as when one wrapper hides different functions.
+ */
+function removeRepeatedListeners(target: EventTarget): boolean {
   const trace = currentTrace();
-  const listeners = trace?.listeners.get(element) ?? [];
-  const isNew = ([round]: Listener) => round === trace?.round;
-  for (const [, type, callback] of listeners.filter(isNew)) {
-    const index = listeners.findIndex(
-      (old) => !isNew(old) && old[1] === type && String(old[2]) === String(callback),
-    );
-    if (index < 0 || typeof callback !== "function") continue;
-    const [, , oldCallback, options] = listeners.splice(index, 1)[0] as Listener;
-    if (oldCallback && oldCallback !== callback)
-      element.removeEventListener(type, oldCallback, options);
-  }
+  const listeners = trace?.listeners.get(target) ?? [];
+  const news = listeners.filter(([round]) => round === trace?.round);
+  if (!news.length) return true;
+  const codeOf = ([, type, callback]: Listener) =>
+    `${type} ${typeof callback === "function" && callback.name} ${callback}`;
+  const codes = new Set(news.map(codeOf));
+  const olds = listeners.filter((old) => !news.includes(old) && codes.has(codeOf(old)));
+  const isAddedAgain = ([, type, callback]: Listener) =>
+    news.some(([, newType, newCallback]) => newType === type && newCallback === callback);
+  const repeated = olds.filter((old) => !isAddedAgain(old));
+  const countIn = (list: Listener[], code: string) =>
+    list.filter((listener) => codeOf(listener) === code).length;
+  if ([...codes].some((code) => countIn(repeated, code) > countIn(news, code))) return false;
+  for (const [, type, callback, options] of repeated)
+    target.removeEventListener(type, callback, options);
+  trace?.listeners.set(
+    target,
+    listeners.filter((listener) => !olds.includes(listener)),
+  );
+  return true;
 }
 
-/** jQuery adds one listener for each type, and keeps its handlers in a property of the element. */
-function countJQueryHandlers(element: Element): number {
-  const stores = Object.entries(element).filter(([key]) => key.startsWith("jQuery"));
-  return stores.flatMap(([, store]) => Object.values(store?.events ?? {}).flat()).length;
+/** jQuery adds one listener for each type, and keeps its handlers in a property of the target. */
+function countJQueryHandlers(target: EventTarget): number {
+  const keys = Object.keys(target).filter((key) => /^jQuery\d/.test(key));
+  return keys.flatMap((key) => Object.values(Reflect.get(target, key)?.events ?? {}).flat()).length;
 }
