@@ -106,6 +106,10 @@ final class LiveMiddleware
             );
         }
         $response->headers->set(self::RESPONSE_HEADER, $id);
+        // Without an ID, statements are not collected.
+        if ($visit->isHtmx() && ($visit->hasWritten || $id === Recorder::PLACEHOLDER)) {
+            $response->headers->set('Tidings-Wrote', '1');
+        }
         self::append($response, 'Access-Control-Expose-Headers', self::RESPONSE_HEADER);
         self::append($response, 'Vary', self::REQUEST_HEADERS);
         if (PHP_SAPI === 'cli-server') {

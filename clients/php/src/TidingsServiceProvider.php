@@ -32,6 +32,7 @@ final class TidingsServiceProvider extends ServiceProvider
         $events = $this->app->make('events');
         (new Listener($store))->subscribe($events);
         $events->listen(RequestHandled::class, LiveMiddleware::markRefetch(...));
+        $events->listen(RouteMatched::class, Writes::observeSession(...));
         $events->listen(RouteMatched::class, static function (RouteMatched $event): void {
             Visit::current()?->noteRoute($event->route->uri());
         });

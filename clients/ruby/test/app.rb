@@ -141,6 +141,11 @@ class AccountController < ActionController::Base
   # Only the flash loads the session, and a refetch does not read that.
   def plain = render(inline: "<%= notice %><%= tidings_script %>")
 
+  def cart
+    (session[:cart] ||= []) << "tea"
+    plain
+  end
+
   def public = plain && expires_in(1.minute, public: true)
 
   def cached = render(html: Rails.cache.fetch("account") { flash && helpers.tidings_script })

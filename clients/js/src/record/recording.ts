@@ -23,6 +23,9 @@ export class Recording {
   isOutermost = false;
   /** Returns the digest of the signed-in user, if that is known. */
   findUser: () => string = () => "";
+  /** True once a statement has written. */
+  hasWritten = false;
+  hasChangedSession: () => boolean = () => false;
   /** How often a cache has hidden statements. */
   cacheHits = 0;
   readonly #tables = new Set<string>();

@@ -57,7 +57,7 @@ export function isControl(statement: string): boolean {
 export function isRead(statement: string): boolean {
   const text = fromKeyword(statement);
   if (/^(?:select|table|values)\b/i.test(text)) return true;
-  return /^with\b/i.test(text) && !/\b(?:insert|update|delete|merge)\s/i.test(text);
+  return /^with\b/i.test(text) && !/\b(?:insert|update|delete|merge|replace\s+into)\s/i.test(text);
 }
 
 /**

@@ -67,6 +67,10 @@ async function accountRoutes(express) {
       response.redirect("/account/plain");
     })
     .get("/plain", (_request, response) => response.send(scriptTag()))
+    .get("/cart", ({ session }, response) => {
+      session.cart ??= [];
+      response.json(session.cart.push("tea"));
+    })
     .get("/public", (_request, response) => {
       const html = scriptTag();
       response.set("Cache-Control", "public, max-age=60").send(html);

@@ -15,6 +15,7 @@ use PDO;
 use Throwable;
 use Tidings\Laravel\Recording\Store;
 use Tidings\Laravel\Recording\Visit;
+use Tidings\Laravel\Writes;
 use WeakMap;
 
 /** Notes the statements of all connections. It lives as long as the application does. */
@@ -102,6 +103,9 @@ final class Listener
         $connection = $event->connection;
         $sql = $this->convert($connection, $query);
         $isRead = $sql->isRead();
+        if (!$isRead && !Writes::isRoutine($query, $connection->getTablePrefix())) {
+            $visit->hasWritten = true;
+        }
         $params = $isRead ? $sql->params($connection->prepareBindings($event->bindings)) : null;
         $pdos = self::candidates($connection, $isRead ? $event->readWriteType ?? null : 'write');
         foreach ($this->describe($connection, $pdos) as $description) {

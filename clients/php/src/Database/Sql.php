@@ -87,7 +87,7 @@ final class Sql
     public function isRead(): bool
     {
         $word = self::firstWord($this->text);
-        $write = self::OUTSIDE . '\b(?:delete|insert|merge|update)\b~is';
+        $write = self::OUTSIDE . '\b(?:delete|insert|merge|replace\s+into|update)\b~is';
         return in_array($word, ['select', 'table', 'values'], true)
             || ($word === 'with' && preg_match($write, $this->text) === 0);
     }

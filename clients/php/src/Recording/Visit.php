@@ -27,6 +27,7 @@ final class Visit
     private const INCOMPLETE_MAX_AGE_S = 60;
 
     public bool $hasTag = false;
+    public bool $hasWritten = false;
     public readonly Statements $statements;
 
     private readonly bool $isRequested;
@@ -68,6 +69,11 @@ final class Visit
     public function isLive(): bool
     {
         return $this->hasTag || $this->isRequested;
+    }
+
+    public function isHtmx(): bool
+    {
+        return $this->request->headers->has('HX-Request');
     }
 
     public function id(): string

@@ -88,6 +88,7 @@ Route::prefix('account')->middleware(StartSession::class)->group(static function
         return redirect('account/plain');
     });
     Route::get('plain', $tag);
+    Route::get('cart', static fn (): mixed => session()->push('cart', 'tea'));
     Route::get('public', $tag)->middleware(SetCacheHeaders::class . ':public;max_age=60');
     Route::get('cached', static fn (): string => Cache::store('file')->remember('tag', 600, $tag));
     Route::get('form', static fn (): string

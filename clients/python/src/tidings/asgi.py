@@ -98,6 +98,7 @@ class _Visit(gateway.Visit):
         """Runs before the application. It keeps `scope`, where the router names the route."""
         self._is_outermost = is_outermost(middleware, scope)
         self._scope = scope
+        self.is_htmx = bool(request_header(scope, b"hx-request"))
         self._send_message = send
         self._error_start: _Message | None = None
         self._error_body = b""
@@ -148,6 +149,8 @@ class _Visit(gateway.Visit):
         # Another framework can use these keys of the scope differently.
         with suppress(AttributeError, LookupError, TypeError):
             self.route = self.route or _route(self._scope)
+        if getattr(self._scope.get("session"), "modified", False):
+            self.has_written = True
         headers = self.respond(message["status"], _decode(message))
         if self.is_refetch:
             headers = without_session_cookie(headers, self._scope, self.is_reload)

@@ -85,6 +85,7 @@ class _Visit(gateway.Visit):
         """Runs before the application."""
         self._middleware = middleware
         self._environ = environ
+        self.is_htmx = "HTTP_HX_REQUEST" in environ
         self._start_response = start_response
         self._has_returned = False
         self._has_responded = False

@@ -55,7 +55,7 @@ module Tidings
       is_successful = (200..299).cover?(status.to_i)
       return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
 
-      announce(headers, visit) if visit.live?
+      announce(headers, visit, request) if visit.live?
       [status, headers, observe(body, headers, visit)]
     ensure
       visit.abandon unless is_successful
@@ -73,7 +73,9 @@ module Tidings
       headers.delete("Expires")
     end
 
-    def announce(headers, visit)
+    def announce(headers, visit, request)
+      has_written = visit.has_written || request.env["rack.session"].try(:tidings_changed?)
+      headers["Tidings-Wrote"] = "1" if has_written && request.has_header?("HTTP_HX_REQUEST")
       headers[RESPONSE_HEADER] = visit.start
       append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
       append(headers, "Vary", REQUEST_HEADERS)

@@ -11,7 +11,7 @@ module Tidings
       app.middleware.unshift(Middleware)
       # Rails applies moves after the application's own insertions, such as that of Rack::Cors.
       app.middleware.move_before(0, Middleware)
-      [Caches, Context, Database::Subscriber, Refetch].each(&:install)
+      [Caches, Context, Database::Subscriber, Refetch, SessionChanges].each(&:install)
       ActiveSupport::Notifications.subscribe("start_processing.action_controller") do |*, payload|
         Railtie.enter_action(payload[:request].controller_instance) if Context.visit
       end

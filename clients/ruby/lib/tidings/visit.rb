@@ -14,6 +14,8 @@ module Tidings
     attr_reader :statements
     # @return [String] the path at which the application is mounted
     attr_reader :root_path
+    # @return [Boolean, nil] true once a statement has written
+    attr_accessor :has_written
 
     # @param request [ActionDispatch::Request]
     # @param pages [Concurrent::Map] for each action that has responded, whether it had the tag

@@ -10,6 +10,9 @@ import type { Statement, Statements } from "../statements.js";
 export type Method<This = unknown> = (this: This, ...args: any[]) => any;
 
 const WRAPPER = Symbol.for("tidings.record.wrapper");
+/** The stores of express-session have a column `sid`, unlike an application's own `sessions`. */
+const SESSION_WRITE =
+  /^\s*(?:(?:insert|replace)[a-z ]* into|update|delete from) \S*sessions?\b.*\bsid\b/is;
 
 /** Replaces a method, unless it is missing, or any copy of this module has already done so. */
 export function wrap<This>(
@@ -66,6 +69,7 @@ export function record({ recording, part }: Scope, script: Script): void {
   if (dialect === "postgres" && all.length > 1) checkScript(all, recording.statements);
   const connection = script.describe();
   for (const sql of wanted) {
+    recording.hasWritten ||= !isRead(sql) && !SESSION_WRITE.test(sql);
     const params = all.length === 1 && isRead(sql) ? paramsOf(script) : undefined;
     recording.statements.add({ dialect, sql, params, part, connection });
   }

@@ -7,6 +7,7 @@ import { type NodeRequest, type NodeResponse, SCOPE, wrap } from "./node-types.j
 import { hasCsrfToken, isReload } from "./reload.js";
 
 const IS_PATCHED = Symbol.for("tidings.record.isPatched");
+const ROUTINE_KEY = /^(?:cookie|flash)$|[cx]srf/i;
 
 /** True if Express runs `middleware` before any code that could refuse the request. */
 export function isFirstLayer(request: object, middleware: unknown): boolean {
@@ -87,6 +88,22 @@ export function freezeSession(request: NodeRequest, response: NodeResponse): voi
       });
     }
   });
+}
+
+/** The result returns true if the data of express-session or cookie-session has changed. */
+export function observeSession(request: NodeRequest): () => boolean {
+  const snapshot = () =>
+    JSON.stringify(Object.entries(request.session ?? {}).filter(([key]) => !ROUTINE_KEY.test(key)));
+  let initial: string | undefined;
+  observe(request, "session", () => {
+    if (request.session) initial ??= snapshot();
+  });
+  // cookie-session replaces the property, and reports even an empty new session as changed.
+  return () => {
+    if (initial) return snapshot() !== initial;
+    const { isNew, isPopulated, isChanged } = Object(request.session);
+    return Boolean(isNew ? isPopulated : isChanged);
+  };
 }
 
 /** The names of the cookies of cookie-session that a refetch must not send. */

@@ -2,7 +2,7 @@
 
 import { builtin, runInScope, type Scope, shared } from "../context.js";
 import { warnOnce } from "../warnings.js";
-import { freezeSession, observeRouting, sessionCookies } from "./express.js";
+import { freezeSession, observeRouting, observeSession, sessionCookies } from "./express.js";
 import {
   allowRequestHeaders,
   asksForRecording,
@@ -113,6 +113,7 @@ async function record(
   } else if (options.pages) {
     beforeHeaders(response, (status, all) => {
       if (!scope.recording.isInPage) return;
+      visit.reportWrite(all);
       if (isSuccess(status)) setRecording(all, scope.recording.id);
       else scope.recording.isInErrorPage = true;
     });
@@ -125,6 +126,8 @@ async function record(
     return visit.finish(findName);
   });
   if (scope.recording.isRefetch) freezeSession(request, response);
+  else if (header(request, "hx-request"))
+    scope.recording.hasChangedSession = observeSession(request);
   return enter(scope, args, work);
 }
 

@@ -6,6 +6,7 @@ import { server, type WaitUntil } from "../server.js";
 import { warnOnce } from "../warnings.js";
 import {
   asksForRefetch,
+  header,
   markRefetch,
   NESTED,
   RECORDING_HEADER,
@@ -35,6 +36,7 @@ export class Visit {
   readonly #startedAt = performance.now();
   /** True once a response has given the ID to a client. */
   #isWanted = false;
+  #isHtmx = false;
 
   private constructor(recording: Recording, waitUntil: WaitUntil | false | undefined) {
     this.scope = { recording };
@@ -54,7 +56,17 @@ export class Visit {
     const id = await server().start(shorten(options.name), isRefetch, waitUntil || undefined);
     const recording = new Recording(id, isRefetch);
     recording.name = options.name;
-    return new Visit(recording, waitUntil);
+    const visit = new Visit(recording, waitUntil);
+    visit.#isHtmx = header(request, "hx-request") !== "";
+    return visit;
+  }
+
+  /** Keeps the page from repeating an action. Without an ID, statements are not collected. */
+  reportWrite(headers: ResponseHeaders): void {
+    const { id, hasWritten, hasChangedSession } = this.scope.recording;
+    if (this.#isHtmx && (hasWritten || id === PLACEHOLDER || hasChangedSession())) {
+      headers.set("Tidings-Wrote", "1");
+    }
   }
 
   /** Adds our headers to those of the response to a request that asked for a recording. */
@@ -71,6 +83,7 @@ export class Visit {
     // After our placeholder, a nested wrapper can get an ID, which lacks the earlier statements.
     this.#isWanted = upstreamId === NESTED || recording.id === PLACEHOLDER;
     setRecording(headers, this.#isWanted ? recording.id : upstreamId);
+    this.reportWrite(headers);
     if (!this.#isWanted && !recording.statements.isEmpty) {
       warnOnce(
         "a request ran statements and then passed on another server's recording, so those " +

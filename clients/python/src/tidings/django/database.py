@@ -20,6 +20,7 @@ from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
 from ..transport import Json
 from .visit import Visit, current_visit
+from .writes import is_routine
 
 _CONNECTION_OPTIONS = ("HOST", "PORT", "NAME", "USER")
 
@@ -89,6 +90,8 @@ def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -
         elif part.ends_transaction:
             _session(db).note_end_of_transaction()
         if visit and part.kind is not Kind.CONTROL:
+            if part.kind is Kind.WRITE and not is_routine(part.sql):
+                visit.has_written = True
             bind = _binder(db) if is_exact and part.kind is Kind.READ else None
             visit.statements.add(converter(part.sql, params, bind), db.vendor, _describe(db))
 

@@ -11,13 +11,14 @@ from ..recording.context import propagate_to_threads, working_for
 from ..recording.recorder import PLACEHOLDER, warn_once
 from ..recording.reload import mark_reload
 from ..recording.user import is_shareable
-from ..recording.visit import REQUEST_HEADERS, RESPONSE_HEADER
+from ..recording.visit import REQUEST_HEADERS, RESPONSE_HEADER, WROTE_HEADER
 from . import refetch
 from .caches import observe_caches
 from .configuration import setting
 from .database import observe_statements
 from .script import loader_path, loader_response, remove_tag, remove_user
 from .visit import Visit, current_visit
+from .writes import has_changed_session, observe_session
 
 
 class LiveMiddleware:
@@ -70,11 +71,13 @@ class LiveMiddleware:
 def _start(*_view: Any) -> None:
     """Starts before the view's transaction, and before it reads a cache."""
     if visit := current_visit():
+        observe_session(visit)
         visit.start()
 
 
 async def _start_async(*_view: Any) -> None:
-    visit = current_visit()
+    if visit := current_visit():
+        observe_session(visit)
     if visit and visit.needs_start():
         await sync_to_async(visit.start)()
 
@@ -106,6 +109,8 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         # The statements of a cached response are unknown, so its client must refetch.
         is_recorded = not visit.is_from_page_cache and visit.start()
         response[RESPONSE_HEADER] = visit.id if is_recorded else PLACEHOLDER
+        if visit.reports_write or has_changed_session(visit):
+            response[WROTE_HEADER] = "1"
         _append(response, "Access-Control-Expose-Headers", RESPONSE_HEADER)
         patch_vary_headers(response, REQUEST_HEADERS)
     if _is_still_rendering(response, visit):

@@ -65,6 +65,7 @@ class Visit(recording.Visit):
         is_requested = request.META.get("HTTP_TIDINGS_RECORD") == "1"
         super().__init__(recorder, is_refetch=is_refetch(request), is_requested=is_requested)
         self.request = request
+        self.is_htmx = "HTTP_HX_REQUEST" in request.META
         self.is_from_page_cache = False
         self._pages = pages
         self._lock = threading.Lock()

@@ -91,6 +91,9 @@ def _note(visit: Visit | None, connection: Any, sql: str, params: Any, has_value
     dialect = connection.dialect
     parts = classify(sql)
     for part in parts:
+        # A write counts even on an engine that is not recorded.
+        if part.kind is Kind.WRITE and (writer := current_visit()):
+            writer.has_written = True
         if part.changes_session:
             # On Postgres, a rollback undoes it.
             is_committed = has_values and dialect.name != "postgresql"

@@ -10,6 +10,7 @@ from ..recording.context import current
 from ..recording.reload import has_csrf_token
 from ..recording.script import TAG
 from ..recording.user import user_digest
+from ..recording.visit import session_snapshot
 from .helpers import is_refetch, script_tag
 from .visit import Visit, current_visit
 
@@ -28,13 +29,16 @@ def is_outermost(middleware: Any) -> bool:
 
 def find_user() -> str:
     """Returns the digest of Flask-Login's user or of `session["user_id"]`, or an empty string."""
+    session = _session()
+    user_id = dict.get(session, "_user_id", dict.get(session, "user_id"))
+    return "" if user_id is None else user_digest(user_id, _request_context().app.secret_key)
+
+
+def _session() -> dict[str, Any]:
     context = _request_context()
     # Using `flask.session`, or the session's own `get`, would add `Vary: Cookie`.
     session = context and vars(context).get("_session", vars(context).get("session"))
-    if not isinstance(session, dict):
-        return ""
-    user_id = dict.get(session, "_user_id", dict.get(session, "user_id"))
-    return user_digest(user_id, context.app.secret_key)
+    return session if isinstance(session, dict) else {}
 
 
 def _request_context() -> Any:
@@ -53,12 +57,33 @@ def _prepare(app: Any, **_extra: Any) -> None:
     visit.route = getattr(flask.request.url_rule, "rule", None)
     if "flask_caching" in sys.modules:
         _observe_caches()
+    if visit.is_htmx:
+        visit.initial_session = session_snapshot(_session())
+        _observe_saving(app.session_interface.__class__)
     if visit.is_refetch:
         _skip_saving_on_refetches(app.session_interface.__class__)
         visit.lacked_csrf_token = not has_csrf_token(flask.session)
         # Pending messages are for the next page that the user opens, and stay in the saved session.
         if "_flashes" in flask.session:
             del flask.session["_flashes"]
+
+
+@cache
+def _observe_saving(interface: Any) -> None:
+    """Counts changed data as a write, but not the statements that store the session."""
+    save = interface.save_session
+
+    @wraps(save)
+    def observed_save(*args: Any, **kwargs: Any) -> Any:
+        visit = current_visit()
+        if not (visit and visit.is_htmx):
+            return save(*args, **kwargs)
+        has_written = visit.has_written or session_snapshot(_session()) != visit.initial_session
+        result = save(*args, **kwargs)
+        visit.has_written = has_written
+        return result
+
+    interface.save_session = observed_save
 
 
 @cache

@@ -95,6 +95,8 @@ class Visit(recording.Visit):
             headers = [*_without(headers, RESPONSE_HEADER.lower()), (RESPONSE_HEADER, self.id)]
             headers = _append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
             headers = _append(headers, "Vary", ", ".join(REQUEST_HEADERS))
+            if self.reports_write:
+                headers.append((recording.WROTE_HEADER, "1"))
         elif not self._is_html:
             self.finish()
         return headers

@@ -25,7 +25,8 @@ _STRING = r"\be'(?:[^'\\]|\\.|'')*+'|(?:\b[bx])?(?:'[^']*')++|\$(?P<tag>\w*)\$.*
 _FLAGS = re.IGNORECASE | re.DOTALL
 _FIRST_WORD = re.compile(rf"(?:[\s(]|{_COMMENT})*+(\w*)", _FLAGS)
 _TOKEN = re.compile(
-    rf"{_COMMENT}|{_IDENTIFIER}|{_STRING}|(?P<end>;)|\b(?P<write>insert|update|delete|merge)\b",
+    rf"{_COMMENT}|{_IDENTIFIER}|{_STRING}|(?P<end>;)"
+    r"|\b(?P<write>insert|update|delete|merge|replace\s+into)\b",
     _FLAGS,
 )
 _READ_WORDS = {"select", "table", "values", "with"}

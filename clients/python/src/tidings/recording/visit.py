@@ -1,8 +1,10 @@
 """One GET request, from its start to its recording."""
 
+import re
 from collections.abc import Iterable, Iterator
 from functools import partial
 from time import monotonic
+from typing import Any
 
 from .context import current, working_for
 from .recorder import PLACEHOLDER, Recorder, warn_once
@@ -10,11 +12,13 @@ from .statements import Statements
 
 RESPONSE_HEADER = "Tidings-Recording"
 RECORDER_HEADER = "Tidings-Recorder"
+WROTE_HEADER = "Tidings-Wrote"
 REQUEST_HEADERS = ("Tidings-Record", "Tidings-Refetch")
 NAME_CHARS_MAX = 200
 
 # Bounds how long a page stays stale if one of its statements could not be sent.
 _INCOMPLETE_MAX_AGE_S = 60
+_ROUTINE_KEY = re.compile("_(flashes|fresh|messages|permanent|session_expiry)|_?csrf_?token")
 
 
 class Visit:
@@ -24,6 +28,9 @@ class Visit:
         self.is_refetch = is_refetch
         self.is_requested = is_refetch or is_requested
         self.has_tag = False
+        self.is_htmx = False
+        self.has_written = False
+        self.initial_session: str | None = None
         self.is_over = False
         self.statements = Statements()
         self.tables: set[str] = set()
@@ -46,6 +53,11 @@ class Visit:
     @property
     def id(self) -> str:
         return self._id or PLACEHOLDER
+
+    @property
+    def reports_write(self) -> bool:
+        """True if the response gets `WROTE_HEADER`. Without an ID, statements are not collected."""
+        return self.is_htmx and (self.has_written or self.id == PLACEHOLDER)
 
     def limit_age(self, max_age_s: int) -> None:
         self._max_age_s = min(max_age_s, self._max_age_s or max_age_s)
@@ -104,3 +116,8 @@ def follow_tables(names: Iterable[str], max_age_s: int | None) -> None:
         visit.tables.update(names)
         if max_age_s:
             visit.limit_age(max_age_s)
+
+
+def session_snapshot(session: dict[str, Any]) -> str:
+    """Omits the expiry, messages and CSRF token, and does not mark the session as accessed."""
+    return repr([item for item in dict.items(session) if not _ROUTINE_KEY.fullmatch(str(item[0]))])

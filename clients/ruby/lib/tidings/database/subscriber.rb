@@ -7,6 +7,7 @@ module Tidings
       EVENT = "sql.active_record"
       # Solid Cache is a cache store like any other, and by default is in another database.
       SKIPPED_NAME = /\A(?:SCHEMA\z|SolidCache::)/
+      ROUTINE_NAME = /#{SKIPPED_NAME}|\AActiveRecord::SessionStore::/
 
       class << self
         # @return [void]
@@ -35,6 +36,7 @@ module Tidings
           sql = text || payload[:sql].dup.force_encoding("UTF-8").scrub
           has_failed = payload.key?(:exception)
           session.note(sql, has_failed)
+          note_write(sql, payload[:name].to_s)
           record(session, sql, payload, text && !has_failed)
         rescue StandardError => e
           # The error's message could quote a value.
@@ -42,6 +44,11 @@ module Tidings
         end
 
         private
+
+        def note_write(sql, name)
+          visit = Context.visit
+          visit.has_written = true if visit && !ROUTINE_NAME.match?(name) && Text.write?(sql)
+        end
 
         # An action can rescue an error that depends on the rows, so a failed statement counts too.
         def record(session, sql, payload, is_exact)

@@ -7,6 +7,7 @@ module Tidings
       QUOTE_OR_COMMENT = %r{\bE'(?:[^'\\]|\\.|'')*+'|'[^']*+'|"[^"]*+"|--[^\n]*+|/\*.*?\*/}im
       PLAIN_READ = /\A\s*SELECT\b/i
       READ = /\A[\s(]*+(?:SELECT|TABLE|VALUES|WITH(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))\b/im
+      WRITE = /(?:\A|[;()])\s*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE\s+INTO)\b/i
       CONTROL = /
         \A(?:\s*+(?:ABORT|BEGIN|COMMIT|DISCARD|END|LOCK|PRAGMA|RELEASE|RESET|ROLLBACK|SAVEPOINT|SET
           |SHOW|START)\b[^;]*+;?)++\s*\z
@@ -33,6 +34,12 @@ module Tidings
         # @return [Boolean] true if it is sent with its values
         def read?(sql)
           PLAIN_READ.match?(sql) || READ.match?(code(sql))
+        end
+
+        # @param sql [String]
+        # @return [Boolean] true if it changes rows
+        def write?(sql)
+          (sql.include?(";") || !PLAIN_READ.match?(sql)) && WRITE.match?(code(sql))
         end
 
         # @param sql [String]

@@ -519,6 +519,32 @@ def test_a_fragment_is_recorded_on_request(site):
             assert markers(site.record("/sometimes", headers | request_header)) == ["partial"]
 
 
+@variants("sqlite-wsgi", "sqlite-asgi")
+def test_an_htmx_request_that_writes_is_marked_even_during_an_outage(site):
+    def is_marked(path, **params):
+        response = site.get(path, RECORD | {"HX-Request": "true"}, **params).raise_for_status()
+        return response.headers.get("Tidings-Wrote") == "1"
+
+    site.get("/sign_in")
+    # This saves the same data again, and adds a message.
+    assert not is_marked("/sign_in")
+    assert is_marked("/count_visit")
+    assert "Tidings-Wrote" not in site.get("/count_visit", RECORD).headers
+    for sql, is_write in [
+        ("with words as (select replace('delete', 'd', '')) select * from words", False),
+        ("with few as (select * from note limit 0) replace into note select * from few", True),
+        ("/* vote */ delete from note where id < 0", True),
+    ]:
+        steps = json.dumps([{"sql": sql}])
+        assert is_marked("/raw", steps=steps) == is_write, sql
+    site.mock.refusal = 503
+    try:
+        assert is_marked("/raw", steps=steps)
+    finally:
+        site.mock.refusal = None
+    wait_for(lambda: page_id(site.get("/page", REFETCH)) != "unavailable")
+
+
 def follow(site, path, params):
     """Returns a page whose results have been read.
 

@@ -5,6 +5,7 @@ import re
 import pytest
 from applications import APPLICATIONS
 from harness import RECORD, TEAMS, running
+from waiting import wait_for
 
 TEAM = TEAMS[0]
 REFETCH = {"Tidings-Refetch": "1"}
@@ -123,3 +124,24 @@ def test_a_fragment_is_recorded_on_request(site, request_header):
     ]:
         response = site.http.get(path, headers=headers | request_header)
         assert str(TEAM) in str(site.proxy.body(response.headers["Tidings-Recording"]))
+
+
+def test_an_htmx_request_that_writes_is_marked_even_during_an_outage(site):
+    def get(path):
+        return (
+            site.http.get(path, headers=RECORD | {"HX-Request": "true"}).raise_for_status().headers
+        )
+
+    write = f"/write/{TEAM}"
+    assert "Tidings-Wrote" not in site.http.get(write, headers=RECORD).headers
+    for path in [write, "/account/cart", "/account/cart"]:
+        assert get(path).get("Tidings-Wrote") == "1", path
+        for read in [f"/transaction/{TEAM}", "/account/plain"]:
+            assert "Tidings-Wrote" not in get(read), read
+    site.proxy.refusal = 503
+    try:
+        headers = get(write)
+        assert (headers["Tidings-Recording"], headers["Tidings-Wrote"]) == ("unavailable", "1")
+    finally:
+        site.proxy.refusal = None
+        wait_for(lambda: get(f"/teams/{TEAM}")["Tidings-Recording"] != "unavailable")

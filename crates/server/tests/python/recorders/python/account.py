@@ -14,6 +14,8 @@ def respond(action, request, session, user):
         case "login":
             session["user_id"] = user
             return "", 302, {"Location": "/account/plain"}
+        case "cart":
+            session["cart"] = [*session.get("cart", []), "tea"]
         case "public":
             return script_tag(), 200, {"Cache-Control": "public, max-age=60"}
         case "cached":
