@@ -31,6 +31,7 @@ const SENDERS = [
   "document.forms[0].submit()",
   "window.open('/write')",
   "location.href = '/write'",
+  "history.replaceState(null, '', '/write')",
   "new Image().src = '/write'",
 ];
 
@@ -110,7 +111,7 @@ describe("in a browser", { skip, concurrency: 4 }, () => {
   });
 
   for (const [write, isNeedless] of Object.entries({ visit: true, insert: false })) {
-    test(`a forced morph shows that a reload was ${isNeedless ? "needless" : "needed"}`, async (context) => {
+    test(`a reload is reported as ${isNeedless ? "needless" : "needed"}`, async (context) => {
       const page = { ...GALLERY["local times"], mode: "reload" };
       const site = await new GallerySite(page).serve(context);
       const { writes } = await site.check(browser, write, { actions: [], tryMorph: true });

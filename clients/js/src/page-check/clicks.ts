@@ -4,7 +4,7 @@ import { subtract } from "./differences.js";
 import type { Target } from "./probe/controls.js";
 import type { Tab } from "./tab.js";
 
-/** Orders "select all" first, then new and changed controls. Within those, each kind gets a turn. */
+/** Orders "select all" first, then new and changed controls. Each kind of control gets a turn. */
 export function rankTargets(targets: Target[], before: Target[]): string[] {
   const known = new Set(before.map((target) => target.content));
   const counts = new Map<string, number>();
@@ -24,7 +24,7 @@ export function rankTargets(targets: Target[], before: Target[]): string[] {
 /** Clicks the controls in order. The tab is of no further use, since its requests never finish. */
 export async function recordClicks(tab: Tab, names: string[]): Promise<string[]> {
   if (names.length === 0) return [];
-  await tab.blockAll();
+  await tab.freeze();
   const lines: string[] = [];
   let before = await tab.call("appearance");
   let errorCount = (await tab.call("status")).errors.length;

@@ -15,6 +15,7 @@ const POLL_INTERVAL_MS = 25;
 
 export class Tab {
   readonly page: Page;
+  #isFrozen = false;
 
   constructor(page: Page) {
     this.page = page;
@@ -58,7 +59,7 @@ export class Tab {
     let loadedAt = performance.now();
     let previousSteps: number | undefined;
     return this.until((status) => {
-      const isBusy = status.isLoading || status.isUpdateDue || !status.isLive;
+      const isBusy = status.isLoading || (status.isUpdateDue && !this.#isFrozen) || !status.isLive;
       const isStill = !isBusy && !status.isAnimating && status.steps === previousSteps;
       previousSteps = isBusy ? undefined : status.steps;
       if (isBusy) loadedAt = performance.now();
@@ -75,6 +76,13 @@ export class Tab {
     await this.page.route?.("**/*", (route) =>
       route.request().headers()["tidings-refetch"] ? route.continue() : route.abort("aborted"),
     );
+  }
+
+  /** Blocks refetches too, for good. A click that changes the URL would start one. */
+  async freeze(): Promise<void> {
+    this.#isFrozen = true;
+    await this.call("blockRefetches");
+    await this.blockAll();
   }
 
   async blockWrites(): Promise<void> {

@@ -7,6 +7,7 @@ export function installGuard() {
   const blocked: string[] = [];
   const sentCounts = new Map<string, number>();
   let blocking: Blocking = "none";
+  let isFrozen = false;
 
   function describeBody(body: unknown): string {
     if (!(body instanceof FormData)) return String(body ?? "");
@@ -42,7 +43,7 @@ export function installGuard() {
 
   function guardRequests(): void {
     function interceptFetch(_self: unknown, input: Request, options: RequestInit = {}): boolean {
-      if (new Headers(options.headers ?? input.headers).has("Tidings-Refetch")) return false;
+      if (new Headers(options.headers ?? input.headers).has("Tidings-Refetch")) return isFrozen;
       return intercept(options.method ?? input.method ?? "GET", input.url ?? input, options.body);
     }
     // A blocked request stays pending. A failure would start the page's error handling.
@@ -127,6 +128,9 @@ export function installGuard() {
     block(next: Blocking): void {
       blocking = next;
       blocked.length = 0;
+    },
+    blockRefetches(): void {
+      isFrozen = true;
     },
     takeBlocked: (): string[] => blocked.splice(0),
   };
