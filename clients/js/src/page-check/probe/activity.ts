@@ -6,11 +6,12 @@ export function watchActivity() {
   const timerDepthMax = 3;
   /** An older request is a long poll or a stream. */
   const requestMaxMs = 15_000;
-  const { fetch, setTimeout, clearTimeout, requestAnimationFrame } = window;
+  const { fetch, setTimeout, setInterval, clearTimeout, requestAnimationFrame } = window;
   const { send } = XMLHttpRequest.prototype;
   const requests = new Set<object>();
   const timers = new Set<unknown>();
   let timerDepth = 0;
+  let pollMs = 0;
   let steps = 0;
 
   function track(request: Promise<unknown>): void {
@@ -49,6 +50,14 @@ export function watchActivity() {
     timers.delete(id);
     clearTimeout(id);
   };
+  // Some libraries only note a scroll or a keystroke, and act on it at their next poll.
+  window.setInterval = (handler: TimerHandler, delayMs = 0, ...values: unknown[]) => {
+    if (delayMs <= timerMaxMs) pollMs = Math.max(pollMs, delayMs);
+    return setInterval(handler, delayMs, ...values);
+  };
+  for (const type of ["scroll", "input"]) {
+    addEventListener(type, () => window.setTimeout(() => {}, pollMs), true);
+  }
   window.requestAnimationFrame = (callback) => {
     steps++;
     return requestAnimationFrame(callback);
