@@ -22,6 +22,8 @@ export interface Difference {
 /** A page is no worse for having fewer of these than a fresh load. */
 const FAULTS: Kind[] = ["widget", "overlap", "error"];
 const SEPARATOR = /([\s=&?",]+)/;
+/** Recognising these by name saves most pages with a form the second load. */
+const CSRF_TOKEN = /\b((?:csrfmiddlewaretoken|authenticity_token)"? ?= ?)[^&\s]+/g;
 
 /** Removes one occurrence from `lines` for each of `others`. */
 export function subtract(lines: string[], others: string[] = []): string[] {
@@ -79,7 +81,9 @@ const isEmpty = ({ unexpected, missing }: Difference) => unexpected.length + mis
 
 export function compare(actual: Facts, first: Facts, second: Facts = first): Difference[] {
   return (Object.keys(actual) as Kind[]).flatMap((kind) => {
-    const lists = [actual[kind] ?? [], first[kind] ?? [], second[kind] ?? []] as const;
+    const linesOf = (facts: Facts) =>
+      (facts[kind] ?? []).map((line) => line.replace(CSRF_TOKEN, "$1*"));
+    const lists = [linesOf(actual), linesOf(first), linesOf(second)] as const;
     const difference = { kind, ...compareLines(...lists) };
     if (FAULTS.includes(kind)) difference.missing = [];
     if (!isEmpty(difference)) return [difference];

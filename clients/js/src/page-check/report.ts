@@ -23,7 +23,7 @@ export interface WriteReport {
   idle: TabReport;
   /** The tab with input, if there was any to give. */
   reader: TabReport | undefined;
-  /** The tab of `tryMorph`. It does not fail the check. */
+  /** The tab of `tryMorph`, if the idle tab reloaded. It does not fail the check. */
   morphed: TabReport | undefined;
   /** Set with `tryMorph`, if the idle tab reloaded. */
   isReloadNeedless: boolean | undefined;
@@ -61,6 +61,7 @@ export function formatReport({ url, writes }: Report): string {
     `${result.isPassed ? "pass" : "FAIL"} ${result.write}`,
     ...formatTab("idle tab", result.idle),
     ...formatTab("tab with input", result.reader),
+    ...(result.reader ? [] : ["  input was not checked; give an action to check it"]),
     ...formatTab("forced morph (not counted)", result.morphed),
     ...(result.isReloadNeedless ? ['  data-live="morph" would have passed without a reload'] : []),
   ]);

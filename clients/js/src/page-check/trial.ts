@@ -71,16 +71,16 @@ export class Trial {
       await write();
       await Promise.all(subjects.map((subject) => this.#awaitUpdate(subject)));
       unrest.push(...(await this.#watchRest(idle.tab, "after")));
-      const tabs = {
-        idle: await this.#judge(idle, unrest),
-        morphed: morphed && (await this.#judge(morphed)),
-        reader: reader && (await this.#judge(reader)),
-      };
-      const canMorph = tabs.morphed && tabs.morphed.outcome !== "reloaded" && tabs.morphed.isPassed;
+      const idleReport = await this.#judge(idle, unrest);
+      const hasReloaded = idleReport.outcome === "reloaded";
+      const morphReport = morphed && hasReloaded ? await this.#judge(morphed) : undefined;
+      const readerReport = reader && (await this.#judge(reader));
       return {
-        isPassed: tabs.idle.isPassed && (tabs.reader?.isPassed ?? true),
-        isReloadNeedless: tabs.idle.outcome === "reloaded" ? canMorph : undefined,
-        ...tabs,
+        isPassed: idleReport.isPassed && (readerReport?.isPassed ?? true),
+        isReloadNeedless: morphReport && morphReport.outcome !== "reloaded" && morphReport.isPassed,
+        idle: idleReport,
+        reader: readerReport,
+        morphed: morphReport,
       };
     } finally {
       for (const tab of this.#tabs) await this.#close(tab);
