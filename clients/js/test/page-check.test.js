@@ -1,6 +1,6 @@
 /**
- * Runs the page check over the gallery. By default, each page gets its first write that may reload
- * and its first harmless one. `TIDINGS_GALLERY_SEEDS=2,3` runs all writes with each of those seeds.
+ * Runs the page check over the gallery. `TIDINGS_GALLERY_SEEDS=2,3` runs every write of every page
+ * with each of those seeds, which takes minutes for each.
  */
 
 import assert from "node:assert/strict";
@@ -14,6 +14,15 @@ import { launch, skip } from "./support/browser.js";
 
 const SEEDS = process.env.TIDINGS_GALLERY_SEEDS?.split(",").map(Number);
 
+/** By default: a page's first write, and a harmless one without a reader if it must stay live. */
+function runsOf({ writes = [], harmless, staysLive }) {
+  const all = [...writes, ...harmless];
+  if (SEEDS) return all.map((write) => ({ write }));
+  const runs = [{ write: all[0], clicks: 2 }];
+  if (staysLive && writes.length > 0) runs.push({ write: harmless[0], clicks: 1, actions: [] });
+  return runs;
+}
+
 describe("the gallery", { skip, concurrency: 4 }, () => {
   let browser;
   before(async () => {
@@ -21,24 +30,24 @@ describe("the gallery", { skip, concurrency: 4 }, () => {
   });
   after(() => browser?.close());
 
-  async function checkWrite(context, page, write, seed) {
+  async function checkWrite(context, page, { write, ...options }, seed) {
     const site = await new GallerySite(page, seed).serve(context);
-    const report = await site.check(browser, write, { clicks: SEEDS ? 8 : 2 });
+    const report = await site.check(browser, write, options);
     const [{ idle, reader }] = report.writes;
     const summary = formatReport(report);
     assert.ok(report.isPassed, summary);
     assert.notEqual(idle.outcome, "unchanged", summary);
-    if (!page.harmless?.includes(write)) return;
+    if (!page.harmless.includes(write)) return;
     assert.equal(idle.outcome, "in place", summary);
-    if (page.staysLive) assert.match(reader.outcome, /in place|unchanged/, summary);
+    if (page.staysLive && !options.actions)
+      assert.match(reader.outcome, /in place|unchanged/, summary);
   }
 
   for (const seed of SEEDS ?? [1]) {
     for (const [name, page] of Object.entries(GALLERY)) {
-      const lists = [page.writes ?? [], page.harmless ?? []];
-      for (const write of lists.flatMap((list) => (SEEDS ? list : list.slice(0, 1)))) {
-        test(`${name}: ${write}, seed ${seed}`, (context) =>
-          checkWrite(context, page, write, seed));
+      for (const run of runsOf(page)) {
+        test(`${name}: ${run.write}, seed ${seed}`, (context) =>
+          checkWrite(context, page, run, seed));
       }
     }
   }

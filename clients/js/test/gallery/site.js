@@ -19,7 +19,7 @@ import { GalleryTidings } from "./tidings.js";
  * @property {Record<string, Function>} [fragments] Other responses by path, from data and query.
  * @property {(data: Data) => object[]} [actions] What the reader does.
  * @property {string[]} [writes] Writes that may reload the page.
- * @property {string[]} [harmless] Writes that must stay in place in an untouched tab.
+ * @property {string[]} harmless Writes that must stay in place in an untouched tab.
  * @property {boolean} [staysLive] True if those must stay in place for the reader too.
  * @property {string} [mode] The value of `data-live`.
  */

@@ -57,7 +57,8 @@ export const WIDGETS = {
   Masonry: {
     files: ["masonry-layout/dist/masonry.pkgd.min.js"],
     body: (data) => `<style>#grid { width: 300px } article { width: 150px }</style><div id="grid">
-      ${each(data.rows, (row) => `<article data-id="${row.id}"><p>${row.title}</p></article>`)}</div>`,
+      ${each(data.rows, (row) => `<article data-id="${row.id}"><p>${row.title}</p></article>`)}
+      </div>`,
     script: 'new Masonry("#grid", { transitionDuration: 0 });',
     writes: ["lengthen", "insert", "removeFirst"],
     harmless: ["visit"],
@@ -65,7 +66,8 @@ export const WIDGETS = {
   "local times": {
     body: (data) => table(data.rows, (row) => `<time>2020-01-${10 + row.id}T23:00Z</time>`),
     script: `for (const time of document.querySelectorAll("time")) {
-      time.textContent = new Date(time.textContent).toLocaleString("en", { timeZone: "Asia/Tokyo" });
+      const date = new Date(time.textContent);
+      time.textContent = date.toLocaleString("en", { timeZone: "Asia/Tokyo" });
     }`,
     writes: ["insert"],
     harmless: ["rename", "removeFirst"],
