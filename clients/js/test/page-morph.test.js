@@ -310,7 +310,7 @@ describe("the update of a live page", { skip }, () => {
         const edits = [
           () => page.selectOption("select", "b"),
           () => page.fill("textarea", "a"),
-          () => page.fill("[contenteditable]", "a"),
+          () => page.press("[contenteditable]", "a"),
           () => page.click("button"),
           () => page.fill("#outside", "a"),
         ];

@@ -186,7 +186,7 @@ describe("the page's script", { skip }, () => {
       // WebKitGTK accepts a body that it cannot decode.
       {
         headers:
-          BROWSER === "webkit" ? { "Content-Length": [1, 2] } : { "Content-Encoding": "gzip" },
+          BROWSER === "webkit" ? { "Content-Length": "99999" } : { "Content-Encoding": "gzip" },
       },
       live("new"),
     ];
