@@ -11,7 +11,8 @@ use crate::{clients, workspace};
 
 /// Builds server and harness for speed and runs the harness.
 pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
-    let needs_browser = |part: &String| matches!(&**part, "all" | "client" | "library" | "restore");
+    let browser_parts = ["all", "client", "library", "live-page", "restore"];
+    let needs_browser = |part: &String| browser_parts.contains(&part.as_str());
     if rest.iter().any(needs_browser) {
         clients::install_chromium()?;
         if clients::install_js()? {

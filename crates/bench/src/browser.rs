@@ -18,6 +18,14 @@ pub(crate) fn library(binary: &Path, is_quick: bool) -> anyhow::Result<Section> 
     })
 }
 
+pub(crate) fn live_page(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
+    Ok(Section {
+        title: "A live page in a browser",
+        file: "live-page",
+        figures: run("bench/clients/live-page/main.mjs", binary, is_quick)?,
+    })
+}
+
 pub(crate) fn restore(binary: &Path, is_quick: bool) -> anyhow::Result<Section> {
     Ok(Section {
         title: "Restoring rows in a browser",

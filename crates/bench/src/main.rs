@@ -137,6 +137,8 @@ enum Part {
     LargeResult,
     /// Edits between browsers, shared renders, and pages of 50,000 documents.
     Library,
+    /// A live page's update beside Idiomorph, and the cost of its loader.
+    LivePage,
     Memory,
     /// Long lists, new forms, a migration and other tenants' writes, with the SQL of ORMs.
     Orm,
@@ -233,7 +235,7 @@ impl Part {
         untidy tracker-skip \
         tracker-drizzle orm large-result tls documents topics tls-restart query-latency \
         events-append query-restart events-watch latency cluster-latency cluster-failover \
-        cluster-append query-matcher comeback proxy throughput library restore client \
+        cluster-append query-matcher comeback proxy throughput library restore client live-page \
         query-replication query-moves peers events-embedded cluster-channels fan-out relay";
 
     /// The parts that its name selects.
@@ -382,6 +384,7 @@ async fn measure(part: Part, arguments: &Arguments) -> anyhow::Result<Section> {
         Part::Herd => tokio::task::block_in_place(|| herd::herd(binary, extent.herd, progress))?,
         Part::Holds => web::holds(binary, extent.shapes, progress)?,
         Part::Library => browser::library(binary, is_quick)?,
+        Part::LivePage => browser::live_page(binary, is_quick)?,
         Part::Memory => scenario::memory(binary, extent).await?,
         Part::Peers => peers::measure(binary, is_quick, progress)?,
         Part::Proxy => forward::forward(binary, extent.turns, progress).await?,
