@@ -24,16 +24,21 @@ const RULES: &[Rule] = &[
     ("crates/rows/src/", "rows oracles queries"),
     ("crates/shapes/src/", "shapes queries"),
     ("crates/client/src/", "client commands relay"),
-    ("crates/web/assets/page/", "js browser"),
+    ("crates/web/assets/page.js", PAGE_SCRIPT),
     ("crates/library/assets/client.js", "js:bundle.test.js"),
     ("clients/js/src/adapters/", "js browser:orm.test.js"),
     ("clients/js/src/bindings/", "js browser:bindings.test.js"),
+    // The library uses the morph too.
+    ("clients/js/src/page/morph/", "js browser"),
+    ("clients/js/src/page/", PAGE_SCRIPT),
+    ("clients/js/src/page-check", PAGE_CHECK),
     ("clients/js/src/persist", "js browser:offline.test.js"),
     ("clients/js/src/record", "js browser recorders"),
     ("clients/js/src/refetch/", "js browser"),
     ("clients/js/src/", "js"),
     ("clients/js/README.md", "browser:package.test.js"),
     ("clients/js/DEVELOPING.md", ""),
+    ("clients/js/test/gallery/", PAGE_CHECK),
     ("clients/js/test/record/", "js browser recorders"),
     ("clients/js/", "js browser"),
     ("clients/php/", "recorders:laravel"),
@@ -98,6 +103,13 @@ const PYTHON_TEST_RULES: &[Rule] = &[
         "python api backends queries oracles adapters recorders packaging manual",
     ),
 ];
+
+const PAGE_SCRIPT: &str = "js browser:page-morph.test.js browser:page-script.test.js \
+    browser:page-safety.test.js browser:page-live.test.js browser:page-check.test.js \
+    adapters:test_helpdesk_adapter.py";
+
+const PAGE_CHECK: &str = "browser:page-check.test.js browser:page-check-damage.test.js \
+    browser:page-check-command.test.js";
 
 const PYTHON_RECORDERS: &str = "python adapters recorders";
 
