@@ -98,7 +98,7 @@ pub(crate) fn install_frameworks() -> anyhow::Result<bool> {
 }
 
 /// Returns false if a package is missing, and installing it needs a password or another system.
-fn install_debian(packages: &[&str]) -> anyhow::Result<bool> {
+pub(crate) fn install_debian(packages: &[&str]) -> anyhow::Result<bool> {
     if !is_there("apt-get")? {
         return Ok(false);
     }

@@ -36,6 +36,8 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
     },
+    /// Run the tests of live pages in Firefox and WebKit. As root on Debian, installs both.
+    Browsers(suites::browsers::Options),
     /// Start three nodes with NATS, Postgres and MinIO on loopback, until Ctrl-C.
     Cluster,
     /// Check every source of such a cluster for silent misses, under one fault after another.
@@ -101,6 +103,7 @@ enum Command {
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Bench { rest } => steps::bench(&rest),
+        Command::Browsers(options) => suites::browsers::test(&options),
         Command::Cluster => cluster::start(),
         Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),

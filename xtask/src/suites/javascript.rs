@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::Context;
 
@@ -16,7 +17,7 @@ pub(super) const SUITES: [(&str, &str); 2] = [
     ("js", "The JavaScript client in Node, and its types"),
     (
         "browser",
-        "That client in Chromium, the examples, its ORM adapters and its package",
+        "That client and live pages in Chromium, the examples, its ORM adapters and its package",
     ),
 ];
 
@@ -24,7 +25,9 @@ pub(super) const SUITES: [(&str, &str); 2] = [
 const LONG_FILES: [&str; 3] = ["orm.test.js", "package.test.js", "store-model.test.js"];
 
 /// A filter with this ending selects a file. Any other is a part of a test's name.
-const FILE_SUFFIX: &str = ".test.js";
+pub(super) const FILE_SUFFIX: &str = ".test.js";
+
+const FILE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Installs what the selected suites need, and returns those that can run.
 pub(super) fn jobs(selection: &Selection, is_quick: bool) -> anyhow::Result<Vec<Job>> {
@@ -41,7 +44,8 @@ pub(super) fn jobs(selection: &Selection, is_quick: bool) -> anyhow::Result<Vec<
         files.retain(|file| file.suite() == suite);
         files.retain(|file| wanted.is_empty() || wanted.contains(&file.name.as_str()));
         if !files.is_empty() {
-            jobs.push(job(suite, &files, &names));
+            let file_names = Vec::from_iter(files.iter().map(|file| file.name.as_str()));
+            jobs.push(job(suite, &file_names, &names, FILE_TIMEOUT));
         }
         selected.extend(files);
     }
@@ -106,13 +110,15 @@ fn files() -> anyhow::Result<Vec<TestFile>> {
     Ok(files)
 }
 
-fn job(suite: &str, files: &[TestFile], names: &[&str]) -> Job {
+/// Runs the tests of `files` that match one of `names`, or all. Each file has `timeout`.
+pub(super) fn job(suite: &str, files: &[&str], names: &[&str], timeout: Duration) -> Job {
     let mut node = Command::new("node");
-    node.args(["--test", "--test-reporter=spec", "--test-timeout=300000"]);
+    node.args(["--test", "--test-reporter=spec"]);
+    node.arg(format!("--test-timeout={}", timeout.as_millis()));
     for name in names {
         node.arg(format!("--test-name-pattern={}", escape(name)));
     }
-    node.args(files.iter().map(|file| format!("test/{}", file.name)));
+    node.args(files.iter().map(|file| format!("test/{file}")));
     node.current_dir(root().join(JS_DIR));
     client_job(suite.to_owned(), node)
 }

@@ -1,8 +1,9 @@
 //! `cargo xtask test`: builds and installs what the selected suites need, and runs them.
 //!
 //! Each crate is a suite (`rust`), and `python` and `javascript` define the others. `changed`
-//! selects suites by the files that have changed.
+//! selects suites by the files that have changed. `browsers` repeats some tests in other browsers.
 
+pub(crate) mod browsers;
 mod changed;
 mod javascript;
 mod python;
