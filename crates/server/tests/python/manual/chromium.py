@@ -7,6 +7,14 @@ import shutil
 import pytest
 from terminal import DEADLINE_S, wait_until
 
+# The loader would take what a test reads for what the page's scripts depend on, and cause reloads.
+UNTRACED = """{
+    const trace = globalThis[Symbol.for("tidings.trace")] ?? {};
+    const wasOn = trace.isOn;
+    trace.isOn = false;
+    try { %s } finally { trace.isOn = wasOn; }
+}"""
+
 
 def command(profile):
     """Returns the command line of a browser that can reach only 127.0.0.1."""
@@ -51,7 +59,7 @@ class Tab:
         return response["result"]
 
     def evaluate(self, expression):
-        result = self.call("Runtime.evaluate", expression=expression)
+        result = self.call("Runtime.evaluate", expression=UNTRACED % expression)
         assert "exceptionDetails" not in result, f"{expression}: {result}"
         return result["result"].get("value")
 
