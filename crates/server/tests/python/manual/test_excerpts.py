@@ -26,8 +26,12 @@ FIRST_PAGES = {
     "docs/guide/rails.md",
     "docs/guide/tanstack-query.md",
 }
-# `recorders/test_laravel.py` and `recorders/test_rails.py` extract these blocks, and run them.
-EXTRACTED = {"docs/guide/laravel.md": {"blade"}, "docs/guide/rails.md": {"erb", "ruby"}}
+# `test_django_admin.py` and the tests of Laravel and Rails in `recorders` run these blocks.
+EXTRACTED = {
+    "docs/guide/django.md": {"django"},
+    "docs/guide/laravel.md": {"blade"},
+    "docs/guide/rails.md": {"erb", "ruby"},
+}
 NOT_SAMPLES = {"sh", "sql", "text", "toml"}
 NAMES = [str(page.relative_to(ROOT)) for page in PAGES]
 
