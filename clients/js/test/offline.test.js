@@ -8,7 +8,7 @@ import { createOfflineStore } from "@tidings/client/persist";
 import { PENDING_MAX } from "../dist/persist/limits.js";
 import { Outbox } from "../dist/persist/outbox.js";
 import { Records } from "../dist/store/records.js";
-import { skip } from "./support/browser.js";
+import { setVisible, skip } from "./support/browser.js";
 import { FakeClock, settle, until } from "./support/clock.js";
 import { expect, mutate, reload, Site, shows } from "./support/offline.js";
 import { tokenOf } from "./support/tasks.js";
@@ -132,10 +132,7 @@ describe("in Chromium", { skip }, () => {
       for (const query of others) query.subscribe(() => {});
     });
     await expect(tab, () => others.map((query) => query.get().rows.length), [1, 1, 2]);
-    await tab.evaluate(() => {
-      Object.defineProperty(document, "hidden", { value: true });
-      document.dispatchEvent(new Event("visibilitychange"));
-    });
+    await setVisible(tab, false);
     await expect(tab, scopes, ["query:notes", "query:restricted", "query:total"]);
 
     await reload(tab, options);
