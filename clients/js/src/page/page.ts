@@ -287,12 +287,12 @@ export class LivePage implements Host {
   async #load(reason: Reason): Promise<Result> {
     const request = new AbortController();
     this.#request = request;
-    const { response, html, failure } = await fetchAgain(this.#url, request);
+    const { response, text, isHtml, failure } = await fetchAgain(this.#url, request);
     this.#advance();
     if (request.signal.aborted || isTurboVisiting() || !this.#view) return { outcome: "failed" };
 
     const { ok, status } = response;
-    const next = html === undefined ? undefined : parse(html);
+    const next = isHtml ? parse(text) : undefined;
     const id = next && (response.headers.get("Tidings-Recording") ?? recordingOf(next));
     if (!this.#isConfirmed && !id && (ok || [400, 404, 405].includes(status))) {
       // The URL means something only to the page's own scripts.

@@ -15,7 +15,7 @@ const COOKIE_MAX_AGE_S = 10;
 interface Handover {
   url: string;
   message: string;
-  /** The browser restores only the position of the window. */
+  /** Browsers restore at most the position of the window. */
   scrolled: [selector: string, left: number, top: number][];
 }
 
@@ -49,18 +49,15 @@ export function reloadAsRefetch(pace: Pace, message: string, onInterrupt: () => 
 }
 
 export function reload(message = ""): void {
-  const scrolled = selectAll(document.body, "*")
+  const scrolled = selectAll(document, "*")
     .filter((element) => element.scrollTop || element.scrollLeft)
     .map((element) => [pathTo(element), element.scrollLeft, element.scrollTop]);
   store(HANDOVER_KEY, { url: location.href, message, scrolled });
-  // Otherwise Firefox would put the old values into the new form, beside its new hidden fields.
-  for (const field of selectAll(document, "input, select, textarea, button")) {
-    field.setAttribute("autocomplete", "off");
-  }
   history.scrollRestoration = "auto";
   // This makes a `GET` of a history entry that began as a `POST`.
   history.replaceState(history.state, "", location.href);
-  location.reload();
+  // Without this argument, which other browsers ignore, Firefox puts old values into the new form.
+  (location.reload as (isForced: boolean) => void)(true);
 }
 
 /** Call in each new document. */

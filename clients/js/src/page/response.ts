@@ -17,8 +17,9 @@ export interface Result {
 
 export interface Fetched {
   response: Response;
-  /** Unset unless the response is a success with HTML. */
-  html: string | undefined;
+  text: string;
+  /** True if the response is a success with HTML. */
+  isHtml: boolean;
   /** Set if the request should be repeated later. */
   failure: Result | undefined;
 }
@@ -39,7 +40,8 @@ export async function fetchAgain(
     status >= 500 || [408, 425, 429].includes(status) || (await isFromProxy(response, options));
   return {
     response,
-    html: isHtml ? text : undefined,
+    text,
+    isHtml,
     failure: isTransient ? { outcome: "failed", retryAfterMs: retryAfterOf(response) } : undefined,
   };
 }
@@ -117,8 +119,8 @@ export function setRecording(id: string): void {
   for (const meta of selectAll(document, META)) meta.setAttribute("content", id);
 }
 
-/** The digest of the signed-in user: empty for nobody, and unset if the recorder does not say. */
+/** The digest of the signed-in user: empty for nobody, and unset if the page has no tag. */
 export function userOf(root: Element): string | undefined {
-  const tag = selectAll(root, `script[data-tidings-recorder], script[${USER}]`).at(-1);
+  const tag = selectAll(root, `${META} + script`).at(-1);
   return tag && (tag.getAttribute(USER) ?? "");
 }

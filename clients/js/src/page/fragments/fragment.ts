@@ -92,11 +92,12 @@ export class Fragment {
   async #load(reason: Reason): Promise<Result> {
     const { url, headers, kind } = this.swap;
     this.#request = new AbortController();
-    const { response, html, failure } = await fetchAgain(url, this.#request, headers);
+    const { response, text, failure } = await fetchAgain(url, this.#request, headers);
     if (!this.#isIdle()) return { outcome: "failed" };
     if (failure) return failure;
     this.#host.noteRefetch(reason);
-    const pieces = html === undefined ? undefined : piecesOf(this.swap, html);
+    // htmx shows a response of any type, such as SVG, but leaves the page alone after a 204.
+    const pieces = response.status === 204 ? undefined : piecesOf(this.swap, text);
     if (!response.ok || (kind === "frame" && !pieces?.size)) {
       this.#showRefusal(response.status);
       return { outcome: "changed" };
@@ -104,7 +105,7 @@ export class Fragment {
     const recording = response.headers.get("Tidings-Recording") ?? "";
     this.#follow(recording);
     const isChanged = pieces !== undefined && this.#show(pieces);
-    this.swap = { ...this.swap, recording, html: html ?? "" };
+    this.swap = { ...this.swap, recording, html: text };
     // Nothing would update it, so the page's own changes must not pass it by.
     if (!this.#isRecorded) for (const slot of this.slots.values()) unlink(slot);
     return { outcome: isChanged ? "changed" : "unchanged" };

@@ -32,7 +32,8 @@ export function swapOf(event: Event): Swap | undefined {
   if (detail.ctx?.response) {
     const { request, response, text, target, select, sourceEvent } = detail.ctx;
     const isRead =
-      /^get$/i.test(request.method) && !mayBeAction(sourceEvent, response.headers.get(WROTE));
+      /^get$/i.test(request.method) &&
+      !mayBeAction(sourceEvent, response.raw.redirected || response.headers.has(WROTE));
     const { headers } = request;
     return { ...describe(response.raw, isRead), kind: "htmx", headers, html: text, target, select };
   }
@@ -55,11 +56,11 @@ export function swapOf(event: Event): Swap | undefined {
   return {
     kind: "htmx",
     url: xhr.responseURL,
-    headers: Object.fromEntries(headers),
+    headers: { Accept: "*/*", ...Object.fromEntries(headers) },
     isRepeatable:
       xhr.status < 300 &&
       requestConfig.verb === "get" &&
-      !mayBeAction(requestConfig.triggeringEvent, header(WROTE)),
+      !mayBeAction(requestConfig.triggeringEvent, isRedirected || Boolean(header(WROTE))),
     isRedirected,
     recording: header("Tidings-Recording") ?? "",
     html: xhr.responseText,
@@ -69,9 +70,9 @@ export function swapOf(event: Event): Swap | undefined {
 }
 
 /** True unless a `GET` is known not to be one like `/vote`, which must not be repeated. */
-function mayBeAction(trigger: Event | undefined, wroteHeader: string | null | undefined): boolean {
+function mayBeAction(trigger: Event | undefined, mayHaveWritten: boolean): boolean {
   const isCommand = /click$|^change$/.test(trigger?.type ?? "");
-  return isCommand && (Boolean(wroteHeader) || !hasRecorderHeaders());
+  return isCommand && (mayHaveWritten || !hasRecorderHeaders());
 }
 
 function turboSwap({ type, target: eventTarget }: Event, response: Response): Swap {

@@ -13,27 +13,30 @@ interface Run {
 /** Makes `nodes` the children of `parent`, which has no others. No anchor is moved. */
 export function arrange(parent: Parent, nodes: Node[], anchors: (Node | null)[]): void {
   const unmoved = longestRun(parent, nodes, anchors);
+  const isInPage = document.contains(parent);
+  const moved = nodes.filter((node) => isInPage && node.parentNode && !unmoved.has(node));
+  const restore = saveState(moved.flatMap((node) => selectWithin(node, "*")));
   let before: Node | null = parent.firstChild;
   for (const node of nodes) {
     if (unmoved.has(node) || node === before) before = node.nextSibling;
-    else if (node.parentNode && document.contains(parent)) move(parent, node, before);
+    // Unlike insertBefore, this keeps the state of frames, dialogs and animations.
+    else if (isInPage && node.parentNode && parent.moveBefore) parent.moveBefore(node, before);
     else parent.insertBefore(node, before);
   }
+  restore();
 }
 
-function move(parent: Parent, node: Node, before: Node | null): void {
-  // Unlike insertBefore, this keeps the state of frames, dialogs and animations.
-  if (parent.moveBefore) {
-    parent.moveBefore(node, before);
-    return;
-  }
-  const scrolled = selectWithin(node, "*")
+/** Returns a function that restores what a move loses in Firefox and WebKit. */
+function saveState(elements: Element[]): () => void {
+  const isOpen = (element: Element) => element.matches(":is(:popover-open)");
+  const popovers = elements.filter(isOpen) as HTMLElement[];
+  const scrolled = elements
     .map((element) => ({ element, top: element.scrollTop, left: element.scrollLeft }))
     .filter(({ top, left }) => top || left);
-  const popovers = selectWithin(node, ":is(:popover-open)") as HTMLElement[];
-  parent.insertBefore(node, before);
-  for (const popover of popovers) popover.showPopover();
-  for (const { element, top, left } of scrolled) element.scrollTo(left, top);
+  return () => {
+    for (const popover of popovers) if (!isOpen(popover)) popover.showPopover();
+    for (const { element, top, left } of scrolled) element.scrollTo(left, top);
+  };
 }
 
 /** Returns the most nodes that are already in order. They include the one with an anchor. */

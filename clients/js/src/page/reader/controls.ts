@@ -45,6 +45,8 @@ export function isDirty(field: Element): boolean {
   // The browser derives some defaults, such as the middle of a range.
   const copy = field.cloneNode(true) as Element;
   const form = document.createElement("form");
+  // With this attribute, Firefox would not give the copy to that form.
+  copy.removeAttribute("form");
   form.append(copy);
   HTMLFormElement.prototype.reset.call(form);
   return state !== stateOf(copy);

@@ -16,13 +16,14 @@ import { type Hazard, hazard } from "./hazard.js";
 export const PRESENTATION = /^(class|style|title|alt|hidden|disabled|aria-.*)$/;
 
 export function findConflict(change: Change, live: Element): Hazard | undefined {
-  const listFinding = inList(change, live);
+  const listFinding = !live.matches("select") && inList(change, live);
   if (listFinding) return hazard("list", live, listFinding);
   const finding =
     inElement(change, live) ??
     inAttributes(change, live) ??
     inChildren(change, live) ??
-    inForm(change, live);
+    inForm(change, live) ??
+    (live.matches("select") && inList(change, live) && "has options that a script has rearranged");
   return finding ? hazard("modified", live, finding) : undefined;
 }
 

@@ -36,6 +36,8 @@ interface Query {
   roots: WeakMap<Node, number>;
   /** True if the script got only the first match. */
   isSingle: boolean;
+  /** True for `getElementsByTagName`, with which jQuery begins a query that it then narrows. */
+  isBroad: boolean;
 }
 
 /** What the trace says about one update. */
@@ -49,6 +51,7 @@ export class Setup {
       Array.from(queries, ([argument, roots]) => ({
         selector: selectorFor(method as QueryMethod, String(argument)),
         roots,
+        isBroad: method === "getElementsByTagName",
         isSingle: method === "querySelector" || method === "getElementById",
       })).filter(({ selector }) => selector && selector !== "*" && !isSetUpByLibrary(selector)),
     );
@@ -64,7 +67,7 @@ export class Setup {
         const root = ancestors.find((node) => query.roots.has(node)) as ParentNode | undefined;
         if (root) needs.push(this.#afterQuery(query, root, change, added, removed));
       }
-      needs.push(this.#afterListener(change, live), ...this.#likeSiblings(added, live));
+      needs.push(this.#afterListener(change, live), ...this.#likeOthers(added, live));
     }
     return needs.filter((need) => need !== undefined);
   }
@@ -100,7 +103,7 @@ export class Setup {
   }
 
   #afterQuery(
-    { selector, roots, isSingle }: Query,
+    { selector, roots, isSingle, isBroad }: Query,
     root: ParentNode,
     change: Change,
     added: Element[],
@@ -124,7 +127,8 @@ export class Setup {
     const namesElement = /[.#[]/.test(selector) || live.matches("time");
     if (setting && namesElement && isMatch(live)) return need(live, `has a new ${setting}`);
 
-    const isListed = (element: Element) => !isSingle && element.matches(LISTED_CONTROLS);
+    const isListed = (element: Element) =>
+      !isSingle && !isBroad && element.matches(LISTED_CONTROLS);
     const lost = removed.find((element) => isMatch(element) && isListed(element));
     if (lost) return need(lost, "goes");
 
@@ -163,14 +167,27 @@ export class Setup {
     };
   }
 
-  /** Finds the setup that no selector reveals, as when a script walks through `table.rows`. */
-  #likeSiblings(added: Element[], live: Element): Need[] {
+  /**
+   * Finds the setup that no selector reveals: a script can walk through `table.rows`, and jQuery can
+   * test every element of the page for an attribute.
+   */
+  #likeOthers(added: Element[], live: Element): Need[] {
+    const isPageWalked = this.#trace.queries.getElementsByTagName?.get("*")?.has(document);
     return distinctLooks(added).flatMap((element) => {
-      const alike = () => selectAll(live, lookOf(element)).filter(baseOf);
+      const names = isPageWalked ? element.getAttributeNames() : [];
+      const groups = [
+        () => selectAll(live, lookOf(element)),
+        ...names.map(
+          (name) => () =>
+            selectAll(document, `${CSS.escape(element.localName)}[${CSS.escape(name)}]`),
+        ),
+      ];
+      const alike = groups.find((group) => {
+        const sample = group().filter(baseOf).slice(0, SAMPLE_SIZE);
+        return sample.length > 0 && sample.every((other) => this.#isEnhanced(other));
+      });
+      if (!alike || setsItselfUp(element, added)) return [];
       const earlier = new Set(alike());
-      const sample = [...earlier].slice(0, SAMPLE_SIZE);
-      const isUsual = sample.length > 0 && sample.every((other) => this.#isEnhanced(other));
-      if (!isUsual || setsItselfUp(element, added)) return [];
       return {
         hazard: hazard("setup", element, "is new, and a script has set up the others like it"),
         isMet: () => alike().every((other) => earlier.has(other) || this.#isEnhanced(other)),

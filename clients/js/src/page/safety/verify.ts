@@ -1,6 +1,6 @@
 /** Checks after an update what cannot be known before it. A failure leads to a reload. */
 
-import { selectAll } from "../dom.js";
+import { isElement, selectAll } from "../dom.js";
 import { requestSetup } from "../libraries.js";
 import type { Change } from "../morph/diff.js";
 import { currentTrace, type Listener } from "../trace.js";
@@ -69,7 +69,10 @@ function removeRepeatedListeners(target: EventTarget): boolean {
   const repeated = olds.filter((old) => !isAddedAgain(old));
   const countIn = (list: Listener[], code: string) =>
     list.filter((listener) => codeOf(listener) === code).length;
-  if ([...codes].some((code) => countIn(repeated, code) > countIn(news, code))) return false;
+  if ([...codes].some((code) => countIn(repeated, code) > countIn(news, code))) {
+    // The window and the document outlive a real swap too, so the page copes with that.
+    return !isElement(target);
+  }
   for (const [, type, callback, options] of repeated)
     target.removeEventListener(type, callback, options);
   trace?.listeners.set(
