@@ -24,7 +24,7 @@ export type Batch = [author: Element | null, records: MutationRecord[]];
 export interface Trace {
   /** True while the page's scripts are setting it up. Only then are their calls noted. */
   isOn: boolean;
-  /** Counts the updates, to tell the calls that each has caused. */
+  /** Increases with each update, to tell the calls that it has caused. */
   round: number;
   /** By method and argument: the nodes on which it was called, each with the latest round. */
   queries: Partial<Record<QueryMethod, Map<string, WeakMap<Node, number>>>>;
@@ -71,6 +71,13 @@ export function traceSetup(trace = currentTrace()): void {
   setupTimer = setTimeout(() => {
     trace.isOn = false;
   }, SETUP_MS);
+}
+
+/** Traces the calls that follow apart from the earlier ones. */
+export function beginRound(): void {
+  const trace = currentTrace();
+  if (trace) trace.round++;
+  traceSetup();
 }
 
 export function nodesInOrder(root: Node): Node[] {

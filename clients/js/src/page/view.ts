@@ -21,7 +21,7 @@ import type { Cause, Hazard } from "./safety/hazard.js";
 import { Review } from "./safety/review.js";
 import { Setup } from "./safety/setup.js";
 import { verifySetup, watchBoxes } from "./safety/verify.js";
-import { currentTrace, traceSetup } from "./trace.js";
+import { beginRound, currentTrace } from "./trace.js";
 
 /** The reader can end these, for example by undoing an edit or clearing a filter. */
 const TEMPORARY_CAUSES: Cause[] = ["edited", "in-use", "list", "modified"];
@@ -127,8 +127,7 @@ export class View {
     if (!applied.length) return false;
     const regions = applied.map((change) => change.live as Element);
     const findResizedBox = watchBoxes(applied.flatMap(flatten));
-    if (trace) trace.round++;
-    traceSetup();
+    beginRound();
     this.#host.reader.disregard(() => {
       const added: Element[] = [];
       const updated: Element[] = [];

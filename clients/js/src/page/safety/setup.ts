@@ -43,10 +43,12 @@ interface Query {
 /** What the trace says about one update. */
 export class Setup {
   #trace: Trace;
+  #round: number;
   #queries: Query[];
 
   constructor(trace: Trace) {
     this.#trace = trace;
+    this.#round = trace.round;
     this.#queries = Object.entries(trace.queries).flatMap(([method, queries]) =>
       Array.from(queries, ([argument, roots]) => ({
         selector: selectorFor(method as QueryMethod, String(argument)),
@@ -80,7 +82,7 @@ export class Setup {
     if (!hasNewContent && !change.attributes.includes("value")) return;
     return {
       hazard: hazard("setup", live, "has changed since a script read it"),
-      isMet: () => reads.get(live) === this.#trace.round,
+      isMet: () => this.#isLater(reads.get(live)),
     };
   }
 
@@ -95,8 +97,8 @@ export class Setup {
       source && {
         hazard: hazard("setup", source, "goes, and a script has read it"),
         isMet: () =>
-          selectAll(document, lookOf(source)).some(
-            (other) => this.#trace.reads.get(other) === this.#trace.round,
+          selectAll(document, lookOf(source)).some((other) =>
+            this.#isLater(this.#trace.reads.get(other)),
           ),
       }
     );
@@ -118,8 +120,8 @@ export class Setup {
         `${finding}, and a script has looked for ${selector.slice(0, 80)}`,
       ),
       isMet: () =>
-        [...ancestorsOf(live), ...selectAll(live, ":scope > *")].some(
-          (node) => roots.get(node) === this.#trace.round,
+        [...ancestorsOf(live), ...selectAll(live, ":scope > *")].some((node) =>
+          this.#isLater(roots.get(node)),
         ),
     });
 
@@ -163,7 +165,7 @@ export class Setup {
     const cause = setting.includes("hx-") ? "htmx" : "setup";
     return {
       hazard: hazard(cause, live, `has a new ${setting}, and a script has set it up with the old`),
-      isMet: () => this.#trace.listeners.get(live)?.at(-1)?.[0] === this.#trace.round,
+      isMet: () => this.#isLater(this.#trace.listeners.get(live)?.at(-1)?.[0]),
     };
   }
 
@@ -177,10 +179,7 @@ export class Setup {
       const names = isPageWalked ? element.getAttributeNames() : [];
       const groups = [
         () => selectAll(live, lookOf(element)),
-        ...names.map(
-          (name) => () =>
-            selectAll(document, `${CSS.escape(element.localName)}[${CSS.escape(name)}]`),
-        ),
+        ...names.map((name) => () => selectAll(document.body, `[${CSS.escape(name)}]`)),
       ];
       const alike = groups.find((group) => {
         const sample = group().filter(baseOf).slice(0, SAMPLE_SIZE);
@@ -193,6 +192,10 @@ export class Setup {
         isMet: () => alike().every((other) => earlier.has(other) || this.#isEnhanced(other)),
       };
     });
+  }
+
+  #isLater(round = 0): boolean {
+    return round > this.#round;
   }
 
   #hasListener(live: Element): boolean {

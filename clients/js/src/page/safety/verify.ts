@@ -3,7 +3,8 @@
 import { isElement, selectAll } from "../dom.js";
 import { requestSetup } from "../libraries.js";
 import type { Change } from "../morph/diff.js";
-import { currentTrace, type Listener } from "../trace.js";
+import { baseOf } from "../morph/links.js";
+import { beginRound, currentTrace, type Listener } from "../trace.js";
 import { type Hazard, hazard } from "./hazard.js";
 import { modeOf } from "./review.js";
 import type { Need } from "./setup.js";
@@ -44,6 +45,7 @@ function repeatSetup(regions: Element[]): boolean {
     event.preventDefault();
   };
   addEventListener("error", onError);
+  beginRound();
   requestSetup(regions);
   removeEventListener("error", onError);
   const isDoubled = (target: EventTarget, index: number) =>
@@ -67,6 +69,9 @@ function removeRepeatedListeners(target: EventTarget): boolean {
   const isAddedAgain = ([, type, callback]: Listener) =>
     news.some(([, newType, newCallback]) => newType === type && newCallback === callback);
   const repeated = olds.filter((old) => !isAddedAgain(old));
+  // A second run can match the elements that the first has made, which a fresh load would not.
+  const isMadeByScript = isElement(target) && !baseOf(target);
+  if (isMadeByScript && !olds.length) repeated.push(...news);
   const countIn = (list: Listener[], code: string) =>
     list.filter((listener) => codeOf(listener) === code).length;
   if ([...codes].some((code) => countIn(repeated, code) > countIn(news, code))) {
@@ -77,7 +82,7 @@ function removeRepeatedListeners(target: EventTarget): boolean {
     target.removeEventListener(type, callback, options);
   trace?.listeners.set(
     target,
-    listeners.filter((listener) => !olds.includes(listener)),
+    listeners.filter((listener) => !olds.includes(listener) && !repeated.includes(listener)),
   );
   return true;
 }
