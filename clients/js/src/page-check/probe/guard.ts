@@ -8,6 +8,7 @@ export function installGuard() {
   const sentCounts = new Map<string, number>();
   let blocking: Blocking = "none";
   let isFrozen = false;
+  let isInSlowTimer = false;
 
   function describeBody(body: unknown): string {
     if (!(body instanceof FormData)) return String(body ?? "");
@@ -23,7 +24,7 @@ export function installGuard() {
       sentCounts.set(request, sentCount + 1);
       return false;
     }
-    const isPolling = sentCount > 1;
+    const isPolling = isInSlowTimer || sentCount > 1;
     if (!isPolling) blocked.push(request);
     return true;
   }
@@ -117,6 +118,26 @@ export function installGuard() {
     Object.defineProperty(Document.prototype, "cookie", cookie);
   }
 
+  /** A poller's first request can fall between two clicks, and is the effect of neither. */
+  function watchTimers(name: "setInterval" | "setTimeout"): void {
+    const pollMinMs = 1000;
+    const native = window[name];
+    window[name] = (handler: TimerHandler, delayMs = 0, ...values: unknown[]) => {
+      if (typeof handler !== "function" || delayMs < pollMinMs)
+        return native(handler, delayMs, ...values);
+      return native(() => {
+        isInSlowTimer = true;
+        try {
+          handler.apply(window, values);
+        } finally {
+          isInSlowTimer = false;
+        }
+      }, delayMs);
+    };
+  }
+
+  watchTimers("setInterval");
+  watchTimers("setTimeout");
   guardRequests();
   guardNavigation();
   guardStorage();
