@@ -87,6 +87,14 @@ const SAFE = {
     live(`<x-box><i>${version}</i></x-box><p class=a>gone</p>${script("document.write('<b>b</b>')")}
       ${forEach("p", "element.className = 'b'; element.firstChild.remove()")}
       <table><i>stray</i><tr><td>${version}</table>${script("document.currentScript.remove()")}`),
+  "a form with a component that renders its field after a promise": (version) =>
+    script(`customElements.define("x-tags", class extends HTMLElement {
+      async connectedCallback() {
+        for (let turn = 0; turn < 5; turn++) await turn;
+        this.append(new Comment());
+        this.insertAdjacentHTML("beforeend", "<p><input name=tags></p>");
+        this.lastChild.firstChild.value = "red";
+      } })`) + live(`<form><x-tags><b>Tags</b></x-tags>${version}</form>`),
   "a record's UUID": (version) =>
     live(`<p id=order-${uuid(version)} hx-vals='{"csrf": "a", "id": "${uuid(version)}"}'></p>`),
   "a tab that a script has hidden": (version) =>
@@ -370,6 +378,59 @@ describe("a page with the loader", { skip }, () => {
     assert.equal(await page.inputValue("[name=version]"), "1");
   });
 
+  test("a filter that pushes its URL is no change, and the list stays live", async (t) => {
+    const filter =
+      "first.style.display = 'none'; history.replaceState(null, '', '/?b'); this.remove()";
+    const { page, site, write, settled, shows, is } = await open(
+      t,
+      (version, { path }) =>
+        `<button onclick="${filter}">Filter</button>` +
+        live(`<li id=first style="${path === "/" ? "" : "display:none"}">a<li>b${version}</li>`),
+    );
+    await page.click("button");
+    await until(() => site.refetches[0]?.id);
+    await settled();
+    await write();
+    await shows("b2");
+    await is("live");
+  });
+
+  test("what a poller has replaced is still updated in place", async (t) => {
+    const { page, write, shows, loads } = await open(t, (version) =>
+      live(`<p id=age><b>v${version}</b></p>`),
+    );
+    await page.evaluate(() => {
+      age.innerHTML = "<b>polled</b>";
+    });
+    await write();
+    await shows("v2");
+    assert.equal(loads().length, 1);
+  });
+
+  test("a dialog that was cancelled without typing is no state", async (t) => {
+    const dialog = `<button onclick="field.value = 'Tea'; box.show()">Edit</button><dialog id=box>
+      <form><input id=field><b onclick="box.close()">Cancel</b></form></dialog><h1>Title</h1>`;
+    const { page, write, loads, elapse } = await open(
+      t,
+      (version) => live(version, "reload") + dialog,
+      { hasFakeClock: true },
+    );
+    for (const text of ["Edit", "Cancel", "Title"]) await page.click(`text=${text}`);
+    await write();
+    await elapse(() => loads().length === 2);
+    assert.equal(loads()[1].headers.cookie, "tidings-reload=1");
+  });
+
+  test("the notice asks before it discards typed text", async (t) => {
+    const decline = script("confirm = (question) => { document.title = question }");
+    const { page, write } = await open(t, (version) => live(version, "reload") + decline);
+    await page.fill("#draft", "mine");
+    await write();
+    await page.click("text=Reload");
+    await until(async () => /discard/.test(await page.title()));
+    assert.equal(await page.inputValue("#draft"), "mine");
+  });
+
   test("a row stays until its dialog is closed", async (t) => {
     const row = `<button onclick="nextSibling.showModal()">Open</button><dialog>
       <button onclick="parentNode.close()">Close</button></dialog>`;
@@ -563,6 +624,29 @@ describe("a page with the loader", { skip }, () => {
     await has("a2", 2);
     assert.equal(loads().filter(({ path }) => path === "/").length, 1);
     assert.equal(await page.inputValue("#draft"), "mine");
+  });
+
+  test("turbo: a frame that advances the URL leaves the rest of the page live", async (t) => {
+    const { page, site, tidings, write, shows, loads } = await open(
+      t,
+      (version, { path, headers }) => {
+        const frame = `<turbo-frame id=details><b>${path}${version}</b></turbo-frame>`;
+        const link = "<a href=/a data-turbo-frame=details data-turbo-action=advance>Open</a>";
+        const body = headers["turbo-frame"]
+          ? frame
+          : live(`<p>top${version}</p>${link}${frame}${script("1")}`);
+        return {
+          head: "<script src=/lib/turbo></script><meta name=turbo-prefetch content=false>",
+          body,
+        };
+      },
+    );
+    await page.click("a");
+    await until(() => tidings.subscribed.has(site.refetches[0]?.id));
+    await write();
+    await shows("top2");
+    await shows("/a2");
+    assert.equal(loads().length, 2);
   });
 
   test("turbo: a navigated frame and an appended page follow their own requests", async (t) => {

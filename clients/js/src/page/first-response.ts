@@ -15,6 +15,11 @@ import { baseOf, inertCopy, link, linkInOrder, unlink } from "./morph/links.js";
 import { htmlOf, parse, REFETCH_HEADERS, recordingOf } from "./response.js";
 import { type Batch, COPY, currentTrace } from "./trace.js";
 
+/**
+ * A script can begin as the parser would, as with a marker. Judging a whole batch would take the
+ * parser's repair of misnested tags for a script.
+ */
+const JUDGED_RECORDS = 4;
 const ACCEPT = "data-tidings-accept";
 
 export interface FirstResponse {
@@ -44,20 +49,20 @@ export function takeLoadersCopy(id: string): FirstResponse | undefined {
 
 /** Browsers report mutations before and after each script, so a batch rarely has two authors. */
 function recordsOfScripts(batches: Batch[]): MutationRecord[] {
-  const hasParsedChildren = (node: Node) =>
-    batches.some(([, records]) => records.some((record) => record.target === node));
+  const parents = new Set(batches.flatMap(([, records]) => records.map((record) => record.target)));
+  const isPrebuilt = (node: Node) => !parents.has(node) && baseOf(node)?.hasChildNodes();
   /** The parser extends a text, or appends an empty node. It puts stray ones before a table. */
   const looksParsed = (record: MutationRecord) => {
     const { type, target, oldValue, addedNodes, removedNodes, nextSibling } = record;
     if (type === "characterData") return target.nodeValue?.startsWith(oldValue ?? "");
-    const [node] = addedNodes;
     const isAtEnd = !nextSibling || nextSibling.nodeName === "TABLE";
-    if (!node || removedNodes.length || !isAtEnd) return false;
-    return !baseOf(node)?.firstChild || hasParsedChildren(node);
+    return (
+      type === "childList" && isAtEnd && !removedNodes.length && ![...addedNodes].some(isPrebuilt)
+    );
   };
   return batches.flatMap(([author, records]) => {
-    // Timers, listeners and modules are not named as authors.
-    if (!author) return records[0] && looksParsed(records[0]) ? [] : records;
+    // Timers, listeners, promises and modules are not named as authors.
+    if (!author) return records.slice(0, JUDGED_RECORDS).every(looksParsed) ? [] : records;
     const addsAuthor = ({ target, addedNodes }: MutationRecord) =>
       addedNodes[0] === author || (target === author && author.localName === "script");
     return records.slice(records.findLastIndex(addsAuthor) + 1);

@@ -3,8 +3,8 @@
 import { selectAll, textOf } from "./dom.js";
 import type { FirstResponse } from "./first-response.js";
 import type { Swap } from "./fragments/swap.js";
-import { adopt } from "./morph/adopt.js";
-import { linkedCopy, linkSimilar, liveOf, shownFor } from "./morph/links.js";
+import { adopt, hasTextOf } from "./morph/adopt.js";
+import { linkedCopy, linkSimilar, liveOf, shownFor, unlink } from "./morph/links.js";
 import { alignRandomIds } from "./morph/random-ids.js";
 import { noteFlashedForms } from "./reader/flash.js";
 import { bodyOf, userOf } from "./response.js";
@@ -50,7 +50,6 @@ export class PageView extends View {
   /** Returns true if the content differs from that of the previous response. */
   showPage(next: Element): boolean {
     if (!this.#isUpdated && this.isRedirected) noteFlashedForms(this.base, next);
-    const isBaseCopied = !this.#isExact && !this.#isUpdated;
     this.#isUpdated = true;
     alignRandomIds(this.base, next);
     adoptRegions(this.base, next);
@@ -59,7 +58,21 @@ export class PageView extends View {
     const isOurChoice = modes.some((mode) => !mode || mode === "reload");
     const hazard = isOurChoice ? this.#findHazard(next, regions) : undefined;
     const hasNewTitle = modes.some((mode) => mode !== "notify") && this.#showTitle(next);
-    return this.show({ regions, hazard, isBaseCopied, hasNewTitle });
+    return this.show({ regions, hazard, hasNewTitle });
+  }
+
+  /**
+   * Call with the first response for a URL that a script has pushed. If that script has already made
+   * the page look like it, as a filter does, returns a view for which it is no change.
+   */
+  rebase(host: Host, next: Element): PageView | undefined {
+    const isShown = (region: Region) =>
+      hasTextOf(liveOf(region.base) ?? region.base, region.base, region.next);
+    const isScriptsWork = ({ cause }: Hazard) => ["list", "modified", "setup"].includes(cause);
+    if (!this.hazards.length || !this.hazards.every(isScriptsWork)) return undefined;
+    if (!alignRegions(this.base, next).every(isShown)) return undefined;
+    unlink(this.base);
+    return new PageView(host, { root: next, isExact: true });
   }
 
   #showTitle(next: Element): boolean {

@@ -11,6 +11,7 @@ import { Fragments } from "./fragments/fragments.js";
 import { RESPONSE_EVENTS, watchRequests, watchResponses } from "./fragments/responses.js";
 import { swapOf } from "./fragments/swap.js";
 import { isSubmitting, isTurboVisiting, watchSubmissions } from "./libraries.js";
+import { notePolling } from "./morph/adopt.js";
 import { baseOf } from "./morph/links.js";
 import { PageView, regionsOf } from "./page-view.js";
 import { Reader } from "./reader/state.js";
@@ -42,7 +43,7 @@ export class LivePage implements Host {
     recheck: () => this.#recheck(),
     refetch: () => this.#signal("unsure"),
   });
-  #status = new Status();
+  #status = new Status(this.reader);
   #visits = new Visits(this);
   #scheduler = new Scheduler(Math.random);
   #serverUrl: string;
@@ -54,6 +55,8 @@ export class LivePage implements Host {
   #opening: Promise<PageView> | undefined;
   #url = "";
   #id: string | undefined;
+  /** The URL of the last response that Turbo has put into a frame. */
+  #frameUrl = "";
   /** False until a response has shown that the server has a live page at a URL that was pushed. */
   #isConfirmed = true;
   /** Unset until the socket has either succeeded or failed. */
@@ -103,7 +106,12 @@ export class LivePage implements Host {
   #watchNavigation(): void {
     const advance = () => this.#advance();
     const options = { subtree: true, childList: true, attributeFilter: ["content", "aria-busy"] };
-    new MutationObserver(advance).observe(document, options);
+    new MutationObserver((records) => {
+      const trace = currentTrace();
+      const isSetUp = trace && (!trace.isOn || trace.round > 0);
+      if (isSetUp && this.reader.pauseMs <= 0) notePolling(records);
+      advance();
+    }).observe(document, options);
     const { navigation } = globalThis as { navigation?: EventTarget };
     navigation?.addEventListener("currententrychange", () => setTimeout(advance));
     addEventListener("popstate", () => setTimeout(advance));
@@ -123,6 +131,7 @@ export class LivePage implements Host {
         const isWholePage =
           swap.kind === "htmx" && swap.target === document.body && !hasOwnedContent(swap.target);
         if (swap.kind === "visit" || isWholePage) this.#visits.noteResponse(swap);
+        if (swap.kind === "frame") this.#frameUrl = pageUrl(swap.url);
         if (swap.kind === "visit") continue;
         if (isWholePage) this.#open(pageUrl(swap.url) === pageUrl() ? swap.recording : "");
         else if (swap.recording && this.#isTakenOver(swap.url)) this.#open(swap.recording, true);
@@ -171,7 +180,11 @@ export class LivePage implements Host {
     clearTimeout(this.#refetchTimer);
     if (isTurboVisiting()) return;
     const id = recordingOf(document);
-    if (id !== this.#id) this.#open(id);
+    // A frame that advances the URL also brings its own head, but the rest of the page stays.
+    const isFrameVisit = () =>
+      this.#view && this.#frameUrl === pageUrl() && baseOf(document.body) && !this.#endTakeover;
+    if (id !== this.#id && isFrameVisit()) this.#openPushedUrl();
+    else if (id !== this.#id) this.#open(id);
     if (this.#opening) return;
     if (this.#view) this.#fragments.step(this.#view.base);
     else this.#fragments.stop();
@@ -307,9 +320,12 @@ export class LivePage implements Host {
     }
     // A script that pushes a URL can have put that URL's content into the page.
     if (!this.#isConfirmed && !liveRegions().some(hasOwnedContent)) this.#view = new PageView(this);
+    const mayRebase =
+      !this.#isConfirmed && !this.#view.hazards.length && !this.#fragments.all.length;
     this.#isConfirmed = true;
     this.noteRefetch(reason);
     const isChanged = this.#view.showPage(next);
+    if (mayRebase) this.#view = this.#view.rebase(this, next) ?? this.#view;
     this.#follow(id);
     if (!id) {
       console.warn(`Tidings: the response from ${this.#url} has no recording; polling for one`);

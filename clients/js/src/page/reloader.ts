@@ -8,8 +8,6 @@ import { reloadAsRefetch, storedPace } from "./reload.js";
 import { afterReload, nextReloadAt } from "./reload-pace.js";
 import type { Hazard } from "./safety/hazard.js";
 
-/** A reader who has just clicked or scrolled is about to do so again. */
-const QUIET_MS = 3000;
 /** How long a navigation is waited for. No event tells that it was cancelled, or a download. */
 const LEAVING_MS = 10_000;
 /** A reload follows a successful refetch within this time, so that it does not end in an error. */
@@ -69,10 +67,10 @@ export class Reloader {
     if (this.#hasTried || this.isLeaving || document.hidden) return Infinity;
     const now = Date.now();
     const pacedMs = nextReloadAt(storedPace(), this.#neededAt ?? now, this.#isConfirmed) - now;
-    const delayMs = Math.max(pacedMs, this.#reader.inputAt + QUIET_MS - performance.now());
+    const delayMs = Math.max(pacedMs, this.#reader.pauseMs);
     if (delayMs > 0) return delayMs;
     if (this.#reader.hasState) return Infinity;
-    return isSubmitting() ? QUIET_MS : 0;
+    return isSubmitting() ? RECHECK_MS : 0;
   }
 
   #reload(hazard: Hazard): void {

@@ -1,6 +1,7 @@
 /** Publishes whether the page is current: as an attribute, as an event, and as a notice. */
 
 import { dispatch, isElement, selectAll } from "./dom.js";
+import type { Reader } from "./reader/state.js";
 import { reload } from "./reload.js";
 import type { Hazard } from "./safety/hazard.js";
 
@@ -20,6 +21,11 @@ export class Status {
   #state: State | undefined;
   #message: string | undefined;
   #notice: HTMLElement | undefined;
+  #reader: Reader;
+
+  constructor(reader: Reader) {
+    this.#reader = reader;
+  }
 
   /** `state` is unset on a page that is not live. `hazard` is why it is stale. */
   set(state: State | undefined, hazard?: Hazard): void {
@@ -36,38 +42,44 @@ export class Status {
     }
     document.documentElement.dataset.tidings = state;
     const isWanted = dispatch(document, "tidings:state", { state, ...hazard });
-    if (isWanted && state === "stale") this.#notice = showNotice();
+    if (isWanted && state === "stale") this.#notice = showNotice(this.#reader, hazard);
   }
 }
 
-function showNotice(): HTMLElement {
+function showNotice(reader: Reader, hazard: Hazard | undefined): HTMLElement {
   const notice = document.createElement("div");
   notice.setAttribute("role", "status");
   notice.setAttribute("data-tidings-notice", "");
+  const [template] = selectAll<HTMLTemplateElement>(document, "template#tidings-notice");
+  const question = template?.dataset.confirm ?? "Reload, and discard what you have typed?";
+  const mayDiscard = () => !reader.drafts.length || confirm(question);
+  const hasEnded = hazard?.element === document.body && ["user", "refused"].includes(hazard.cause);
+  const text = hasEnded
+    ? "This page is gone, or your sign-in has changed."
+    : "This page has changed.";
   // A click must not take the focus from the reader's field.
   notice.onmousedown = (event) => event.preventDefault();
   notice.onclick = ({ target }) => {
     if (!isElement(target)) return;
     if (target.closest(`[${DISMISS}]`)) notice.remove();
-    else if (target.closest("button")) reload();
+    else if (target.closest("button") && mayDiscard()) reload();
   };
-  const [template] = selectAll<HTMLTemplateElement>(document, "template#tidings-notice");
   if (template) notice.style.font = getComputedStyle(document.body).font;
   // Outside the body, no update, library or rule such as `:last-child` takes it for content.
   document.documentElement.append(notice);
   // Screen readers announce what enters a status region, but not what it starts with.
-  setTimeout(() => notice.append(template?.content.cloneNode(true) ?? defaultContent()));
+  setTimeout(() => notice.append(template?.content.cloneNode(true) ?? defaultContent(text)));
   return notice;
 }
 
-function defaultContent(): Element {
+function defaultContent(message: string): Element {
   const create = (tag: string, text: string, style: string) => {
     const element = document.createElement(tag);
     element.append(text);
     element.style.cssText = style;
     return element;
   };
-  const box = create("div", "This page has changed.", BOX_STYLE);
+  const box = create("div", message, BOX_STYLE);
   const dismiss = create("button", "×", `${BUTTON_STYLE}; color: #d1d5db; font-size: 20px`);
   dismiss.setAttribute(DISMISS, "");
   dismiss.setAttribute("aria-label", "Dismiss");

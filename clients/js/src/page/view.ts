@@ -15,6 +15,7 @@ import { announceElements, turboAllowsMorph } from "./libraries.js";
 import { apply, hasEffect } from "./morph/apply.js";
 import { diff, flatten } from "./morph/diff.js";
 import { createDigest } from "./morph/digest.js";
+import { baseOf } from "./morph/links.js";
 import { Edits } from "./reader/edits.js";
 import type { Reader } from "./reader/state.js";
 import type { Cause, Hazard } from "./safety/hazard.js";
@@ -36,8 +37,6 @@ export interface Rendering {
   regions: Region[];
   /** Concerns the whole response. */
   hazard?: Hazard | undefined;
-  /** True if the bases can include the work of scripts. */
-  isBaseCopied?: boolean;
   /** True if something outside the regions was updated. */
   hasNewTitle?: boolean;
 }
@@ -104,13 +103,15 @@ export class View {
 
   /** Returns true if it has changed the page. */
   #update(rendering: Rendering): boolean {
-    const edits = new Edits(rendering.regions.map((region) => region.next));
+    const edits = new Edits(
+      rendering.regions.map((region) => region.next),
+      this.#host.reader,
+    );
     const options = {
       digest: createDigest(),
       isKept: (live: Element, next: Element) => !turboAllowsMorph(live, next),
       isSame: (live: Node, next: Node, isCertain: boolean) =>
-        edits.isSame(live, next, isCertain) &&
-        !(rendering.isBaseCopied && wouldEmptyComponent(live, next)),
+        edits.isSame(live, next, isCertain) && !wouldEmptyComponent(live, next),
     };
     const changes = rendering.regions.flatMap(({ base, next }) => diff(base, next, options) ?? []);
     const trace = currentTrace();
@@ -153,7 +154,7 @@ export class View {
  * again, whereas the old one would stay empty.
  */
 function wouldEmptyComponent(live: Node, next: Node): boolean {
-  const isComponent =
-    live.nodeName !== "TURBO-FRAME" && customElements.get(live.nodeName.toLowerCase());
-  return Boolean(isComponent) && live.hasChildNodes() && !childrenOf(next).some(isContent);
+  const name = live.nodeName.toLowerCase();
+  if (!name.includes("-") || name === "turbo-frame" || !customElements.get(name)) return false;
+  return childrenOf(baseOf(live) ?? live).some(isContent) && !childrenOf(next).some(isContent);
 }

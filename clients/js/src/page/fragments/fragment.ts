@@ -128,7 +128,7 @@ export class Fragment {
       return false;
     }
     const asset = findNewAsset(bases, nexts);
-    return this.view.show({ regions, hazard: asset, isBaseCopied: !this.swap.html });
+    return this.view.show({ regions, hazard: asset });
   }
 
   #showRefusal(status: number): void {

@@ -13,7 +13,7 @@ import { isRow, Pairing } from "./pairing.js";
 /** Allows for a label such as "Saved", and for the values of a write in between. */
 const OWN_TEXTS_MAX = 5;
 
-/** The elements whose content Turbo or htmx has taken from a response. */
+/** The elements whose content Turbo, htmx or a poller has taken from a response. */
 export const swapTargets = new WeakSet<Node>();
 
 export function adoptChildren(parent: Node, live: Node, children: Child[], digest: Digest): void {
@@ -67,6 +67,27 @@ function isVersionOf(node: Node, base: Node | undefined, next: Node): boolean {
   const hasOrderOf = (texts: Set<string>) =>
     shown.filter(isCommon).join() === [...texts].filter(isCommon).join();
   return own.length <= OWN_TEXTS_MAX && [before, after].some(hasOrderOf);
+}
+
+/** True if a script has already made the changes of text between `base` and `next`. */
+export function hasTextOf(live: Node, base: Node, next: Node): boolean {
+  const before = textsOf(base);
+  const after = textsOf(next);
+  const shown = textsOf(live);
+  const isCurrent = (text: string) =>
+    before.has(text) === after.has(text) || shown.has(text) === after.has(text);
+  return [...before, ...after].every(isCurrent);
+}
+
+/** Takes markup that replaces other markup for a poller's. Call it only while the page is idle. */
+export function notePolling(records: MutationRecord[]): void {
+  const emptied = new Set(
+    records.flatMap((record) => (record.removedNodes.length ? record.target : [])),
+  );
+  for (const { target, addedNodes } of records) {
+    if (emptied.has(target) && [...addedNodes].some((node) => isElement(node) && !baseOf(node)))
+      swapTargets.add(target);
+  }
 }
 
 function textsOf(root: Node): Set<string> {

@@ -21,7 +21,7 @@ const ID_ATTRIBUTE = /^data-(.+-)?(id|pk|key|uuid)$/;
 /** Returns the texts in a subtree that can identify it. */
 type Clue = (root: Element) => string[];
 
-const recordsIn = clue("input[value], [data-id], [data-pk]", recordOf);
+const recordsIn = clue("input[value], button[name], [data-id], [data-pk]", recordOf);
 /** From the strongest to the weakest. */
 const CERTAIN_CLUES: Clue[] = [
   recordsIn,
@@ -49,6 +49,9 @@ function recordOf(element: Element): string | null {
     const isId = type === "hidden" ? ID_FIELD.test(name) : type === "checkbox" || type === "radio";
     // The number in `form-0-id` is the row's position.
     if (isId) return `${type === "hidden" ? name.replace(/\d+/g, "") : name}=${defaultValue}`;
+  }
+  if (element instanceof HTMLButtonElement && element.name && /\d/.test(element.value)) {
+    return `${element.name}=${element.value}`;
   }
   return element.getAttribute("data-id") ?? element.getAttribute("data-pk");
 }
@@ -81,7 +84,8 @@ function recordsOfForm(form: Element): string[] {
 export function shapeOf(node: Node): string {
   if (!isElement(node) || node.matches("li, tr")) return node.nodeName;
   const id = node.getAttribute("id")?.replace(/[a-f]*\d.*/, "#");
-  return [node.nodeName, node.classList[0], id].join(" ").trim();
+  // htmx marks an element while it settles.
+  return [node.nodeName, node.classList[0]?.replace(/^htmx-.*/, ""), id].join(" ").trim();
 }
 
 /** True if `node` looks like an item of a list. */

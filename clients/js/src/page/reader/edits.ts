@@ -11,6 +11,7 @@
 
 import { KEPT, selectAll, selectWithin, textOf } from "../dom.js";
 import { createDigest } from "../morph/digest.js";
+import { baseOf } from "../morph/links.js";
 import { keyOf, shapeOf } from "../morph/pairing.js";
 import {
   CHOICES,
@@ -24,6 +25,7 @@ import {
   unitOf,
 } from "./controls.js";
 import { acceptState, changedElements, isChanged, isSaved, isSubmitted } from "./input.js";
+import type { Reader } from "./state.js";
 
 export class Edits {
   #changed = new Set(changedElements());
@@ -41,10 +43,12 @@ export class Edits {
   /** The keys of the row checkboxes in the response. */
   #offered: Set<string>;
 
-  constructor(nexts: Element[]) {
+  constructor(nexts: Element[], reader: Reader) {
     const ticks = this.#changed.size ? nexts.flatMap((next) => selectAll(next, ROW_TICKS)) : [];
     this.#offered = new Set(ticks.map(keyOf));
     for (const control of this.#changed) {
+      // A component gives its own field a value, but no default.
+      if (!baseOf(control) && reader.isPreset(control)) continue;
       const unit = unitOf(control);
       if (isSaved(control)) this.#saved.set(control, defaultOf(control));
       else append(this.#units, unit, control);

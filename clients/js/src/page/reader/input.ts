@@ -1,6 +1,14 @@
 /** Finds what has been entered and not saved, also where a widget holds it. */
 
-import { FIELDS, isElement, onEvents, selectAll, selectWithin } from "../dom.js";
+import {
+  ancestorsOf,
+  FIELDS,
+  isElement,
+  isVisible,
+  onEvents,
+  selectAll,
+  selectWithin,
+} from "../dom.js";
 import { watchSubmissions } from "../libraries.js";
 import { baseOf, liveOf } from "../morph/links.js";
 import { CONTROLS, controlsOf, isDirty, stateOf, unitOf } from "./controls.js";
@@ -14,7 +22,7 @@ const initialStates = new WeakMap<Element, string>();
 const initialStructures = new Map<Element, string>();
 /** Elements that count as edited, though no value shows it, such as an editor's frame. */
 const assumed = new Set<Element>();
-/** Controls that have had an `input` event. */
+/** Controls and units that have had an `input` event. */
 const entered = new WeakSet<Element>();
 /** Forms that were not edited since they were submitted. */
 const submitted = new WeakSet<Element>();
@@ -25,7 +33,7 @@ const sentStates = new WeakMap<Element, string>();
 
 /** Starts to note what cannot be read from the DOM later. */
 export function watchInput(): void {
-  onEvents(["pointerdown", "keydown", "beforeinput", "input", "drop"], noteInput);
+  onEvents(["pointerdown", "click", "keydown", "beforeinput", "input", "drop"], noteInput);
   onEvents(["submit", "reset"], noteSubmission);
   // The events of a frame do not reach its page.
   addEventListener("blur", () => setTimeout(noteFocusedFrame));
@@ -46,7 +54,7 @@ function noteInput(event: Event): void {
   if (!isElement(target)) return;
   const unit = unitOf(target.closest(CONTROLS) ?? target);
   if (type === "input") {
-    entered.add(target);
+    entered.add(target).add(unit);
     submitted.delete(unit);
     sentStates.delete(target);
   }
@@ -100,6 +108,14 @@ export function acceptState(control: Element): void {
 
 export function isSaved(control: Element): boolean {
   return accepted.has(unitOf(control)) && sentStates.get(control) === stateOf(control);
+}
+
+/** True for a form in a closed dialog, which a script may have filled in, but the reader has not. */
+export function isCancelled(unit: Element): boolean {
+  const isClosedDialog = (element: Element) =>
+    !isVisible(element) &&
+    (element.matches("dialog") || getComputedStyle(element).position === "fixed");
+  return !entered.has(unit) && ancestorsOf(unit).filter(isElement).some(isClosedDialog);
 }
 
 export function isSubmitted(form: Element): boolean {

@@ -6,19 +6,31 @@
  * state: a clock that ticks after that input counts too.
  */
 
-import { childrenOf, detach, isVisible, onEvents, selectAll, selectWithin } from "../dom.js";
+import {
+  childrenOf,
+  detach,
+  isElement,
+  isVisible,
+  onEvents,
+  selectAll,
+  selectWithin,
+} from "../dom.js";
 import { baseOf } from "../morph/links.js";
 import { currentTrace, untraced } from "../trace.js";
 import { CHOICES, CONTROLS, stateOf, unitOf } from "./controls.js";
-import { changedElements, isEntered, isSaved } from "./input.js";
+import { changedElements, isCancelled, isEntered, isSaved } from "./input.js";
 
+/** A reader who has just clicked or scrolled is about to do so again. */
+const QUIET_MS = 3000;
 const INPUT_EVENTS = ["pointerdown", "click", "keydown", "beforeinput", "dragover", "wheel"];
 const DIALOGS = ":is(dialog[open], [aria-modal=true], [role$=dialog], :popover-open, :fullscreen)";
 const BUTTONS = "[type=checkbox], [type=radio], [type=submit], [type=button], [type=reset]";
 
+let lastClicked: Node | null = null;
+
 export class Reader {
   /** The time of the last input. */
-  inputAt = -Infinity;
+  #inputAt = -Infinity;
   /** The fingerprint that the page would have without the reader. Unset until the first input. */
   #expected: number | undefined;
   /** The values that scripts had set when the page was opened. */
@@ -30,7 +42,7 @@ export class Reader {
   start(): void {
     onEvents(INPUT_EVENTS, (event) => {
       if (!event.isTrusted) return;
-      this.inputAt = performance.now();
+      this.#inputAt = performance.now();
       this.#expected ??= fingerprint();
     });
     // An endless list grows without any other input.
@@ -40,7 +52,8 @@ export class Reader {
     onEvents(["pointerdown", "pointerup", "pointercancel", "contextmenu"], ({ type }) => {
       this.#isPressing = type === "pointerdown";
     });
-    onEvents(["popstate", "click"], ({ type }) => {
+    onEvents(["popstate", "click"], ({ type, target }) => {
+      if (isElement(target) && !isInPopup(target)) lastClicked = target;
       this.#isRestored = type === "popstate";
     });
     const trace = currentTrace();
@@ -63,6 +76,11 @@ export class Reader {
     const result = update();
     this.#expected += fingerprint() - before;
     return result;
+  }
+
+  /** The time until the reader counts as having paused. */
+  get pauseMs(): number {
+    return this.#inputAt + QUIET_MS - performance.now();
   }
 
   get hasState(): boolean {
@@ -94,10 +112,15 @@ export class Reader {
     }
   }
 
+  /** True if `control` still has the value that a script had set when the page was opened. */
+  isPreset(control: Element): boolean {
+    return !isEntered(control) && this.#presets.get(control) === stateOf(control);
+  }
+
   #unsaved(): Element[] {
-    const isPreset = (control: Element) =>
-      !isEntered(control) && this.#presets.get(control) === stateOf(control);
-    return changedElements().filter((control) => !isSaved(control) && !isPreset(control));
+    return changedElements().filter(
+      (control) => !isSaved(control) && !this.isPreset(control) && !isCancelled(unitOf(control)),
+    );
   }
 }
 
@@ -112,10 +135,13 @@ export function navigationEntry(): PerformanceNavigationTiming | undefined {
 function fingerprint(): number {
   // biome-ignore lint/performance/useDomNodeTextContent: hidden text must not count.
   const lines = untraced(() => document.body.innerText).split("\n");
-  const values = selectAll(document.body, CONTROLS).map(stateOf);
+  const values = selectAll(document.body, CONTROLS).filter(isVisible).map(stateOf);
+  // WebKit leaves options out of the text.
+  const lists = selectAll<HTMLSelectElement>(document.body, "select[multiple], select[size]");
+  const options = lists.map((list) => Array.from(list.options, (option) => option.value).join());
   let sum = 0;
   let previous = 0;
-  for (const text of [...lines, ...values].filter(Boolean)) {
+  for (const text of [...lines, ...values, ...options].filter(Boolean)) {
     let hash = 1;
     for (let index = 0; index < text.length; index++) {
       hash = Math.imul(hash, 31) + text.charCodeAt(index);
@@ -134,10 +160,17 @@ export function isInUse(node: Node): boolean {
     );
   return (
     hasOpenDialog(node) ||
+    (node.contains(lastClicked) && isInPopup(document.activeElement)) ||
     isPlaying(node) ||
     hasPopup("aria-expanded", "[aria-expanded=true]") ||
     hasPopup("aria-describedby", "[aria-describedby]:is(:hover, :focus)")
   );
+}
+
+/** Scripts add a popup to the body, far from the button that has opened it. */
+function isInPopup(focused: Element | null): boolean {
+  const popup = focused?.closest("body > *");
+  return Boolean(popup && !baseOf(popup));
 }
 
 function hasOpenDialog(root: Node): boolean {

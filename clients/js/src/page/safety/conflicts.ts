@@ -118,7 +118,8 @@ function isArrangedByScript(rows: Element[], live: Element, isRearranged: boolea
       (name) => shown.getAttribute(name) !== row.getAttribute(name),
     );
     const mayBeTab = !isRearranged && !row.matches("li, tr, article, [data-id], [data-pk]");
-    return isRestyled && !mayBeTab && isHiddenItself(shown);
+    const isHiddenByServer = /display: *none/.test(row.getAttribute("style") ?? "");
+    return isRestyled && !mayBeTab && !isHiddenByServer && isHiddenItself(shown);
   });
 }
 

@@ -4,7 +4,7 @@ const FORCE = 'If that is harmless, give it or an ancestor data-live="morph".';
 const OWN_SETUP = "To update in place, repeat that setup on the event tidings:updated.";
 
 const ADVICE = {
-  edited: "The update waits until that is saved or undone.",
+  edited: "It is updated in place once that is saved or undone.",
   "in-use": "The update waits until that has ended.",
   modified: `${FORCE} To leave it out of updates, give it data-keep.`,
   list: "To update in place, filter, sort and page on the server.",

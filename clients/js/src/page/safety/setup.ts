@@ -23,6 +23,8 @@ const READ_ELEMENTS_MAX = 50;
 /** As many earlier matches as it takes to tell how scripts treat them. */
 const SAMPLE_SIZE = 20;
 const LISTED_CONTROLS = `:is(${FIELDS}):not([type=hidden], [type=submit], [type=button])`;
+/** Attributes that are too common to be what a script looks for. */
+const COMMON = /^(id|class|style|href|src|name|type|value)$/;
 const HANDLERS = ["onclick", "onchange", "oninput", "onsubmit", "onkeydown", "onmouseover"];
 
 export interface Need {
@@ -176,7 +178,9 @@ export class Setup {
   #likeOthers(added: Element[], live: Element): Need[] {
     const isPageWalked = this.#trace.queries.getElementsByTagName?.get("*")?.has(document);
     return distinctLooks(added).flatMap((element) => {
-      const names = isPageWalked ? element.getAttributeNames() : [];
+      const names = element
+        .getAttributeNames()
+        .filter((name) => isPageWalked && !COMMON.test(name));
       const groups = [
         () => selectAll(live, lookOf(element)),
         ...names.map((name) => () => selectAll(document.body, `[${CSS.escape(name)}]`)),
