@@ -84,7 +84,7 @@ const SAFE = {
   "text among the work of scripts and components during parsing": (version) =>
     script(`customElements.define("x-box", class extends HTMLElement {
       connectedCallback() { this.title = "box"; this.append(document.createElement("hr")) } })`) +
-    live(`<x-box><i>${version}</i></x-box><p class=a>gone</p>${script("document.write('<b>b</b>')")}
+    live(`<x-box><i>${version}</i></x-box><p class=a>gone</p>${script("document.write('<b>b</b>c')")}d
       ${forEach("p", "element.className = 'b'; element.firstChild.remove()")}
       <table><i>stray</i><tr><td>${version}</table>${script("document.currentScript.remove()")}`),
   "a form with a component that renders its field after a promise": (version) =>

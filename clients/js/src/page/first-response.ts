@@ -39,7 +39,8 @@ export function takeLoadersCopy(id: string): FirstResponse | undefined {
   if (!nodes || !batches) return { root, isExact: false };
   linkInOrder(root, nodes);
   const records = recordsOfScripts(batches).reverse();
-  for (const record of records) undo(record);
+  const extended = extendedTexts(batches, new Set(records));
+  for (const record of records) undo(record, extended);
   for (const node of records.flatMap((record) => [...record.addedNodes])) {
     const copy = baseOf(node);
     if (copy && !copy.parentNode) unlink(copy);
@@ -69,7 +70,17 @@ function recordsOfScripts(batches: Batch[]): MutationRecord[] {
   });
 }
 
-function undo(record: MutationRecord): void {
+/** The parser continues a text that a script has added. Returns each text's length before that. */
+function extendedTexts(batches: Batch[], ofScripts: Set<MutationRecord>): Map<Node, number> {
+  const extensions = batches
+    .flatMap(([, records]) => records)
+    .filter((record) => record.type === "characterData" && !ofScripts.has(record));
+  return new Map(
+    extensions.reverse().map(({ target, oldValue }) => [target, oldValue?.length ?? 0]),
+  );
+}
+
+function undo(record: MutationRecord, extended: Map<Node, number>): void {
   const target = copyOf(record.target);
   const { attributeName, attributeNamespace, oldValue, previousSibling } = record;
   if (record.type === "characterData") {
@@ -77,7 +88,11 @@ function undo(record: MutationRecord): void {
   } else if (attributeName && isElement(target)) {
     restoreAttribute(target, attributeNamespace, attributeName, oldValue);
   } else {
-    for (const node of record.addedNodes) detach(copyOf(node));
+    for (const node of record.addedNodes) {
+      const length = extended.get(node);
+      if (length === undefined) detach(copyOf(node));
+      else (copyOf(node) as Text).deleteData(0, length);
+    }
     const previous = previousSibling && copyOf(previousSibling);
     const before = previous?.parentNode === target ? previous.nextSibling : target.firstChild;
     for (const node of record.removedNodes) {

@@ -58,7 +58,8 @@ function isVersionOf(node: Node, base: Node | undefined, next: Node): boolean {
   const fields = [base ?? next, next].flatMap((root) => selectWithin(root, FIELDS));
   const isKnown = (field: Element) => fields.some((other) => shows(field, other));
   if (!selectWithin(node, FIELDS).every(isKnown)) return false;
-  if (!base) return true;
+  const isLabel = isElement(node) && !node.firstElementChild && !isRow(node);
+  if (!base || isLabel) return true;
   const before = textsOf(base);
   const after = textsOf(next);
   const shown = [...textsOf(node)];

@@ -15,6 +15,8 @@
 import { childrenOf, isContent, isElement, selectWithin } from "../dom.js";
 import { type Digest, stableCode, stableValue } from "./digest.js";
 
+/** An element with more links than this is a column of the layout, rather than a record. */
+const ROW_CLUES_MAX = 20;
 const ID_FIELD = /(^|[-_[])(id|pk)]?$/;
 const ID_ATTRIBUTE = /^data-(.+-)?(id|pk|key|uuid)$/;
 
@@ -201,7 +203,10 @@ export class Pairing {
         : keyOf(left) === keyOf(right);
       if (isEnough && isAlike) this.#pair(left, right, isCertain);
     }
-    if (isCertain) this.#named.push(new Set([...lefts.keys(), ...rights.keys()].filter(isRow)));
+    const rows = [...lefts, ...rights].flatMap(([node, texts]) =>
+      node.matches("li, tr, article") || (isRow(node) && texts.length <= ROW_CLUES_MAX) ? node : [],
+    );
+    if (isCertain) this.#named.push(new Set(rows));
   }
 
   /** Returns the unpaired elements that have clues which no sibling has, with those clues. */
