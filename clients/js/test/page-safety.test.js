@@ -145,7 +145,9 @@ describe("a page with the loader", { skip }, () => {
         `the page is ${state}`,
       );
     await is("live");
-    await page.evaluate(() => {
+    await page.evaluate(async () => {
+      // WebKit's driver restores this flag when a call returns.
+      await undefined;
       globalThis[Symbol.for("tidings.trace")].isOn = false;
       for (const type of ["tidings:state", "tidings:reload"]) {
         addEventListener(type, ({ detail }) => sessionStorage.setItem(type, detail.cause));
@@ -422,7 +424,8 @@ describe("a page with the loader", { skip }, () => {
   });
 
   test("the notice asks before it discards typed text", async (t) => {
-    const decline = script("confirm = (question) => { document.title = question }");
+    const decline = script(`Object.defineProperty(window, "confirm", {
+      value(question) { document.title = question } })`);
     const { page, write } = await open(t, (version) => live(version, "reload") + decline);
     await page.fill("#draft", "mine");
     await write();
