@@ -54,11 +54,13 @@ export function diff(base: Element, next: Element, options: DiffOptions): Change
   const linked = liveOf(base);
   const isShown = linked && (!base.parentNode || shownFor(base)[0] === linked);
   const live = isShown ? linked : undefined;
+  // A base without a parent only holds the children that are to be updated.
+  const isMarkedKept = base.parentNode !== null && (live ?? base).matches(KEPT);
   const change: Change = {
     base,
     next,
     live,
-    isKept: (live ?? base).matches(KEPT) || Boolean(live && options.isKept?.(live, next)),
+    isKept: isMarkedKept || Boolean(live && options.isKept?.(live, next)),
     attributes: [],
     children: [],
     removed: [],
