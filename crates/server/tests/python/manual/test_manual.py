@@ -63,6 +63,7 @@ SAMPLE_APP_PORTS = ["3000", "8000"]
 NOT_EXECUTED = {
     "text",
     "blade",
+    "django",
     "erb",
     "html",
     "http",
