@@ -3,9 +3,9 @@
 #![no_main]
 
 // These modules are private to `documents`, whose public interface needs a data directory.
-#[path = "../../crates/documents/src/front_matter.rs"]
+#[path = "../../crates/content/documents/src/front_matter.rs"]
 mod front_matter;
-#[path = "../../crates/documents/src/title.rs"]
+#[path = "../../crates/content/documents/src/title.rs"]
 mod title;
 
 use libfuzzer_sys::fuzz_target;

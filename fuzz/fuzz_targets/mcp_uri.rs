@@ -3,9 +3,9 @@
 #![no_main]
 
 #[allow(dead_code, reason = "the parser uses one of the limits")]
-#[path = "../../crates/mcp/src/limits.rs"]
+#[path = "../../crates/content/mcp/src/limits.rs"]
 mod limits;
-#[path = "../../crates/mcp/src/uri.rs"]
+#[path = "../../crates/content/mcp/src/uri.rs"]
 mod uri;
 
 use libfuzzer_sys::fuzz_target;

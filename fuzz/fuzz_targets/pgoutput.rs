@@ -2,7 +2,7 @@
 
 #![no_main]
 
-#[path = "../../crates/postgres/tests/postgres/decoder/property.rs"]
+#[path = "../../crates/live/postgres/tests/postgres/decoder/property.rs"]
 mod property;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

@@ -10,7 +10,7 @@ use crate::steps::{is_there, root, run, target};
 use crate::{download, skipped};
 
 pub(crate) const JS_DIR: &str = "clients/js";
-pub(crate) const PYTHON_DIR: &str = "crates/server/tests/python";
+pub(crate) const PYTHON_DIR: &str = "tests";
 pub(crate) const PYTHON_CLIENT_DIR: &str = "clients/python";
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 
@@ -148,7 +148,7 @@ pub(crate) fn install_postgres() -> anyhow::Result<()> {
     Command::new(target().join("python/bin/python"))
         .args(["-B", "-c", "import postgres; postgres.program('initdb')"])
         .env("CARGO_TARGET_DIR", target())
-        .env("PYTHONPATH", "holds")
+        .env("PYTHONPATH", "support")
         .current_dir(root().join(PYTHON_DIR))
         .output()
         .context("start Python")?;

@@ -125,7 +125,7 @@ fn delivery_depends_on_no_source() {
 #[test]
 fn the_modules_of_the_delivery_crates_have_no_import_cycles() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates");
-    for name in ["source", "http", "sync", "fanout", "hold-proxy", "web"] {
+    for name in "base/source net/http net/sync net/fanout messaging/hold-proxy web".split(' ') {
         let mut modules: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for entry in fs::read_dir(crates.join(name).join("src")).unwrap() {
             let path = entry.unwrap().path();

@@ -103,8 +103,7 @@ fn is_constant(text: &str) -> bool {
 fn product_sources() -> impl Iterator<Item = Source> {
     sources().into_iter().filter(|source| {
         let file = source.shown();
-        let is_tool = file.starts_with("crates/bench/") || file.starts_with("crates/testkit/");
-        file.starts_with("crates/") && !is_tool && !file.contains("tests")
+        file.starts_with("crates/") && !file.contains("tests")
     })
 }
 

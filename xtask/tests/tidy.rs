@@ -47,9 +47,7 @@ impl Source {
     }
 
     fn is_test(&self) -> bool {
-        self.path
-            .components()
-            .any(|part| part.as_os_str() == "tests")
+        self.shown().contains("/tests/")
     }
 }
 
@@ -194,7 +192,7 @@ fn crates_with_unit_tests_build_them() {
 
 pub(crate) fn sources() -> Vec<Source> {
     let mut found = Vec::new();
-    for directory in ["crates", "xtask", "fuzz"] {
+    for directory in ["bench/src", "crates", "fuzz", "tests", "xtask"] {
         collect(&root().join(directory), &mut found);
     }
     assert!(found.len() > 10, "the walk finds the sources");

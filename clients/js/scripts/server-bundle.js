@@ -25,14 +25,14 @@ async function bundle(entry, format) {
 /** Returns the text of each bundle for the current sources, by its path in the repository. */
 export async function bundles() {
   // A declaration file consists of re-exports, so it also serves as the entry.
-  const client = await bundle("crates/library/assets/client.d.ts", "esm");
-  const morph = await bundle("crates/library/assets/morph.d.ts", "esm");
+  const client = await bundle("crates/content/library/assets/client.d.ts", "esm");
+  const morph = await bundle("crates/content/library/assets/morph.d.ts", "esm");
   const page = await bundle("clients/js/src/page/main.ts", "iife");
   const loader = await bundle("clients/js/src/page/loader.ts", "iife");
   const loaderModule = `export const LOADER: string = ${JSON.stringify(loader)};\n`;
   return {
-    "crates/library/assets/client.js": BANNER + client,
-    "crates/library/assets/morph.js": BANNER + morph,
+    "crates/content/library/assets/client.js": BANNER + client,
+    "crates/content/library/assets/morph.js": BANNER + morph,
     "crates/web/assets/page.js": page + BANNER,
     "clients/js/src/record/handlers/loader.ts": BANNER + loaderModule,
     "clients/php/src/loader.js": BANNER + loader,

@@ -19,13 +19,13 @@ type Rule = (&'static str, &'static str);
 
 /// The first rule that matches applies.
 const RULES: &[Rule] = &[
-    ("crates/sql/src/", "sql matcher rows oracles"),
-    ("crates/matcher/", "matcher rows oracles"),
-    ("crates/rows/src/", "rows oracles queries"),
-    ("crates/shapes/src/", "shapes queries"),
+    ("crates/live/sql/src/", "sql matcher rows oracles"),
+    ("crates/live/matcher/", "matcher rows oracles"),
+    ("crates/live/rows/src/", "rows oracles queries"),
+    ("crates/live/shapes/src/", "shapes queries"),
     ("crates/client/src/", "client commands relay"),
     ("crates/web/assets/page.js", PAGE_SCRIPT),
-    ("crates/library/assets/client.js", "js:bundle.test.js"),
+    ("crates/content/library/assets/client.js", "js:bundle.test.js"),
     ("clients/js/src/adapters/", "js browser:orm.test.js"),
     ("clients/js/src/bindings/", "js browser:bindings.test.js"),
     // The library uses the morph too.
@@ -234,20 +234,20 @@ mod tests {
     fn a_known_path_selects_only_its_suites() {
         let cases = [
             (
-                "crates/sql/src/scan.rs",
+                "crates/live/sql/src/scan.rs",
                 "matcher, oracles, rows, sql, xtask (crate_graph::, tidy::)",
             ),
             (
-                "crates/matcher/src/lib.rs",
+                "crates/live/matcher/src/lib.rs",
                 "matcher, oracles, rows, xtask (crate_graph::, tidy::)",
             ),
             (
-                "crates/holds/tests/holds/main.rs",
+                "crates/messaging/holds/tests/holds/main.rs",
                 "holds, xtask (crate_graph::, tidy::)",
             ),
-            ("crates/bench/Cargo.toml", "bench, xtask"),
+            ("bench/Cargo.toml", "bench, xtask"),
             (
-                "crates/server/tests/python/queries/test_oracle.py",
+                "tests/oracles/test_oracle.py",
                 "oracles",
             ),
             ("clients/js/src/store.ts", "js"),
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn a_crate_without_a_rule_selects_all_that_depends_on_it() {
-        let selection = select(&["crates/views/src/lib.rs"]);
+        let selection = select(&["crates/content/views/src/lib.rs"]);
         for suite in ["views", "web", "server", "browser", "api"] {
             assert!(selection.is_whole(suite), "{suite} is not in {selection}");
         }

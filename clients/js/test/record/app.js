@@ -1,6 +1,6 @@
 /**
  * The application of the scenarios that every recorder passes: `node app.js ORM FRAMEWORK`.
- * crates/server/tests/python/recorders/README.md describes its routes.
+ * tests/recorders/README.md describes its routes.
  */
 
 import { createServer } from "node:http";

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 const REPAIR = "repaired a result that differed from the database";
 const PROBLEM = /\dZ +(WARN|ERROR) |"level":"(WARN|ERROR)"|panicked at/;
 const TOLERATED = readFileSync(
-  new URL("../../../../crates/testkit/tolerated-warnings.txt", import.meta.url),
+  new URL("../../../../tests/testkit/tolerated-warnings.txt", import.meta.url),
   "utf8",
 ).match(/^[^#\n].*/gm);
 

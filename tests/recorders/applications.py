@@ -1,0 +1,75 @@
+"""The applications that the scenarios run. README.md describes their routes."""
+
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+LARAVEL = "clients/php/tests/application"
+
+
+@dataclass(frozen=True)
+class Application:
+    """`command` runs in `directory`, which is relative to the repository's root."""
+
+    recorder: str
+    variant: str
+    database: str
+    command: list[str]
+    directory: str = "."
+    has_page: bool = False
+
+    def __str__(self):
+        return f"{self.recorder}-{self.variant}-{self.database}"
+
+
+APPLICATIONS = [
+    Application("laravel", variant, database, ["php", "index.php", command], LARAVEL, has_page=True)
+    for variant, database, command in [
+        ("worker", "postgres", "work"),
+        ("server", "postgres", "serve"),
+        ("server", "sqlite", "serve"),
+    ]
+]
+APPLICATIONS += [
+    Application(
+        "sqlalchemy",
+        f"{name}-{driver}",
+        database,
+        [sys.executable, f"{name}.py", driver],
+        "tests/recorders/python",
+        has_page=True,
+    )
+    for name, driver, database in [
+        ("fastapi_async", "asyncpg", "postgres"),
+        ("flask_app", "psycopg2", "postgres"),
+        ("fastapi_sync", "pysqlite", "sqlite"),
+    ]
+]
+APPLICATIONS += [
+    Application("rails", variant, database, ["ruby", "app.rb", *flags], "clients/ruby/test", True)
+    for variant, database, flags in [
+        ("inline", "postgres", ["inline"]),
+        ("prepared", "sqlite", []),
+    ]
+]
+APPLICATIONS += [
+    Application(
+        "node",
+        f"{orm}-{framework}",
+        database,
+        ["node", "app.js", orm, framework],
+        "clients/js/test/record",
+        has_page=framework == "express",
+    )
+    for orm, framework, database in [
+        ("drizzle-pg", "hono", "postgres"),
+        ("kysely-pg", "http", "postgres"),
+        ("knex-pg", "express", "postgres"),
+        ("drizzle-postgresjs", "express", "postgres"),
+        ("prisma-pg", "hono", "postgres"),
+        ("prisma-libsql", "express", "sqlite"),
+        ("drizzle-libsql", "hono", "sqlite"),
+        ("drizzle-bettersqlite3", "http", "sqlite"),
+    ]
+]
