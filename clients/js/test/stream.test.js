@@ -120,18 +120,19 @@ test("P3: a gap event is told, and the epoch it names is resumed from", async (t
 });
 
 test("T60: the delay of a closing event is obeyed", async (t) => {
-  const { server, client } = await start(t);
+  const clock = new FakeClock();
+  const { server, client } = await start(t, { clock });
   await client.watch("/notes/", {}, () => {}).open();
   const [stream] = server.streams;
-  const toldAt = performance.now();
   server.event(stream, "closing", { retry_after_ms: 900, reason: "draining" }, server.head);
   stream.answer.end();
+  await clock.runTimerOf(900);
   await until(() => server.requestsFor("/v1/watch").length === 2);
-  assert.ok(performance.now() - toldAt >= 895);
 });
 
 test("T10: a refusal that may pass comes as a stream with retry, and is obeyed", async (t) => {
-  const { server, client } = await start(t);
+  const clock = new FakeClock();
+  const { server, client } = await start(t, { clock });
   let isBusy = true;
   server.intercept = (request, answer) => {
     if (!isBusy || !request.url.startsWith("/v1/watch")) return false;
@@ -140,13 +141,14 @@ test("T10: a refusal that may pass comes as a stream with retry, and is obeyed",
     answer.end('retry: 700\nevent: error\ndata: {"code":"overloaded","message":"busy"}\n\n');
     return true;
   };
-  const begunAt = performance.now();
-  await client.watch("/notes/", {}, () => {}).open();
-  assert.ok(performance.now() - begunAt >= 695);
+  const opened = client.watch("/notes/", {}, () => {}).open();
+  await clock.runTimerOf(700);
+  await opened;
 });
 
 test("L40: an overloaded server's own delay is obeyed, in milliseconds or seconds", async (t) => {
-  const { server, client } = await start(t);
+  const clock = new FakeClock();
+  const { server, client } = await start(t, { clock });
   const delays = [{ retry_after_ms: 600 }, {}];
   server.intercept = (_, answer) => {
     const error = delays.shift();
@@ -154,10 +156,10 @@ test("L40: an overloaded server's own delay is obeyed, in milliseconds or second
     answer.writeHead(503, { "Retry-After": "1" }).end(JSON.stringify({ error }));
     return true;
   };
-  const begunAt = performance.now();
-  await client.watch("/notes/", {}, () => {}).open();
-  const took = performance.now() - begunAt;
-  assert.ok(took >= 1_590 && took < 3_000, String(took));
+  const opened = client.watch("/notes/", {}, () => {}).open();
+  await clock.runTimerOf(600);
+  await clock.runTimerOf(1000);
+  await opened;
 });
 
 test("L72: of several scopes on a stream only the refused one is refused", async (t) => {

@@ -19,6 +19,13 @@ export class FakeClock {
     return this.#timers.size;
   }
 
+  /** Waits for a timer that is due in exactly `ms`, and runs it. */
+  async runTimerOf(ms) {
+    const isSet = () => [...this.#timers.values()].some(({ at }) => at === this.#now + ms);
+    await until(isSet, `a timer of ${ms} ms`);
+    await this.advance(ms);
+  }
+
   /** Moves time on, running timers in order and letting promises settle after each. */
   async advance(ms) {
     const end = this.#now + ms;
@@ -55,8 +62,8 @@ export async function settle() {
 export async function until(condition, what = condition.toString()) {
   // Only a hang reaches it: other tests share the machine.
   const end = performance.now() + 60_000;
-  while (!(await condition())) {
+  for (let pauseMs = 2; !(await condition()); pauseMs = Math.min(1.3 * pauseMs, 25)) {
     if (performance.now() > end) throw new Error(`never happened: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 2));
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
 }

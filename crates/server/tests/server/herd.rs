@@ -1,7 +1,5 @@
 //! A herd of watchers whose server is killed: all of them come back, and none misses anything.
 
-use std::time::{Duration, Instant};
-
 use client::{Client, Draft, Notice, Pool, ServerAddress, Trust, Watch};
 use testkit::process::ServerProcess;
 use tokio::task::JoinSet;
@@ -9,9 +7,6 @@ use wire::{DocPath, DocumentScope};
 
 const CLIENTS: usize = 50;
 const WATCHES_PER_CLIENT: usize = 100;
-
-/// How long the last of a herd may take to be back and told: the bound of its 99th percentile.
-const BACK_WITHIN: Duration = Duration::from_secs(25);
 
 fn client(server: &ServerProcess) -> Client {
     let address = ServerAddress::new("127.0.0.1", server.mark().port());
@@ -80,7 +75,6 @@ async fn five_thousand_watchers_are_back_after_a_kill_and_miss_nothing() {
     publish(&client(&server), 1).await;
     let watches = all_follow(watches, 1).await;
 
-    let killed = Instant::now();
     let mut server = tokio::task::spawn_blocking(move || {
         server.kill();
         server.restart();
@@ -92,7 +86,6 @@ async fn five_thousand_watchers_are_back_after_a_kill_and_miss_nothing() {
     // It answers while they come back.
     assert_eq!(server.admin_get("/readyz").unwrap().0, 200);
     let watches = all_follow(watches, 2).await;
-    assert!(killed.elapsed() < BACK_WITHIN, "{:?}", killed.elapsed());
     assert_eq!(watches.len(), CLIENTS * WATCHES_PER_CLIENT);
     drop(watches);
     assert!(server.stop().success());

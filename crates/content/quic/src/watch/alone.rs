@@ -53,7 +53,7 @@ impl<'a> Moment<'a> {
     pub(super) fn now(face: &'a Face, spec: &'a Spec, leaving: Option<&'a Leaving>) -> Self {
         Self {
             face,
-            now: Instant::now(),
+            now: tokio::time::Instant::now().into_std(),
             time: face.handler.now(),
             spec,
             leaving,

@@ -5,12 +5,11 @@
 //! stream doesn't take a block whole departs with the rest of it and a place of its own behind it,
 //! and joins again when it has caught up; its neighbours are not held up.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use documents::Change;
 use feed::{Next, Slot};
 use gate::Key;
+use tokio::time::Instant;
 use wire::{Control, Cursor, GapReason, Seq, Status};
 
 use super::alone::{self, Alone, Moment};
@@ -87,7 +86,7 @@ impl Serving {
         let cohort = &mut self.cohorts[key];
         let mut aside = std::mem::take(&mut self.aside);
         let written = cohort.write(block_for, &mut aside);
-        cohort.told = Instant::now();
+        cohort.told = Instant::now().into_std();
         self.face.metrics.wrote_blocks(kind, written, len);
         for aside in aside.drain(..) {
             match aside {
@@ -102,7 +101,7 @@ impl Serving {
     /// if they have heard nothing for long.
     pub(super) fn beat(&mut self, key: Key) {
         let heartbeat = self.face.limits.heartbeat;
-        let is_silent = |cohort: &Cohort| Instant::now() >= cohort.told + heartbeat;
+        let is_silent = |cohort: &Cohort| Instant::now().into_std() >= cohort.told + heartbeat;
         if self.cohorts.get(key).is_some_and(is_silent) {
             self.recheck(key);
         }

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use crate::world::{World, limits};
-use quic::Limits;
+use crate::world::{HEARTBEAT, World, advance, limits, rare_heartbeats};
 use quinn::VarInt;
 use testkit::link::Link;
 use tokio::task::JoinHandle;
@@ -75,18 +73,17 @@ async fn places_come_back_however_a_client_leaves_under_load() {
 
 #[tokio::test]
 async fn a_client_whose_packets_vanish_gives_its_places_back_after_the_idle_timeout() {
-    let short = Limits {
-        heartbeat: Duration::from_millis(100),
-        idle_timeout: Duration::from_millis(500),
-        ..limits()
-    };
-    let world = World::open(short).await;
+    let world = World::open(rare_heartbeats()).await;
     let link = Link::to(world.addr, 1).await.unwrap();
     let endpoint = crate::world::endpoint(&world.certificate, b"mark");
     let far = crate::world::dial(&endpoint, link.address()).await.unwrap();
     let near = world.dial().await;
     let (_vanished, mut stays) = (far.watch("/").await, near.watch("/").await);
     link.set_cut(true);
+    for _ in 0..6 {
+        advance(HEARTBEAT).await;
+        near.get(Verb::Fetch, "/health").await;
+    }
     left(&world, 1).await;
     world.publish("/a.md", "still told").await;
     assert_eq!(stays.event().await.get("path"), Some("/a.md"));

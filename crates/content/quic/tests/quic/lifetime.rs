@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::world::{World, limits, within};
+use crate::world::{HEARTBEAT, World, advance, limits, rare_heartbeats, within};
 use client::{Client, Draft, Notice, ServerAddress, Trust};
 use quic::Limits;
 use wire::{DocPath, Request, Target, Verb};
@@ -49,16 +49,19 @@ async fn nothing_is_lost_or_told_twice_over_ends_of_lifetime() {
 
 #[tokio::test]
 async fn a_watch_is_told_when_to_come_back_and_what_is_under_way_is_finished() {
-    let lifetime = Duration::from_millis(500);
     let short = Limits {
-        lifetime,
-        ..limits()
+        lifetime: HEARTBEAT / 4,
+        request_timeout: HEARTBEAT,
+        ..rare_heartbeats()
     };
     let world = World::open(short).await;
     let client = world.dial().await;
     let mut watch = client.watch("/").await;
     let (mut send, mut recv) = within(client.connection.open_bi()).await.unwrap();
     send.write_all(b"PUBLISH /a.md\n# Half").await.unwrap();
+    // The server accepts streams in order, so it has the publish after this.
+    client.get(Verb::Fetch, "/health").await;
+    advance(HEARTBEAT / 2).await;
     let last = watch.last().await;
     assert_eq!(last.get("status"), Some("closing"));
     let millis: u64 = last.get("retry-after").unwrap().parse().unwrap();

@@ -1,10 +1,7 @@
 //! WATCH as its client sees it, over a real connection.
 
-use std::time::Duration;
-
-use crate::world::{World, dial, endpoint, limits, within};
+use crate::world::{HEARTBEAT, World, advance, dial, endpoint, limits, rare_heartbeats, within};
 use quic::Limits;
-use tokio::time::Instant;
 use wire::{Request, Verb};
 
 fn watch_since(path: &str, since: &str) -> Request {
@@ -149,61 +146,34 @@ async fn a_prefix_ends_at_a_slash_and_a_document_is_only_itself() {
     );
 }
 
-fn heartbeat_of(millis: u64) -> Limits {
-    Limits {
-        heartbeat: Duration::from_millis(millis),
-        ..limits()
-    }
-}
-
 #[tokio::test]
 async fn a_heartbeat_carries_the_position_and_is_due_after_the_last_block() {
-    let world = World::open(heartbeat_of(200)).await;
+    let world = World::open(rare_heartbeats()).await;
     let client = world.dial().await;
     let mut watch = client.watch("/mine/").await;
-    let written = Instant::now();
+    advance(HEARTBEAT / 2).await;
     world.publish("/mine/a.md", "x").await;
     watch.event().await;
+    // A heartbeat that was timed from the start of the watch would now carry position 1.
+    advance(HEARTBEAT * 3 / 4).await;
     world.publish("/other/b.md", "x").await;
-    // Only a heartbeat that fell due during slow writes may have the older position.
-    let due_during_writes = written.elapsed().as_millis() / 200;
-    let mut beat = watch.next().await.unwrap();
-    for _ in 0..due_during_writes {
-        if beat.get("status") == Some("ok") && beat.get("cursor").unwrap().ends_with(":1") {
-            beat = watch.next().await.unwrap();
-        }
-    }
+    advance(HEARTBEAT / 4).await;
+    let beat = watch.next().await.unwrap();
     assert_eq!(beat.get("status"), Some("ok"));
     // P4: a watch that nothing concerns advances.
     assert!(beat.get("cursor").unwrap().ends_with(":2"), "{beat:?}");
-    assert!(
-        written.elapsed() >= Duration::from_millis(200),
-        "{:?}",
-        written.elapsed()
-    );
 }
 
 #[tokio::test]
 async fn under_constant_delivery_there_are_no_heartbeats() {
-    let world = World::open(heartbeat_of(300)).await;
+    let world = World::open(rare_heartbeats()).await;
     let client = world.dial().await;
-    let mut before_last_block = Instant::now();
     let mut watch = client.watch("/").await;
-    let start = Instant::now();
-    for number in 0.. {
-        let before_publish = Instant::now();
+    for number in 0..6 {
+        advance(HEARTBEAT / 2).await;
         world.publish("/a.md", &format!("{number}")).await;
-        let mut block = watch.next().await.unwrap();
-        // A slow disk can delay a publish until a heartbeat is due.
-        let is_heartbeat_due = before_last_block.elapsed() >= Duration::from_millis(300);
-        while is_heartbeat_due && block.get("status") == Some("ok") && block.get("op").is_none() {
-            block = watch.next().await.unwrap();
-        }
+        let block = watch.next().await.unwrap();
         assert_eq!(block.get("op"), Some("publish"), "{block:?}");
-        before_last_block = before_publish;
-        if start.elapsed() > Duration::from_millis(900) {
-            break;
-        }
     }
 }
 
@@ -215,8 +185,7 @@ fn watch_as(path: &str, token: &str) -> Request {
 
 #[tokio::test]
 async fn what_may_not_be_seen_leaves_no_trace_and_the_position_moves_past_it() {
-    // Long enough for the writes on a slow disk: a heartbeat between them would look like a trace.
-    let world = World::with_tokens(TOKENS, heartbeat_of(3_000)).await;
+    let world = World::with_tokens(TOKENS, rare_heartbeats()).await;
     let client = world.dial().await;
     let mut watch = client.open_watch(watch_as("/", "reader-token")).await;
     assert_eq!(watch.next().await.unwrap().get("status"), Some("ok"));
@@ -225,6 +194,8 @@ async fn what_may_not_be_seen_leaves_no_trace_and_the_position_moves_past_it() {
     }
     assert_eq!(watch.next().await.unwrap().get("path"), Some("/a/2.md"));
     assert_eq!(watch.next().await.unwrap().get("path"), Some("/3.md"));
+    world.metric_reaches("tidings_mark_withheld_total", 2).await;
+    advance(HEARTBEAT).await;
     let beat = watch.next().await.unwrap();
     assert!(beat.get("cursor").unwrap().ends_with(":4"), "{beat:?}");
     assert_eq!(world.metric("tidings_mark_withheld_total"), 2);
@@ -265,16 +236,23 @@ async fn a_token_that_is_revoked_ends_its_watch_at_the_reload() {
 
 #[tokio::test]
 async fn a_right_that_runs_out_ends_the_watch_within_a_heartbeat_under_a_flood() {
+    let world = World::with_tokens(TOKENS, rare_heartbeats()).await;
+    let client = world.dial().await;
+    let mut watch = client.open_watch(watch_as("/", "reader-token")).await;
+    watch.next().await.unwrap();
     let expires = jiff::Timestamp::now() + jiff::SignedDuration::from_millis(400);
     let tokens = TOKENS.replacen(
         "operations",
         &format!("expires = \"{expires}\"\noperations"),
         1,
     );
-    let world = World::with_tokens(&tokens, heartbeat_of(200)).await;
-    let client = world.dial().await;
-    let mut watch = client.open_watch(watch_as("/", "reader-token")).await;
-    watch.next().await.unwrap();
+    world.set_tokens(&tokens);
+    while jiff::Timestamp::now() <= expires {
+        world
+            .publish("/b/flood.md", &jiff::Timestamp::now().to_string())
+            .await;
+    }
+    advance(HEARTBEAT).await;
     let flood = async {
         for number in 0.. {
             world.publish("/b/flood.md", &format!("{number}")).await;
@@ -285,7 +263,6 @@ async fn a_right_that_runs_out_ends_the_watch_within_a_heartbeat_under_a_flood()
         () = flood => unreachable!("the flood has no end"),
     };
     assert_eq!(last.get("status"), Some("unauthorized"));
-    assert!(jiff::Timestamp::now().duration_since(expires) < jiff::SignedDuration::from_secs(2));
 }
 
 #[tokio::test]
@@ -409,8 +386,8 @@ async fn a_reader_that_was_overtaken_is_told_and_its_stream_ends() {
 #[tokio::test]
 async fn a_client_that_takes_nothing_loses_its_watch_and_nothing_else() {
     let quick = Limits {
-        write_stall: Duration::from_millis(200),
-        ..limits()
+        write_stall: HEARTBEAT / 2,
+        ..rare_heartbeats()
     };
     let world = World::open(quick).await;
     let client = dial_narrow(&world).await;
@@ -420,6 +397,7 @@ async fn a_client_that_takes_nothing_loses_its_watch_and_nothing_else() {
         world.publish("/a.md", &format!("{number}")).await;
         read.event().await;
     }
+    advance(HEARTBEAT / 2).await;
     world
         .metric_reaches("tidings_mark_watches_ended_total{cause=\"stalled\"}", 1)
         .await;

@@ -45,6 +45,24 @@ pub fn limits() -> Limits {
     }
 }
 
+/// Far longer than a test runs, so a heartbeat falls due only through [`advance`].
+pub const HEARTBEAT: Duration = Duration::from_secs(600);
+
+pub fn rare_heartbeats() -> Limits {
+    Limits {
+        heartbeat: HEARTBEAT,
+        idle_timeout: HEARTBEAT * 4,
+        ..limits()
+    }
+}
+
+/// Moves the server's clock. Left paused, it would jump ahead whenever the test waits for I/O.
+pub async fn advance(duration: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(duration).await;
+    tokio::time::resume();
+}
+
 /// Allows three requests at once, and then one per second.
 pub fn low_rate() -> Limits {
     Limits {
@@ -231,7 +249,12 @@ fn client_config(certificate: &Certificate, alpn: &[u8]) -> quinn::ClientConfig 
         .with_no_client_auth();
     tls.alpn_protocols = vec![alpn.to_vec()];
     let tls = quinn::crypto::rustls::QuicClientConfig::try_from(tls).unwrap();
-    quinn::ClientConfig::new(Arc::new(tls))
+    // Only the server's limit applies, which a test raises before it advances the clock.
+    let mut transport = quinn::TransportConfig::default();
+    transport.max_idle_timeout(None);
+    let mut config = quinn::ClientConfig::new(Arc::new(tls));
+    config.transport_config(Arc::new(transport));
+    config
 }
 
 /// A connection of `endpoint`.
