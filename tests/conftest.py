@@ -1,5 +1,6 @@
 """The built server as a process of its own, for the clients that the tests bring."""
 
+import gc
 import os
 import re
 import shutil
@@ -11,6 +12,9 @@ import httpx
 import pytest
 from server_log import assert_quiet
 from waiting import wait_for, wait_or_kill
+
+# The default spends a tenth of the time on collecting garbage.
+gc.set_threshold(50_000)
 
 # Overrides a configuration file, whose level could hide warnings from `assert_quiet`.
 os.environ["TIDINGS_SERVE_LOG"] = "info"
@@ -72,6 +76,13 @@ def js_client():
     if not shutil.which("node") or not (directory / "dist/index.js").exists():
         pytest.skip("the tests that call Node: run `npm ci && npm run build` in clients/js")
     return directory
+
+
+def pytest_collection_modifyitems(items):
+    """With `TIDINGS_SHARD=2/3`, keeps the second of every three files."""
+    shard, shards = map(int, os.environ.get("TIDINGS_SHARD", "1/1").split("/"))
+    files = sorted({item.path for item in items})[shard - 1 :: shards]
+    items[:] = [item for item in items if item.path in files]
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

@@ -101,7 +101,7 @@ class Application(ThreadingHTTPServer):
         self.before_responding = lambda: None
         self.set_cookie = None
         super().__init__(("127.0.0.1", 0), Authorize)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 
 
 class Authorize(BaseHTTPRequestHandler):
@@ -224,7 +224,10 @@ class Socket(Subscriber):
         headers = dict(headers or {})
         token = headers.pop("Authorization", "").removeprefix("Bearer ") or None
         url = f"{server.url.replace('http', 'ws')}/v1/socket"
-        self.socket = connect(url, additional_headers=headers, proxy=None).__enter__()
+        # Closing would otherwise wait for the unread frames of a stalled subscriber.
+        self.socket = connect(
+            url, additional_headers=headers, proxy=None, close_timeout=1
+        ).__enter__()
         self.topic, self.pending = topic, deque()
         self.socket.send(json.dumps({"t": "hello", "v": 1, "token": token}))
         try:

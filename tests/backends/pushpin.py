@@ -3,7 +3,7 @@
 import socket
 import subprocess
 
-import debian_packages
+import tools
 from processes import KEY, Front
 from waiting import wait_for, wait_or_kill
 
@@ -61,7 +61,7 @@ class Pushpin(Front):
     def start(self):
         port, door = free_port(), free_port()
         self.url, self.door = (f"http://127.0.0.1:{it}" for it in (port, door))
-        specs = debian_packages.find("pushpin", "usr/lib/pushpin/internal.conf").read_text()
+        specs = (tools.need("pushpin").parents[1] / "lib/pushpin/internal.conf").read_text()
         specs = specs.replace("/var/run/zurl", str(self.folder))
         fields = {"folder": self.folder, "port": port, "door": door, "key": KEY}
         for name, text in {
@@ -75,7 +75,7 @@ class Pushpin(Front):
         wait_for(lambda: is_open(port) and is_open(door))
 
     def run(self, name):
-        environment = debian_packages.environment("pushpin")
+        environment = tools.environment("pushpin")
         command = [name, f"--config={self.folder}/{name}.conf"]
         with (self.folder / f"{name}.log").open("w") as log:
             return subprocess.Popen(command, env=environment, stdout=log, stderr=log)

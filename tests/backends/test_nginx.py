@@ -10,9 +10,9 @@ from pathlib import Path
 from urllib.parse import urlencode
 
 import chromium
-import debian_packages
 import httpx
 import pytest
+import tools
 from processes import BackEnd, Tidings, client, stop_both
 from pushpin import free_port, is_open
 from terminal import Terminal
@@ -95,9 +95,9 @@ def site(proxy, tmp_path_factory):
     (folder / "tidings.conf").write_text(config)
     (folder / "nginx.conf").write_text(MAIN_CONFIG)
     subprocess.run(SIGN.split(), cwd=folder, check=True, capture_output=True)
-    program = debian_packages.find("nginx", "usr/sbin/nginx")
+    program = tools.need("nginx")
     command = [program, "-p", folder, "-c", "nginx.conf", "-e", "stderr"]
-    process = subprocess.Popen(command, env=debian_packages.environment("nginx"))
+    process = subprocess.Popen(command, env=tools.environment("nginx"))
     wait_for(lambda: is_open(port) or process.poll() is not None)
     yield f"https://127.0.0.1:{port}"
     process.kill()

@@ -4,8 +4,8 @@ import json
 import re
 from pathlib import Path
 
-import debian_packages
 import pytest
+import tools
 from processes import client
 from pushpin import free_port, is_open
 from waiting import wait_for, wait_or_kill
@@ -25,7 +25,7 @@ pool_mode = {pool_mode}
 
 @pytest.fixture
 def pgbouncer_url(database, pool_mode):
-    program = debian_packages.find("pgbouncer", "usr/sbin/pgbouncer")
+    program = tools.need("pgbouncer")
     port = free_port()
     config = Path(database.folder, "pgbouncer.ini")
     config.write_text(

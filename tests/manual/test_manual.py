@@ -122,7 +122,7 @@ def test_chat_example_runs_the_binary_that_cargo_built(session):
 @pytest.fixture
 def session(tmp_path):
     if not os.environ.get("TIDINGS_BIN"):
-        pytest.skip("TIDINGS_BIN is not set: run cargo xtask clients")
+        pytest.skip("TIDINGS_BIN is not set: run cargo xtask test --all")
     for program in ["bash", "curl", "openssl"]:
         if not shutil.which(program):
             pytest.skip(f"{program} is not on PATH: apt-get install {program}")

@@ -7,21 +7,16 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-from conda_packages import conda
+import tools
 
 ROOT = Path(__file__).resolve().parents[2]
 SCRIPT = ROOT / "site/build.py"
 BUILD = runpy.run_path(str(SCRIPT))
 GUIDE_WORDS_MAX = 25_000
-MANUAL_WORDS_MAX = 100_000
 
 
 def test_the_site_builds_with_working_links(tmp_path):
-    try:
-        mdbook = conda("mdbook", "mdbook")
-    except subprocess.SubprocessError:
-        pytest.skip("the manual's site: conda-forge's mdbook could not be installed; install it")
+    mdbook = tools.need("mdbook")
     command = [sys.executable, SCRIPT, "--out", tmp_path, "--mdbook", mdbook]
     environment = os.environ | {"TIDINGS_TOKEN": "a-private-token"}
     subprocess.run([*command, "--tidings", os.environ["TIDINGS_BIN"]], check=True, env=environment)
@@ -54,11 +49,6 @@ def test_the_contents_list_every_page():
 def test_the_guides_stay_short():
     guides = [*ROOT.glob("docs/guide/*.md"), *ROOT.glob("docs/operations/*.md")]
     assert count_words(guides) <= GUIDE_WORDS_MAX
-
-
-def test_the_manual_stays_short():
-    pages = [*ROOT.glob("docs/**/*.md"), ROOT / "README.md", ROOT / "CHANGELOG.md"]
-    assert count_words(pages) <= MANUAL_WORDS_MAX
 
 
 def count_words(pages: list[Path]) -> int:

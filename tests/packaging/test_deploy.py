@@ -8,12 +8,11 @@ import subprocess
 import tomllib
 from pathlib import Path
 
-import debian_packages
 import httpx
 import kubernetes_validate
 import pytest
+import tools
 import yaml
-from conda_packages import conda
 from postgres import Postgres
 from server_log import assert_quiet
 from waiting import wait_for, wait_or_kill
@@ -56,12 +55,12 @@ def run(*command, **options):
 
 
 def helm(*arguments, values):
-    program = conda("kubernetes-helm", "helm")
+    program = tools.need("helm")
     return run(program, *arguments, CHART, "--values", "-", input=yaml.safe_dump(values))
 
 
 def promtool(*arguments):
-    return run(debian_packages.find("prometheus", "usr/bin/promtool"), *arguments)
+    return run(tools.need("promtool"), *arguments)
 
 
 @pytest.fixture
@@ -159,7 +158,7 @@ def postgres():
 
 
 def test_the_compose_file_gives_its_nodes_a_valid_configuration(check, postgres, tmp_path):
-    compose = [conda("docker-compose", "docker-compose"), "--file", COMPOSE / "compose.yaml"]
+    compose = [tools.need("docker-compose"), "--file", COMPOSE / "compose.yaml"]
     services = yaml.safe_load(run(*compose, "config"))["services"]
     volumes = [it for service in services.values() for it in service.get("volumes", [])]
     assert all(Path(it["source"]).is_file() for it in volumes if it["type"] == "bind")
@@ -179,8 +178,8 @@ def test_the_compose_file_gives_its_nodes_a_valid_configuration(check, postgres,
 
 
 def test_the_release_workflow_passes_actionlint():
-    actionlint = conda("actionlint", "actionlint")
-    shellcheck = conda("shellcheck", "shellcheck")
+    actionlint = tools.need("actionlint")
+    shellcheck = tools.need("shellcheck")
     assert run(actionlint, "-shellcheck", shellcheck, WORKFLOW) == ""
 
 

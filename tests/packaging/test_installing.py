@@ -19,6 +19,7 @@ from zipfile import ZipFile
 
 import httpx
 import pytest
+import tools
 import yaml
 from terminal import DEADLINE_S, wait_until
 from test_manual import ROOT, Session, follow, session  # noqa: F401
@@ -85,12 +86,10 @@ def repository(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def dist(tmp_path_factory):
-    if not os.environ.get("TIDINGS_XTASK"):
-        pytest.skip("TIDINGS_XTASK is not set: run cargo xtask clients")
     path = tmp_path_factory.mktemp("dist")
     # The debug binary is large, so it is stripped once and never compressed.
     shell('strip -o server "$TIDINGS_BIN"', path)
-    shell('TIDINGS_DIST_COMPRESSION=0 "$TIDINGS_XTASK" dist --binary server --out .', path)
+    shell(f'TIDINGS_DIST_COMPRESSION=0 "{tools.XTASK}" dist --binary server --out .', path)
     (path / "server").unlink()
     yield path
     shutil.rmtree(path)
@@ -103,12 +102,12 @@ def user(dist, session):
     project.mkdir()
     for file in dist.iterdir():
         (project / file.name).symlink_to(file)
-    tools = session.home / "tools"
-    tools.mkdir()
+    programs = session.home / "programs"
+    programs.mkdir()
     for name in ["bash", "curl", "env", "node", "npx", "sh"]:
-        (tools / name).symlink_to(shutil.which(name))
+        (programs / name).symlink_to(shutil.which(name))
     del session.env["TIDINGS_BIN"]
-    session.env |= {"PWD": str(project), "PATH": str(tools), "npm_config_offline": "true"}
+    session.env |= {"PWD": str(project), "PATH": str(programs), "npm_config_offline": "true"}
     yield session
     shutil.rmtree(project)
 
@@ -308,8 +307,8 @@ def first_block(page, language):
 
 def shell(script, directory, **variables):
     """Unlike a session, keeps the environment, which may configure a registry or a proxy."""
-    if not shutil.which("npm"):
-        pytest.skip("npm is not on PATH: install Node.js 20 or later")
+    tools.need("node")
+    tools.need("npm")
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     env = os.environ | {"PATH": path, "npm_config_prefer_offline": "true"} | variables
     subprocess.run(["bash", "-euc", script], cwd=directory, env=env, check=True, timeout=300)

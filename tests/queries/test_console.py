@@ -206,7 +206,7 @@ def test_the_application_never_receives_the_operators_token(app):
             self.end_headers()
 
     with HTTPServer(("127.0.0.1", 0), Action) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
+        Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         action = f'action = "http://127.0.0.1:{server.server_port}/"'
         operator = Operator(app, f'[mutations.act]\n{action}\npolicy = "true"')
         headers = authorization(as_user(operator.token, sub="ann"))

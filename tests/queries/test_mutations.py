@@ -121,7 +121,7 @@ def test_an_action_gets_the_token_and_the_key(app):
             self.wfile.write(body)
 
     with HTTPServer(("127.0.0.1", 0), Action) as server:
-        Thread(target=server.serve_forever, daemon=True).start()
+        Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
         start(
             app,
             f"""[mutations.act]\naction = "http://127.0.0.1:{server.server_port}/"

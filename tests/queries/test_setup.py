@@ -7,8 +7,8 @@ import subprocess
 import uuid
 from contextlib import closing
 
-import debian_packages
 import pytest
+import tools
 from live import App, Client, only
 from postgres import Postgres, program
 from test_handles import Backend, rows
@@ -114,7 +114,7 @@ def script(app):
 
 def psql(app, text, *options):
     command = [program("psql"), "-qX", *options, app.database]
-    env = debian_packages.environment("postgresql")
+    env = tools.environment("postgres")
     return subprocess.run(
         command, input=text, env=env, capture_output=True, text=True, timeout=PATIENCE_S
     )

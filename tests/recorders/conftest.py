@@ -2,15 +2,6 @@
 
 import pytest
 from harness import Backend
-from postgres import Postgres
-
-
-@pytest.fixture(scope="session")
-def cluster():
-    postgres = Postgres()
-    postgres.start()
-    yield postgres
-    postgres.stop()
 
 
 @pytest.fixture(scope="session")

@@ -2,7 +2,6 @@
 
 import json
 import os
-import shutil
 import signal
 import socket
 import subprocess
@@ -10,7 +9,7 @@ from contextlib import closing, contextmanager, suppress
 from itertools import count
 
 import httpx
-import pytest
+import tools
 from applications import ROOT
 from live import TLS, App
 from recorder import Page, Recorder, Socket, add_token
@@ -135,9 +134,8 @@ class Site:
 @contextmanager
 def running(application, backend, folder, timeout_s=PATIENCE_S):
     """Starts an application, and yields its `Site`."""
-    program = application.command[0]
-    if not shutil.which(program):
-        pytest.skip(f"the {application.recorder} recorder: install {program}")
+    if application.recorder != "sqlalchemy":
+        tools.need(application.recorder)
     proxy = Proxy(backend, application)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import psycopg
 import pytest
+import tools
 from applications import ROOT, Application
 from harness import RECORD, TEAMS, running
 from waiting import wait_for
@@ -40,8 +41,6 @@ def backend(postgres_backend):
 @pytest.fixture(scope="module")
 def site(backend, tmp_path_factory):
     application = replace(SERVER, command=["env", "SESSION_DRIVER=database", *SERVER.command])
-    if not shutil.which("php"):
-        pytest.skip("the laravel recorder: install php")
     with running(application, backend, tmp_path_factory.mktemp("laravel")) as site:
         yield site
 
@@ -227,8 +226,8 @@ def test_a_page_follows_its_cache_entry_and_the_tables_that_it_names(site):
 
 
 def test_the_guide_installs_the_package_from_git(sqlite_backend, tmp_path):
-    if not shutil.which("composer"):
-        pytest.skip("the Laravel guide: install composer")
+    tools.need("laravel")
+    tools.need("composer")
     repository = tmp_path / "repository"
     project = tmp_path / "project"
     shutil.copytree(ROOT / "clients/php", repository / "clients/php")

@@ -7,6 +7,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import tools
 from applications import ROOT, Application
 from harness import RECORD, TEAMS, running
 
@@ -191,8 +192,7 @@ def test_an_action_without_the_tag_stops_calling_tidings(site):
 
 
 def test_the_rules_that_need_no_application():
-    if not shutil.which("ruby"):
-        pytest.skip("the rails recorder: install ruby")
+    tools.need("rails")
     subprocess.run(["ruby", APP.with_name("rules_test.rb")], check=True)
 
 
@@ -233,8 +233,7 @@ def test_the_migration_of_the_guide_lets_tidings_follow_a_join_table(site):
 
 
 def test_the_gem_installs_from_git_and_runs_the_guide(sqlite_backend, tmp_path):
-    if not shutil.which("bundle"):
-        pytest.skip("the rails recorder: install bundler")
+    tools.need("rails")
     gem_line, layout_source, _ = guide_samples()
     repository = tmp_path / "repository"
     shutil.copytree(ROOT / "clients/ruby", repository / "clients/ruby")

@@ -10,7 +10,7 @@ import tempfile
 from pathlib import Path
 from urllib.parse import quote
 
-import debian_packages
+import tools
 from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 # A certificate as the manual of Postgres has it made.
@@ -21,7 +21,7 @@ PASSWORD = "known to the database"
 
 
 def program(name):
-    return debian_packages.find("postgresql", f"usr/lib/postgresql/*/bin/{name}")
+    return tools.need("postgres").with_name(name)
 
 
 def memory_directory():
@@ -62,6 +62,8 @@ class Postgres:
         data = f"{self.folder}/data"
         serve = [self.bin / "postgres", "-D", data, "-p", str(self.port), "-k", ""]
         serve += ["-c", "fsync=off", "-c", "wal_level=logical"]
+        # Autovacuum would keep visiting the databases of all earlier tests.
+        serve += ["-c", "autovacuum=off", "-c", "shared_buffers=32MB"]
         serve += [f"--{setting}" for setting in settings]
         if self.is_secure:
             password = Path(self.folder, "password")
@@ -80,16 +82,16 @@ class Postgres:
         command = [self.bin / "initdb", "--username=app", "--no-sync", "--encoding=UTF8", *options]
         assert wait_or_kill(self.run([*command, "-D", "data"])) == 0
 
-    def run(self, command, package="postgresql"):
+    def run(self, command, package="postgres"):
         command = [*self.user, *command]
-        env = debian_packages.environment(package)
+        env = tools.environment(package)
         with open(f"{self.folder}/log", "a") as log:
             return subprocess.Popen(command, cwd=self.folder, env=env, stdout=log, stderr=log)
 
     def ask(self, statement):
         """The one value that a statement answers."""
         command = [program("psql"), "--no-psqlrc", "-AtqX", self.url, "-c", statement]
-        env = debian_packages.environment("postgresql")
+        env = tools.environment("postgres")
         return subprocess.run(
             command, env=env, capture_output=True, text=True, timeout=PATIENCE_S
         ).stdout.strip()

@@ -1,7 +1,8 @@
 //! Compiles tests in one configuration, so that no command repeats the work of another.
 //!
-//! Cargo builds a crate again if its compiler wrapper or the features of a dependency differ. So
-//! every build here compiles with Clippy, and resolves the features of the whole workspace.
+//! Cargo builds a crate again if its profile, its compiler wrapper or the features of a dependency
+//! differ. So every build resolves the features of the whole workspace, and has the test profile
+//! and Clippy. The exception is a newcomer's first run, which extends the quick start's build.
 //!
 //! `--workspace --lib` would build the unit tests of every library, and `--package=tidings-sql`
 //! alone resolves fewer features. A build therefore also selects the crates that have no library.
@@ -14,8 +15,9 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
+use tools::output;
 
-use crate::steps::{cargo_command, output, target};
+use crate::steps::cargo_command;
 use crate::workspace::Crate;
 
 /// A compiled set of Rust tests.
@@ -44,16 +46,15 @@ impl Executable {
     /// Starts it as `cargo test` would.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
-        command.env("CARGO_TARGET_DIR", target());
         command.current_dir(&self.package_dir);
         command
     }
 
-    /// The names of its tests that contain one of `filters`, or all of them without filters.
-    pub(crate) fn tests(&self, filters: &[&str]) -> anyhow::Result<Vec<String>> {
+    /// The names of its tests.
+    pub(crate) fn tests(&self) -> anyhow::Result<Vec<String>> {
         let mut command = self.command();
-        command.args(["--list", "--"]).args(filters);
-        let list = output(command)?;
+        command.arg("--list");
+        let list = output(&mut command)?;
         let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
         Ok(names.map(str::to_owned).collect())
     }
@@ -63,15 +64,17 @@ impl Executable {
 #[derive(Debug)]
 pub(crate) struct Build<'a> {
     workspace: &'a [Crate],
+    extends_quick_start: bool,
     pub(crate) executables: Vec<Executable>,
     /// Cargo repeats the warnings of a crate that it does not compile again.
     pub(crate) diagnostics: BTreeSet<String>,
 }
 
 impl<'a> Build<'a> {
-    pub(crate) fn new(workspace: &'a [Crate]) -> Self {
+    pub(crate) fn new(workspace: &'a [Crate], extends_quick_start: bool) -> Self {
         Self {
             workspace,
+            extends_quick_start,
             executables: Vec::new(),
             diagnostics: BTreeSet::new(),
         }
@@ -81,7 +84,7 @@ impl<'a> Build<'a> {
     pub(crate) fn tests(&mut self, crates: &[&Crate], with_server: bool) -> anyhow::Result<()> {
         if crates.len() == self.workspace.len() {
             // This includes the server and the examples.
-            return self.run(cargo(&["test", "--no-run", "--workspace"]));
+            return self.run(self.cargo(&["test", "--no-run", "--workspace"]));
         }
         self.unit_tests(crates)?;
         let mut targets = target_flags(crates, "test");
@@ -94,14 +97,16 @@ impl<'a> Build<'a> {
         if targets.is_empty() {
             return Ok(());
         }
-        let mut command = cargo(&["build", "--profile=test"]);
+        let mut command = self.cargo(&["build"]);
         command.args(package_flags(self.workspace, &packages));
         command.args(targets);
         self.run(command)
     }
 
-    pub(crate) fn unit_tests(&mut self, crates: &[&Crate]) -> anyhow::Result<()> {
+    fn unit_tests(&mut self, crates: &[&Crate]) -> anyhow::Result<()> {
         let mut targets = target_flags(crates, "bin");
+        // The core runs none of the server's unit tests.
+        targets.retain(|_| !self.extends_quick_start);
         // `--lib` overrides a library's `test = false`.
         let mut libraries = crates.to_vec();
         libraries.retain(|member| !member.tested_targets("lib").is_empty());
@@ -109,10 +114,17 @@ impl<'a> Build<'a> {
         if targets.is_empty() {
             return Ok(());
         }
-        let mut command = cargo(&["test", "--no-run"]);
+        let mut command = self.cargo(&["test", "--no-run"]);
         command.args(package_flags(self.workspace, &libraries));
         command.args(targets);
         self.run(command)
+    }
+
+    fn cargo(&self, arguments: &[&str]) -> Command {
+        if self.extends_quick_start {
+            return cargo_command(&[arguments, &["--locked", "--profile=dev"]].concat());
+        }
+        cargo(arguments)
     }
 
     /// Prints the compiler's messages as they arrive, each of them once.
@@ -137,25 +149,18 @@ impl<'a> Build<'a> {
 /// A Cargo command that compiles with Clippy, if it is installed.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = cargo_command(arguments);
-    command.arg("--locked");
-    if let Some(driver) = clippy_driver() {
-        command.env("RUSTC_WORKSPACE_WRAPPER", driver);
+    command.args(["--locked", "--profile=test"]);
+    if has_clippy() {
+        command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
         // A change of this variable would compile every crate of the workspace again.
         command.env("CLIPPY_ARGS", "");
     }
     command
 }
 
-/// Clippy's compiler: the one beside Cargo, or else the one on the path.
-pub(crate) fn clippy_driver() -> Option<PathBuf> {
-    let name = "clippy-driver";
-    let sibling = Path::new(cargo_command(&[]).get_program()).with_file_name(name);
-    if sibling.exists() {
-        return Some(sibling);
-    }
-    // Rustup's proxy is on the path even if the component is not installed.
-    let version = Command::new(name).arg("--version").output().ok()?;
-    version.status.success().then(|| name.into())
+/// Rustup's proxy is on the path even if the component is not installed.
+pub(crate) fn has_clippy() -> bool {
+    output(Command::new("clippy-driver").arg("--version")).is_ok()
 }
 
 /// Selects `crates`, with the features that they have under `--workspace`.
@@ -180,7 +185,7 @@ mod tests {
     fn features(selection: impl IntoIterator<Item = String>) -> BTreeSet<String> {
         let mut tree = cargo_command(&["tree", "--locked", "--prefix=none", "--format={p} {f}"]);
         tree.args(selection);
-        let text = output(tree).unwrap().replace(" (*)", "");
+        let text = output(&mut tree).unwrap().replace(" (*)", "");
         text.lines().map(str::to_owned).collect()
     }
 
@@ -199,6 +204,8 @@ mod tests {
         for member in crates.iter().filter(adds_packages) {
             resolved.extend(features(package_flags(&crates, &[member])));
         }
+        let quick_start = ["--package=tidings-server", "--edges=normal,build"];
+        resolved.extend(features(quick_start.map(str::to_owned)));
         let different = Vec::from_iter(resolved.difference(&expected));
         assert!(
             different.is_empty(),

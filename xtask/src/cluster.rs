@@ -11,7 +11,7 @@ use crate::steps::{run, target};
 
 /// Becomes the program that runs the cluster, so that Ctrl-C waits for it to clean up.
 pub(crate) fn start() -> anyhow::Result<()> {
-    let mut build = build::cargo(&["build", "--profile=test", "--workspace"]);
+    let mut build = build::cargo(&["build", "--workspace"]);
     build.args(["--bin", "tidings", "--example", "cluster"]);
     run(build)?;
     let programs = target().join("debug");

@@ -2,7 +2,7 @@
 //!
 //! A download can stop halfway without an error, and npm then waits for it indefinitely.
 
-use std::io::{self, Write};
+use std::io;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
@@ -17,15 +17,11 @@ const ATTEMPTS_MAX: usize = 3;
 
 /// Runs `command`, which must be safe to repeat, and expects that it succeeds.
 pub(crate) fn run(mut command: Command) -> anyhow::Result<()> {
-    let status = status(&mut command, &mut io::stderr())?;
-    ensure!(status.success(), "{command:?} ended with {status}");
-    Ok(())
-}
-
-/// Runs `command`, which must be safe to repeat, and copies its output to `sink`.
-pub(crate) fn status(command: &mut Command, sink: &mut impl Write) -> anyhow::Result<ExitStatus> {
     let name = format!("{command:?}");
-    retry(&name, || deadline::run(command, SILENCE_MAX, sink))
+    let attempt = || deadline::run(&mut command, SILENCE_MAX, &mut io::stderr());
+    let status = retry(&name, attempt)?;
+    ensure!(status.success(), "{name} ended with {status}");
+    Ok(())
 }
 
 /// Calls `attempt` again while it returns `None`, which means that the command stalled.

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{bail, ensure};
 
-use crate::deadline;
 use crate::failures::{self, Failure};
+use crate::steps::target;
+use crate::{deadline, skipped};
 
 /// A command, and its name in the report.
 #[derive(Debug)]
@@ -22,57 +23,40 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    pub(crate) fn new(name: impl Into<String>, command: Command) -> Self {
+    pub(crate) fn new(name: impl Into<String>, mut command: Command) -> Self {
+        command
+            .env("CARGO_TARGET_DIR", target())
+            .env("TIDINGS_BIN", target().join("debug/tidings"))
+            .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
+            .env("TIDINGS_XTASK", target().join("debug/xtask"))
+            .env("TIDINGS_SKIPPED", skipped::path());
         Self {
             name: name.into(),
             command,
             empty_status: None,
         }
     }
-
-    fn at_lowest_priority(self) -> Self {
-        let Self { name, command, .. } = self;
-        let variables = command.get_envs();
-        let mut nice = Command::new("nice");
-        nice.args(["-n", "19"])
-            .arg(command.get_program())
-            .args(command.get_args())
-            .envs(variables.filter_map(|(key, value)| Some((key, value?))));
-        if let Some(dir) = command.get_current_dir() {
-            nice.current_dir(dir);
-        }
-        Self::new(name, nice)
-    }
 }
 
-/// One more than there are cores. Many more would starve the servers under test, whose leases and
-/// timeouts run on the real clock.
-pub(crate) fn concurrency() -> usize {
-    thread::available_parallelism().map_or(2, NonZero::get) + 1
+pub(crate) fn cores() -> usize {
+    thread::available_parallelism().map_or(2, NonZero::get)
 }
 
-/// Starts the jobs in order, `workers` at a time, and runs all of them even if some fail.
-///
-/// Beside them, the `background` jobs run one by one on idle cores. Returns the number of tests
-/// that passed.
-pub(crate) fn run(jobs: Vec<Job>, background: Vec<Job>, workers: usize) -> anyhow::Result<usize> {
+/// Starts the jobs in order, and runs all even if some fail. Returns how many tests passed.
+pub(crate) fn run(jobs: Vec<Job>) -> anyhow::Result<usize> {
     let queue = Mutex::new(jobs.into_iter());
     let next = || queue.lock().expect("no worker panics").next();
     let results = Mutex::new(Vec::new());
-    let attempt = |job, silence_max| {
-        let result = run_one(job, silence_max);
-        results.lock().expect("no worker panics").push(result);
-    };
     thread::scope(|scope| {
-        for _ in 0..workers.min(JOBS_MAX) {
+        // A job waits for about half of its time. More at once would starve the servers under test,
+        // whose leases and timeouts run on the real clock.
+        for _ in 0..JOBS_MAX.min(2 * cores()) {
             scope.spawn(|| {
                 while let Some(job) = next() {
-                    attempt(job, deadline::SILENCE_MAX);
+                    let result = run_one(job, deadline::SILENCE_MAX);
+                    results.lock().expect("no worker panics").push(result);
                 }
             });
-        }
-        for job in background {
-            attempt(job.at_lowest_priority(), BACKGROUND_SILENCE_MAX);
         }
     });
     let results = results.into_inner()?;
@@ -82,7 +66,7 @@ pub(crate) fn run(jobs: Vec<Job>, background: Vec<Job>, workers: usize) -> anyho
     Ok(passed)
 }
 
-/// Prints the runner's summary if the command succeeds, and otherwise all its output.
+/// Prints one line if the command succeeds, and otherwise all its output.
 fn run_one(job: Job, silence_max: Duration) -> Result<usize, Failure> {
     let Job {
         name,
@@ -101,45 +85,34 @@ fn run_one(job: Job, silence_max: Duration) -> Result<usize, Failure> {
     });
     let seconds = started.elapsed().as_secs();
     let output = String::from_utf8_lossy(&output);
+    let passed = passed(&output);
     let report = match &result {
-        Ok(()) => format!("ok {name} ({seconds} s)\n{}", summary(&output)),
+        Ok(()) if passed == 0 => format!("ok {name} ({seconds} s)\n"),
+        Ok(()) => format!("ok {name} ({passed} passed, {seconds} s)\n"),
         Err(error) => format!("FAILED {name} ({seconds} s): {error:#}\n{output}\n"),
     };
     let _ = io::stdout().write_all(report.as_bytes());
-    result.map(|()| passed(&output)).map_err(|error| Failure {
+    result.map(|()| passed).map_err(|error| Failure {
         job: name,
         error: format!("{error:#}"),
         output: output.into_owned(),
     })
 }
 
-/// The lines in which libtest, pytest and Node count the tests that passed.
-fn summary(output: &str) -> String {
-    let is_count = |line: &&str| line.contains(" passed") || line.starts_with("ℹ pass ");
-    let counts = output.lines().filter(is_count);
-    let counts = counts.filter(|line| !line.contains(" 0 passed"));
-    counts.map(|line| format!("    {line}\n")).collect()
-}
-
-/// Adds up the counts in the summary of `output`.
+/// Adds up the lines in which libtest, pytest and Node count the tests that passed.
 fn passed(output: &str) -> usize {
-    let summary = summary(output);
-    let words = Vec::from_iter(summary.split([' ', '\n', ',', ';']));
+    let is_count = |line: &&str| line.contains(" passed") || line.starts_with("ℹ pass ");
+    let lines = output.lines().filter(is_count);
+    let words = Vec::from_iter(lines.flat_map(|line| line.split([' ', ',', ';'])));
     let counts = words.windows(2).filter_map(|pair| match pair {
         [count, "passed"] | ["pass", count] => count.parse::<usize>().ok(),
         _ => None,
     });
-    // Node 22 and later count a file as a passed test if a filter matches none of its tests.
-    let is_empty_file = |line: &&str| line.starts_with("✔ ") && line.contains(".test.js (");
-    let empty_files = output.lines().filter(is_empty_file).count();
-    counts.sum::<usize>().saturating_sub(empty_files)
+    counts.sum()
 }
 
 /// Each job has threads of its own, and the longest one bounds the run however many there are.
 const JOBS_MAX: usize = 8;
-
-/// A background job may find no idle core until the others have finished.
-const BACKGROUND_SILENCE_MAX: Duration = Duration::from_secs(1800);
 
 #[cfg(test)]
 mod tests {
@@ -151,7 +124,7 @@ mod tests {
             ("test result: ok. 12 passed; 0 failed; 3 filtered out", 12),
             ("3 passed, 40 deselected in 1.20s", 3),
             ("43 deselected in 0.20s", 0),
-            ("✔ resumes (1ms)\n✔ test/a.test.js (2ms)\nℹ pass 2", 1),
+            ("✔ resumes (1ms)\nℹ pass 1", 1),
             ("All checks passed!", 0),
         ];
         for (output, expected) in cases {
@@ -170,9 +143,8 @@ mod tests {
     #[test]
     fn every_failed_job_is_named() {
         let job = |name, program| Job::new(name, Command::new(program));
-        let jobs = vec![job("b", "true"), job("c", "/missing")];
-        let background = vec![job("a", "false"), job("d", "true")];
-        let error = run(jobs, background, 2).unwrap_err().to_string();
+        let jobs = vec![job("a", "false"), job("b", "true"), job("c", "/missing")];
+        let error = run(jobs).unwrap_err().to_string();
         assert!(
             matches!(error.lines().next(), Some("failed: a, c" | "failed: c, a")),
             "{error}"

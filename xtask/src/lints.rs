@@ -1,18 +1,12 @@
 //! `cargo xtask lint`: the format, lint and type checks of each language.
 
+use std::path::Path;
 use std::process::Command;
 
-use crate::build;
 use crate::clients::{self, PYTHON_CLIENT_DIR, npm, python};
 use crate::jobs::Job;
+use crate::skipped;
 use crate::steps::{self, cargo_command, root, target};
-
-/// The C libraries, at their level in `[profile.test]`, so that lints and tests share one build.
-const C_LIBRARIES: [&str; 3] = [
-    "--config=profile.dev.package.aws-lc-sys.opt-level=1",
-    "--config=profile.dev.package.libmimalloc-sys.opt-level=1",
-    "--config=profile.dev.package.libsqlite3-sys.opt-level=1",
-];
 
 /// Shows each check's output as it runs, and stops at the first failure.
 pub(crate) fn run(jobs: Vec<Job>) -> anyhow::Result<()> {
@@ -40,14 +34,14 @@ pub(crate) fn rustfmt() -> Job {
 
 /// Sets the variables that `cargo clippy -- --deny=warnings` sets.
 fn compile_with_clippy(cargo: &mut Command) {
-    let driver = build::clippy_driver().unwrap_or_else(|| "clippy-driver".into());
+    let driver = Path::new(cargo.get_program()).with_file_name("clippy-driver");
     cargo.env("RUSTC_WORKSPACE_WRAPPER", driver);
     cargo.env("CLIPPY_ARGS", "--deny=warnings__CLIPPY_HACKERY__");
 }
 
 fn on_workspace(arguments: &[&str]) -> Command {
     let mut command = cargo_command(arguments);
-    command.args(["--locked", "--workspace"]).args(C_LIBRARIES);
+    command.args(["--locked", "--workspace"]);
     command
 }
 
@@ -68,9 +62,9 @@ pub(crate) fn clients() -> anyhow::Result<Vec<Job>> {
             Job::new("mypy", mypy),
         ]);
     }
-    if clients::install_frameworks()? {
-        for (linter, dir) in [("rubocop", "clients/ruby"), ("phpcs", "clients/php")] {
-            let mut command = Command::new(linter);
+    for (linter, dir) in [("rubocop", "clients/ruby"), ("phpcs", "clients/php")] {
+        if let Some(program) = skipped::need(linter)? {
+            let mut command = Command::new(program);
             command.current_dir(root().join(dir));
             jobs.push(Job::new(linter, command));
         }

@@ -7,6 +7,7 @@ mod deadline;
 mod dist;
 mod download;
 mod failures;
+mod install;
 mod jobs;
 mod lints;
 mod macos;
@@ -36,8 +37,6 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         rest: Vec<String>,
     },
-    /// Run the tests of live pages in Firefox and WebKit. As root on Debian, installs both.
-    Browsers(suites::browsers::Options),
     /// Start three nodes with NATS, Postgres and MinIO on loopback, until Ctrl-C.
     Cluster,
     /// Check every source of such a cluster for silent misses, under one fault after another.
@@ -67,7 +66,7 @@ enum Command {
         #[arg(long)]
         clients: bool,
     },
-    /// Run all tests, some suites, or those that a change needs. Installs what they need.
+    /// Run the core's tests, all tests, some suites, or those that a change needs.
     Test(suites::Options),
     /// Run the simulator of the live query core on fresh seeds, or replay one seed.
     Simulate {
@@ -98,12 +97,13 @@ enum Command {
         #[arg(long, default_value_t = 60)]
         minutes: u64,
     },
+    /// Print the path of a tool that tests run, such as `postgres`, or why it cannot be used.
+    Which { tool: String },
 }
 
 fn main() -> ExitCode {
     let result = match Arguments::parse().command {
         Command::Bench { rest } => steps::bench(&rest),
-        Command::Browsers(options) => suites::browsers::test(&options),
         Command::Cluster => cluster::start(),
         Command::ClusterSoak { minutes, seed } => cluster::soak(minutes, seed),
         Command::Dist { binary, out } => dist::build(binary.as_deref(), out.as_deref()),
@@ -118,6 +118,7 @@ fn main() -> ExitCode {
         Command::Macos { rustc } => macos::check(rustc.as_deref()),
         Command::Fuzz { seconds } => steps::fuzz(seconds),
         Command::Soak { minutes } => steps::soak(minutes),
+        Command::Which { tool } => steps::which(&tool),
     };
     let reported = skipped::report();
     if let Err(error) = result.and(reported) {

@@ -1,11 +1,8 @@
-//! Checks that cannot run on this machine: an error in CI, a closing summary elsewhere.
+//! Collects the checks that cannot run on this machine, for the end of a run.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::Write;
+use std::fs;
 use std::path::PathBuf;
-
-use anyhow::ensure;
 
 use crate::steps::target;
 
@@ -14,12 +11,13 @@ pub(crate) fn path() -> PathBuf {
     target().join(format!("skipped-{}.txt", std::process::id()))
 }
 
-/// Records a skipped check, or fails if `CI=true`.
-pub(crate) fn record(line: &str) -> anyhow::Result<()> {
-    let is_ci = std::env::var("CI").is_ok_and(|ci| ci == "true");
-    ensure!(!is_ci, "CI=true does not allow skipping {line}");
-    let mut file = File::options().create(true).append(true).open(path())?;
-    Ok(writeln!(file, "{line}")?)
+/// Returns the program of a tool. If it is missing, records a skip, or fails if `CI=true`.
+pub(crate) fn need(tool: &str) -> anyhow::Result<Option<PathBuf>> {
+    let found = tools::catalog::find(tool);
+    if let Err(reason) = &found {
+        tools::skips::record(reason, Some(&path()))?;
+    }
+    Ok(found.ok())
 }
 
 /// Prints each skipped check once and removes the file.

@@ -1,23 +1,18 @@
 //! What the developer commands do, each as a few calls of cargo.
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 
-use crate::build::Build;
-use crate::{clients, workspace};
+use crate::{build, clients, workspace};
 
 /// Builds server and harness for speed and runs the harness.
 pub(crate) fn bench(rest: &[String]) -> anyhow::Result<()> {
     let browser_parts = ["all", "client", "library", "live-page", "restore"];
     let needs_browser = |part: &String| browser_parts.contains(&part.as_str());
     if rest.iter().any(needs_browser) {
-        clients::install_chromium()?;
-        if clients::install_js()? {
-            run(clients::npm(&["run", "build"]))?;
-        }
+        clients::build_js()?;
     }
     let needs_django = |part: &String| matches!(&**part, "all" | "endpoints" | "endpoints-cost");
     if rest.iter().any(needs_django) {
@@ -51,19 +46,9 @@ pub(crate) fn soak(minutes: u64) -> anyhow::Result<()> {
 /// Runs the simulator of the live query core on fresh seeds for `minutes`, or replays `seed`.
 pub(crate) fn simulate(minutes: u64, seed: Option<u64>) -> anyhow::Result<()> {
     const TEST: &str = "simulator::schedules_keep_every_result_equal_to_its_sql";
-    let crates = workspace::crates()?;
-    let matcher = crates.iter().find(|member| member.name() == "matcher");
-    let mut build = Build::new(&crates);
-    build.unit_tests(matcher.as_slice())?;
-    let executable = build.executables.first();
-    let executable = executable.context("the crate `matcher` has no unit tests")?;
-    let names = executable.tests(&[TEST])?;
-    ensure!(
-        !names.is_empty(),
-        "the crate `matcher` has no test `{TEST}`"
-    );
-    let mut command = executable.command();
-    command.args(["--nocapture", TEST]);
+    let mut command = build::cargo(&["test", "--lib", "--package=tidings-matcher"]);
+    command.args(build::package_flags(&workspace::crates()?, &[]));
+    command.args(["--", "--nocapture", TEST]);
     match seed {
         Some(seed) => command.env("TIDINGS_SIMULATOR_SEED", seed.to_string()),
         None => command.env(
@@ -127,33 +112,15 @@ pub(crate) fn run(mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `command`, expects that it succeeds, and returns its standard output.
-pub(crate) fn output(mut command: Command) -> anyhow::Result<String> {
-    let output = command.output();
-    let output = output.with_context(|| format!("{command:?} could not be started"))?;
-    if !output.status.success() {
-        let reason = String::from_utf8_lossy(&output.stderr);
-        bail!(
-            "{command:?} ended with {}: {}",
-            output.status,
-            reason.trim()
-        );
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-/// True if `program` can be started.
-pub(crate) fn is_there(program: &str) -> anyhow::Result<bool> {
-    match Command::new(program).arg("--version").output() {
-        Ok(_) => Ok(true),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error).with_context(|| format!("start {program}")),
-    }
+pub(crate) fn which(tool: &str) -> anyhow::Result<()> {
+    let program = tools::catalog::find(tool).map_err(anyhow::Error::msg)?;
+    println!("{}", program.display());
+    Ok(())
 }
 
 /// The workspace's root directory.
 pub(crate) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("")
 }
 
 /// Cargo's target directory, however it is configured: this program is `TARGET/debug/xtask`.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context;
 use serde_json::Value;
 
-use crate::steps::{cargo_command, output};
+use crate::steps::{cargo_command, root};
 
 /// A member of the workspace.
 #[derive(Debug)]
@@ -36,6 +36,11 @@ impl Crate {
         self.package.trim_start_matches("tidings-")
     }
 
+    /// True if it is in a folder of `crates`, such as `live`.
+    pub(crate) fn is_in_folder(&self, folder: &str) -> bool {
+        self.dir.starts_with(root().join("crates").join(folder))
+    }
+
     pub(crate) fn has_library(&self) -> bool {
         self.targets.iter().any(|target| target["kind"][0] == "lib")
     }
@@ -50,8 +55,8 @@ impl Crate {
 }
 
 pub(crate) fn crates() -> anyhow::Result<Vec<Crate>> {
-    let command = cargo_command(&["metadata", "--format-version=1", "--no-deps"]);
-    let metadata: Value = serde_json::from_str(&output(command)?)?;
+    let mut command = cargo_command(&["metadata", "--format-version=1", "--no-deps"]);
+    let metadata: Value = serde_json::from_str(&tools::output(&mut command)?)?;
     let packages = metadata["packages"].as_array();
     let crates = packages.and_then(|packages| packages.iter().map(Crate::parse).collect());
     crates.context("the output of `cargo metadata` has an unknown format")

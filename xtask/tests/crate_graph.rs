@@ -45,6 +45,7 @@ const LAYERS: &[&str] = &[
     "tidings-relay",
     "tidings-commands",
     "tidings-server",
+    "tidings-tools",
     "tidings-testkit",
     "tidings-bench",
     "xtask",

@@ -190,6 +190,20 @@ fn crates_with_unit_tests_build_them() {
     }
 }
 
+#[test]
+fn crates_with_debug_assertions_enable_them() {
+    let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
+    for source in sources() {
+        if let Some((dir, _)) = source.shown().rsplit_once("/src/")
+            && source.text.contains("debug_assert")
+        {
+            let name = dir.rsplit('/').next().unwrap();
+            let line = format!("tidings-{name}.debug-assertions = true");
+            assert!(manifest.contains(&line), "add `{line}` to Cargo.toml");
+        }
+    }
+}
+
 pub(crate) fn sources() -> Vec<Source> {
     let mut found = Vec::new();
     for directory in ["bench/src", "crates", "fuzz", "tests", "xtask"] {

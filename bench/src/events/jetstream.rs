@@ -16,7 +16,7 @@ use crate::peers::servers::Running;
 pub(super) const NAME: &str = "JetStream 2.15.3";
 
 pub(super) async fn start(scratch: &Path) -> anyhow::Result<(Running, SocketAddr)> {
-    let program = testkit::programs::nats_server()?;
+    let program = tools::catalog::find("nats").map_err(anyhow::Error::msg)?;
     let (address, config) = (free_tcp_port(), scratch.join("nats.conf"));
     let store = scratch.join("jetstream");
     let settings =

@@ -29,7 +29,7 @@ pub(crate) fn go(directory: &Path, package: &str, name: &str) -> anyhow::Result<
 /// installed on the machine.
 pub(crate) fn debian(directory: &Path, packages: &[&str]) -> anyhow::Result<PathBuf> {
     let root = directory.join("debian");
-    testkit::debian::unpack_into(&root, packages)?;
+    tools::debian::unpack_into(&root, packages)?;
     Ok(root)
 }
 

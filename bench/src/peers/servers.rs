@@ -174,7 +174,7 @@ pub(crate) fn centrifugo_node(
 }
 
 pub(crate) fn nats(_programs: &Path, scratch: &Path) -> anyhow::Result<Running> {
-    let program = testkit::programs::nats_server()?;
+    let program = tools::catalog::find("nats").map_err(anyhow::Error::msg)?;
     let address = free_tcp_port();
     let mut command = Command::new(program);
     command.args(["-a", "127.0.0.1", "-p", &address.port().to_string()]);

@@ -8,13 +8,12 @@ import { live as liveSql } from "@tidings/client/server";
 import { createStore } from "@tidings/client/store";
 import { and, eq, lte } from "drizzle-orm";
 import WebSocket from "ws";
-import { hasPostgres, startDatabase } from "./orm/databases.js";
+import { noPostgres, startDatabase } from "./orm/databases.js";
 import { drizzleSuite } from "./orm/drizzle.js";
 import { kyselySample, kyselySuite } from "./orm/kysely.js";
 import { prismaSample, prismaSuite } from "./orm/prisma.js";
 import { sqlSample } from "./orm/sql.js";
 import { until } from "./support/clock.js";
-import { skipUnless } from "./support/skip.js";
 import { observe } from "./support/store.js";
 import { tokenOf } from "./support/tasks.js";
 import { noBinary } from "./support/tidings.js";
@@ -239,11 +238,10 @@ async function checkSamples(t, database) {
   }
 }
 
-const noPostgres =
-  noBinary ||
-  skipUnless(hasPostgres, "ORM tests on Postgres: install the Debian package postgresql");
-
-for (const [engine, skip] of Object.entries({ SQLite: noBinary, Postgres: noPostgres })) {
+for (const [engine, skip] of Object.entries({
+  SQLite: noBinary,
+  Postgres: noBinary || noPostgres,
+})) {
   describe(engine, { skip }, () => {
     let database;
     before(async () => {

@@ -10,9 +10,8 @@ import { live } from "@tidings/client/kysely";
 import { rowsOf } from "@tidings/client/live";
 import { Kysely, PostgresDialect, sql } from "kysely";
 import pg from "pg";
-import { hasPostgres, startDatabase } from "./orm/databases.js";
+import { noPostgres, startDatabase } from "./orm/databases.js";
 import { kyselySuite } from "./orm/kysely.js";
-import { skipUnless } from "./support/skip.js";
 import { noBinary } from "./support/tidings.js";
 
 const user = "ada";
@@ -64,11 +63,7 @@ describe("SQLite", { skip: noBinary }, () => {
   });
 });
 
-const noPostgres =
-  noBinary ||
-  skipUnless(hasPostgres, "ORM tests on Postgres: install the Debian package postgresql");
-
-describe("Postgres", { skip: noPostgres }, () => {
+describe("Postgres", { skip: noBinary || noPostgres }, () => {
   const database = useDatabase("Postgres");
 
   function connect(t) {

@@ -11,14 +11,13 @@ import { createStore } from "@tidings/client/store";
 import { Kysely, PostgresDialect } from "kysely";
 import pg from "pg";
 import WebSocket from "ws";
-import { hasPostgres, startDatabase } from "./orm/databases.js";
+import { noPostgres, startDatabase } from "./orm/databases.js";
 import { drizzleSuite } from "./orm/drizzle.js";
 import { drizzle1Suite } from "./orm/drizzle-1.js";
 import { kyselySuite } from "./orm/kysely.js";
 import { prismaSuite } from "./orm/prisma.js";
 import { sqlSuite } from "./orm/sql.js";
 import { until } from "./support/clock.js";
-import { skipUnless } from "./support/skip.js";
 import { observe } from "./support/store.js";
 import { tokenOf } from "./support/tasks.js";
 import { noBinary } from "./support/tidings.js";
@@ -254,11 +253,7 @@ describe("SQLite", { skip: noBinary }, () => {
   }
 });
 
-const noPostgres =
-  noBinary ||
-  skipUnless(hasPostgres, "ORM tests on Postgres: install the Debian package postgresql");
-
-describe("Postgres", { skip: noPostgres }, () => {
+describe("Postgres", { skip: noBinary || noPostgres }, () => {
   const database = testAdapters("Postgres");
 
   test("the driver prints a list of dates in one statement", async (t) => {

@@ -12,7 +12,7 @@ const live = (html) => `<main data-live>${html}</main>`;
 describe("the page's script", { skip }, () => {
   let browser;
   before(async () => {
-    browser = await launch({ backForwardCache: true });
+    browser = await launch();
   });
   after(() => browser.close());
 
@@ -226,7 +226,10 @@ describe("the page's script", { skip }, () => {
   });
 
   test("a page that Back restores subscribes again", async (t) => {
-    const { page, site, tidings, latest } = await open(t, ({ path }) => ({ isLive: path === "/" }));
+    const caching = await launch({ backForwardCache: true });
+    const render = ({ path }) => ({ isLive: path === "/" });
+    const { page, site, tidings, latest } = await openPage(caching, t, render);
+    t.after(() => caching.close());
     await page.evaluate(() => addEventListener("pageshow", () => console.log("restored")));
     await page.goto(`${site.url}/other`);
     await until(() => !tidings.subscribed.size);

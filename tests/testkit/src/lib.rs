@@ -1,7 +1,6 @@
 //! What the tests share: crashing storage, a lossy network, server processes, the silence checker.
 
 pub mod cluster;
-pub mod debian;
 pub mod disk;
 pub mod link;
 pub mod manual;
@@ -10,8 +9,9 @@ pub mod nats;
 mod ports;
 pub mod postgres;
 pub mod process;
-pub mod programs;
 pub mod server_log;
 pub mod silence;
 pub mod tcp;
 pub mod usage;
+
+pub use tools::needs;

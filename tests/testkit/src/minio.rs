@@ -6,9 +6,9 @@ use std::process::{Child, Command};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tempfile::TempDir;
+use tools::skips::declared;
 
 use crate::process::{ask, free_tcp_port, wait_for};
-use crate::programs;
 
 /// The bucket that exists from the start.
 pub const BUCKET: &str = "tidings";
@@ -28,6 +28,7 @@ impl Minio {
     /// One server for all tests that run at the same time. They must use different prefixes.
     pub fn shared() -> Arc<Self> {
         static SHARED: Mutex<Weak<Minio>> = Mutex::new(Weak::new());
+        declared("minio");
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
         let minio = shared.upgrade().unwrap_or_else(|| Arc::new(Self::start()));
         *shared = Arc::downgrade(&minio);
@@ -40,7 +41,7 @@ impl Minio {
         // MinIO takes each top-level directory for a bucket.
         fs::create_dir_all(directory.path().join("data").join(BUCKET)).expect("create the bucket");
         let log = directory.path().join("log");
-        let mut command = Command::new(programs::minio().expect("find MinIO"));
+        let mut command = Command::new(declared("minio"));
         command.args(["server", "data", "--quiet", "--address"]);
         command.arg(address.to_string()).current_dir(&directory);
         command.env_clear().env("HOME", directory.path()).envs([

@@ -6,9 +6,9 @@ use std::process::{Child, Command};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tempfile::TempDir;
+use tools::skips::declared;
 
 use crate::process::{ask, free_tcp_port, wait_for};
-use crate::programs;
 
 /// One server, or a cluster. Dropping it kills the servers and removes their data.
 #[derive(Debug)]
@@ -28,6 +28,7 @@ impl Nats {
     /// One server for all tests that run at the same time. They must use different bus names.
     pub fn shared() -> Arc<Self> {
         static SHARED: Mutex<Weak<Nats>> = Mutex::new(Weak::new());
+        declared("nats");
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
         let nats = shared.upgrade().unwrap_or_else(|| Arc::new(Self::start(1)));
         *shared = Arc::downgrade(&nats);
@@ -120,7 +121,7 @@ impl Nats {
     /// Starts a killed server again without waiting.
     pub fn spawn(&mut self, index: usize) {
         let log = File::create(self.data(index).with_extension("log")).expect("create the log");
-        let mut command = Command::new(programs::nats_server().expect("find NATS"));
+        let mut command = Command::new(declared("nats"));
         command.arg(format!("--config=n{index}.conf"));
         command.current_dir(&self.directory).stderr(log);
         self.servers[index].child = Some(command.spawn().expect("start NATS"));

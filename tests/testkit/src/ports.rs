@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-use crate::debian::cache;
+use tools::target_dir;
 
 /// Several times what a full run takes. The tests of the manual use the ports above.
 const PORTS: Range<u16> = 10_000..20_000;
@@ -32,10 +32,10 @@ fn next_where(is_free: impl Fn(&SocketAddr) -> bool) -> SocketAddr {
 }
 
 fn next() -> io::Result<u16> {
-    fs::create_dir_all(cache())?;
+    fs::create_dir_all(target_dir())?;
     let mut options = File::options();
     options.read(true).write(true).create(true).truncate(false);
-    let counter = options.open(cache().join("last-port"))?;
+    let counter = options.open(target_dir().join("last-port"))?;
     counter.lock()?;
     let mut last = [0; 2];
     counter.read_at(&mut last, 0)?;

@@ -1,7 +1,4 @@
 //! A temporary Postgres cluster on a loopback port.
-//!
-//! `TIDINGS_TEST_POSTGRES` names the directory of `initdb`. The default is an installed version, or
-//! else Debian's package, which is unpacked on first use.
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -13,40 +10,20 @@ use std::process::{Child, Command};
 use std::sync::LazyLock;
 
 use tempfile::TempDir;
+use tools::debian::library_path;
+use tools::output;
+use tools::skips::declared;
 
-use crate::debian::{self, output};
 use crate::process::{free_tcp_port, wait_for};
-use crate::programs;
 
 /// Postgres refuses to run as root, so root runs it as `nobody`.
-static USER: LazyLock<Option<u32>> = LazyLock::new(|| debian::is_root().then_some(65534));
-
-static LIBRARIES: LazyLock<String> = LazyLock::new(|| debian::libraries("postgresql"));
-
-static PROGRAMS: LazyLock<PathBuf> = LazyLock::new(|| {
-    let has_server = |directory: &PathBuf| directory.join("initdb").exists();
-    let newest = |root: &Path| {
-        let versions = fs::read_dir(root.join("usr/lib/postgresql"))
-            .ok()?
-            .flatten();
-        versions
-            .map(|it| it.path().join("bin"))
-            .filter(has_server)
-            .max()
-    };
-    let advice = "install Postgres and set TIDINGS_TEST_POSTGRES to the directory of initdb";
-    std::env::var_os("TIDINGS_TEST_POSTGRES")
-        .map(PathBuf::from)
-        .or_else(|| newest(Path::new("/")))
-        .or_else(|| std::env::split_paths(&std::env::var_os("PATH")?).find(has_server))
-        .or_else(|| newest(&debian::unpack("postgresql").expect(advice)))
-        .expect(advice)
-});
+static USER: LazyLock<Option<u32>> = LazyLock::new(|| tools::is_root().then_some(65534));
 
 /// A cluster with `wal_level = logical` that trusts every user. Dropping it removes it.
 #[derive(Debug)]
 pub struct Cluster {
     directory: TempDir,
+    initdb: PathBuf,
     port: u16,
     server: Option<Child>,
     poolers: Vec<Child>,
@@ -61,17 +38,7 @@ impl Cluster {
         let mut cluster = Self::empty();
         let version = cluster.run("postgres", &["--version"]);
         let name = version.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-        let template = programs::cached(&name, "data", |directory| {
-            let options = ["-Upostgres", "-Atrust", "-EUTF8", "--locale=C", "-N"];
-            let mut initdb = cluster.command("initdb");
-            output(initdb.arg("-Dtemplate").args(options))?;
-            // The rename keeps an interrupted copy from being taken for the template.
-            let partial = directory.join("partial");
-            let _ = fs::remove_dir_all(&partial);
-            fs::create_dir_all(directory)?;
-            copy(&cluster.directory.path().join("template"), &partial)?;
-            fs::rename(partial, directory.join("data"))
-        });
+        let template = cluster.template(&tools::target_dir().join(name));
         let template = template.expect("create the template of the data directory");
         copy(&template, &cluster.directory.path().join("data")).expect("copy the template");
         let settings = "wal_level = logical\nfsync = off\nshared_buffers = 16MB\n\
@@ -79,6 +46,24 @@ impl Cluster {
         cluster.write_file("postgresql.conf", settings);
         cluster.restart();
         cluster
+    }
+
+    /// Returns the template in `directory`, which one process creates while the others wait.
+    fn template(&self, directory: &Path) -> io::Result<PathBuf> {
+        fs::create_dir_all(directory)?;
+        let lock = File::create(directory.join("lock"))?;
+        lock.lock()?;
+        let template = directory.join("data");
+        if !template.exists() {
+            let options = ["-Upostgres", "-Atrust", "-EUTF8", "--locale=C", "-N"];
+            output(self.command("initdb").arg("-Dtemplate").args(options))?;
+            // The rename keeps an interrupted copy from being taken for the template.
+            let partial = directory.join("partial");
+            let _ = fs::remove_dir_all(&partial);
+            copy(&self.directory.path().join("template"), &partial)?;
+            fs::rename(partial, &template)?;
+        }
+        Ok(template)
     }
 
     /// Starts a standby from a base backup. It receives no later changes.
@@ -98,6 +83,7 @@ impl Cluster {
         chown(&directory, *USER, *USER).expect("change the directory's owner");
         Self {
             directory,
+            initdb: declared("postgres"),
             port: free_tcp_port().port(),
             server: None,
             poolers: Vec::new(),
@@ -159,7 +145,6 @@ impl Cluster {
 
     /// Starts PgBouncer with transaction pooling and returns its URL.
     pub fn pooler(&mut self) -> String {
-        let program = debian::find("pgbouncer", "usr/sbin/pgbouncer");
         let address = free_tcp_port();
         let config = format!(
             "[databases]\npostgres = host=127.0.0.1 port={} user=postgres\n[pgbouncer]\n\
@@ -168,24 +153,21 @@ impl Cluster {
             self.port,
             address.port()
         );
-        let mut command = self.command(program.unwrap_or_else(|_| "pgbouncer".into()));
+        let mut command = self.command(declared("pgbouncer"));
         command
             .arg("-q")
             .arg(self.write_file("pgbouncer.ini", &config));
-        command.env("LD_LIBRARY_PATH", debian::libraries("pgbouncer"));
-        self.poolers
-            .push(command.spawn().expect("install PgBouncer beside initdb"));
+        self.poolers.push(command.spawn().expect("start PgBouncer"));
         wait_for("PgBouncer to start", || TcpStream::connect(address).is_ok());
         format!("postgres://postgres@{address}/postgres")
     }
 
     /// A command that runs one of the programs of Postgres as the cluster's owner.
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
-        let mut command = Command::new(PROGRAMS.join(program));
+        let program = self.initdb.with_file_name(program.as_ref());
+        let mut command = Command::new(&program);
         command.current_dir(&self.directory).env_clear();
-        command
-            .env("LC_ALL", "C")
-            .env("LD_LIBRARY_PATH", &*LIBRARIES);
+        command.env("LC_ALL", "C").envs(library_path(&program));
         if let Some(user) = *USER {
             command.uid(user).gid(user);
         }

@@ -11,7 +11,7 @@ use anyhow::Context;
 use super::selection::Selection;
 use super::{client_suites, names};
 use crate::clients::{JS_DIR, PYTHON_DIR};
-use crate::steps::{output, root};
+use crate::steps::root;
 use crate::workspace::{self, Crate};
 
 /// The start of a path, and its suites. A suite's name can be followed by a colon and a filter.
@@ -25,7 +25,10 @@ const RULES: &[Rule] = &[
     ("crates/live/shapes/src/", "shapes queries"),
     ("crates/client/src/", "client commands relay"),
     ("crates/web/assets/page.js", PAGE_SCRIPT),
-    ("crates/content/library/assets/client.js", "js:bundle.test.js"),
+    (
+        "crates/content/library/assets/client.js",
+        "js:bundle.test.js",
+    ),
     ("clients/js/src/adapters/", "js browser:orm.test.js"),
     ("clients/js/src/bindings/", "js browser:bindings.test.js"),
     // The library uses the morph too.
@@ -61,7 +64,10 @@ const RULES: &[Rule] = &[
     ("examples/orders/", "browser:orders.test.js"),
     ("examples/tracker/", "browser:tracker.test.js"),
     ("xtask/src/dist", "xtask packaging"),
-    ("bench/", "bench"),
+    (
+        "tests/support/",
+        "python api backends queries oracles adapters recorders packaging manual",
+    ),
     // Tests compare these pages with the code, or run their samples.
     ("README.md", "bench manual:README.md"),
     ("docs/benchmarks", "bench"),
@@ -88,22 +94,6 @@ const RULES: &[Rule] = &[
     ("site/", SITE),
 ];
 
-/// The rules for paths in [`PYTHON_DIR`]. Every suite imports some of the remaining files.
-const PYTHON_TEST_RULES: &[Rule] = &[
-    ("queries/test_oracle", "oracles"),
-    ("queries/", "queries oracles adapters"),
-    ("recorders/", "recorders"),
-    ("holds/test_", "backends"),
-    ("holds/back_ends/", "backends"),
-    ("manual/test_", "manual packaging"),
-    ("deploy/", "packaging"),
-    ("test_", "api"),
-    (
-        "",
-        "python api backends queries oracles adapters recorders packaging manual",
-    ),
-];
-
 const PAGE_SCRIPT: &str = "js browser:page-morph.test.js browser:page-script.test.js \
     browser:page-safety.test.js browser:page-live.test.js browser:page-check.test.js \
     adapters:test_helpdesk_adapter.py";
@@ -126,8 +116,7 @@ pub(super) fn select(since: Option<&str>, crates: &[Crate]) -> anyhow::Result<Se
     let revision = since.or_else(default).unwrap_or("HEAD");
     let base = git(&["merge-base", "--end-of-options", revision, "HEAD"]);
     let base = base.with_context(|| format!("find where HEAD branched off `{revision}`"))?;
-    let base = base.trim();
-    let tracked = git(&["diff", "--name-only", "--no-renames", "-z", base, "--"])?;
+    let tracked = git(&["diff", "--name-only", "--no-renames", "-z", &base, "--"])?;
     let listed = tracked + &git(&["ls-files", "--others", "--exclude-standard", "-z"])?;
     let paths = BTreeSet::from_iter(listed.split_terminator('\0'));
     println!(
@@ -149,7 +138,7 @@ pub(super) fn select(since: Option<&str>, crates: &[Crate]) -> anyhow::Result<Se
 fn git(arguments: &[&str]) -> anyhow::Result<String> {
     let mut command = Command::new("git");
     command.args(arguments).current_dir(root());
-    output(command)
+    Ok(tools::output(&mut command)?)
 }
 
 fn selection<'a>(paths: impl IntoIterator<Item = &'a str>, crates: &[Crate]) -> Selection {
@@ -168,8 +157,10 @@ fn selection<'a>(paths: impl IntoIterator<Item = &'a str>, crates: &[Crate]) -> 
 
 /// The suites for one path, in the notation of [`Rule`]. Returns `None` if the path is unknown.
 fn suites(path: &str, crates: &[Crate]) -> Option<Vec<String>> {
-    if let Some(file) = strip_dir(path, PYTHON_DIR) {
-        return first_match(PYTHON_TEST_RULES, file);
+    if let Some((folder, _)) = strip_dir(path, PYTHON_DIR).and_then(|rest| rest.split_once('/'))
+        && client_suites().any(|(suite, _)| suite == folder)
+    {
+        return Some(vec![folder.to_owned()]);
     }
     if let Some(file) = strip_dir(path, JS_DIR).and_then(|rest| strip_dir(rest, "test"))
         && file.ends_with(".test.js")
@@ -204,10 +195,10 @@ fn first_match(rules: &[Rule], path: &str) -> Option<Vec<String>> {
 
 /// Every suite that a file of a crate can affect. Returns `None` if the path is in no crate.
 fn affected_by_crate(path: &str, crates: &[Crate]) -> Option<Vec<String>> {
-    let (name, file) = strip_dir(path, "crates").unwrap_or(path).split_once('/')?;
-    let changed = crates.iter().find(|member| member.name() == name)?;
-    if file.starts_with("tests/") {
-        return Some(vec![name.to_owned()]);
+    let path = root().join(path);
+    let changed = crates.iter().find(|member| path.starts_with(&member.dir))?;
+    if path.starts_with(changed.dir.join("tests")) {
+        return Some(vec![changed.name().to_owned()]);
     }
     let mut suites = workspace::dependents(crates, changed);
     if suites.contains("server") {
@@ -246,10 +237,7 @@ mod tests {
                 "holds, xtask (crate_graph::, tidy::)",
             ),
             ("bench/Cargo.toml", "bench, xtask"),
-            (
-                "tests/oracles/test_oracle.py",
-                "oracles",
-            ),
+            ("tests/oracles/test_oracle.py", "oracles"),
             ("clients/js/src/store.ts", "js"),
             (
                 "clients/js/test/a.test.js",
@@ -300,8 +288,8 @@ mod tests {
     #[test]
     fn the_rules_name_only_suites_and_test_files_that_exist() {
         let crates = workspace::crates().unwrap();
-        let dirs = ["holds", "manual", "queries"].map(|dir| format!("{PYTHON_DIR}/{dir}"));
-        let rules = RULES.iter().chain(PYTHON_TEST_RULES);
+        let dirs = super::super::python::SUITES.map(|(suite, _)| format!("{PYTHON_DIR}/{suite}"));
+        let rules = RULES.iter();
         for entry in rules.flat_map(|(_, suites)| suites.split_whitespace()) {
             let (suite, filter) = entry.split_once(':').unwrap_or((entry, ""));
             assert!(names(&crates).contains(&suite), "{entry}");

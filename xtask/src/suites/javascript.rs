@@ -1,16 +1,15 @@
 //! The JavaScript suites, which Node runs against the built server.
 
+use std::cmp::Reverse;
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::Context;
 
-use super::client_job;
 use super::selection::Selection;
 use crate::clients::{self, JS_DIR};
 use crate::jobs::Job;
-use crate::steps::{root, run};
+use crate::steps::root;
 
 /// The name and the description of each suite.
 pub(super) const SUITES: [(&str, &str); 2] = [
@@ -25,55 +24,34 @@ pub(super) const SUITES: [(&str, &str); 2] = [
 const LONG_FILES: [&str; 3] = ["orm.test.js", "package.test.js", "store-model.test.js"];
 
 /// A filter with this ending selects a file. Any other is a part of a test's name.
-pub(super) const FILE_SUFFIX: &str = ".test.js";
+const FILE_SUFFIX: &str = ".test.js";
 
-const FILE_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// Installs what the selected suites need, and returns those that can run.
-pub(super) fn jobs(selection: &Selection, is_quick: bool) -> anyhow::Result<Vec<Job>> {
+/// Installs the packages that the selected files need, and returns a job for each file.
+pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
     let mut jobs = Vec::new();
-    let mut selected = Vec::new();
-    for (suite, _) in SUITES {
-        let is_left_out = is_quick && suite == "browser";
-        let Some(filters) = selection.filters(suite).filter(|_| !is_left_out) else {
+    let mut needs_tracker = false;
+    for file in files()? {
+        let Some(filters) = selection.filters(file.suite()) else {
             continue;
         };
         let is_file = |filter: &&str| filter.ends_with(FILE_SUFFIX);
         let (wanted, names): (Vec<_>, Vec<_>) = filters.into_iter().partition(is_file);
-        let mut files = files()?;
-        files.retain(|file| file.suite() == suite);
-        files.retain(|file| wanted.is_empty() || wanted.contains(&file.name.as_str()));
-        if !files.is_empty() {
-            let file_names = Vec::from_iter(files.iter().map(|file| file.name.as_str()));
-            jobs.push(job(suite, &file_names, &names, FILE_TIMEOUT));
+        if wanted.is_empty() || wanted.contains(&file.name.as_str()) {
+            // The second takes Next.js from the example.
+            needs_tracker |= matches!(&*file.name, "tracker.test.js" | "record-next.test.js");
+            jobs.push(job(&file, &names));
         }
-        selected.extend(files);
     }
-    if jobs.is_empty() || !clients::install_js()? {
+    if jobs.is_empty() || !clients::build_js()? {
         return Ok(Vec::new());
     }
-    install(&selected)?;
-    Ok(jobs)
-}
-
-fn install(files: &[TestFile]) -> anyhow::Result<()> {
-    // Several suites read the built client, so it is written before any of them starts.
-    run(clients::npm(&["run", "--silent", "check"]))?;
-    if files.iter().any(TestFile::starts_browser) {
-        clients::install_chromium()?;
-    }
-    let is_selected = |name: &str| files.iter().any(|file| file.name == name);
-    // The second takes Next.js from the example.
-    if is_selected("tracker.test.js") || is_selected("record-next.test.js") {
+    if needs_tracker {
         clients::build_tracker()?;
     }
-    let needs_postgres = |file: &TestFile| {
-        file.source.contains("/databases.js") || file.source.contains("temporaryDatabase")
-    };
-    if files.iter().any(needs_postgres) && clients::install_python()? {
-        clients::install_postgres()?;
+    if selection.is_whole("js") {
+        jobs.push(Job::new("js types", clients::npm(&["run", "check:tests"])));
     }
-    Ok(())
+    Ok(jobs)
 }
 
 #[derive(Debug)]
@@ -107,20 +85,24 @@ fn files() -> anyhow::Result<Vec<TestFile>> {
             files.push(TestFile { name, source });
         }
     }
+    // The largest tend to take longest, so they start first.
+    files.sort_by_key(|file| Reverse((file.starts_browser(), file.source.len())));
     Ok(files)
 }
 
-/// Runs the tests of `files` that match one of `names`, or all. Each file has `timeout`.
-pub(super) fn job(suite: &str, files: &[&str], names: &[&str], timeout: Duration) -> Job {
+/// Runs the tests of `file` that match one of `names`, or all.
+fn job(file: &TestFile, names: &[&str]) -> Job {
     let mut node = Command::new("node");
-    node.args(["--test", "--test-reporter=spec"]);
-    node.arg(format!("--test-timeout={}", timeout.as_millis()));
+    // Without `--test`, Node starts no second process.
+    node.arg("--test-reporter=spec");
+    // Each start would parse these certificates, and the tests connect only to loopback.
+    node.env_remove("NODE_EXTRA_CA_CERTS");
     for name in names {
         node.arg(format!("--test-name-pattern={}", escape(name)));
     }
-    node.args(files.iter().map(|file| format!("test/{file}")));
+    node.arg(format!("test/{}", file.name));
     node.current_dir(root().join(JS_DIR));
-    client_job(suite.to_owned(), node)
+    Job::new(format!("{} {}", file.suite(), file.name), node)
 }
 
 /// A regular expression that matches `text`.

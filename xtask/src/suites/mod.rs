@@ -1,16 +1,15 @@
-//! `cargo xtask test`: builds and installs what the selected suites need, and runs them.
+//! `cargo xtask test`: builds what the selected suites need, and runs them.
 //!
 //! Each crate is a suite (`rust`), and `python` and `javascript` define the others. `changed`
-//! selects suites by the files that have changed. `browsers` repeats some tests in other browsers.
+//! selects suites by the files that have changed. `matrix` repeats some with other tools.
 
-pub(crate) mod browsers;
 mod changed;
 mod javascript;
+mod matrix;
 mod python;
 mod rust;
 mod selection;
 
-use std::process::Command;
 use std::thread;
 
 use anyhow::{anyhow, bail, ensure};
@@ -18,15 +17,14 @@ use anyhow::{anyhow, bail, ensure};
 use self::selection::Selection;
 use crate::build::{self, Build};
 use crate::jobs::{self, Job};
-use crate::steps::target;
 use crate::workspace::{self, Crate};
-use crate::{lints, skipped};
+use crate::{install, lints};
 
 /// The arguments of `cargo xtask test`.
 #[derive(Debug, Default, clap::Args)]
 pub(crate) struct Options {
-    /// The suites to run, such as `sql` or `oracles` [default: all].
-    #[arg(value_name = "SUITE")]
+    /// Suites or folders of crates, such as `sql`, `live` or `oracles` [default: the core].
+    #[arg(value_name = "SUITE", group = "selection")]
     suites: Vec<String>,
     /// The same as naming the crate's suite.
     #[arg(short, long, value_name = "CRATE", hide = true)]
@@ -34,14 +32,26 @@ pub(crate) struct Options {
     /// Only the tests whose name contains NAME, or those of a Python or JavaScript file.
     #[arg(short = 'k', value_name = "NAME")]
     filter: Option<String>,
+    /// Every suite that this machine has the tools for.
+    #[arg(long, group = "selection")]
+    all: bool,
+    /// What `--all` adds to the core.
+    #[arg(long, group = "selection")]
+    rest: bool,
     /// Select the suites by the files that have changed, including untracked ones.
-    #[arg(long, conflicts_with_all = ["suites", "package", "filter"])]
+    #[arg(long, group = "selection", conflicts_with_all = ["package", "filter"])]
     changed: bool,
     /// Count changes from where HEAD branched off REV [default: origin/main, or else main].
     #[arg(long, value_name = "REV", requires = "changed")]
     since: Option<String>,
-    /// Leave out the cluster, browsers, reference servers, packaging and the longest tests.
+    /// Test with further browsers and database versions instead of the usual ones [default: all].
+    #[arg(long, value_name = "TOOL", num_args = 0.., value_parser = matrix::names())]
+    matrix: Option<Vec<String>>,
+    /// First install the missing tools. This uses apt (through sudo), micromamba and Go.
     #[arg(long)]
+    install: bool,
+    /// Has no effect, because the default selection is quick.
+    #[arg(long, hide = true)]
     quick: bool,
     /// Also run the lints. Clippy and rustdoc check the crates that the suites need.
     #[arg(long)]
@@ -59,27 +69,26 @@ impl Options {
             ..Self::default()
         }
     }
+
+    fn is_default_selection(&self) -> bool {
+        let has_names = !self.suites.is_empty() || !self.package.is_empty();
+        !(has_names || self.all || self.rest || self.changed || self.filter.is_some())
+    }
 }
 
-/// The longest jobs start first, in this order, so that the short ones fill the cores at the end.
-const LONG_JOBS: [&str; 17] = [
-    "queries, Postgres",
-    "browser",
-    "Rust server",
-    "Rust server, cluster",
-    "js",
-    "queries, SQLite",
-    "oracles, Postgres",
-    "oracles, SQLite",
-    "api",
-    "adapters",
-    "recorders",
-    "Rust web",
-    "backends",
-    "packaging",
-    "python",
-    "Rust documents",
-    "Rust documents, unit",
+/// What `cargo xtask test` runs by default. These need only Rust and a C compiler.
+const CORE: &str =
+    "base database sql matcher rows sqlite gate volley http sync fanout server:smoke::";
+
+/// These start first, so that short jobs fill the cores at the end.
+const LONG_JOBS: [&str; 7] = [
+    "queries",
+    "server tests",
+    "matcher",
+    "web tests",
+    "documents",
+    "events",
+    "Rust documentation",
 ];
 
 pub(crate) fn test(options: &Options) -> anyhow::Result<()> {
@@ -89,74 +98,116 @@ pub(crate) fn test(options: &Options) -> anyhow::Result<()> {
         return Ok(());
     }
     ensure!(
-        !options.lint || build::clippy_driver().is_some(),
+        !options.lint || build::has_clippy(),
         "`--lint` needs Clippy: run `rustup component add clippy`"
     );
-    let passed = run(&select(options, &crates)?, options, &crates)?;
-    if passed > 0 || options.changed {
-        return Ok(());
-    }
+    let selection = select(options, &crates)?;
+    let jobs = match &options.matrix {
+        Some(names) => matrix::jobs(names, &selection, options, &crates)?,
+        None => prepare(&selection, options, &crates)?,
+    };
+    let passed = jobs::run(jobs)?;
     match &options.filter {
+        _ if passed > 0 || options.changed => println!("\n{passed} tests passed."),
         Some(filter) => bail!("`-k {filter}` matches no test that can run in these suites"),
         None => bail!("these suites have no test that can run with these options"),
     }
+    if options.is_default_selection() && options.matrix.is_none() {
+        let mut left_out = names(&crates);
+        left_out.retain(|name| !selection.contains(name));
+        println!("Left out: {}, and the rest of server.", left_out.join(", "));
+        println!("`cargo xtask test --all` runs those too, and `--list` describes them.");
+    }
+    Ok(())
 }
 
 fn select(options: &Options, crates: &[Crate]) -> anyhow::Result<Selection> {
     if options.changed {
         return changed::select(options.since.as_deref(), crates);
     }
-    let known = names(crates);
+    if options.is_default_selection() {
+        return parse(CORE.split(' '), None, crates);
+    }
     let named = options.suites.iter().chain(&options.package);
     let mut wanted = Vec::from_iter(named.map(|name| name.trim_start_matches("tidings-")));
-    if let Some(unknown) = wanted.iter().find(|name| !known.contains(name)) {
-        bail!("no suite is named `{unknown}`\n\n{}", list(crates));
-    }
     if wanted.is_empty() {
-        wanted = known;
+        wanted = names(crates);
     }
+    parse(wanted, options.filter.as_deref(), crates)
+}
+
+/// Each entry is a suite or a folder of crates. A filter after a colon replaces `filter`.
+fn parse<'a>(
+    entries: impl IntoIterator<Item = &'a str>,
+    filter: Option<&str>,
+    crates: &[Crate],
+) -> anyhow::Result<Selection> {
     let mut selection = Selection::default();
-    for name in wanted {
-        selection.add(name, options.filter.as_deref());
+    for entry in entries {
+        let (name, own_filter) = entry.split_once(':').unzip();
+        let name = name.unwrap_or(entry);
+        let members = crates.iter().filter(|member| member.is_in_folder(name));
+        let mut suites = Vec::from_iter(members.map(Crate::name));
+        suites.extend(names(crates).into_iter().find(|known| *known == name));
+        ensure!(
+            !suites.is_empty(),
+            "no suite is named `{name}`\n\n{}",
+            list(crates)
+        );
+        for suite in suites {
+            selection.add(suite, own_filter.or(filter));
+        }
     }
     Ok(selection)
 }
 
-/// Returns the number of tests that passed.
-fn run(selection: &Selection, options: &Options, crates: &[Crate]) -> anyhow::Result<usize> {
+/// Compiles and downloads at the same time, and returns the jobs that can run.
+fn prepare(selection: &Selection, options: &Options, crates: &[Crate]) -> anyhow::Result<Vec<Job>> {
     let is_selected = |member: &&Crate| selection.contains(member.name());
     let tested = Vec::from_iter(crates.iter().filter(is_selected));
     let with_server = client_suites().any(|(name, _)| selection.contains(name));
-    let mut build = Build::new(crates);
+    let is_core = options.is_default_selection() && options.matrix.is_none() && !options.lint;
+    // CI has no quick start, and goes on to the other suites.
+    let mut build = Build::new(crates, is_core && !tools::skips::is_ci());
+    let tools = if options.install {
+        tools::catalog::ALL
+    } else {
+        &[]
+    };
+    // The clients' packages need only this one, so the others are installed beside them.
+    install::missing(tools.iter().filter(|tool| tool.name == "python"));
     let (built, client_jobs) = thread::scope(|scope| {
-        let preparing = scope.spawn(|| client_jobs(selection, options.quick));
+        scope.spawn(|| install::missing(tools));
+        let preparing = scope.spawn(|| client_jobs(selection));
         (build.tests(&tested, with_server), preparing.join())
     });
     built?;
     if let Some(warning) = build.diagnostics.first().filter(|_| options.lint) {
         bail!("`--lint` allows no warnings, and the build has this one:\n{warning}");
     }
+    let excluded = parse(CORE.split(' ').filter(|_| options.rest), None, crates)?;
     let mut jobs = client_jobs.map_err(|_| anyhow!("installing the clients panicked"))??;
-    jobs.extend(rust::jobs(build.executables, selection, options, crates)?);
-    let mut background = Vec::from_iter(rust::doc_tests(selection, options, crates));
+    jobs.extend(rust::jobs(build.executables, selection, &excluded, crates)?);
     if options.lint {
         jobs.extend(lints::clients()?);
-        background.push(lints::rustfmt());
+        jobs.push(lints::rustfmt());
     }
-    jobs.sort_by_key(|job| {
-        let rank = LONG_JOBS.iter().position(|name| *name == job.name);
-        rank.unwrap_or(LONG_JOBS.len())
-    });
-    // Without the cluster's leases, a busier machine is safe, and overlaps more of the waiting.
-    let extra_workers = if options.quick { 2 } else { 0 };
-    jobs::run(jobs, background, jobs::concurrency() + extra_workers)
+    if !is_core {
+        jobs.extend(rust::doc_tests(selection, options, crates));
+    }
+    jobs.sort_by_key(|job| !LONG_JOBS.iter().any(|start| job.name.starts_with(start)));
+    Ok(jobs)
+}
+
+fn client_jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
+    let mut jobs = python::jobs(selection)?;
+    jobs.extend(javascript::jobs(selection)?);
+    Ok(jobs)
 }
 
 /// The name and the description of each JavaScript and Python suite.
 fn client_suites() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let python = python::SUITES.iter();
-    let python = python.map(|suite| (suite.name, suite.description));
-    javascript::SUITES.into_iter().chain(python)
+    javascript::SUITES.into_iter().chain(python::SUITES)
 }
 
 fn names(crates: &[Crate]) -> Vec<&str> {
@@ -177,23 +228,4 @@ fn list(crates: &[Crate]) -> String {
         String::from_iter(rows),
         String::from_iter(crate_rows)
     )
-}
-
-/// Installs what the selected JavaScript and Python suites need, and returns those that can run.
-fn client_jobs(selection: &Selection, is_quick: bool) -> anyhow::Result<Vec<Job>> {
-    let mut jobs = javascript::jobs(selection, is_quick)?;
-    jobs.extend(python::jobs(selection, is_quick)?);
-    Ok(jobs)
-}
-
-/// A job that tests the programs which [`Build::tests`] made.
-fn client_job(name: String, mut command: Command) -> Job {
-    command
-        .env("CARGO_TARGET_DIR", target())
-        .env("PYTHONDONTWRITEBYTECODE", "1")
-        .env("TIDINGS_BIN", target().join("debug/tidings"))
-        .env("TIDINGS_ECHO", target().join("debug/examples/echo"))
-        .env("TIDINGS_XTASK", target().join("debug/xtask"))
-        .env("TIDINGS_SKIPPED", skipped::path());
-    Job::new(name, command)
 }

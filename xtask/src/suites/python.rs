@@ -1,179 +1,60 @@
 //! The Python suites, which pytest runs against the built server.
 
-use super::client_job;
 use super::selection::Selection;
 use crate::clients::{self, PYTHON_CLIENT_DIR, PYTHON_DIR};
 use crate::jobs::Job;
-use crate::steps::{root, run};
+use crate::steps::root;
 
-/// What a suite needs besides the server and the Python packages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Need {
-    Chromium,
-    Frameworks,
-    JavaScriptClient,
-    Postgres,
-}
-
-#[derive(Debug)]
-pub(super) struct Suite {
-    pub(super) name: &'static str,
-    pub(super) description: &'static str,
-    dir: &'static str,
-    arguments: &'static str,
-    needs: &'static [Need],
-    is_in_quick: bool,
-    /// Runs as one process for each database, because a single one would outlast the other suites.
-    is_split: bool,
-}
-
-pub(super) const SUITES: [Suite; 9] = [
-    Suite {
-        name: "python",
-        description: "The Python client",
-        dir: PYTHON_CLIENT_DIR,
-        arguments: "tests",
-        needs: &[],
-        is_in_quick: true,
-        is_split: false,
-    },
-    Suite {
-        name: "api",
-        description: "Documents, channels and the HTTP API, with third-party clients",
-        dir: PYTHON_DIR,
-        arguments: "api",
-        needs: &[Need::Chromium, Need::Postgres],
-        is_in_quick: true,
-        is_split: false,
-    },
-    Suite {
-        name: "backends",
-        description: "Holds, with real backends, Pushpin, nginx and Postgres",
-        dir: PYTHON_DIR,
-        arguments: "backends",
-        needs: &[Need::Chromium, Need::Postgres],
-        is_in_quick: true,
-        is_split: false,
-    },
-    Suite {
-        name: "queries",
-        description: "Live queries, mutations and shapes, on SQLite and Postgres",
-        dir: PYTHON_DIR,
-        arguments: "queries",
-        needs: &[Need::JavaScriptClient, Need::Postgres],
-        is_in_quick: true,
-        is_split: true,
-    },
-    Suite {
-        name: "oracles",
-        description: "Live results, compared with the database under random writes",
-        dir: PYTHON_DIR,
-        arguments: "oracles",
-        needs: &[Need::Postgres],
-        is_in_quick: false,
-        is_split: true,
-    },
-    Suite {
-        name: "adapters",
-        description: "The Django and SQLAlchemy adapters, and Django's live pages",
-        dir: PYTHON_DIR,
-        arguments: "adapters",
-        needs: &[Need::Chromium, Need::JavaScriptClient, Need::Postgres],
-        is_in_quick: false,
-        is_split: false,
-    },
-    Suite {
-        name: "recorders",
-        description: "The recorders for Node, SQLAlchemy, Rails and Laravel",
-        dir: PYTHON_DIR,
-        arguments: "recorders",
-        needs: &[Need::Frameworks, Need::JavaScriptClient, Need::Postgres],
-        is_in_quick: false,
-        is_split: false,
-    },
-    Suite {
-        name: "packaging",
-        description: "The archive, npm packages, wheels and files for deployment",
-        dir: PYTHON_DIR,
-        arguments: "packaging",
-        needs: &[Need::Chromium, Need::JavaScriptClient, Need::Postgres],
-        is_in_quick: false,
-        is_split: false,
-    },
-    Suite {
-        name: "manual",
-        description: "The commands of the README and the guides, and the site's links",
-        dir: PYTHON_DIR,
-        arguments: "manual",
-        needs: &[Need::Chromium, Need::JavaScriptClient],
-        is_in_quick: false,
-        is_split: false,
-    },
+/// The name and the description of each suite. All but the last are folders of `tests`.
+pub(super) const SUITES: [(&str, &str); 9] = [
+    ("queries", "Live queries and recordings, on both databases"),
+    ("adapters", "Django and SQLAlchemy, and Django's live pages"),
+    ("recorders", "Recorders for Node, Python, Rails and Laravel"),
+    ("oracles", "Live results under random writes"),
+    ("api", "Documents, channels and HTTP, with others' clients"),
+    ("backends", "Holds, with real backends, Pushpin and nginx"),
+    ("packaging", "The packages, and the files for deployment"),
+    ("manual", "The guides' commands, and the site's links"),
+    ("python", "The Python client"),
 ];
-
-/// Leaves out the reference servers, whole Django sites, and the longest tests.
-const QUICK_FILTER: &str = "not (pushpin or nginx or test_django or test_login \
-    or made_up_requests or test_each_rule or test_every_user_has or test_memory)";
 
 /// The status with which pytest exits if it has selected no test.
 const NO_TESTS_STATUS: i32 = 5;
 
-/// Installs what the selected suites need, and returns those that can run.
-pub(super) fn jobs(selection: &Selection, is_quick: bool) -> anyhow::Result<Vec<Job>> {
-    let is_selected =
-        |suite: &&Suite| selection.contains(suite.name) && (suite.is_in_quick || !is_quick);
-    let suites = Vec::from_iter(SUITES.iter().filter(is_selected));
-    if suites.is_empty() || !clients::install_python()? {
-        return Ok(Vec::new());
+/// Installs the packages that the selected suites need, and returns those that can run.
+pub(super) fn jobs(selection: &Selection) -> anyhow::Result<Vec<Job>> {
+    let mut jobs = Vec::new();
+    for (suite, _) in SUITES {
+        let Some(filters) = selection.filters(suite) else {
+            continue;
+        };
+        if !clients::install_python()? {
+            break;
+        }
+        if !matches!(suite, "oracles" | "api" | "backends" | "python") {
+            clients::build_js()?;
+        }
+        // In one process, it would outlast all other suites.
+        let shards = if suite == "queries" { 3 } else { 1 };
+        for shard in 1..=shards {
+            jobs.push(job(suite, &format!("{shard}/{shards}"), &filters));
+        }
     }
-    let is_needed = |need| suites.iter().any(|suite| suite.needs.contains(&need));
-    if is_needed(Need::Chromium) && !is_quick {
-        clients::install_chromium()?;
-    }
-    if is_needed(Need::JavaScriptClient) && clients::install_js()? {
-        run(clients::npm(&["run", "--silent", "build"]))?;
-    }
-    if is_needed(Need::Frameworks) {
-        clients::install_frameworks()?;
-    }
-    if is_needed(Need::Postgres) {
-        clients::install_postgres()?;
-    }
-    let jobs = suites.iter().map(|suite| suite.jobs(selection, is_quick));
-    Ok(jobs.flatten().collect())
+    Ok(jobs)
 }
 
-impl Suite {
-    fn jobs(&self, selection: &Selection, is_quick: bool) -> Vec<Job> {
-        let filters = selection.filters(self.name).unwrap_or_default();
-        let filter = (!filters.is_empty()).then(|| format!("({})", filters.join(" or ")));
-        let job = |suffix, database| {
-            let terms = [
-                filter.as_deref(),
-                database,
-                is_quick.then_some(QUICK_FILTER),
-            ];
-            let expression = Vec::from_iter(terms.into_iter().flatten()).join(" and ");
-            let mut job = self.job(suffix, &expression);
-            job.empty_status = filter.is_some().then_some(NO_TESTS_STATUS);
-            job
-        };
-        if !self.is_split {
-            return vec![job("", None)];
-        }
-        vec![
-            job(", Postgres", Some("postgres")),
-            job(", SQLite", Some("not postgres")),
-        ]
-    }
-
-    fn job(&self, suffix: &str, expression: &str) -> Job {
-        let mut pytest = clients::python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
-        // Importing the plugins of installed packages takes seconds, and only this one is used.
-        pytest.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
-        pytest.args(["-p", "timeout", "--tb=short", "-k", expression]);
-        pytest.args(self.arguments.split(' '));
-        pytest.current_dir(root().join(self.dir));
-        client_job(format!("{}{suffix}", self.name), pytest)
-    }
+fn job(suite: &str, shard: &str, filters: &[&str]) -> Job {
+    let (dir, folder) = match suite {
+        "python" => (PYTHON_CLIENT_DIR, "tests"),
+        _ => (PYTHON_DIR, suite),
+    };
+    let mut pytest = clients::python(&["pytest", "--quiet", "-p", "no:cacheprovider"]);
+    // Importing the plugins of installed packages takes seconds, and only this one is used.
+    pytest.env("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1");
+    pytest.args(["-p", "timeout", "--tb=short", "-k", &filters.join(" or ")]);
+    pytest.env("TIDINGS_SHARD", shard);
+    pytest.arg(folder).current_dir(root().join(dir));
+    let mut job = Job::new(format!("{suite} {shard}").trim_end_matches(" 1/1"), pytest);
+    job.empty_status = (!filters.is_empty()).then_some(NO_TESTS_STATUS);
+    job
 }

@@ -29,6 +29,11 @@ impl Selection {
         self.0.get(suite).is_some_and(BTreeSet::is_empty)
     }
 
+    pub(super) fn matches(&self, suite: &str, test: &str) -> bool {
+        let mut filters = self.0.get(suite).into_iter().flatten();
+        self.is_whole(suite) || filters.any(|filter| test.contains(filter))
+    }
+
     /// Returns `None` if the suite is not selected.
     pub(super) fn filters(&self, suite: &str) -> Option<Vec<&str>> {
         Some(self.0.get(suite)?.iter().map(String::as_str).collect())

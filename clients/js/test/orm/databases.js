@@ -2,23 +2,20 @@
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { chmodSync, existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { chmodSync, mkdtempSync, rmSync } from "node:fs";
+import { machine, tmpdir } from "node:os";
+import { dirname, join } from "node:path";
 import { DatabaseSync } from "@photostructure/sqlite";
 import pg from "pg";
 import { until } from "../support/clock.js";
+import { findTool } from "../support/skip.js";
 import { SECRET } from "../support/tasks.js";
 import { freePort, LAUNCHER, Tidings } from "../support/tidings.js";
 
-/** Debian's package, installed or where the other suites unpack it. */
-const ROOT = [
-  "",
-  "/var/cache/tidings-tests/postgresql",
-  `${process.env.CARGO_TARGET_DIR}/debian/postgresql`,
-].find((root) => existsSync(`${root}/usr/lib/postgresql`));
+const INITDB = findTool("postgres");
 
-export const hasPostgres = ROOT !== undefined;
+/** The `skip` option of tests that start Postgres. */
+export const noPostgres = INITDB.skip;
 
 const tables = (columns) => `
   create table users (id integer primary key, name text not null, active boolean not null);
@@ -70,14 +67,10 @@ function openSqlite(folder, cleanups) {
 }
 
 export async function startPostgres(folder, cleanups) {
-  const versions = `${ROOT}/usr/lib/postgresql`;
-  const bin = `${versions}/${Math.max(...readdirSync(versions))}/bin`;
-  const libraries = readdirSync(`${ROOT}/usr/lib`).filter((name) => name.endsWith("-linux-gnu"));
-  const env = {
-    PATH: process.env.PATH,
-    TZ: "UTC",
-    LD_LIBRARY_PATH: `${ROOT}/usr/lib/${libraries[0]}`,
-  };
+  const bin = dirname(INITDB.path);
+  // An unpacked Debian package has its libraries there.
+  const libraries = join(bin, `../../../${machine()}-linux-gnu`);
+  const env = { PATH: process.env.PATH, TZ: "UTC", LD_LIBRARY_PATH: libraries };
   // Postgres refuses to run as root.
   const user = process.getuid() === 0 && { uid: 65_534, gid: 65_534 };
   if (user) chmodSync(folder, 0o777);

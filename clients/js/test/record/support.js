@@ -7,10 +7,9 @@ import { join } from "node:path";
 import { after, before } from "node:test";
 import { runInScope, shared } from "../../dist/record/context.js";
 import { Recording } from "../../dist/record/recording.js";
-import { hasPostgres, startPostgres } from "../orm/databases.js";
-import { skipUnless } from "../support/skip.js";
+import { noPostgres, startPostgres } from "../orm/databases.js";
 
-export const skip = skipUnless(hasPostgres, "the recorder's drivers: install PostgreSQL");
+export const skip = noPostgres;
 
 let recordings = 0;
 

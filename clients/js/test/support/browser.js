@@ -57,7 +57,7 @@ export const skip =
     EXECUTABLE && existsSync(EXECUTABLE),
     BROWSER === "chromium"
       ? "JavaScript browser tests: put chromium on PATH, or set TIDINGS_CHROMIUM"
-      : `the page tests in ${BROWSER}: run \`cargo xtask browsers\` as root on Debian`,
+      : `the page tests in ${BROWSER}: pass --install to cargo xtask test --matrix`,
   );
 
 /**

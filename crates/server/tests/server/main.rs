@@ -27,6 +27,7 @@ mod release;
 mod serve;
 mod server_log;
 mod silence;
+mod smoke;
 mod token;
 mod transports;
 mod typed_input;

@@ -77,7 +77,7 @@ class BrowserWindow {
     const xvfb = this.#spawn(["Xvfb", "-displayfd", "1", "-nolisten", "tcp", "-extension", "GLX"]);
     await once(xvfb.stdout, "readable");
     const number = xvfb.stdout.read();
-    if (!number) throw new Error("Xvfb did not start: run `cargo xtask browsers` as root");
+    if (!number) throw new Error("Xvfb did not start");
     return `:${Number(number)}`;
   }
 

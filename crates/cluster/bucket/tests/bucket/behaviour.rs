@@ -33,6 +33,7 @@ macro_rules! suite {
 
         #[test]
         fn all_cases_pass_on_minio() {
+            testkit::needs!("minio");
             let minio = Minio::shared();
             $(
                 let objects = on_minio(&minio, stringify!($case));

@@ -56,6 +56,7 @@ fn failed_commits_are_resolved_in_memory() {
 
 #[test]
 fn failed_commits_are_resolved_on_minio() {
+    testkit::needs!("minio");
     let minio = Minio::shared();
     a_write_is_applied_once_whatever_happens_to_its_commit(&on_minio(&minio, "faults"));
 }

@@ -22,6 +22,7 @@ fn run(source: &FileStore, objects: &Objects) -> Result<Migrated, Error> {
 
 #[test]
 fn every_version_and_cursor_survives_a_migration_to_minio() {
+    testkit::needs!("minio");
     let (minio, (source, _directory)) = (Minio::shared(), file_store());
     let objects = on_minio(&minio, "migration");
     requests(9)

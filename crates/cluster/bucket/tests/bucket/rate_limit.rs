@@ -67,6 +67,7 @@ impl Limiter {
 
 #[test]
 fn nodes_start_take_turns_and_stay_ready_under_an_exact_limit() {
+    testkit::needs!("minio");
     let minio = Minio::shared();
     let objects = on_s3(Limiter::start(minio.address()), "rate-limit");
     let nodes = concurrently(3, |_| node(&objects));

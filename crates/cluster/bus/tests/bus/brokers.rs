@@ -197,6 +197,7 @@ async fn a_journal_of_format_1_is_read_and_another_format_begins_a_new_epoch() {
 
 #[tokio::test]
 async fn the_jetstream_broker_behaves() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     for (name, in_memory) in [("on-disk", false), ("in-memory", true)] {
         let entries = check_behaviour(&jetstream(&nats, name, in_memory).await).await;
@@ -206,6 +207,7 @@ async fn the_jetstream_broker_behaves() {
 
 #[tokio::test]
 async fn format_1_is_read_and_an_unknown_format_is_a_hole() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let bus = connect(&nats.url(), "formats").await;
     let stream = serde_json::json!({
@@ -241,6 +243,7 @@ async fn format_1_is_read_and_an_unknown_format_is_a_hole() {
 
 #[tokio::test]
 async fn entries_of_an_earlier_epoch_are_not_applied_again() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let log = crate::open(&connect(&nats.url(), "epochs").await).await;
     let broker = JetStreamBroker::new(log.clone());
@@ -255,6 +258,7 @@ async fn entries_of_an_earlier_epoch_are_not_applied_again() {
 
 #[tokio::test]
 async fn nodes_apply_the_same_entries_in_the_same_order() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let node = || jetstream(&nats, "order", false);
     let (a, b) = tokio::join!(node(), node());

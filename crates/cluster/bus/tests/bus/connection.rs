@@ -28,6 +28,7 @@ fn greeter(info: &'static str) -> String {
 
 #[tokio::test]
 async fn unusable_servers_are_refused_with_the_fix() {
+    testkit::needs!("nats");
     let nats = Nats::start_with(1, "authorization { user: app, password: \"p@ss word\" }");
     let address = nats.addresses()[0];
     let old = r#"{"version":"2.9.25","jetstream":true,"max_payload":1024}"#;
@@ -53,6 +54,7 @@ async fn unusable_servers_are_refused_with_the_fix() {
 
 #[tokio::test]
 async fn names_become_distinct_literal_tokens() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let bus = connect(&nats.url(), "names").await;
     let names = [
@@ -68,6 +70,7 @@ async fn names_become_distinct_literal_tokens() {
 
 #[tokio::test]
 async fn a_lease_passes_on_when_it_is_released_or_its_holder_is_cut_off() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let link = Link::to(nats.addresses()[0]);
     let a = connect(&nats.url(), "leases").await;

@@ -14,6 +14,7 @@ use crate::config;
 
 #[tokio::test]
 async fn a_server_that_expects_tls_first_is_reached_and_its_certificate_verified() {
+    testkit::needs!("nats");
     let directory = tempfile::tempdir().unwrap();
     let [certificate, key, other] =
         ["cert", "key", "other"].map(|name| directory.path().join(name));
@@ -90,6 +91,7 @@ fn credentials(account: &KeyPair, user: &KeyPair) -> String {
 
 #[tokio::test]
 async fn a_renewed_credentials_file_is_used_for_the_next_connection() {
+    testkit::needs!("nats");
     let account = KeyPair::new_account();
     let nats = operated(&account);
     let link = Link::to(nats.addresses()[0]);
@@ -117,6 +119,7 @@ async fn a_renewed_credentials_file_is_used_for_the_next_connection() {
 
 #[tokio::test]
 async fn an_nkey_seed_authenticates() {
+    testkit::needs!("nats");
     let user = KeyPair::new_user();
     let users = format!(
         "authorization {{ users: [{{ nkey: {} }}] }}",

@@ -28,6 +28,7 @@ async fn reset(follower: &mut Follower) -> (u64, Reset) {
 
 #[tokio::test]
 async fn records_of_any_size_are_stored_once_through_lost_responses_and_a_leader_change() {
+    testkit::needs!("nats");
     let mut nats = Nats::start_with(3, "max_payload: 8KB");
     let reader = connect(&nats.url(), "t").await;
     assert_eq!(reader.replicas(), 3);
@@ -84,6 +85,7 @@ async fn records_of_any_size_are_stored_once_through_lost_responses_and_a_leader
 
 #[tokio::test]
 async fn deleted_and_foreign_messages_are_holes_and_a_recreated_stream_is_a_new_epoch() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let bus = connect(&nats.url(), "holes").await;
     let log = open(&bus).await;
@@ -114,6 +116,7 @@ async fn deleted_and_foreign_messages_are_holes_and_a_recreated_stream_is_a_new_
 
 #[tokio::test]
 async fn a_stream_restored_from_an_old_copy_gets_a_new_epoch() {
+    testkit::needs!("nats");
     let mut nats = Nats::start(1);
     let log = open(&connect(&nats.url(), "t").await).await;
     append(&log, "kept").await;
@@ -143,6 +146,7 @@ async fn a_stream_restored_from_an_old_copy_gets_a_new_epoch() {
 
 #[tokio::test]
 async fn a_leader_that_has_lost_its_majority_is_not_believed() {
+    testkit::needs!("nats");
     let mut nats = Nats::start(3);
     let bus = connect(&nats.url(), "t").await;
     let log = open(&bus).await;

@@ -32,6 +32,7 @@ async fn fill(log: &Log, size: usize) -> (usize, String) {
 
 #[tokio::test]
 async fn one_server_without_memory_holds_leases_and_refuses_a_log_in_memory() {
+    testkit::needs!("nats");
     let nats = Nats::start_limited(1, HELM, "");
     let bus = connect(&nats.url(), "t").await;
     renews_a_lease(&bus).await;
@@ -40,6 +41,7 @@ async fn one_server_without_memory_holds_leases_and_refuses_a_log_in_memory() {
 
 #[tokio::test]
 async fn three_servers_without_memory_hold_leases_also_after_an_upgrade() {
+    testkit::needs!("nats");
     let nats = Nats::start_limited(3, HELM, "");
     let bus = connect(&nats.url(), "t").await;
     renews_a_lease(&bus).await;
@@ -51,6 +53,7 @@ async fn three_servers_without_memory_hold_leases_also_after_an_upgrade() {
 
 #[tokio::test]
 async fn an_upgrade_keeps_the_leases_if_nats_has_memory() {
+    testkit::needs!("nats");
     let nats = Nats::start_with(1, "");
     let bus = connect(&nats.url(), "t").await;
     let before = create_released_leases(&bus).await;
@@ -101,6 +104,7 @@ async fn refuses_a_log_in_memory(bus: &Bus) {
 
 #[tokio::test]
 async fn an_account_that_requires_sizes_works_and_its_limits_drop_no_record() {
+    testkit::needs!("nats");
     let account = "accounts { app { users: [{user: app, password: app}]\n\
                    jetstream { max_mem: 0, max_file: 300MB, max_bytes_required: true } } }\n\
                    no_auth_user: app\nmax_payload: 64KB";
@@ -147,6 +151,7 @@ async fn an_account_that_requires_sizes_works_and_its_limits_drop_no_record() {
 
 #[tokio::test]
 async fn a_size_does_not_change_an_existing_stream() {
+    testkit::needs!("nats");
     let nats = Nats::shared();
     let bus = connect(&nats.url(), "existing").await;
     let log = open(&bus).await;

@@ -23,6 +23,7 @@ const TYPES: &[(&str, Type, Comparison)] = &[
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn types_keys_and_problems() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(
         "create extension citext; create domain flag as bool; create type mood as enum ('a');
         create collation loose (provider = icu, locale = 'und', deterministic = false);
@@ -81,6 +82,7 @@ async fn types_keys_and_problems() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_encodings_and_locales_do_not_sort_by_bytes() {
+    testkit::needs!("postgres");
     let (cluster, _) = start("");
     for (name, options) in [
         ("latin", "encoding 'LATIN9'"),
@@ -105,6 +107,7 @@ async fn other_encodings_and_locales_do_not_sort_by_bytes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_suggested_statements_fix_missing_privileges() {
+    testkit::needs!("postgres");
     let (mut cluster, _) = start(TABLE);
     cluster.sql("create role app login; alter table t enable row level security");
     let db = open(&format!("{}?user=app", cluster.url()));
@@ -159,6 +162,7 @@ async fn the_suggested_statements_fix_missing_privileges() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn indexes_end_at_their_first_expression() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(TABLE);
     cluster.sql("create index on t (n, id); create index on t (n) include (id)");
     cluster.sql("create index on t (n, abs(n), id); create index on t (abs(n))");
@@ -171,6 +175,7 @@ async fn indexes_end_at_their_first_expression() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_restarts_while_the_table_of_a_view_is_locked() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(TABLE);
     cluster.sql("create view kept as select id from t; create view renamed as select n from t");
     let names = ["kept", "renamed", "t"];

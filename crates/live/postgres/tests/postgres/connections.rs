@@ -20,6 +20,7 @@ fn authority() -> CertifiedIssuer<'static, KeyPair> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_modes_and_authentication_methods() {
+    testkit::needs!("postgres");
     let (mut cluster, _) = start(
         "create user scram superuser password 'secret'; create user clear password 'secret';
         create user cert; set password_encryption = md5; create user old password 'secret'",
@@ -92,6 +93,7 @@ async fn tls_modes_and_authentication_methods() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sql_works_through_a_transaction_pooler() {
+    testkit::needs!("pgbouncer", "postgres");
     let (mut cluster, _) = start(TABLE);
     let db = Postgres::new(&cluster.pooler(), Options::default()).unwrap();
     // PgBouncer forwards replication connections since version 1.23.

@@ -100,6 +100,7 @@ async fn migrate(cluster: &Cluster, mut stream: Follower) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_delivers_only_what_streamed_transactions_commit() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(SCHEMA);
     let stream = interleave(&cluster, &db).await;
     migrate(&cluster, stream).await;
@@ -107,6 +108,7 @@ async fn a_server_delivers_only_what_streamed_transactions_commit() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_does_too_even_if_its_leader_changes_meanwhile() {
+    testkit::needs!("nats", "postgres");
     let (cluster, _) = start(SCHEMA);
     let nats = Nats::start(1);
     let config = Config {

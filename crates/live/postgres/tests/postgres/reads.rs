@@ -39,6 +39,7 @@ async fn write_randomly(db: Arc<Postgres>, seed: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_snapshot_equals_the_commits_that_it_includes() {
+    testkit::needs!("postgres");
     let (_cluster, db) = start(TABLE);
     let stream = Follower::start(&db, &["t"]).await;
     let writers = [1, 2, 3].map(|seed| tokio::spawn(write_randomly(db.clone(), seed)));
@@ -73,6 +74,7 @@ async fn each_snapshot_equals_the_commits_that_it_includes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_handle_unflushed_truncated_and_invisible_writes() {
+    testkit::needs!("postgres");
     let (mut cluster, db) = start(TABLE);
     cluster.sql("insert into t values (0)");
     let settings = "autovacuum = off\nsynchronous_standby_names = absent\n\
@@ -136,6 +138,7 @@ async fn wait_for_read_without_a_write(db: &Postgres) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn parameters_and_limits() {
+    testkit::needs!("postgres");
     let (_cluster, db) = start(TABLE);
     assert_mentions(&select(&db, "select 1").await.unwrap_err(), "not running");
     let _stream = Follower::start(&db, &["t"]).await;

@@ -17,6 +17,7 @@ const PARTITIONS: &str = "
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streamed_values_equal_selected_values() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(
         "create domain positive as int check (value > 0);
         create table v (id positive primary key, a bool, b real, c float8, d numeric, e bytea,
@@ -66,6 +67,7 @@ async fn streamed_values_equal_selected_values() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_truncation_and_large_transactions() {
+    testkit::needs!("postgres");
     let (cluster, _) = start(PARTITIONS);
     cluster.sql(
         "create table parent (id int primary key);
@@ -124,6 +126,7 @@ async fn partitions_truncation_and_large_transactions() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schema_changes_end_the_stream() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(PARTITIONS);
     cluster.sql(TABLE);
     cluster.sql("create type mood as enum ('a'); create view v as select 1 as n");
@@ -155,6 +158,7 @@ async fn schema_changes_end_the_stream() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_stream_recovers_from_each_interruption() {
+    testkit::needs!("postgres");
     let (mut cluster, db) = start(TABLE);
     let mut stream = Follower::start(&db, &["t"]).await;
     for script in [
@@ -216,6 +220,7 @@ async fn a_new_stream_recovers_from_each_interruption() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_starts_wait_for_an_earlier_writer() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(TABLE);
     let mut writer = Session::begin(&cluster, "insert into t values (1)");
     let other = open(&cluster.url());
@@ -242,6 +247,7 @@ async fn concurrent_starts_wait_for_an_earlier_writer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_rows_follow_the_identity_of_each_partition() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(PARTITIONS);
     cluster.sql("alter table p replica identity full; alter table high replica identity full");
     cluster.sql("insert into p values (1, 7), (11, 8)");

@@ -9,6 +9,7 @@ const PID: &str = "select pg_backend_pid()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_keeps_its_snapshot_until_an_error() {
+    testkit::needs!("postgres");
     let (_cluster, db) = start(TABLE);
     let stream = Follower::start(&db, &["t"]).await;
     drop(db.begin_read().await.unwrap());
@@ -36,6 +37,7 @@ async fn a_transaction_keeps_its_snapshot_until_an_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prepared_statements_are_bounded_and_optional() {
+    testkit::needs!("postgres");
     let (_cluster, db) = start(TABLE);
     let _stream = Follower::start(&db, &["t"]).await;
     let list = "select from pg_prepared_statements";
@@ -56,6 +58,7 @@ async fn prepared_statements_are_bounded_and_optional() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prepared_statements_survive_migrations() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(TABLE);
     cluster.sql("create table unwatched (n int)");
     let mut stream = Follower::start(&db, &["t"]).await;
@@ -79,6 +82,7 @@ async fn prepared_statements_survive_migrations() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_locked_table_does_not_keep_a_connection() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(TABLE);
     let _stream = Follower::start(&db, &["t"]).await;
     let description = db.describe("table t").await.unwrap();
@@ -99,6 +103,7 @@ async fn a_locked_table_does_not_keep_a_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_is_read_with_definitions_that_a_migration_has_replaced() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(&format!(
         "{TABLE}; create table secrets (id int primary key); create view v as select id from t;
         create function f() returns int return 1"

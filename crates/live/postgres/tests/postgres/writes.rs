@@ -16,6 +16,7 @@ pub(crate) fn write(key: &str, text: &str) -> Write {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_is_applied_once_until_it_expires() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(TABLE);
     assert_eq!(db.receipt("a").await, Ok(None));
     db.write(write("first", "insert into t values (1, 0)"))
@@ -46,6 +47,7 @@ async fn a_key_is_applied_once_until_it_expires() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stored_receipts_failures_and_scripts() {
+    testkit::needs!("postgres");
     let (cluster, db) = start(
         "create schema _tidings;
         create table _tidings.receipts_v1 (key_sha256 bytea primary key, digest text not null,

@@ -166,6 +166,7 @@ fn problem(log: &EventLog) -> String {
 
 #[test]
 fn random_histories_match_the_model_on_every_node() {
+    testkit::needs!("nats");
     for seed in 0..3 {
         println!("seed {seed}");
         let (cluster, mut model) = (Cluster::new(), Model::default());
@@ -211,6 +212,7 @@ fn random_histories_match_the_model_on_every_node() {
 
 #[test]
 fn races_between_nodes_have_one_winner_and_retries_append_once() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let nodes = ["a", "b", "c"].map(|name| cluster.node(name));
     let race = |command: Command| {
@@ -243,6 +245,7 @@ fn races_between_nodes_have_one_winner_and_retries_append_once() {
 
 #[test]
 fn concurrent_appends_share_messages_and_a_restart_resumes_at_its_checkpoint() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let nodes = ["a", "b"].map(|name| cluster.node(name));
     let appends = (0..2_000).map(|it| nodes[it % 2].execute(numbered("a/b/c", None, it)));
@@ -275,6 +278,7 @@ fn concurrent_appends_share_messages_and_a_restart_resumes_at_its_checkpoint() {
 
 #[test]
 fn appends_without_keys_are_stored_once_although_responses_are_lost() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let ((deaf, link), other) = (cluster.linked_node("a"), cluster.node("b"));
     append(&deaf, "a/b/c", "0").unwrap();
@@ -298,6 +302,7 @@ fn appends_without_keys_are_stored_once_although_responses_are_lost() {
 
 #[test]
 fn appends_without_keys_are_stored_once_while_writers_stop() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let mut acknowledged = BTreeSet::new();
     for round in 0..4 {
@@ -325,6 +330,7 @@ fn appends_without_keys_are_stored_once_while_writers_stop() {
 
 #[test]
 fn a_node_that_is_cut_off_ends_its_watches_and_recovers() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let ((isolated, link), other) = (cluster.linked_node("a"), cluster.node("b"));
     let since = Since::After(append(&isolated, "a/b/c", "1").unwrap());
@@ -353,6 +359,7 @@ fn a_node_that_is_cut_off_ends_its_watches_and_recovers() {
 
 #[test]
 fn a_hole_stops_the_shard() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let log = cluster.node("a");
     for number in ["1", "2", "3"] {
@@ -376,6 +383,7 @@ fn a_hole_stops_the_shard() {
 
 #[test]
 fn a_recreated_stream_stops_the_shard_and_is_a_new_epoch_after_a_restart() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let (bus, log) = (cluster.bus(), cluster.node("a"));
     let old = append(&log, "a/b/c", "1").unwrap();
@@ -403,6 +411,7 @@ fn a_recreated_stream_stops_the_shard_and_is_a_new_epoch_after_a_restart() {
 
 #[test]
 fn events_that_nats_has_lost_are_recovered_from_a_cache() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let bus = cluster.bus();
     let delete_streams = || {
@@ -448,6 +457,7 @@ fn events_that_nats_has_lost_are_recovered_from_a_cache() {
 
 #[test]
 fn a_cache_that_is_newer_than_a_restored_stream_starts_an_epoch() {
+    testkit::needs!("nats");
     for is_overwritten in [false, true] {
         let mut cluster = Cluster::on(Nats::start(1).into());
         append(&cluster.node("a"), "a/b/c", "1").unwrap();
@@ -469,6 +479,7 @@ fn a_cache_that_is_newer_than_a_restored_stream_starts_an_epoch() {
 
 #[test]
 fn the_first_node_fixes_the_layout() {
+    testkit::needs!("nats");
     let (cluster, mut config) = (Cluster::new(), config());
     config.shards = Some(3);
     let first = cluster.join("a", &config, &cluster.bus()).unwrap();
@@ -482,6 +493,7 @@ fn the_first_node_fixes_the_layout() {
 /// The bytes are those of `docs/formats.md`.
 #[test]
 fn format_1_is_read_and_an_unknown_format_stops_the_shard() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let bus = cluster.bus();
     let open = |name: &str| {

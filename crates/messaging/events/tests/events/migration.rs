@@ -15,6 +15,7 @@ fn run(cluster: &Cluster, source: &EventLog) -> Result<(), OpenError> {
 
 #[test]
 fn a_migrated_log_keeps_its_history_keys_and_cursors() {
+    testkit::needs!("nats");
     let (cluster, mut model, steps) = (Cluster::new(), Model::default(), history(5, 200));
     let mut execute = |log: &EventLog, steps: &[Step]| {
         for (step, command) in steps.iter().filter_map(|it| Some((it, it.command()?))) {
@@ -55,6 +56,7 @@ fn a_migrated_log_keeps_its_history_keys_and_cursors() {
 
 #[test]
 fn an_interrupted_migration_resumes() {
+    testkit::needs!("nats");
     let (cluster, mut sharded) = (Cluster::new(), config());
     sharded.shards = Some(2);
     let (embedded, bus) = (open(&cluster.data("old"), &sharded), cluster.bus());
@@ -92,6 +94,7 @@ fn an_interrupted_migration_resumes() {
 
 #[test]
 fn a_cluster_with_other_events_is_refused() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let (embedded, node) = (open(&cluster.data("old"), &config()), cluster.node("a"));
     append(&embedded, "a/b/c", "1").unwrap();

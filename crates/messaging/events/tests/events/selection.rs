@@ -66,6 +66,7 @@ fn read_all(log: &EventLog, scope: &str, mut options: LogOptions) -> Vec<u64> {
 
 #[test]
 fn a_time_range_has_exactly_its_changes_although_the_clock_jumps() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let log = log_with_chosen_times(&cluster);
     let check = |(from, len, backwards, split, limit): (i64, i64, bool, bool, usize)| {

@@ -64,6 +64,7 @@ fn first_message(cluster: &Cluster) -> u64 {
 
 #[test]
 fn offline_lagging_and_new_nodes_continue_the_history_after_a_purge() {
+    testkit::needs!("nats");
     for seed in 10..12 {
         println!("seed {seed}");
         let cluster = Cluster::new();
@@ -99,6 +100,7 @@ fn offline_lagging_and_new_nodes_continue_the_history_after_a_purge() {
 
 #[test]
 fn the_writer_frees_trimmed_events_by_itself() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let mut automatic = config();
     automatic.tuning.compaction_bytes = 1_024;
@@ -124,6 +126,7 @@ fn the_writer_frees_trimmed_events_by_itself() {
 
 #[test]
 fn nodes_compact_at_once_while_others_write() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let nodes = ["a", "b", "c"].map(|name| cluster.node(name));
     for data in ["1", "2"] {
@@ -159,6 +162,7 @@ fn nodes_compact_at_once_while_others_write() {
 
 #[test]
 fn a_write_whose_ticket_was_purged_is_not_repeated() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let (deaf, link) = cluster.linked_node("a");
     let other = cluster.node("b");
@@ -183,6 +187,7 @@ fn a_write_whose_ticket_was_purged_is_not_repeated() {
 
 #[test]
 fn a_crash_before_the_purge_leaves_a_stream_that_the_last_release_can_read() {
+    testkit::needs!("nats");
     let cluster = Cluster::new();
     let mut slow = config();
     slow.tuning.snapshot_interval = Duration::MAX;
@@ -214,6 +219,7 @@ fn a_crash_before_the_purge_leaves_a_stream_that_the_last_release_can_read() {
 
 #[test]
 fn a_snapshot_of_another_history_is_not_added_to_a_cache() {
+    testkit::needs!("nats");
     let mut cluster = Cluster::on(Nats::start(1).into());
     append(&cluster.node("a"), "a/b/c", "1").unwrap();
     cluster.back_up();
@@ -232,6 +238,7 @@ fn a_snapshot_of_another_history_is_not_added_to_a_cache() {
 
 #[test]
 fn restores_keep_the_cursors_of_their_backups_and_no_others() {
+    testkit::needs!("nats");
     let mut cluster = Cluster::on(Nats::start(1).into());
     let mut kept = Vec::new();
     let mut lost = Vec::new();

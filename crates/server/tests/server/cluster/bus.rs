@@ -8,6 +8,7 @@ use super::Cluster;
 
 #[test]
 fn readiness_follows_the_connection_to_nats() {
+    testkit::needs!("nats");
     let cluster = Cluster::new("");
     let link = Link::to(cluster.nats.addresses()[0]);
     let url = format!("nats://{}", link.address());

@@ -31,6 +31,7 @@ fn wait_for_peers(node: &ServerProcess, count: usize) {
 
 #[test]
 fn every_node_has_the_same_events_order_and_cursors() {
+    testkit::needs!("nats");
     let cluster = Cluster::new(CHANNELS);
     let (a, mut b) = (cluster.node("a"), cluster.node("b"));
     let mut streams = [&a, &b].map(|it| Stream::open(it, "room", ""));
@@ -74,6 +75,7 @@ fn every_node_has_the_same_events_order_and_cursors() {
 
 #[test]
 fn concurrent_batches_reach_the_subscribers_of_another_node() {
+    testkit::needs!("nats");
     let cluster = Cluster::new(CHANNELS);
     let a = cluster.node("a");
     let b = cluster.node("b");
@@ -98,6 +100,7 @@ fn concurrent_batches_reach_the_subscribers_of_another_node() {
 
 #[test]
 fn an_event_does_not_overtake_a_revocation_on_another_node() {
+    testkit::needs!("nats", "postgres");
     let database = postgres::Cluster::start();
     database
         .sql("create table members (name text primary key); insert into members values ('ada')");
@@ -146,6 +149,7 @@ fn an_event_does_not_overtake_a_revocation_on_another_node() {
 
 #[test]
 fn members_senders_and_disconnects_span_the_nodes() {
+    testkit::needs!("nats");
     let cluster = Cluster::new(&format!("[auth]\njwt_secret = {SECRET:?}\n{CHANNELS}"));
     let [ada, bob] =
         ["ada", "bob"].map(|it| web_token(SECRET, &json!({ "sub": it, "exp": in_an_hour() })));
@@ -200,6 +204,7 @@ fn members_senders_and_disconnects_span_the_nodes() {
 
 #[test]
 fn an_observer_of_a_channel_follows_the_topics_of_other_nodes() {
+    testkit::needs!("nats");
     let cluster = Cluster::new(&CHANNELS.replace("history", "params = { id = 'int' }\nhistory"));
     let a = cluster.node("a");
     let b = cluster.node("b");
@@ -222,6 +227,7 @@ fn an_observer_of_a_channel_follows_the_topics_of_other_nodes() {
 
 #[test]
 fn an_isolated_node_ends_its_streams_and_its_members_expire() {
+    testkit::needs!("nats");
     let cluster = Cluster::new(&format!("[limits.web]\nheartbeat_ms = 500\n{CHANNELS}"));
     let link = Link::to(cluster.nats.addresses()[0]);
     let url = format!("nats://{}", link.address());
@@ -251,6 +257,7 @@ fn an_isolated_node_ends_its_streams_and_its_members_expire() {
 
 #[test]
 fn records_arrive_once_and_a_member_that_moves_gets_them_all() {
+    testkit::needs!("nats", "postgres");
     let database = postgres::Cluster::start();
     database.sql("create table tasks (id integer primary key, title text)");
     let cluster = Cluster::new(&format!(
@@ -298,6 +305,7 @@ fn limit_entries(cluster: &Cluster, bytes: i32) {
 
 #[test]
 fn the_events_of_a_mutation_are_retried_by_its_node_or_after_its_death_by_the_caller() {
+    testkit::needs!("nats", "postgres");
     let postgres = postgres::Cluster::start();
     postgres.sql("create table notes (id int primary key)");
     let cluster = Cluster::new(&format!(

@@ -85,6 +85,7 @@ impl Drop for Watcher {
 
 #[test]
 fn a_large_attachment_that_one_node_imports_is_exported_from_another() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");
     let (a, b) = (cluster.node("a"), cluster.node("b"));
@@ -102,6 +103,7 @@ fn a_large_attachment_that_one_node_imports_is_exported_from_another() {
 
 #[test]
 fn nodes_share_documents_keys_and_cursors_with_hints_over_the_bus() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");
     let (mut a, b) = (cluster.node("a"), cluster.node("b"));
@@ -146,6 +148,7 @@ fn nodes_share_documents_keys_and_cursors_with_hints_over_the_bus() {
 
 #[test]
 fn nodes_without_a_bus_hint_to_their_peers_or_catch_up_on_demand() {
+    testkit::needs!("minio", "nats");
     let (minio, directory) = (Minio::shared(), tempfile::tempdir().unwrap());
     let start = |name: &str, peers: &[(&str, String)]| {
         let mut environment = environment(&minio, "peers");
@@ -191,6 +194,7 @@ fn nodes_without_a_bus_hint_to_their_peers_or_catch_up_on_demand() {
 
 #[test]
 fn an_outage_fails_writes_and_readiness_and_ends_subscriptions_which_then_resume() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(
         &minio,
@@ -242,6 +246,7 @@ fn an_outage_fails_writes_and_readiness_and_ends_subscriptions_which_then_resume
 
 #[test]
 fn a_bus_without_a_bucket_disables_documents() {
+    testkit::needs!("nats");
     let cluster = Cluster::new("");
     let node = cluster.node("a");
     for (method, target, body) in [
@@ -262,6 +267,7 @@ fn a_bus_without_a_bucket_disables_documents() {
 
 #[test]
 fn invalid_settings_name_the_key() {
+    testkit::needs!("nats");
     let directory = tempfile::tempdir().unwrap();
     for (settings, message) in [
         (
@@ -292,6 +298,7 @@ fn invalid_settings_name_the_key() {
 
 #[test]
 fn a_node_with_another_bucket_or_without_a_protected_path_does_not_start() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");
     let file = cluster.directory.path().join("protected.toml");
@@ -315,6 +322,7 @@ fn a_node_with_another_bucket_or_without_a_protected_path_does_not_start() {
 
 #[test]
 fn a_bucket_that_cannot_be_opened_ends_the_start_with_the_cause() {
+    testkit::needs!("minio", "nats");
     let (minio, directory) = (Minio::shared(), tempfile::tempdir().unwrap());
     let address = minio.address().to_string();
     for (name, value, message) in [

@@ -34,6 +34,7 @@ async fn write(log: EventLog, id: u64) {
 
 #[tokio::test]
 async fn writers_and_watches_fail_over_when_their_node_is_killed() {
+    testkit::needs!("nats");
     let cluster = Cluster::new("[events]\nshards = 2");
     let (mut a, b) = (cluster.node("a"), cluster.node("b"));
     let (log, follower) = (connect(&[&a, &b]), connect(&[&b]));
@@ -76,6 +77,7 @@ async fn writers_and_watches_fail_over_when_their_node_is_killed() {
 
 #[test]
 fn doctor_reports_a_layout_that_a_node_could_not_join() {
+    testkit::needs!("nats");
     let cluster = Cluster::new("[events]\nshards = 2");
     let _node = cluster.node("a");
     let doctor = || super::rows::run(&cluster, "doctor").1;

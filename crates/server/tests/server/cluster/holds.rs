@@ -14,8 +14,8 @@ use super::Cluster;
 const UPGRADE: &str = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
                        Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
 
-/// A configuration whose back end holds each request on the channel `news`, as its path says.
-fn cluster(settings: &str) -> Cluster {
+/// Starts a backend that holds each request on the channel `news`, as its path says.
+pub(crate) fn start_backend() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -33,6 +33,11 @@ fn cluster(settings: &str) -> Cluster {
             let _ = write!(socket, "HTTP/1.1 200 OK\r\n{hold}\r\n{end}");
         }
     });
+    address
+}
+
+fn cluster(settings: &str) -> Cluster {
+    let address = start_backend();
     Cluster::new(&format!("[proxy]\nto = [\"http://{address}\"]\n{settings}"))
 }
 
@@ -96,10 +101,10 @@ impl Node {
     }
 }
 
-struct Client(TcpStream);
+pub(crate) struct Client(TcpStream);
 
 impl Client {
-    fn get(address: SocketAddr, path: &str, headers: &str) -> Self {
+    pub(crate) fn get(address: SocketAddr, path: &str, headers: &str) -> Self {
         let mut socket = TcpStream::connect(address).unwrap();
         socket
             .set_read_timeout(Some(Duration::from_secs(60)))
@@ -113,7 +118,7 @@ impl Client {
     }
 
     /// Reads up to and including `end`.
-    fn until(&mut self, end: &str) -> String {
+    pub(crate) fn until(&mut self, end: &str) -> String {
         let (mut bytes, mut byte) = (Vec::new(), [0]);
         while !bytes.ends_with(end.as_bytes()) {
             let read = self.0.read_exact(&mut byte);
@@ -125,7 +130,7 @@ impl Client {
     }
 
     /// The data and gaps of the events up to the one with `data`.
-    fn events(&mut self, data: &str) -> Vec<String> {
+    pub(crate) fn events(&mut self, data: &str) -> Vec<String> {
         let text = self.until(&format!("data: {data}\n"));
         let value = |line: &str| match line.split_once(": ")? {
             ("event", "m0-gap") => Some("gap".to_owned()),
@@ -144,6 +149,7 @@ impl Client {
 
 #[test]
 fn every_kind_of_hold_receives_resumes_and_ends_on_any_node() {
+    testkit::needs!("nats");
     let cluster = cluster("");
     let [a, b] = ["a", "b"].map(|name| Node::start(&cluster, name, &[]));
     let reach = || a.api("POST", "?must_reach=true", r#"{"data":"first"}"#);
@@ -183,6 +189,7 @@ fn every_kind_of_hold_receives_resumes_and_ends_on_any_node() {
 
 #[test]
 fn ids_and_predecessors_count_across_nodes_and_survive_the_publishers_node() {
+    testkit::needs!("nats");
     let cluster = cluster("");
     let [mut a, b] = ["a", "b"].map(|name| Node::start(&cluster, name, &[]));
     let mut stream = b.hold("/", "");
@@ -199,6 +206,7 @@ fn ids_and_predecessors_count_across_nodes_and_survive_the_publishers_node() {
 
 #[test]
 fn a_notification_is_published_once_and_a_new_listener_is_a_gap() {
+    testkit::needs!("nats", "postgres");
     let postgres = testkit::postgres::Cluster::start();
     let cluster = cluster(&format!("[holds]\nnotify_url = {:?}\n", postgres.url()));
     let notify = |data: &str| {
@@ -236,6 +244,7 @@ fn a_notification_is_published_once_and_a_new_listener_is_a_gap() {
 
 #[test]
 fn a_node_that_is_cut_off_ends_its_holds_and_resumes_them_afterwards() {
+    testkit::needs!("nats");
     let cluster = cluster("[limits.web]\nheartbeat_ms = 200\n");
     let link = Link::to(cluster.nats.addresses()[0]);
     let url = format!("nats://{}", link.address());
@@ -266,6 +275,7 @@ fn a_node_that_is_cut_off_ends_its_holds_and_resumes_them_afterwards() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_agree_after_the_stream_is_truncated_or_recreated() {
+    testkit::needs!("nats");
     let cluster = cluster("");
     let config = ::bus::Config {
         url: cluster.nats.url(),

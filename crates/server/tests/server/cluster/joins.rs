@@ -215,6 +215,7 @@ fn start_leader(cluster: &Cluster) -> ServerProcess {
 
 #[test]
 fn gated_joins_equal_the_database_through_revocations_resumes_and_the_loss_of_the_leader() {
+    testkit::needs!("nats", "postgres");
     let (mut oracle, cluster) = start();
     for (name, _) in QUERIES {
         let (_, plan) = run(&cluster, &format!("query explain {name}"));
@@ -275,6 +276,7 @@ fn add_sql_token(cluster: &Cluster) -> String {
 
 #[test]
 fn no_row_is_delivered_after_row_security_is_enabled() {
+    testkit::needs!("nats", "postgres");
     let (oracle, cluster) = start();
     let token = add_sql_token(&cluster);
     let _leader = start_leader(&cluster);
@@ -303,6 +305,7 @@ fn no_row_is_delivered_after_row_security_is_enabled() {
 
 #[test]
 fn a_handle_resumes_on_nodes_that_have_not_used_its_table() {
+    testkit::needs!("nats", "postgres");
     let (mut oracle, cluster) = start();
     let token = &add_sql_token(&cluster);
     let mut leader = start_leader(&cluster);
@@ -336,6 +339,7 @@ fn a_handle_resumes_on_nodes_that_have_not_used_its_table() {
 
 #[test]
 fn a_rendered_page_subscribes_on_another_node_without_a_gap() {
+    testkit::needs!("nats", "postgres");
     let (mut oracle, cluster) = start();
     let token = &add_sql_token(&cluster);
     let issuer = start_leader(&cluster);

@@ -8,17 +8,17 @@ use serde_json::Value;
 use wire::Cursor;
 
 /// A watch of one scope.
-pub(super) struct Ndjson {
+pub(crate) struct Ndjson {
     reader: BufReader<TcpStream>,
     line: Vec<u8>,
 }
 
 impl Ndjson {
-    pub(super) fn open(node: SocketAddr, scope: &str, since: Option<&Cursor>) -> io::Result<Self> {
+    pub(crate) fn open(node: SocketAddr, scope: &str, since: Option<&Cursor>) -> io::Result<Self> {
         Self::open_as(None, node, scope, since)
     }
 
-    pub(super) fn open_as(
+    pub(crate) fn open_as(
         token: Option<&str>,
         node: SocketAddr,
         scope: &str,
@@ -42,7 +42,7 @@ impl Ndjson {
     }
 
     /// The next frame or error body, or `None` if nothing arrives for a moment. Fails at the end.
-    pub(super) fn poll(&mut self) -> io::Result<Option<Value>> {
+    pub(crate) fn poll(&mut self) -> io::Result<Option<Value>> {
         loop {
             match self.reader.read_until(b'\n', &mut self.line) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
@@ -62,17 +62,17 @@ impl Ndjson {
     }
 }
 
-pub(super) fn cursor_of(frame: &Value) -> Option<Cursor> {
+pub(crate) fn cursor_of(frame: &Value) -> Option<Cursor> {
     Some(frame["cursor"].as_str()?.parse().unwrap())
 }
 
 /// The keys and rows of a result, in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct QueryRows(Vec<(Value, Value)>);
+pub(crate) struct QueryRows(Vec<(Value, Value)>);
 
 impl QueryRows {
     /// Applies a snapshot or a patch. Panics if a patch does not fit the rows.
-    pub(super) fn apply(&mut self, frame: &Value) {
+    pub(crate) fn apply(&mut self, frame: &Value) {
         let list = |name: &str| frame[name].as_array().cloned().unwrap_or_default();
         if frame["op"] == "snapshot" {
             let entry = |it: Value| (it["key"].clone(), it["row"].clone());
@@ -92,7 +92,7 @@ impl QueryRows {
         }
     }
 
-    pub(super) fn rows(&self) -> Vec<Value> {
+    pub(crate) fn rows(&self) -> Vec<Value> {
         self.0.iter().map(|it| it.1.clone()).collect()
     }
 

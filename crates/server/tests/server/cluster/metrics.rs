@@ -26,6 +26,7 @@ struct Metric {
 
 #[test]
 fn the_manual_lists_exactly_the_metrics_that_servers_export() {
+    testkit::needs!("nats", "postgres");
     let postgres = Postgres::start();
     postgres.sql("create table notes (id int primary key)");
     let url = postgres.url();

@@ -117,6 +117,7 @@ fn interrupt_both_copies(cluster: &Cluster, minio: &Minio, migrate: &dyn Fn() ->
 
 #[test]
 fn an_interrupted_migration_resumes_and_keeps_data_and_cursors() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");
     let root = cluster.directory.path();
@@ -156,7 +157,6 @@ fn an_interrupted_migration_resumes_and_keeps_data_and_cursors() {
         command.env("TIDINGS_AUTH_PROTECTED", "old/.tidings/closed.toml");
         command
     };
-
     interrupt_both_copies(&cluster, &minio, &migrate);
     let serve = "serve --data early --mark 127.0.0.1:0 --http 127.0.0.1:0 --admin 127.0.0.1:0";
     assert!(run(1, &mut command(&cluster, serve)).contains("incomplete"));
@@ -203,6 +203,7 @@ fn is_gap(cluster: &Cluster, node: &ServerProcess, scope: &str, written: &Value)
 
 #[test]
 fn a_migrated_server_writes_in_a_new_epoch_and_can_be_migrated_again() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(&minio, "");
     let mut old = ServerProcess::start(BINARY, &cluster.directory.path().join("old"), &["--dev"]);
@@ -239,6 +240,7 @@ fn a_migrated_server_writes_in_a_new_epoch_and_can_be_migrated_again() {
 
 #[test]
 fn new_epoch_keeps_the_data_and_only_the_cursors_of_the_event_log() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let cluster = cluster(&minio, CHANNELS);
     let write = |node: &ServerProcess, n: usize| {
@@ -276,6 +278,7 @@ fn new_epoch_keeps_the_data_and_only_the_cursors_of_the_event_log() {
 
 #[test]
 fn the_doctor_checks_the_bus_and_the_bucket_and_the_alerts_name_metrics_of_the_bus() {
+    testkit::needs!("minio", "nats");
     let minio = Minio::shared();
     let listeners = "[serve]\nmark = '127.0.0.1:0'\nhttp = '127.0.0.1:0'\nadmin = '127.0.0.1:0'";
     let cluster = cluster(&minio, listeners);

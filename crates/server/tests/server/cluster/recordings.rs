@@ -77,6 +77,7 @@ impl Page {
 
 #[test]
 fn a_page_is_signalled_whichever_nodes_its_calls_reach() {
+    testkit::needs!("nats", "postgres");
     let (postgres, cluster) = start(1000.0);
     let issuer = cluster.node("issuer");
     let holder = cluster.node("holder");
@@ -113,6 +114,7 @@ fn a_page_is_signalled_whichever_nodes_its_calls_reach() {
 
 #[test]
 fn the_refetches_of_one_node_delay_those_of_another() {
+    testkit::needs!("nats", "postgres");
     let (_postgres, cluster) = start(0.001);
     let other = cluster.node("other");
     // With a larger budget it pays for a refetch in one turn, which costs the other node a minute.

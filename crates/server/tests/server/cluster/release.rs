@@ -39,6 +39,7 @@ enum Line {
 
 #[tokio::test]
 async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
+    testkit::needs!("minio", "nats", "postgres");
     let minio = Minio::shared();
     let postgres = Postgres::start();
     let mut cluster = Cluster::on(Arc::new(Nats::start(1)), &fixture("6ed87b7/tidings.toml"));
@@ -74,6 +75,7 @@ async fn a_node_opens_the_streams_bucket_and_database_of_the_release() {
 
 #[tokio::test]
 async fn a_new_node_has_the_event_log_of_the_release_after_its_streams_are_compacted() {
+    testkit::needs!("nats");
     let nats = Arc::new(Nats::start(1));
     restore_streams("6ed87b7", &nats).await;
     let cluster = Cluster::on(nats, "");
@@ -91,6 +93,7 @@ async fn a_new_node_has_the_event_log_of_the_release_after_its_streams_are_compa
 
 #[tokio::test]
 async fn a_node_reads_the_snapshot_of_an_event_log_that_the_release_compacted() {
+    testkit::needs!("nats");
     let nats = Arc::new(Nats::start(1));
     restore_streams("448cdbb", &nats).await;
     let cluster = Cluster::on(nats, "");
@@ -101,6 +104,7 @@ async fn a_node_reads_the_snapshot_of_an_event_log_that_the_release_compacted() 
 /// A node reads this log only from its end, so only a rolling upgrade meets the release's records.
 #[test]
 fn records_of_row_changes_are_read_and_written_as_in_the_release() {
+    testkit::needs!("nats");
     let mut messages = Vec::new();
     for line in lines("6ed87b7") {
         if let Line::Message { subject, data, .. } = line

@@ -25,6 +25,7 @@ fn reload(node: &ServerProcess) -> Value {
 
 #[test]
 fn a_node_that_is_reloaded_later_reports_what_it_has_missed() {
+    testkit::needs!("nats", "postgres");
     let database = postgres::Cluster::start();
     database.sql("create table members (login text primary key)");
     database.sql("insert into members values ('ann')");

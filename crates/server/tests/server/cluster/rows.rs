@@ -109,6 +109,7 @@ impl Subscriber {
 
 #[test]
 fn nodes_share_one_slot_and_resume_each_others_cursors() {
+    testkit::needs!("nats", "postgres");
     let (postgres, cluster) = start("");
     let (mut a, mut b) = (cluster.node("a"), cluster.node("b"));
     let (mut roaming, mut on_b) = (Subscriber::on(&a, &postgres), Subscriber::on(&b, &postgres));
@@ -171,6 +172,7 @@ fn nodes_share_one_slot_and_resume_each_others_cursors() {
 
 #[test]
 fn a_successor_takes_the_slot_from_a_paused_leader_without_a_break() {
+    testkit::needs!("nats", "postgres");
     let (postgres, cluster) = start("");
     let nodes = [cluster.node("leader"), cluster.node("successor")];
     let mut subscribers = nodes.each_ref().map(|it| Subscriber::on(it, &postgres));
@@ -199,6 +201,7 @@ fn a_successor_takes_the_slot_from_a_paused_leader_without_a_break() {
 
 #[test]
 fn results_are_read_again_after_changes_were_lost() {
+    testkit::needs!("nats", "postgres");
     let (mut postgres, cluster) = start("");
     let (leader, follower) = (cluster.node("leader"), cluster.node("follower"));
     expect_failover([&leader, &follower]);
@@ -250,6 +253,7 @@ fn results_are_read_again_after_changes_were_lost() {
 
 #[test]
 fn a_transaction_that_cannot_be_decoded_is_skipped_and_results_are_read_again() {
+    testkit::needs!("nats", "postgres");
     let (postgres, cluster) = start("");
     let nodes = [cluster.node("a"), cluster.node("b")];
     let mut subscribers = nodes.each_ref().map(|node| Subscriber::on(node, &postgres));
@@ -278,6 +282,7 @@ fn a_transaction_that_cannot_be_decoded_is_skipped_and_results_are_read_again() 
 
 #[test]
 fn an_action_runs_once_for_a_key_that_two_nodes_receive() {
+    testkit::needs!("nats", "postgres");
     let application = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = application.local_addr().unwrap();
     let (_postgres, cluster) = start(&format!(
@@ -308,6 +313,7 @@ fn an_action_runs_once_for_a_key_that_two_nodes_receive() {
 
 #[test]
 fn no_node_reads_a_result_again_for_the_migration_of_another_table() {
+    testkit::needs!("nats", "postgres");
     let orders = "[queries.orders]\nsql = \"select * from orders\"\npolicy = \"true\"\n";
     let (postgres, cluster) = start(orders);
     postgres.sql("create table orders (id int primary key); insert into orders values (1)");
@@ -342,6 +348,7 @@ fn no_node_reads_a_result_again_for_the_migration_of_another_table() {
 
 #[test]
 fn sqlite_is_refused() {
+    testkit::needs!("nats");
     let cluster = Cluster::new(&format!(
         "[database]\nurl = \"sqlite:a.db\"\n{DECLARATIONS}"
     ));

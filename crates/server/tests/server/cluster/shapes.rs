@@ -30,6 +30,7 @@ fn read(node: &ServerProcess, shape: &str, position: &mut String) -> Vec<String>
 
 #[test]
 fn nodes_resume_each_others_offsets() {
+    testkit::needs!("nats", "postgres");
     let postgres = Postgres::start();
     postgres.sql("create table notes (id int primary key, body text)");
     let cluster = Cluster::new(&format!(

@@ -135,11 +135,13 @@ async fn every_source_reports_a_full_storage_and_recovers(servers: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_full_server_is_reported_by_every_source() {
+    testkit::needs!("nats");
     every_source_reports_a_full_storage_and_recovers(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_full_servers_are_reported_by_every_source() {
+    testkit::needs!("nats");
     every_source_reports_a_full_storage_and_recovers(3).await;
 }
 
@@ -153,6 +155,7 @@ fn append(node: &ServerProcess, number: usize) -> (u16, String) {
 
 #[test]
 fn a_trim_and_a_compaction_free_a_full_stream() {
+    testkit::needs!("nats");
     let mut cluster = Cluster::new(SETTINGS);
     cluster.environment = vec![("TIDINGS_BUS_SHARD_BYTES".into(), "2097152".into())];
     let nodes = [cluster.node("a"), cluster.node("b")];

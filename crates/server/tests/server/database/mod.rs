@@ -1,5 +1,5 @@
 //! The commands and settings for live queries, through the built binary.
 
 mod commands;
-mod project;
+pub(crate) mod project;
 mod setup;

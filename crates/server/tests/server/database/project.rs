@@ -7,20 +7,20 @@ use tempfile::TempDir;
 use testkit::process::{ServerProcess, wait_for};
 
 const TIDINGS: &str = env!("CARGO_BIN_EXE_tidings");
-pub(super) const CONFIG: &str = include_str!("../../../testdata/queries/tidings.toml");
-pub(super) const SCHEMA: &str = include_str!("../../../testdata/queries/schema.sql");
-pub(super) const ANY_PORTS: &str = "--http 127.0.0.1:0 --mark 127.0.0.1:0 --admin 127.0.0.1:0";
+pub(crate) const CONFIG: &str = include_str!("../../../testdata/queries/tidings.toml");
+pub(crate) const SCHEMA: &str = include_str!("../../../testdata/queries/schema.sql");
+pub(crate) const ANY_PORTS: &str = "--http 127.0.0.1:0 --mark 127.0.0.1:0 --admin 127.0.0.1:0";
 
-pub(super) struct Project {
+pub(crate) struct Project {
     dir: TempDir,
     /// `TIDINGS_DATABASE_URL`.
-    pub(super) database: String,
+    pub(crate) database: String,
     /// `TIDINGS_URL`.
-    pub(super) url: String,
+    pub(crate) url: String,
 }
 
 /// A command in the background. Killed when dropped.
-pub(super) struct Running(Child);
+pub(crate) struct Running(Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
@@ -29,7 +29,7 @@ impl Drop for Running {
 }
 
 impl Project {
-    pub(super) fn empty() -> Self {
+    pub(crate) fn empty() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let database = format!("sqlite://{}/app.db", dir.path().display());
         Self {
@@ -39,27 +39,27 @@ impl Project {
         }
     }
 
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let project = Self::empty();
         project.write("tidings.toml", CONFIG);
         project.sql(SCHEMA);
         project
     }
 
-    pub(super) fn write(&self, name: &str, text: &str) {
+    pub(crate) fn write(&self, name: &str, text: &str) {
         fs::write(self.dir.path().join(name), text).unwrap();
     }
 
-    pub(super) fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.dir.path().join(name)).unwrap()
     }
 
-    pub(super) fn sql(&self, script: &str) -> String {
+    pub(crate) fn sql(&self, script: &str) -> String {
         self.write("script.sql", script);
         self.ok("sql --create --file script.sql")
     }
 
-    pub(super) fn serve(&mut self, flags: &[&str]) -> ServerProcess {
+    pub(crate) fn serve(&mut self, flags: &[&str]) -> ServerProcess {
         let config = self.dir.path().join("tidings.toml");
         let files = [
             "--config",
@@ -75,20 +75,20 @@ impl Project {
 
     /// Runs `tidings` with shell `arguments`, checks the exit code, and returns stdout and stderr.
     #[track_caller]
-    pub(super) fn exits(&self, code: i32, arguments: &str) -> [String; 2] {
+    pub(crate) fn exits(&self, code: i32, arguments: &str) -> [String; 2] {
         let output = self.command(arguments).output().unwrap();
         assert_eq!(output.status.code(), Some(code), "{arguments}: {output:?}");
         [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
     }
 
     #[track_caller]
-    pub(super) fn ok(&self, arguments: &str) -> String {
+    pub(crate) fn ok(&self, arguments: &str) -> String {
         let [stdout, _] = self.exits(0, arguments);
         stdout
     }
 
     /// Starts a command that writes to the files `stdout` and `stderr`.
-    pub(super) fn spawn(&self, arguments: &str) -> Running {
+    pub(crate) fn spawn(&self, arguments: &str) -> Running {
         let [stdout, stderr] =
             ["stdout", "stderr"].map(|name| File::create(self.dir.path().join(name)).unwrap());
         Running(
@@ -100,7 +100,7 @@ impl Project {
         )
     }
 
-    pub(super) fn wait_for(&self, file: &str, text: &str) {
+    pub(crate) fn wait_for(&self, file: &str, text: &str) {
         wait_for(text, || self.read(file).contains(text));
     }
 
@@ -117,6 +117,6 @@ impl Project {
 }
 
 #[track_caller]
-pub(super) fn assert_contains(text: &str, expected: &str) {
+pub(crate) fn assert_contains(text: &str, expected: &str) {
     assert!(text.contains(expected), "no {expected:?} in:\n{text}");
 }

@@ -124,6 +124,7 @@ fn init_finds_the_database_omits_secrets_and_never_overwrites() {
 
 #[test]
 fn readiness_follows_postgres_and_its_password_is_never_shown() {
+    testkit::needs!("postgres");
     let mut cluster = Cluster::start();
     let mut project = Project::empty();
     project.database = cluster.url().replace('@', ":hunter2@");

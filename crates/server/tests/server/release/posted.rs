@@ -19,6 +19,7 @@ fn handles_and_attachments_are_used_as_they_are_and_the_search_index_is_upgraded
 
 #[test]
 fn a_handle_keeps_its_role_claims_and_search_path_after_a_rotation() {
+    testkit::needs!("postgres");
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start();
     postgres.sql(&fixture("448cdbb/postgres.sql"));

@@ -35,6 +35,7 @@ fn mailbox_messages_keep_their_state() {
 
 #[test]
 fn postgres_keeps_its_publication_and_receipts() {
+    testkit::needs!("postgres");
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start();
     postgres.sql(&fixture("6ed87b7/postgres.sql"));

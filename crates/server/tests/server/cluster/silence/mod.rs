@@ -98,6 +98,7 @@ impl Drop for KeepLogs {
 
 #[test]
 fn no_source_misses_a_change_through_any_fault() {
+    testkit::needs!("minio", "nats", "postgres");
     let setting = |name| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
     let seed = setting("TIDINGS_CLUSTER_SEED").unwrap_or(1);
     let duration = Duration::from_mins(setting("TIDINGS_CLUSTER_MINUTES").unwrap_or(0));

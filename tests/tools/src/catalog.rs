@@ -1,0 +1,92 @@
+//! Every outside program that tests and linters run.
+
+use crate::Source::{self, Conda, Debian, Go, Manual, Unpacked};
+use crate::Tool;
+
+/// What `--all` and `--lint` need.
+pub const ALL: &[Tool] = &[
+    tool("actionlint", Conda("actionlint")),
+    tool("chromium", Debian("chromium chromium-headless-shell")),
+    tool("composer", Debian("composer")),
+    tool("docker-compose", Conda("docker-compose")),
+    tool("helm", Conda("kubernetes-helm")),
+    tool("laravel", Debian(LARAVEL_PACKAGES)).probed("php", &["-r", LARAVEL_PROBE], "8"),
+    tool("mdbook", Conda("mdbook")).probed("mdbook", VERSION, "0.5"),
+    tool("minio", Conda("minio-server")),
+    NATS,
+    tool("nginx", Unpacked("nginx")),
+    tool("node", Manual("install Node.js with npm")).probed("node", VERSION, "20"),
+    tool("npm", Manual("install Node.js with npm")),
+    tool("pgbouncer", Unpacked("pgbouncer")),
+    tool("phpcs", Debian("php-codesniffer")),
+    tool("postgres", Unpacked("postgresql")).probed("initdb", VERSION, "15"),
+    tool("promtool", Unpacked("prometheus")),
+    tool("pushpin", Unpacked("pushpin")),
+    tool("python", Debian("python3-venv")).probed("python3", &["-c", PYTHON_PROBE], "3.11"),
+    tool("rails", Debian(RAILS_PACKAGES)).probed("ruby", &["-e", RAILS_PROBE], "6.1"),
+    tool("rubocop", Debian("rubocop")),
+    tool("shellcheck", Conda("shellcheck")),
+];
+
+/// What only `--matrix` needs.
+pub const MATRIX: &[Tool] = &[
+    tool("firefox", Debian("firefox-esr")).probed("firefox-esr", &[], ""),
+    tool("postgres-18", Conda("postgresql=18")).probed("initdb", VERSION, "18"),
+    tool("webkit", Debian("libwebkit2gtk-4.1-0 xvfb xdotool")).probed("MiniBrowser", &[], ""),
+];
+
+/// Builds NATS. An older Go downloads the version that a module asks for.
+pub const GO: Tool = tool("go", Conda("go-nocgo")).probed("go", &["version"], "1.21");
+
+/// Debian's version has no atomic batches.
+pub(crate) const NATS: Tool =
+    tool("nats", Go(NATS_MODULE)).probed("nats-server", VERSION, "2.12.1");
+const NATS_MODULE: &str = "github.com/nats-io/nats-server/v2@v2.15.3";
+
+const VERSION: &[&str] = &["--version"];
+const PYTHON_PROBE: &str = "import ensurepip, platform; print(platform.python_version())";
+
+const LARAVEL_PACKAGES: &str =
+    "php-cli php-laravel-framework php-pgsql php-sqlite3 php-curl php-mbstring php-xml";
+const LARAVEL_PROBE: &str = "require 'Illuminate/autoload.php'; \
+    foreach (['pdo_pgsql', 'pdo_sqlite', 'curl'] as $name) extension_loaded($name) or exit(1); \
+    echo Illuminate\\Foundation\\Application::VERSION;";
+
+/// Not the metapackage `rails`, which needs Debian's own Node.js.
+const RAILS_PACKAGES: &str = "ruby-railties ruby-activerecord ruby-actionpack ruby-actionview \
+    ruby-pg ruby-sqlite3 ruby-bundler puma";
+const RAILS_PROBE: &str = "puts %w[railties activerecord pg sqlite3 puma bundler]\
+    .map { |name| Gem::Specification.find_by_name(name) }.first.version";
+
+/// Finds the tool `name`, as [`Tool::find`] does. Panics if the catalog has no such tool.
+pub fn find(name: &str) -> Result<std::path::PathBuf, String> {
+    let tool = ALL.iter().chain(MATRIX).find(|tool| tool.name == name);
+    tool.unwrap_or_else(|| panic!("{} has no tool `{name}`", file!()))
+        .find()
+}
+
+const fn tool(name: &'static str, source: Source) -> Tool {
+    Tool {
+        name,
+        program: name,
+        source,
+        probe: &[],
+        version_min: "",
+    }
+}
+
+impl Tool {
+    const fn probed(
+        self,
+        program: &'static str,
+        probe: &'static [&str],
+        version_min: &'static str,
+    ) -> Self {
+        Self {
+            program,
+            probe,
+            version_min,
+            ..self
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! `--install`: the only code that installs programs outside the checkout.
+
+use std::process::Command;
+
+use anyhow::Error;
+use tools::{Source, Tool, catalog};
+
+use crate::download;
+
+/// Installs those of `tools` that are missing. After a failure, their tests report a skip.
+pub(crate) fn missing<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
+    let missing = Vec::from_iter(tools.into_iter().filter(|tool| tool.find().is_err()));
+    let is_debian = |tool: &&Tool| matches!(tool.source, Source::Debian(_) | Source::Unpacked(_));
+    if missing.iter().any(is_debian)
+        && let Err(error) = apt(&["update"])
+    {
+        eprintln!("warning: could not update Debian's package lists: {error:#}");
+    }
+    for tool in missing {
+        eprintln!("installing {}", tool.name);
+        if let Err(error) = install(tool) {
+            eprintln!("warning: could not install {}: {error:#}", tool.name);
+        }
+    }
+}
+
+fn install(tool: &Tool) -> anyhow::Result<()> {
+    match tool.source {
+        Source::Debian(packages) => {
+            let mut arguments = vec!["install", "--yes", "--no-install-recommends"];
+            arguments.extend(packages.split_whitespace());
+            apt(&arguments)
+        }
+        Source::Unpacked(package) => Ok(tools::debian::unpack_into(&tool.directory(), &[package])?),
+        Source::Conda(package) => {
+            let mut micromamba = Command::new("micromamba");
+            micromamba.args(["create", "--yes", "--quiet", "-c", "conda-forge", "-p"]);
+            micromamba.arg(tool.directory()).arg(package);
+            download::run(micromamba)
+        }
+        Source::Go(module) => {
+            missing([&catalog::GO]);
+            let mut go = Command::new(catalog::GO.find().map_err(Error::msg)?);
+            // Inlining and debug information only lengthen the build.
+            go.args(["install", "-gcflags=all=-l -dwarf=false", module])
+                .env("CGO_ENABLED", "0");
+            go.env("GOBIN", tool.directory().join("bin"));
+            download::run(go)
+        }
+        Source::Manual(advice) => Err(Error::msg(advice)),
+    }
+}
+
+fn apt(arguments: &[&str]) -> anyhow::Result<()> {
+    let mut command = Command::new(if tools::is_root() { "env" } else { "sudo" });
+    command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get", "-qq"]);
+    command
+        .args(["-o", "DPkg::Lock::Timeout=300"])
+        .args(arguments);
+    download::run(command)
+}
