@@ -94,6 +94,8 @@ pub(crate) fn npm(arguments: &[&str]) -> Command {
 pub(crate) fn python(module_and_arguments: &[&str]) -> Command {
     let mut command = Command::new(target().join("python/bin/python"));
     command
+        // Each process would otherwise compile the packages again.
+        .env_remove("PYTHONDONTWRITEBYTECODE")
         .arg("-m")
         .args(module_and_arguments)
         .current_dir(root());
