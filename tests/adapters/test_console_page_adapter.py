@@ -1,14 +1,11 @@
 """The console's view of live pages, in Chromium."""
 
 import json
-import re
-from contextlib import ExitStack
 
 import chromium
 from live import only
-from terminal import Terminal, wait_until
 from test_recording_console import NOT_FOLLOWED, USER, Console
-from websockets.sync.client import connect
+from waiting import wait_for
 
 
 @only("sqlite")
@@ -22,15 +19,11 @@ def test_the_page_leads_from_the_overview_to_the_fix_and_shows_names_as_text(app
     name = "/<b id=markup>tickets</b>"
     pages.append(console.recorder.view('select id as "<i id=markup>" from hidden', name=name))
 
-    with ExitStack() as cleanup:
-        browser = Terminal(chromium.command(app.folder / "chromium"), app.env)
-        cleanup.callback(browser.stop)
-        url = wait_until(lambda: re.search(r"(ws://\S+)\n", browser.text()), browser.text)[1]
-        devtools = cleanup.enter_context(connect(url, proxy=None, ping_interval=None))
+    with chromium.browser(app.folder) as devtools:
         tab = chromium.Tab(devtools, f"{app.url}/console/pages")
 
         def expect(*texts):
-            wait_until(lambda: all(text in tab.text() for text in texts), tab.text)
+            wait_for(lambda: all(text in tab.text() for text in texts), tab.text)
             assert tab.evaluate("document.querySelector('#markup')") is None
 
         def run(script):

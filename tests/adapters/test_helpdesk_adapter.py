@@ -14,9 +14,8 @@ from pathlib import Path
 import chromium
 import pytest
 from django_backend import CLIENT_SOURCE, DjangoBackend
-from terminal import Terminal, wait_until
-from waiting import PATIENCE_S
-from websockets.sync.client import connect
+from terminal import Terminal
+from waiting import PATIENCE_S, wait_for
 
 EXAMPLE = Path(__file__).parents[2] / "examples/helpdesk"
 # The example, under a policy that allows no inline script.
@@ -72,9 +71,7 @@ class Helpdesk:
         self.backend = DjangoBackend("django.core.wsgi:get_wsgi_application()", app.folder, path)
         self.backend.start(TIDINGS_URL=f"http://{self.address}", TIDINGS_TIMEOUT_S="2", **django)
         cleanup.callback(self.backend.stop)
-        browser = self.spawn(chromium.command(app.folder / "chromium"))
-        url = wait_until(lambda: re.search(r"(ws://\S+)\n", browser.text()), browser.text)[1]
-        self.devtools = cleanup.enter_context(connect(url, proxy=None, ping_interval=None))
+        self.devtools = cleanup.enter_context(chromium.browser(app.folder))
         self.tickets = self.open("/")
         self.submit(self.tickets, "login", username="ann", password="secret")
         wait_for_text(self.tickets, "16 open tickets")
@@ -89,12 +86,12 @@ class Helpdesk:
         command += ["--http", self.address, "--mark", "127.0.0.1:0", "--admin", "127.0.0.1:0"]
         tidings = self.tidings = self.spawn(command)
         banner = re.compile(r"API +http://([\d.:]+)/")
-        self.address = wait_until(lambda: banner.search(tidings.text()), tidings.text)[1]
+        self.address = wait_for(lambda: banner.search(tidings.text()), tidings.text)[1]
 
     def open(self, path):
         tab = chromium.Tab(self.devtools, self.backend.url + path)
         is_loaded = "document.readyState === 'complete' && location.protocol === 'http:'"
-        wait_until(lambda: tab.evaluate(is_loaded), tab.text)
+        wait_for(lambda: tab.evaluate(is_loaded), tab.text)
         return tab
 
     def submit(self, tab, form, **fields):
@@ -115,7 +112,7 @@ def live_text(tab):
 
 
 def wait_for_text(tab, text):
-    wait_until(lambda: text in live_text(tab), lambda: f"expected {text!r} in {live_text(tab)!r}")
+    wait_for(lambda: text in live_text(tab), lambda: f"expected {text!r} in {live_text(tab)!r}")
 
 
 def wait_until_fresh(tab):
@@ -124,7 +121,7 @@ def wait_until_fresh(tab):
         "value"
     ]
     assert "Sign in" not in fresh
-    wait_until(lambda: live_text(tab) == fresh, lambda: f"{live_text(tab)!r} is not {fresh!r}")
+    wait_for(lambda: live_text(tab) == fresh, lambda: f"{live_text(tab)!r} is not {fresh!r}")
     return fresh
 
 
@@ -157,7 +154,7 @@ def test_a_form_in_one_tab_updates_the_other_and_keeps_its_input(helpdesk):
     helpdesk.submit(helpdesk.tickets, "new", title="The kettle leaks")
     wait_for_text(other, "The kettle leaks")
     assert other.evaluate("document.activeElement.value") == "half a thought"
-    wait_until(lambda: "Ticket 17 is open." in helpdesk.tickets.text(), helpdesk.tickets.text)
+    wait_for(lambda: "Ticket 17 is open." in helpdesk.tickets.text(), helpdesk.tickets.text)
 
 
 def test_signing_out_ends_the_other_tab(helpdesk):
@@ -165,7 +162,7 @@ def test_signing_out_ends_the_other_tab(helpdesk):
     helpdesk.app.sql("update helpdesk_ticket set title = 'confidential' where id = 1")
     wait_for_text(other, "confidential")
     helpdesk.submit(helpdesk.tickets, "logout")
-    wait_until(lambda: "confidential" not in live_text(other), other.text)
+    wait_for(lambda: "confidential" not in live_text(other), other.text)
 
 
 @pytest.mark.parametrize("is_hanging", [False, True], ids=["down", "hanging"])

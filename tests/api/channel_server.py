@@ -1,22 +1,20 @@
 """A server with channels and an application to ask, and subscribers on either transport."""
 
-import base64
-import hmac
 import json
 import os
 import re
 import subprocess
 import threading
-import time
 from collections import deque
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
+from live import SECRET, TLS
+from live import token as jwt
 from server_log import assert_quiet
 from waiting import PATIENCE_S, wait_for
 from websockets.sync.client import connect
 
-SECRET = "a secret of at least thirty-two bytes"
 ORIGIN = "https://app.example"
 CONFIG = """
 [serve]
@@ -76,15 +74,6 @@ anonymous = true
 """
 
 
-def jwt(**claims):
-    def encode(data):
-        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-    claims = {"exp": int(time.time()) + 3600, **claims}
-    signed = ".".join(encode(json.dumps(it).encode()) for it in ({"alg": "HS256"}, claims))
-    return f"{signed}.{encode(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
-
-
 def bearer(token):
     return {"Authorization": f"Bearer {token}"}
 
@@ -137,7 +126,7 @@ class ChannelServer:
             self.process = subprocess.Popen(command, cwd=folder, stderr=log)
         found = wait_for(lambda: re.search(r"API +(http://[\d.:]+)", (folder / "log").read_text()))
         self.url = found[1]
-        self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S)
+        self.http = httpx.Client(base_url=self.url, timeout=PATIENCE_S, verify=TLS)
 
     def add_token(self, *flags):
         command = [os.environ["TIDINGS_BIN"], "token", "add", *flags]

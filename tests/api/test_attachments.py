@@ -1,6 +1,5 @@
 """Images and PDFs: how they travel, who sees them, and that none runs a script."""
 
-import contextlib
 import os
 import random
 import re
@@ -12,9 +11,7 @@ from urllib.parse import unquote
 import chromium
 import pytest
 from node import Node
-from terminal import DEADLINE_S, Terminal
 from waiting import wait_for, wait_or_kill
-from websockets.sync.client import connect
 
 TESTDATA = Path(__file__).resolve().parents[2] / "crates/server/testdata"
 LIMIT = 16 << 20
@@ -300,20 +297,8 @@ def test_a_pattern_for_markdown_protects_attachments_but_grants_none(guarded):
     assert guarded.request("GET", "/library/in/b.gif", guarded.notes_token).status_code == 403
 
 
-@contextlib.contextmanager
-def browser(home):
-    environment = {**os.environ, "HOME": str(home), "PWD": str(home)}
-    terminal = Terminal(chromium.command(home / "profile"), environment)
-    try:
-        url = wait_for(lambda: re.search(r"(ws://\S+)\n", terminal.text()))[1]
-        with connect(url, proxy=None, open_timeout=DEADLINE_S, ping_interval=None) as devtools:
-            yield devtools
-    finally:
-        terminal.stop()
-
-
 def test_a_browser_shows_images_with_a_token_and_runs_no_script_of_an_svg(guarded, tmp_path):
-    with browser(tmp_path) as devtools:
+    with chromium.browser(tmp_path) as devtools:
         image = chromium.Tab(devtools, f"{guarded.url}/library/c.svg")
         loaded = "document.readyState == 'complete' && document.documentElement.localName"
         wait_for(lambda: image.evaluate(loaded) == "svg")

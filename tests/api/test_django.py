@@ -11,8 +11,8 @@ from pathlib import Path
 import chromium
 import pytest
 from postgres import Postgres
-from terminal import Terminal, wait_until
-from websockets.sync.client import connect
+from terminal import Terminal
+from waiting import wait_for
 
 MODELS = """
 from django.db import models
@@ -50,7 +50,7 @@ class Project:
     def listen(self, url_pattern: str, *command: str) -> str:
         """Starts a server, and returns the URL that it prints."""
         terminal = self.spawn(*command)
-        return wait_until(lambda: re.search(url_pattern, terminal.text()), terminal.text)[1]
+        return wait_for(lambda: re.search(url_pattern, terminal.text()), terminal.text)[1]
 
     def append(self, name: str, text: str) -> None:
         with (self.folder / name).open("a") as file:
@@ -87,8 +87,7 @@ class Project:
         self.append("tidings.toml", QUERY)
         ports = [f"--{name}=127.0.0.1:0" for name in ("http", "mark", "admin")]
         page = self.listen(r"(http://\S+/queries)\n", tidings, "serve", *ports)
-        browser = self.listen(r"(ws://\S+)\n", *chromium.command(self.folder / "chromium"))
-        devtools = connect(browser, proxy=None, ping_interval=None)
+        devtools = chromium.browser(self.folder)
         return chromium.Tab(self.cleanup.enter_context(devtools), page)
 
 
@@ -109,7 +108,7 @@ def expect(tab: chromium.Tab, query: str, *lines: str) -> None:
     """Waits until the query's table has exactly these lines."""
     script = f"""JSON.stringify([...document.querySelectorAll("#query-{query} tr")]
         .map((line) => [...line.cells].map((cell) => cell.textContent).join(" ")))"""
-    wait_until(lambda: json.loads(tab.evaluate(script)) == list(lines), tab.text)
+    wait_for(lambda: json.loads(tab.evaluate(script)) == list(lines), tab.text)
 
 
 def test_the_page_follows_writes_and_migrations(project: Project) -> None:

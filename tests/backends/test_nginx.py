@@ -1,8 +1,6 @@
 """`deploy/nginx.conf` under Debian's nginx, with Chromium as the client."""
 
-import contextlib
 import json
-import os
 import re
 import subprocess
 import tomllib
@@ -15,9 +13,7 @@ import pytest
 import tools
 from processes import BackEnd, Tidings, client, stop_both
 from pushpin import free_port, is_open
-from terminal import Terminal
 from waiting import PATIENCE_S, wait_for, wait_or_kill
-from websockets.sync.client import connect
 
 CONFIG = (Path(__file__).parents[2] / "deploy/nginx.conf").read_text()
 MAIN_CONFIG = """
@@ -107,12 +103,7 @@ def site(proxy, tmp_path_factory):
 @pytest.fixture(scope="module")
 def open_tab(tmp_path_factory):
     home = tmp_path_factory.mktemp("chromium")
-    command = [*chromium.command(home), "--ignore-certificate-errors"]
-    with contextlib.ExitStack() as cleanup:
-        browser = Terminal(command, os.environ | {"HOME": str(home), "PWD": str(home)})
-        cleanup.callback(browser.stop)
-        url = wait_for(lambda: re.search(r"(ws://\S+)\n", browser.text()))[1]
-        devtools = cleanup.enter_context(connect(url, proxy=None, ping_interval=None))
+    with chromium.browser(home, "--ignore-certificate-errors") as devtools:
 
         def open_tab(origin):
             tab = chromium.Tab(devtools, f"{origin}/compressed?body=page")

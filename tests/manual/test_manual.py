@@ -25,7 +25,6 @@ Default ports are replaced by free ones, so a developer's own server is not affe
 """
 
 import contextlib
-import importlib.util
 import os
 import random
 import re
@@ -39,8 +38,8 @@ from pathlib import Path
 
 import chromium
 import pytest
-from terminal import DEADLINE_S, Terminal, wait_until
-from websockets.sync.client import connect
+from terminal import Terminal
+from waiting import wait_for
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
@@ -126,8 +125,6 @@ def session(tmp_path):
     for program in ["bash", "curl", "openssl"]:
         if not shutil.which(program):
             pytest.skip(f"{program} is not on PATH: apt-get install {program}")
-    if not importlib.util.find_spec("django"):
-        pytest.skip("Django is missing: pip install -r tests/requirements.txt")
     with contextlib.ExitStack() as cleanup:
         yield Session(tmp_path, cleanup)
 
@@ -234,10 +231,7 @@ class Session:
 
     def browser(self):
         if not self.devtools:
-            process = self.spawn(chromium.command(self.home / "chromium"))
-            url = wait_for_output(process, r"(ws://\S+)\n")[1]
-            connection = connect(url, proxy=None, open_timeout=DEADLINE_S, ping_interval=None)
-            self.devtools = self.cleanup.enter_context(connection)
+            self.devtools = self.cleanup.enter_context(chromium.browser(self.home))
         return self.devtools
 
 
@@ -247,7 +241,7 @@ def wait_for_output(source, pattern):
     def failure():
         return f"expected {pattern} in:\n{source.text()}"
 
-    wait_until(lambda: not source.running() or re.search(pattern, source.text()), failure)
+    wait_for(lambda: not source.running() or re.search(pattern, source.text()), failure)
     found = re.search(pattern, source.text())
     assert found, failure()
     return found

@@ -21,8 +21,8 @@ import httpx
 import pytest
 import tools
 import yaml
-from terminal import DEADLINE_S, wait_until
 from test_manual import ROOT, Session, follow, session  # noqa: F401
+from waiting import PATIENCE_S, wait_for
 
 GUIDE = ROOT / "docs/guide/installing.md"
 USAGE_ERROR = 2
@@ -158,7 +158,7 @@ def test_the_npm_package_with_the_server_runs_the_demo_and_a_live_endpoint(user,
     # Like Ctrl-C, this signals npx and the server. npx can forward it as a second signal.
     user.outputs["server"].expected_warnings.append("exiting immediately")
     user.outputs["server"].stop(signal.SIGINT)
-    wait_until(lambda: not is_listening(user), lambda: "the server outlived npx")
+    wait_for(lambda: not is_listening(user), lambda: "the server outlived npx")
     assert user.shell("npx --no-install tidings --no-such-option").wait() == USAGE_ERROR
     assert_is_the_server(project / "node_modules/.bin/tidings", user)
 
@@ -265,9 +265,9 @@ def assert_is_live(command: str, session: Session) -> None:
     """Starts an application, and checks that a write signals its recorded request to refetch."""
     tidings_url = f"http://{session.env['TIDINGS_SERVE_HTTP']}"
     app_url = session.substitute("http://127.0.0.1:8000")
-    session.env |= {"TIDINGS_URL": tidings_url, "TIDINGS_TIMEOUT_S": str(DEADLINE_S)}
-    database = sqlite3.connect(Path(session.env["PWD"], "app.db"), DEADLINE_S, isolation_level=None)
-    with closing(database), httpx.Client(timeout=DEADLINE_S, trust_env=False) as http:
+    session.env |= {"TIDINGS_URL": tidings_url, "TIDINGS_TIMEOUT_S": str(PATIENCE_S)}
+    database = sqlite3.connect(Path(session.env["PWD"], "app.db"), PATIENCE_S, isolation_level=None)
+    with closing(database), httpx.Client(timeout=PATIENCE_S, trust_env=False) as http:
         database.execute("create table notes (id integer primary key, title text)")
         database.execute("insert into notes values (1, 'Tea')")
         session.step("start server /readyz", "sh", "tidings dev --database sqlite:app.db\n")
@@ -285,7 +285,7 @@ def assert_is_live(command: str, session: Session) -> None:
 
         # The reason is `unsure` while the table is not followed yet, or if the write overtakes
         # the recorder's `PUT`. A page then refetches too.
-        wait_until(is_signalled_as_changed, session.outputs["server"].text)
+        wait_for(is_signalled_as_changed, session.outputs["server"].text)
     session.act(["stop", "server"])
 
 

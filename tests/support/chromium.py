@@ -1,11 +1,15 @@
 """Headless Chromium, driven through the DevTools protocol."""
 
+import contextlib
 import json
 import os
+import re
 import shutil
 
 import pytest
-from terminal import DEADLINE_S, wait_until
+from terminal import Terminal
+from waiting import PATIENCE_S, wait_for
+from websockets.sync.client import connect
 
 # The loader would take what a test reads for what the page's scripts depend on, and cause reloads.
 UNTRACED = """{
@@ -16,14 +20,15 @@ UNTRACED = """{
 }"""
 
 
-def command(profile):
-    """Returns the command line of a browser that can reach only 127.0.0.1."""
+@contextlib.contextmanager
+def browser(home, *flags):
+    """Starts a browser that can reach only 127.0.0.1, and yields its DevTools connection."""
     names = [os.environ.get("TIDINGS_CHROMIUM"), "chromium-headless-shell"]
     names += ["chromium", "chromium-browser", "google-chrome"]
     executable = next(filter(None, map(shutil.which, filter(None, names))), None)
     if not executable:
         pytest.skip("Chromium is not on PATH: apt-get install chromium")
-    return [
+    command = [
         executable,
         "--headless",
         "--disable-gpu",
@@ -33,9 +38,16 @@ def command(profile):
         "--no-proxy-server",
         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         "--remote-debugging-port=0",
-        f"--user-data-dir={profile}",
+        f"--user-data-dir={home}/chromium",
         *(["--no-sandbox"] if os.geteuid() == 0 else []),
     ]
+    terminal = Terminal([*command, *flags], os.environ | {"HOME": str(home), "PWD": str(home)})
+    try:
+        url = wait_for(lambda: re.search(r"(ws://\S+)\n", terminal.text()), terminal.text)[1]
+        with connect(url, proxy=None, open_timeout=PATIENCE_S, ping_interval=None) as devtools:
+            yield devtools
+    finally:
+        terminal.stop()
 
 
 class Tab:
@@ -53,7 +65,7 @@ class Tab:
     def call(self, method, **params):
         request = {"id": 1, "method": method, "params": params, **self.session}
         self.devtools.send(json.dumps(request))
-        while "id" not in (response := json.loads(self.devtools.recv(DEADLINE_S))):
+        while "id" not in (response := json.loads(self.devtools.recv(PATIENCE_S))):
             pass
         assert "error" not in response, f"{method}: {response}"
         return response["result"]
@@ -72,7 +84,7 @@ class Tab:
             # A tab that opened in a minimised window is visible until that is minimised again.
             for state in ["normal", "minimized"]:
                 self.call("Browser.setWindowBounds", windowId=window, bounds={"windowState": state})
-        wait_until(
+        wait_for(
             lambda: self.evaluate("document.hidden") != is_visible,
             lambda: f"the tab is still {self.evaluate('document.visibilityState')}",
         )
@@ -88,7 +100,7 @@ class Tab:
         )
         awaited = {"response", "Page.frameNavigated"}
         while awaited:
-            awaited.discard(json.loads(self.devtools.recv(DEADLINE_S)).get("method", "response"))
+            awaited.discard(json.loads(self.devtools.recv(PATIENCE_S)).get("method", "response"))
 
     def text(self):
         return self.evaluate("document.body?.innerText ?? ''")

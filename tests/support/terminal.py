@@ -1,26 +1,14 @@
-"""Processes with captured output, and waits with a deadline."""
+"""Processes with captured output."""
 
 import contextlib
 import os
 import signal
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 from server_log import assert_quiet
-
-DEADLINE_S = 60
-POLL_INTERVAL_S = 0.02
-
-
-def wait_until(condition, describe_failure):
-    """Polls `condition` and returns its first true result."""
-    deadline = time.monotonic() + DEADLINE_S
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"after {DEADLINE_S} s: {describe_failure()}"
-        time.sleep(POLL_INTERVAL_S)
-    return result
+from waiting import wait_for
 
 
 class Terminal:
@@ -48,7 +36,7 @@ class Terminal:
 
     def wait(self):
         """Returns the exit code."""
-        wait_until(lambda: not self.running(), lambda: f"still running:\n{self.text()}")
+        wait_for(lambda: not self.running(), lambda: f"still running:\n{self.text()}")
         return self.process.returncode
 
     def stop(self, signal_number=signal.SIGKILL):

@@ -7,12 +7,12 @@ import time
 PATIENCE_S = 60
 
 
-def wait_for(look):
+def wait_for(look, describe_failure=lambda: "it never came"):
     """What `look` finds, as soon as it finds something."""
     end = time.monotonic() + PATIENCE_S
     pause_s = 0.01
     while not (found := look()):
-        assert time.monotonic() < end, "it never came"
+        assert time.monotonic() < end, describe_failure()
         time.sleep(pause_s)
         # A look can cost as much CPU time as the work that it waits for.
         pause_s = min(1.3 * pause_s, 0.1)

@@ -14,7 +14,7 @@ use tools::debian::library_path;
 use tools::output;
 use tools::skips::declared;
 
-use crate::process::{free_tcp_port, wait_for};
+use crate::process::{copy, free_tcp_port, wait_for};
 
 /// Postgres refuses to run as root, so root runs it as `nobody`.
 static USER: LazyLock<Option<u32>> = LazyLock::new(|| tools::is_root().then_some(65534));
@@ -40,7 +40,8 @@ impl Cluster {
         let name = version.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
         let template = cluster.template(&tools::target_dir().join(name));
         let template = template.expect("create the template of the data directory");
-        copy(&template, &cluster.directory.path().join("data")).expect("copy the template");
+        // Postgres checks the owner and the permissions.
+        copy("-Rp", template, cluster.directory.path().join("data"));
         let settings = "wal_level = logical\nfsync = off\nshared_buffers = 16MB\n\
             max_replication_slots = 32\nmax_wal_senders = 32\n";
         cluster.write_file("postgresql.conf", settings);
@@ -60,7 +61,7 @@ impl Cluster {
             // The rename keeps an interrupted copy from being taken for the template.
             let partial = directory.join("partial");
             let _ = fs::remove_dir_all(&partial);
-            copy(&self.directory.path().join("template"), &partial)?;
+            copy("-Rp", self.directory.path().join("template"), &partial);
             fs::rename(partial, &template)?;
         }
         Ok(template)
@@ -188,11 +189,6 @@ impl Cluster {
             let _ = server.wait();
         }
     }
-}
-
-/// Copies a directory with its owner and permissions, which Postgres checks.
-fn copy(source: &Path, target: &Path) -> io::Result<()> {
-    output(Command::new("cp").arg("-Rp").args([source, target])).map(drop)
 }
 
 impl Drop for Cluster {

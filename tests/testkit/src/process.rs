@@ -358,6 +358,12 @@ pub fn ask(
         .ok_or_else(|| io::Error::other(format!("no HTTP answer: {answer:?}")))
 }
 
+/// Runs `cp` with `flags`.
+pub fn copy(flags: &str, source: impl AsRef<Path>, target: impl AsRef<Path>) {
+    let paths = [source.as_ref(), target.as_ref()];
+    tools::output(Command::new("cp").arg(flags).args(paths)).expect("copy the files");
+}
+
 /// Looks at `condition` until it holds. Panics after a generous time, naming `what` it waited for.
 pub fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;

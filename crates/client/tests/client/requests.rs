@@ -14,6 +14,10 @@ fn path(text: &str) -> DocPath {
     DocPath::parse(text).unwrap()
 }
 
+async fn fetch_tea(client: &Client) -> Result<client::Document, Error> {
+    client.fetch(&path("/tea.md"), Which::Current).await
+}
+
 fn document(version: u64, body: &str) -> Part {
     Response::new(Status::Ok)
         .with("version", version.to_string())
@@ -35,7 +39,7 @@ async fn a_document_comes_with_what_its_publisher_said() {
         ]
     });
     let client = server.client();
-    let document = client.fetch(&path("/tea.md"), Which::Current).await;
+    let document = fetch_tea(&client).await;
     let document = document.unwrap();
     assert_eq!(document.version, Some(3));
     assert_eq!(document.etag.as_deref(), Some("e"));
@@ -51,10 +55,7 @@ async fn a_reset_stream_is_tried_again_on_the_same_connection() {
         _ => vec![document(1, "tea")],
     });
     let client = server.client();
-    client
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap();
+    fetch_tea(&client).await.unwrap();
     assert_eq!((server.requests().len(), server.connections()), (3, 1));
 }
 
@@ -65,21 +66,14 @@ async fn a_closed_connection_is_given_up_and_the_next_one_answers() {
         _ => vec![document(1, "tea")],
     });
     let client = server.client();
-    client
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap();
+    fetch_tea(&client).await.unwrap();
     assert_eq!(server.connections(), 2);
 }
 
 #[tokio::test]
 async fn a_server_that_resets_every_stream_is_told_after_five_tries() {
     let server = FakeServer::start(|_| vec![Part::Reset]);
-    let error = server
-        .client()
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap_err();
+    let error = fetch_tea(&server.client()).await.unwrap_err();
     assert!(matches!(
         error,
         Error::Unreachable {
@@ -93,11 +87,7 @@ async fn a_server_that_resets_every_stream_is_told_after_five_tries() {
 #[tokio::test]
 async fn a_server_that_closes_at_once_is_told_after_five_tries() {
     let server = FakeServer::start(|_| vec![Part::Close]);
-    let error = server
-        .client()
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap_err();
+    let error = fetch_tea(&server.client()).await.unwrap_err();
     assert!(matches!(
         error,
         Error::Unreachable {
@@ -116,7 +106,7 @@ async fn an_answer_that_never_ends_is_cut_at_its_bound() {
         .trust(Trust::Anyone)
         .patience(Duration::from_secs(10))
         .build();
-    let error = client.fetch(&path("/tea.md"), Which::Current).await;
+    let error = fetch_tea(&client).await;
     assert!(matches!(
         error,
         Err(Error::Answer {
@@ -134,10 +124,7 @@ async fn an_answer_that_never_comes_ends_with_the_patience_and_keeps_the_connect
         _ => vec![document(1, "tea")],
     });
     let client = server.client();
-    client
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap();
+    fetch_tea(&client).await.unwrap();
     assert_eq!(server.connections(), 1);
 }
 
@@ -151,10 +138,7 @@ async fn an_answer_whose_hash_is_not_its_bodys_is_refused() {
                 .into(),
         ]
     });
-    let error = server
-        .client()
-        .fetch(&path("/tea.md"), Which::Current)
-        .await;
+    let error = fetch_tea(&server.client()).await;
     assert!(matches!(
         error,
         Err(Error::Answer {
@@ -207,11 +191,7 @@ async fn a_refusal_carries_status_and_words_and_is_not_repeated() {
     let server = FakeServer::start(|_| {
         vec![Response::error(Status::NotPermitted, "insufficient permissions").into()]
     });
-    let error = server
-        .client()
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap_err();
+    let error = fetch_tea(&server.client()).await.unwrap_err();
     assert_eq!(error.to_string(), "not-permitted: insufficient permissions");
     assert_eq!(server.requests().len(), 1);
 }
@@ -223,10 +203,7 @@ async fn a_request_that_was_one_too_many_is_sent_again() {
         _ => vec![document(1, "tea")],
     });
     let client = server.client();
-    client
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap();
+    fetch_tea(&client).await.unwrap();
 }
 
 #[tokio::test]
@@ -249,10 +226,7 @@ async fn a_fetch_that_is_reset_leaves_a_watch_on_its_connection_delivering() {
         subtree: true,
     };
     let mut watch = client.watch(&scope, None).await.unwrap();
-    client
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap();
+    fetch_tea(&client).await.unwrap();
     go_on.notify_one();
     while !matches!(watch.next().await.unwrap(), client::Notice::Change(_)) {}
     assert_eq!(server.connections(), 1);
@@ -266,10 +240,7 @@ async fn a_port_where_nothing_listens_is_told_without_waiting() {
     let client = Client::builder(client::ServerAddress::new("localhost", port))
         .trust(Trust::Anyone)
         .build();
-    let error = client
-        .fetch(&path("/tea.md"), Which::Current)
-        .await
-        .unwrap_err();
+    let error = fetch_tea(&client).await.unwrap_err();
     assert!(
         matches!(
             error,
@@ -293,7 +264,7 @@ async fn a_server_is_told_goodbye_before_close_returns() {
     let process = tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         runtime.block_on(async {
-            let fetched = client.fetch(&path("/tea.md"), Which::Current).await;
+            let fetched = fetch_tea(&client).await;
             fetched.unwrap();
             client.close().await;
         });
@@ -306,10 +277,7 @@ async fn a_server_is_told_goodbye_before_close_returns() {
 #[tokio::test]
 async fn a_server_of_another_protocol_is_named_as_such() {
     let server = FakeServer::start_with("127.0.0.1:0".parse().unwrap(), b"h3", |_| vec![]);
-    let error = server
-        .client()
-        .fetch(&path("/tea.md"), Which::Current)
-        .await;
+    let error = fetch_tea(&server.client()).await;
     assert!(matches!(
         error,
         Err(Error::Unreachable {
@@ -328,10 +296,7 @@ async fn a_certificate_is_pinned_at_first_use_and_a_changed_one_is_refused() {
     let trust = || Trust::FirstUse(known.clone());
     for _ in 0..2 {
         let client = server.builder().trust(trust()).build();
-        client
-            .fetch(&path("/tea.md"), Which::Current)
-            .await
-            .unwrap();
+        fetch_tea(&client).await.unwrap();
     }
     let pinned = ContentHash::of(&server.certificate);
     let address = server.server();
@@ -341,7 +306,7 @@ async fn a_certificate_is_pinned_at_first_use_and_a_changed_one_is_refused() {
     server.stop().await;
     let other = FakeServer::start_at(at, script);
     let client = other.builder().trust(trust()).build();
-    let error = client.fetch(&path("/tea.md"), Which::Current).await;
+    let error = fetch_tea(&client).await;
     let error = error.unwrap_err();
     assert!(error.is_untrusted(), "{error}");
     let text = error.to_string();
@@ -353,7 +318,7 @@ async fn a_certificate_is_pinned_at_first_use_and_a_changed_one_is_refused() {
 async fn without_pinning_a_self_made_certificate_is_not_trusted() {
     let server = FakeServer::start(|_| vec![document(1, "tea")]);
     let client = server.builder().trust(Trust::Roots).build();
-    let error = client.fetch(&path("/tea.md"), Which::Current).await;
+    let error = fetch_tea(&client).await;
     let Err(Error::Unreachable {
         error: ExchangeError::Dial(DialError::Trust(error)),
         ..
@@ -371,6 +336,6 @@ async fn known_servers_that_cannot_be_written_trust_nobody() {
     // A directory stands where the file should be.
     let trust = Trust::FirstUse(KnownServers::new(dir.path()));
     let client = server.builder().trust(trust).build();
-    let error = client.fetch(&path("/tea.md"), Which::Current).await;
+    let error = fetch_tea(&client).await;
     assert!(error.unwrap_err().to_string().contains("TIDINGS_HOME"));
 }

@@ -184,14 +184,7 @@ async fn a_refusal_on_a_reopening_ends_the_watch() {
 #[tokio::test]
 async fn a_reader_three_queues_behind_loses_nothing() {
     let total = 3 * QUEUE_LEN as u64;
-    let server = FakeServer::start(move |call| {
-        let since = call.key("since").unwrap_or("a:0");
-        let next = cursor(since).seq.get() + 1;
-        let mut parts = vec![ok(since)];
-        parts.extend((next..=total).map(|seq| event(&format!("a:{seq}"))));
-        parts.push(Part::Hang);
-        parts
-    });
+    let server = server_with_changes(total);
     let client = server.client();
     let mut watch = client.watch(&scope("/"), None).await.unwrap();
     while server.requests().len() < 2 {
@@ -210,14 +203,7 @@ async fn a_reader_three_queues_behind_loses_nothing() {
 #[tokio::test]
 async fn a_full_queue_drops_the_stream_and_its_last_notice_is_where_it_goes_on() {
     let total = 2 * QUEUE_LEN as u64;
-    let server = FakeServer::start(move |call| {
-        let since = call.key("since").unwrap_or("a:0");
-        let next = cursor(since).seq.get() + 1;
-        let mut parts = vec![ok(since)];
-        parts.extend((next..=total).map(|seq| event(&format!("a:{seq}"))));
-        parts.push(Part::Hang);
-        parts
-    });
+    let server = server_with_changes(total);
     let client = server.client();
     let mut watch = client.watch(&scope("/"), None).await.unwrap();
     // The reader sleeps until the task has filled the queue: the acknowledgement and 1023 changes.
@@ -227,6 +213,17 @@ async fn a_full_queue_drops_the_stream_and_its_last_notice_is_where_it_goes_on()
     let asked = sinces(&server);
     assert!(asked.len() >= 2, "the stream was reopened");
     assert_eq!(asked[1].as_deref(), Some("a:1024"));
+}
+
+fn server_with_changes(total: u64) -> FakeServer {
+    FakeServer::start(move |call| {
+        let since = call.key("since").unwrap_or("a:0");
+        let next = cursor(since).seq.get() + 1;
+        let mut parts = vec![ok(since)];
+        parts.extend((next..=total).map(|seq| event(&format!("a:{seq}"))));
+        parts.push(Part::Hang);
+        parts
+    })
 }
 
 async fn watch_is_full(watch: &Watch) {

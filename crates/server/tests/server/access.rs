@@ -131,14 +131,7 @@ fn an_unreadable_lost_and_found_directory_is_ignored() {
     fs::write(data.join("a.md"), "text").unwrap();
     // Root can read everything, and another user may be unable to reach the target directory.
     let binary = dir.path().join("tidings");
-    assert!(
-        Command::new("cp")
-            .arg(TIDINGS)
-            .arg(&binary)
-            .status()
-            .unwrap()
-            .success()
-    );
+    testkit::process::copy("-R", TIDINGS, &binary);
     let mut import = Command::new(binary);
     if rustix::process::geteuid().is_root() {
         for path in [dir.path(), &data, &data.join(".tidings")] {

@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -22,30 +21,35 @@ policy = "true"
 events = ["message"]
 "#;
 
+/// Opens an NDJSON watch, and reads its status line.
+pub(crate) fn watch(server: &ServerProcess, query: &str, token: &str) -> BufReader<TcpStream> {
+    let mut socket = TcpStream::connect(server.http()).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    let authorization = match token {
+        "" => String::new(),
+        token => format!("authorization: Bearer {token}\r\n"),
+    };
+    write!(
+        socket,
+        "GET /v1/watch?{query} HTTP/1.1\r\nhost: localhost\r\n\
+         accept: application/x-ndjson\r\n{authorization}\r\n"
+    )
+    .unwrap();
+    let (mut lines, mut status) = (BufReader::new(socket), String::new());
+    lines.read_line(&mut status).unwrap();
+    assert!(status.contains(" 200 "), "{status}");
+    lines
+}
+
 /// An NDJSON stream of one channel.
 pub(crate) struct Stream(BufReader<TcpStream>);
 
 impl Stream {
     /// `query` is the channel and any options. Returns once the subscription is acknowledged.
     pub(crate) fn open(server: &ServerProcess, query: &str, token: &str) -> Self {
-        let mut socket = TcpStream::connect(server.http()).unwrap();
-        socket
-            .set_read_timeout(Some(Duration::from_secs(60)))
-            .unwrap();
-        let authorization = match token {
-            "" => String::new(),
-            token => format!("authorization: Bearer {token}\r\n"),
-        };
-        write!(
-            socket,
-            "GET /v1/watch?scope=channel:{query} HTTP/1.1\r\nhost: localhost\r\n\
-             accept: application/x-ndjson\r\n{authorization}\r\n"
-        )
-        .unwrap();
-        let (mut lines, mut status) = (BufReader::new(socket), String::new());
-        lines.read_line(&mut status).unwrap();
-        assert!(status.contains(" 200 "), "{status}");
-        Self(lines)
+        Self(watch(server, &format!("scope=channel:{query}"), token))
     }
 
     /// The next record that passes `is_wanted`. Fails at an unwanted gap.
@@ -144,11 +148,7 @@ fn history_survives_a_kill_and_a_copy_begins_a_new_epoch() {
 
     server.kill();
     let (journal, copy) = (data.join(".tidings/channels"), dir.path().join("copy"));
-    let copied = Command::new("cp")
-        .arg("-R")
-        .args([&journal, &copy])
-        .status();
-    assert!(copied.unwrap().success());
+    testkit::process::copy("-R", &journal, &copy);
     fs::remove_dir_all(&journal).unwrap();
     fs::rename(copy, journal).unwrap();
     server.expect_warnings(&["journal started a new epoch"]);

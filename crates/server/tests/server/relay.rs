@@ -1,10 +1,9 @@
 //! `tidings relay` through the built binary.
 
-use std::io::{BufRead, BufReader, Lines, Write};
+use std::io::{BufRead, BufReader, Lines};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use client::http::HttpClient;
 use client::{Client, MarkUrl, Notice, Trust};
@@ -27,22 +26,7 @@ struct Stream(Lines<BufReader<TcpStream>>);
 
 impl Stream {
     fn open(server: &ServerProcess, query: &str, token: &str) -> Self {
-        let mut socket = TcpStream::connect(server.http()).unwrap();
-        socket
-            .set_read_timeout(Some(Duration::from_secs(60)))
-            .unwrap();
-        let authorization = match token {
-            "" => String::new(),
-            token => format!("authorization: Bearer {token}\r\n"),
-        };
-        write!(
-            socket,
-            "GET /v1/watch?{query} HTTP/1.1\r\nhost: localhost\r\n\
-             accept: application/x-ndjson\r\n{authorization}\r\n"
-        )
-        .unwrap();
-        let mut stream = Self(BufReader::new(socket).lines());
-        assert_eq!(stream.0.next().unwrap().unwrap(), "HTTP/1.1 200 OK");
+        let mut stream = Self(crate::channel_history::watch(server, query, token).lines());
         assert_eq!(stream.record()["op"], "beat");
         stream
     }

@@ -121,14 +121,7 @@ async fn a_stream_restored_from_an_old_copy_gets_a_new_epoch() {
     let log = open(&connect(&nats.url(), "t").await).await;
     append(&log, "kept").await;
     let (data, copy) = (nats.data(0), nats.data(1));
-    let mut cp = std::process::Command::new("cp");
-    assert!(
-        cp.arg("-R")
-            .args([&data, &copy])
-            .status()
-            .unwrap()
-            .success()
-    );
+    testkit::process::copy("-R", &data, &copy);
     let mut follower = log.follow(Some(log.head().await.unwrap().cursor));
     let lost = append(&log, "lost").await;
     assert_eq!(record(&mut follower).await.0, lost);

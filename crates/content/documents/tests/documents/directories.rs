@@ -1,7 +1,6 @@
 //! Data directories that are deep, copied, nested or from an earlier release.
 
 use std::fs;
-use std::process::Command;
 
 use documents::{Config, FileStore, Lookup, LookupRequest, ReadError};
 use testkit::process::wait_for;
@@ -43,12 +42,7 @@ fn a_copy_that_followed_symlinks_is_served_and_an_edited_file_is_kept() {
     archive(&world.store, "/old.md").unwrap();
     let scratch = tempfile::tempdir().unwrap();
     let copy = scratch.path().join("copy");
-    let copied = Command::new("cp")
-        .arg("-RL")
-        .arg(world.root())
-        .arg(&copy)
-        .status();
-    assert!(copied.unwrap().success());
+    testkit::process::copy("-RL", world.root(), &copy);
     fs::write(copy.join("c.md"), "edited").unwrap();
 
     let store = open(&copy);

@@ -22,15 +22,11 @@ async fn a_back_end_that_refuses_is_a_502_and_one_that_is_silent_a_504() {
 
     let silent =
         back_end(|_, mut stream| async move { while read_head(&mut stream).await.is_some() {} });
-    let front = Front::with(Config {
-        routes: vec![Route::to(silent.await)],
-        limits: Limits {
-            head_timeout: Duration::from_millis(50),
-            ..Limits::default()
-        },
-        ..Config::default()
-    });
-    let front = front.await;
+    let limits = Limits {
+        head_timeout: Duration::from_millis(50),
+        ..Limits::default()
+    };
+    let front = Front::limited(silent.await, limits).await;
     let answer = front.ask(REQUEST).await;
     assert!(answer.starts_with("HTTP/1.1 504 "), "{answer}");
     assert_eq!(front.proxy.stats().silent, 1);
@@ -187,23 +183,13 @@ async fn a_body_that_pauses_for_too_long_is_ended_and_its_side_is_named() {
         stream.write_all(answer).await.unwrap();
         read_head(&mut stream).await;
     });
-    let front = Front::with(Config {
-        routes: vec![Route::to(origin.await)],
-        limits: limits.clone(),
-        ..Config::default()
-    });
-    let front = front.await;
+    let front = Front::limited(origin.await, limits.clone()).await;
     front.ask(REQUEST).await;
     assert_eq!(front.proxy.stats().cut, 1);
 
     let origin =
         back_end(|_, mut stream| async move { while read_head(&mut stream).await.is_some() {} });
-    let front = Front::with(Config {
-        routes: vec![Route::to(origin.await)],
-        limits,
-        ..Config::default()
-    });
-    let front = front.await;
+    let front = Front::limited(origin.await, limits).await;
     let upload = "PUT / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: 9\r\n\r\nhalf";
     let answer = front.ask(upload).await;
     assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");

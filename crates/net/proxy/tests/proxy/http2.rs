@@ -245,15 +245,11 @@ async fn a_back_end_that_is_silent_away_or_no_http2_is_told_as_such() {
         std::future::pending::<()>().await;
         drop((request, respond));
     });
-    let front = Front::with(Config {
-        routes: vec![Route::to(silent.await)],
-        limits: Limits {
-            head_timeout: Duration::from_millis(50),
-            ..Limits::default()
-        },
-        ..Config::default()
-    });
-    let front = front.await;
+    let limits = Limits {
+        head_timeout: Duration::from_millis(50),
+        ..Limits::default()
+    };
+    let front = Front::limited(silent.await, limits).await;
     for connected in 1..=2 {
         let answer = front.ask(REQUEST).await;
         assert!(answer.starts_with("HTTP/1.1 504 "), "{answer}");

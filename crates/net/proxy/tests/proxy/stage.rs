@@ -34,8 +34,13 @@ pub(crate) struct Front {
 
 impl Front {
     pub(crate) async fn to(back_end: Origin) -> Self {
+        Self::limited(back_end, proxy::Limits::default()).await
+    }
+
+    pub(crate) async fn limited(back_end: Origin, limits: proxy::Limits) -> Self {
         Self::with(Config {
             routes: vec![Route::to(back_end)],
+            limits,
             ..Config::default()
         })
         .await

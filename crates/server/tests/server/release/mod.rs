@@ -44,11 +44,7 @@ fn create_sqlite(release: &str, dir: &TempDir) -> String {
 
 /// Copies a release's data directory so that the server takes it for the original.
 fn copy_data(release: &str, data: &Path) {
-    let copy = Command::new("cp")
-        .args(["-RP", &format!("{TESTDATA}/{release}/data")])
-        .arg(data)
-        .status();
-    assert!(copy.unwrap().success());
+    testkit::process::copy("-RP", format!("{TESTDATA}/{release}/data"), data);
     // Git does not keep these modes.
     for name in [".tidings/tokens.toml", ".tidings/live-secret"] {
         let path = data.join(name);

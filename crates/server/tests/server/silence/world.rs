@@ -292,13 +292,7 @@ pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 
 /// Copies a data directory as a backup would: other files, the same contents.
 pub(crate) fn copy_tree(from: &Path, to: &Path) {
-    let status = Command::new("cp")
-        .arg("-a")
-        .arg(from)
-        .arg(to)
-        .status()
-        .unwrap();
-    assert!(status.success(), "the copy was made");
+    testkit::process::copy("-a", from, to);
 }
 
 /// Where a watch stands, for a later one to go on from.
