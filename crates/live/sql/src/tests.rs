@@ -229,7 +229,8 @@ async fn damaged_statements_keep_their_tokens_and_do_not_panic() {
         let mut planner = Planner::new(&fixture.database, &catalog, 100);
         if let Ok(mut text) = planner.text(&words.join(" ")) {
             let whole = 0..text.len();
-            assert!(text.find(&text.to_string()).contains(&whole), "{text}");
+            // An unclosed comment can leave no token to find.
+            assert!(whole.is_empty() || text.find(&text.to_string()).contains(&whole), "{text}");
             let _ = clause::restrict(&mut text, &Text::new("team = 1", dialect).unwrap());
             let tree = bind(&text, &catalog, &[]).unwrap();
             infer::infer(&tree, &mut planner.inputs);
