@@ -27,8 +27,6 @@ pub(crate) fn check(rustc: Option<&Path>) -> anyhow::Result<()> {
     let mut check = cargo_command(&["check", "--locked", "--keep-going", "--target", TARGET]);
     // The benchmarks use epoll.
     check.args(["--workspace", "--exclude", "tidings-bench", "--all-targets"]);
-    // Build scripts and macros run once, so optimising them only costs time.
-    check.args(["--config", "profile.dev.package.'*'.opt-level=0"]);
     check.env(format!("CC_{TARGET}"), cc);
     if let Some(rustc) = rustc {
         check.env("RUSTC", std::path::absolute(rustc)?);

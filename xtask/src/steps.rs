@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, ensure};
 
 use crate::{build, clients, workspace};
 
@@ -106,9 +106,7 @@ pub(crate) fn cargo_command(arguments: &[&str]) -> Command {
 pub(crate) fn run(mut command: Command) -> anyhow::Result<()> {
     let started = command.status();
     let status = started.with_context(|| format!("{command:?} could not be started"))?;
-    if !status.success() {
-        bail!("{command:?} ended with {status}");
-    }
+    ensure!(status.success(), "{command:?} ended with {status}");
     Ok(())
 }
 
