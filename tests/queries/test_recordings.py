@@ -43,7 +43,13 @@ def start(app, config=CONFIG, has_old_values=False):
 
 @pytest.fixture
 def recorder(app):
-    return start(app)
+    recorder = start(app)
+    # At first use, `settle` writes twice, and can return before the second write is judged.
+    page = recorder.view("select name from teams where id = ?", 99, duration_ms=0)
+    app.sql("insert into teams values (99, 'marker')")
+    assert page.last_reason() == "changed"
+    page.socket.socket.close()
+    return recorder
 
 
 def settle(recorder):
