@@ -59,18 +59,13 @@ async fn a_position_that_cannot_be_resumed_gets_one_resync_that_can() {
     let world = World::with_ring(limits(), 4).await;
     let client = world.dial().await;
     let mut other = client.watch("/").await;
+    let mut cursor = String::new();
     for number in 0..6 {
         world.publish(&format!("/{number}.md"), "x").await;
+        // Fast writes would otherwise overtake this watch in the short ring.
+        cursor = other.event().await.get("cursor").unwrap().to_owned();
     }
-    let epoch = other
-        .event()
-        .await
-        .get("cursor")
-        .unwrap()
-        .split(':')
-        .next()
-        .unwrap()
-        .to_owned();
+    let (epoch, _) = cursor.split_once(':').unwrap();
     for (since, reason) in [
         (format!("{epoch}:0"), "too-old"),
         (format!("{epoch}:999"), "ahead"),
