@@ -46,9 +46,16 @@ pub(crate) fn soak(minutes: u64) -> anyhow::Result<()> {
 /// Runs the simulator of the live query core on fresh seeds for `minutes`, or replays `seed`.
 pub(crate) fn simulate(minutes: u64, seed: Option<u64>) -> anyhow::Result<()> {
     const TEST: &str = "simulator::schedules_keep_every_result_equal_to_its_sql";
-    let mut command = build::cargo(&["test", "--lib", "--package=tidings-matcher"]);
-    command.args(build::package_flags(&workspace::crates()?, &[]));
-    command.args(["--", "--nocapture", TEST]);
+    let crates = workspace::crates()?;
+    let matcher = crates.iter().find(|member| member.name() == "matcher");
+    let mut build = build::Build::new(&crates, false);
+    build.tests(matcher.as_slice(), false)?;
+    let executable = build.executables.first();
+    let executable = executable.context("the crate `matcher` has no unit tests")?;
+    let has_test = executable.tests()?.iter().any(|name| name == TEST);
+    ensure!(has_test, "the crate `matcher` has no test `{TEST}`");
+    let mut command = executable.command();
+    command.args(["--nocapture", TEST]);
     match seed {
         Some(seed) => command.env("TIDINGS_SIMULATOR_SEED", seed.to_string()),
         None => command.env(
