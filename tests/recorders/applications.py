@@ -19,6 +19,16 @@ class Application:
     directory: str = "."
     has_page: bool = False
 
+    @property
+    def has_page_cache(self):
+        """True if the framework caches pages or fragments."""
+        return self.recorder in ("django", "rails") or "flask" in self.variant
+
+    @property
+    def has_value_cache(self):
+        """True if the framework has a cache that computes a value on a miss."""
+        return self.has_page_cache or self.recorder == "laravel"
+
     def __str__(self):
         return f"{self.recorder}-{self.variant}-{self.database}"
 

@@ -26,16 +26,23 @@ create table marker (id integer primary key, number integer);
 create table teams (id integer primary key, name text);
 create table notes ({NOTES});
 create table visits (id integer primary key, secret text);
+create table counters (id integer primary key, views integer, label text);
 insert into marker values (1, 0);
 insert into visits values (1, '');
 insert into teams values {", ".join(f"({team}, 'team')" for team in TEAMS)};
 insert into notes select id, id, 'note', false, null from teams;
+insert into counters select id, 0, '' from teams;
 """
 TENANT = f"""
 create schema tenant;
 create table tenant.notes ({NOTES});
 insert into tenant.notes select id, id, 'of the tenant', false, null from teams;
 """
+
+
+def replacing(recording_id):
+    """The headers of a page's refetch."""
+    return {"Tidings-Refetch": "1", "Tidings-Record": recording_id}
 
 
 class Backend:
@@ -49,7 +56,8 @@ class Backend:
         wait_for(lambda: app.http.get("/v1/console/activity", headers=self.console).is_success)
         self.socket = Socket(app)
         # The first recording of a table that is not yet captured would be `unsure`.
-        for table in ["marker", "teams", "notes", "visits", *["tenant.notes"] * bool(postgres)]:
+        tables = ["marker", "teams", "notes", "visits", "counters"]
+        for table in tables + ["tenant.notes"] * bool(postgres):
             self.subscribe(self.recorder.record(self.recorder.statement(f"select * from {table}")))
         self.settle()
 
@@ -84,8 +92,10 @@ class Proxy(RecordingsMock):
         self.recorder = backend.recorder
         self.prefix = prefix
 
-    def new_id(self):
-        return self.recorder.post()
+    def start(self, members):
+        named = members | {"name": f"{self.prefix} {members.get('name')}"}
+        http = self.recorder.app.http
+        return http.post("/v1/recordings", json=named, headers=self.recorder.headers).json()
 
     def keep(self, recording_id, body):
         members = json.loads(body)
@@ -109,9 +119,9 @@ class Site:
         self.proxy = proxy
         self.http = http
 
-    def record(self, path):
+    def record(self, path, headers=RECORD):
         """Returns the response and the ID of its recording, once the server has that."""
-        response = self.http.get(path, headers=RECORD)
+        response = self.http.get(path, headers=headers)
         assert response.status_code == 200, response.text
         recording_id = response.headers["Tidings-Recording"]
         self.proxy.body(recording_id)
@@ -132,9 +142,9 @@ class Site:
 
 
 @contextmanager
-def running(application, backend, folder, timeout_s=PATIENCE_S):
+def running(application, backend, folder, timeout_s=PATIENCE_S, routes=None):
     """Starts an application, and yields its `Site`."""
-    if application.recorder != "sqlalchemy":
+    if application.recorder not in ("django", "sqlalchemy"):
         tools.need(application.recorder)
     proxy = Proxy(backend, application)
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -149,6 +159,8 @@ def running(application, backend, folder, timeout_s=PATIENCE_S):
         "TMPDIR": str(folder),
         "TZ": "America/New_York",
     }
+    if routes:
+        environment["TIDINGS_ROUTES"] = routes
     log_path = folder / "application.log"
     with log_path.open("w") as log:
         process = subprocess.Popen(

@@ -4,7 +4,7 @@ import re
 
 import pytest
 from applications import APPLICATIONS
-from harness import RECORD, TEAMS, running
+from harness import RECORD, TEAMS, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
@@ -23,6 +23,7 @@ def shared_site(request, tmp_path_factory):
 @pytest.fixture
 def site(shared_site):
     shared_site.http.cookies.clear()
+    shared_site.proxy.overrides = {}
     return shared_site
 
 
@@ -81,7 +82,6 @@ def test_only_a_navigation_with_the_cookie_is_a_reload(site):
 def test_a_reload_saves_the_session_only_for_a_new_csrf_token(site, has_session):
     if has_session:
         sign_in(site, 7)
-    assert "Set-Cookie" not in site.http.get("/account/form", headers=REFETCH).headers
     site.http.cookies.set("tidings-reload", "1")
     reloads = [site.http.get("/account/form") for _reload in range(2)]
     assert "Set-Cookie" not in reloads[1].headers
@@ -90,6 +90,103 @@ def test_a_reload_saves_the_session_only_for_a_new_csrf_token(site, has_session)
         headers = {"X-CSRF-Token": response.text.split("|")[1]}
         assert site.http.post("/account/form", headers=headers).status_code == 200
     assert site.http.post("/account/form", headers={"X-CSRF-Token": "other"}).is_client_error
+
+
+@pytest.mark.parametrize("has_session", [False, True])
+def test_a_csrf_token_that_a_refetch_creates_is_accepted(site, has_session):
+    if has_session:
+        sign_in(site, 7)
+    token = site.http.get("/account/form", headers=REFETCH).text.split("|")[1]
+    assert site.http.post("/account/form", headers={"X-CSRF-Token": token}).status_code == 200
+
+
+@pytest.mark.parametrize("headers", [REFETCH, replacing("made-up"), {}], ids=["1", "id", "reload"])
+def test_a_refetch_cannot_repeat_a_one_time_download(site, headers):
+    site.http.get("/account/grant")
+    if not headers:
+        site.http.cookies.set("tidings-reload", "1")
+    downloads = [site.http.get("/account/download", headers=headers) for _attempt in range(3)]
+    assert [download.status_code for download in downloads] == [200, 403, 403]
+
+
+def test_a_token_that_a_refetch_rotates_is_kept(site):
+    sign_in(site, 7)
+    pages = [site.http.get("/account/rotate", headers=sent) for sent in [{}, REFETCH, REFETCH, {}]]
+    assert [page.text.split("|")[1] for page in pages] == ["1", "2", "3", "4"]
+
+
+def test_a_refetch_does_not_renew_the_session(site):
+    sign_in(site, 7)
+    assert "Set-Cookie" in site.http.get("/account/renew").headers
+    assert "Set-Cookie" not in site.http.get("/account/renew", headers=REFETCH).headers
+    assert user(site)
+
+
+def test_a_refetch_with_a_dead_cookie_leaves_a_newer_login_alone(site):
+    sign_in(site, 7)
+    signed_out = dict(site.http.cookies)
+    site.http.get("/account/logout")
+    assert user(site) is None
+    sign_in(site, 8)
+    newer = user(site)
+    # A session that is stored in its cookie dies only when that becomes invalid.
+    invalid = dict.fromkeys(signed_out, "0123456789abcdef" * 2)
+    for cookies, action in [(signed_out, "renew"), (invalid, "renew"), (invalid, "form")]:
+        cookie = "; ".join(f"{name}={value}" for name, value in cookies.items())
+        response = site.http.get(f"/account/{action}", headers=REFETCH | {"Cookie": cookie})
+        assert response.status_code == 200
+        assert user(site) == newer, (cookie, action)
+
+
+def test_a_document_without_the_tag_is_not_recorded_and_stays_cached(site):
+    site.proxy.overrides = {"bypass_cache": True}
+    path = f"/report/{TEAM}"
+    first = site.http.get(path).raise_for_status()
+    site.backend.change("teams", "name", TEAM)
+    for headers in [REFETCH, RECORD, replacing("made-up"), {"Cookie": "tidings-reload=1"}]:
+        response = site.http.get(path, headers=headers)
+        assert "Tidings-Recording" not in response.headers, headers
+        assert (response.text == first.text) == site.application.has_page_cache, headers
+
+
+@pytest.mark.parametrize("permit", [True, None], ids=["permit", "released server"])
+def test_only_a_permit_bypasses_a_cache_and_renews_its_entry(site, permit):
+    path = f"/cached/{TEAM}"
+    if not site.application.has_page_cache:
+        assert site.http.get(path).status_code == 404
+        return
+    _, first_id = site.record(path, {})
+    name = site.backend.change("teams", "name", TEAM)
+    for headers, is_permitted in [({}, True), (RECORD, True), (replacing(first_id), False)]:
+        site.proxy.overrides = {"bypass_cache": is_permitted}
+        response, recording_id = site.record(path, headers)
+        assert name not in response.text
+        assert site.proxy.body(recording_id)["cache_hits"] == 1
+    site.proxy.overrides = {"bypass_cache": permit}
+    response, recording_id = site.record(path, replacing(first_id))
+    assert name in response.text
+    assert not site.proxy.body(recording_id).get("cache_hits")
+    assert name in site.http.get(path).text
+
+
+def test_a_cached_value_is_never_bypassed_but_bounds_the_age(site):
+    path = f"/remembered/{TEAM}"
+    if not site.application.has_value_cache:
+        assert site.http.get(path).status_code == 404
+        return
+    site.proxy.overrides = {"bypass_cache": True}
+    _, first_id = site.record(path, {})
+    name = site.backend.change("teams", "name", TEAM)
+    for headers in [{}, replacing(first_id)]:
+        response, recording_id = site.record(path, headers)
+        assert name not in response.text
+        body = site.proxy.body(recording_id)
+        assert 60 < body["max_age_s"] <= 601
+        assert body["warnings"]
+        assert "hunter2" not in str(body)
+    assert not body.get("cache_hits")
+    sign_in(site, 7)
+    assert not site.proxy.body(site.record("/account/renew", {})[1]).get("max_age_s")
 
 
 def test_the_digest_depends_only_on_the_user(site):

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from applications import APPLICATIONS
-from harness import RECORD, TEAMS, running
+from harness import RECORD, TEAMS, replacing, running
 from waiting import wait_for
 
 TEAM = TEAMS[0]
@@ -133,11 +133,55 @@ def test_a_request_with_too_many_statements_loses_none(site):
     assert any("teams" in entry["sql"] and str(TEAM) in json.dumps(entry) for entry in statements)
 
 
+def writes(body, pattern):
+    return [entry for entry in body["statements"] if re.match(rf"(?is)\s*{pattern}", entry["sql"])]
+
+
 def test_a_write_is_sent_without_its_values(site):
-    _, recording_id = site.record(f"/write/{TEAM}")
-    statements = site.proxy.body(recording_id)["statements"]
-    [write] = [entry for entry in statements if re.match(r"(?is)\s*update.*visits", entry["sql"])]
+    body = site.proxy.body(site.record(f"/write/{TEAM}")[1])
+    [write] = writes(body, "update.*visits.*secret")
     assert "params" not in write
+    assert write["rows"] == 1
+    assert "hunter2" not in json.dumps(body)
+
+
+def test_writes_that_differ_in_literals_are_one_outline_with_the_sum_of_their_rows(site):
+    body = site.proxy.body(site.record(f"/literal/{TEAM}")[1])
+    assert not re.search(r"hunter2|\b7000[23]\b", json.dumps(body))
+    assert [write["rows"] for write in writes(body, "update counters set label")] == [5]
+    assert [write["rows"] for write in writes(body, "delete from counters")] == [0]
+
+
+def test_a_refetch_names_the_recording_that_it_replaces(site):
+    path = f"/teams/{TEAM}"
+    site.record(path)
+    _, first_id = site.record(path)
+    first = site.proxy.starts[-1]
+    assert not first.get("refetch")
+    assert not site.proxy.body(first_id).get("refetch")
+    for header, replaced in [(first_id, first_id), ("1", None), ("a b", None), ("a" * 129, None)]:
+        _, recording_id = site.record(path, replacing(header))
+        start = site.proxy.starts[-1]
+        assert (start["refetch"], start.get("replaces")) == (True, replaced)
+        assert start.get("name") == first.get("name")
+        assert site.proxy.body(recording_id)["refetch"] is True
+
+
+def test_a_view_that_counts_its_own_views_rests(site):
+    backend = site.backend
+    path = f"/counted/{TEAM}"
+    first, recording_id = site.record(path)
+    backend.subscribe(recording_id)
+    tabs = []
+    for _tab in range(2):
+        backend.settle()
+        response, recording_id = site.record(path, replacing(recording_id))
+        tabs.append(backend.subscribe(recording_id))
+    assert response.json()["views"] == first.json()["views"] + 2
+    backend.settle()
+    assert [tab.reasons() for tab in tabs] == [[], []]
+    backend.change("counters", "label", TEAM)
+    assert [tab.reason() for tab in tabs] == ["changed", "changed"]
 
 
 def test_the_search_path_of_one_request_applies_to_it_alone(site):
@@ -198,3 +242,18 @@ def test_a_server_that_hangs_delays_few_requests(application, request, tmp_path)
         assert len(site.proxy.starts) < 10
         site.proxy.is_responding.set()
         wait_for(lambda: has_recovered(site))
+
+
+@pytest.mark.parametrize("application", ONE_OF_EACH, ids=str)
+def test_a_request_outside_the_listed_routes_is_untouched(application, request, tmp_path):
+    backend = request.getfixturevalue(f"{application.database}_backend")
+    routes = f"/trans*, /teams/{TEAM}, /teams/7000, /teams/7000."
+    with running(application, backend, tmp_path, routes=routes) as site:
+        paths = [f"/teams/{TEAMS[1]}", *[f"/page/{TEAM}"] * application.has_page]
+        for path in paths:
+            response = site.http.get(path, headers=REFETCH | RECORD | {"Accept": "text/html"})
+            assert response.status_code == 200
+            assert "tidings" not in f"{response.headers.multi_items()} {response.text}".lower()
+        assert site.proxy.starts == []
+        site.record(f"/teams/{TEAM}?query=ignored")
+        site.record(f"/transaction/{TEAM}")

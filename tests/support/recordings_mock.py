@@ -10,7 +10,10 @@ from waiting import wait_for
 
 
 class RecordingsMock(ThreadingHTTPServer):
-    """`refusal` is a status for every call. While `is_responding` is clear, calls hang."""
+    """`refusal` is a status for every call. While `is_responding` is clear, calls hang.
+
+    `overrides` has members for the response to a `POST`, where None omits one.
+    """
 
     request_queue_size = 128
 
@@ -18,6 +21,7 @@ class RecordingsMock(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.refusal = None
+        self.overrides = {}
         self.is_responding = threading.Event()
         self.is_responding.set()
         self.on_start = lambda: None
@@ -32,8 +36,8 @@ class RecordingsMock(ThreadingHTTPServer):
         assert recording_id.startswith("id-"), recording_id
         return json.loads(wait_for(lambda: self.bodies.get(recording_id)))
 
-    def new_id(self):
-        return f"id-{len(self.starts)}"
+    def start(self, _members):
+        return {"id": f"id-{len(self.starts)}"}
 
     def keep(self, recording_id, body):
         self.bodies[recording_id] = body
@@ -62,12 +66,13 @@ class _Handler(BaseHTTPRequestHandler):
         self.server.sockets.append(self.connection)
 
     def do_POST(self):
-        start = json.loads(self.read() or "{}") | {"token": self.headers["Authorization"]}
+        members = json.loads(self.read() or "{}")
         self.server.on_start()
         with self.server.lock:
-            self.server.starts.append(start)
-            recording_id = self.server.new_id()
-        self.respond(201, json.dumps({"id": recording_id}).encode())
+            self.server.starts.append(members | {"token": self.headers["Authorization"]})
+            started = self.server.start(members) | self.server.overrides
+        body = {name: value for name, value in started.items() if value is not None}
+        self.respond(201, json.dumps(body).encode())
 
     def do_PUT(self):
         self.server.keep(self.path.removeprefix("/v1/recordings/"), self.read())
