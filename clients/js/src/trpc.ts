@@ -1,13 +1,7 @@
 /** Gives each query in a batch of tRPC its own part of the request's recording. */
 
-import {
-  activity,
-  type Exchange,
-  endExchange,
-  headersFor,
-  replyOf,
-  startExchange,
-} from "./refetch/calls.js";
+import { activity, type Exchange, endExchange, replyOf, startExchange } from "./refetch/calls.js";
+import { headersFor } from "./refetch/headers.js";
 import { partNamer } from "./refetch/parts.js";
 import { UNAVAILABLE } from "./refetch/refetcher.js";
 
@@ -25,6 +19,7 @@ type HeaderList = Record<string, unknown> | Iterable<[string, string]>;
 type Operations = { op?: Operation; opList?: Operation[] };
 
 interface HttpOptions {
+  methodOverride?: string;
   headers?: HeaderList | ((operations: Operations) => HeaderList | Promise<HeaderList>);
   fetch?: (url: string, init?: RequestInit) => Promise<unknown>;
 }
@@ -103,7 +98,8 @@ function describe(input: unknown): string {
   }
 }
 
-async function headersOf({ headers = {} }: HttpOptions, operations: Operations): Promise<object> {
+async function headersOf(options: HttpOptions, operations: Operations): Promise<object> {
+  const { headers = {} } = options;
   const batch = operations.opList ?? [operations.op as Operation];
   const namePart = partNamer();
   const exchanges = batch.map(({ path, context }) => {
@@ -117,9 +113,15 @@ async function headersOf({ headers = {} }: HttpOptions, operations: Operations):
   });
   const own = typeof headers === "function" ? await headers(operations) : headers;
   if (!exchanges.some(Boolean)) return own;
+  // Earlier recorders ignore a POST unless it has `Tidings-Record: 1`.
+  const isPost = options.methodOverride === "POST";
+  const named = isPost ? undefined : exchanges.find((exchange) => exchange?.replaces);
   return {
     ...(Symbol.iterator in own ? Object.fromEntries(own) : own),
-    ...headersFor(exchanges.every((exchange) => exchange?.isRefetch)),
+    ...headersFor(
+      exchanges.every((exchange) => exchange?.isRefetch),
+      named?.replaces,
+    ),
   };
 }
 

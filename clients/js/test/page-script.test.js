@@ -36,6 +36,7 @@ describe("the page's script", { skip }, () => {
     assert.deepEqual([await page.textContent("body"), await page.title()], ["122", "2"]);
     assert.deepEqual(await page.evaluate(() => events), ["changed", "tidings:updated"]);
     assert.deepEqual([site.requests.length, site.refetches.length], [2, 1]);
+    assert.equal(site.refetches[0].headers["tidings-record"], site.requests[0].id);
   });
 
   test("the old subscription is held until the new one is acknowledged", async (t) => {

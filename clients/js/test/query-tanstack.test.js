@@ -176,6 +176,25 @@ for (const [version, library] of Object.entries({ 5: version5, 4: version4 })) {
       assert.equal(value("/file"), 0);
     });
 
+    test("a request names the recording that it replaces, if that was signalled", async () => {
+      mount("/both", { queryFn: async () => [await get("/a"), await get("/b")] });
+      await refetchesAfter("/b");
+      const named = scripted.requests.map((request) => request.replaces);
+      assert.deepEqual(named, ["1", "1", "1", scripted.requests[1].id]);
+    });
+
+    test("writes without a pause delay a refetch by 5 s at most", async () => {
+      mount("/a");
+      await rest();
+      await get("/beacon", { method: "POST" });
+      scripted.write("/a");
+      for (let beacon = 0; beacon < 60; beacon++) {
+        await elapse(90);
+        await get("/beacon", { method: "POST" });
+      }
+      assert.deepEqual(scripted.takeRefetches(), ["/a"]);
+    });
+
     test("a key with a captured fetch is polled, with a warning", async (t) => {
       const warn = t.mock.method(console, "warn", () => {});
       mount("/a", { queryFn: async () => (await capturedFetch("/a")).json() });

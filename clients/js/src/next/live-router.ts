@@ -50,6 +50,10 @@ export class LiveRouter implements Observer {
     return this.#refresh !== undefined;
   }
 
+  get replaces(): string | undefined {
+    return this.#refetcher?.signalled[0];
+  }
+
   /** Returns the function that unmounts. */
   mount(url: string, refresh: () => void): () => void {
     this.#refetcher ??= new Refetcher(

@@ -1,6 +1,8 @@
 /** Adds our headers to the router's requests, for which Next.js has no hook but `fetch`. */
 
+import { headersFor } from "../refetch/headers.js";
 import { UNAVAILABLE } from "../refetch/refetcher.js";
+import { guardWrites } from "../refetch/write-guard.js";
 
 /** The statuses of a proxy whose application is restarting or overloaded. */
 const TEMPORARY_STATUSES = [408, 429, 502, 503, 504];
@@ -23,10 +25,13 @@ export interface Observer {
   /** False while nothing is live, so that requests stay as they are. */
   readonly isRecording: boolean;
   readonly isRefreshing: boolean;
+  /** The recording whose signal has caused the refresh. */
+  readonly replaces: string | undefined;
   noteLoad(load: Load): void;
 }
 
 export function observeRequests(observer: Observer): void {
+  guardWrites();
   const original = globalThis.fetch;
   globalThis.fetch = (input, init) => {
     const send = (changes?: RequestInit) =>
@@ -52,7 +57,8 @@ export function observeRequests(observer: Observer): void {
     const isPrefetch = headers.has("next-router-prefetch") || init.priority === "low";
     const isRecorded = observer.isRecording && !isPrefetch && url.origin === location.origin;
     const isRefetch = isRecorded && observer.isRefreshing && isCurrent(url);
-    if (isRecorded) headers.set(isRefetch ? "Tidings-Refetch" : "Tidings-Record", "1");
+    const added = isRecorded ? headersFor(isRefetch, observer.replaces) : {};
+    for (const [name, value] of Object.entries(added)) headers.set(name, value);
     const response = await (isRefetch ? sendPatiently(send, headers) : send({ headers }));
     const isStatic =
       response.headers.has("x-nextjs-prerender") ||

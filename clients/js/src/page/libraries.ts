@@ -1,5 +1,6 @@
 /** What the script needs to know of Turbo, htmx (2 and 4), and libraries that own elements. */
 
+import { startWrite } from "../refetch/write-guard.js";
 import { childrenOf, dispatch, onEvents, selectAll } from "./dom.js";
 
 const globals = globalThis as {
@@ -66,6 +67,16 @@ export function isTurboVisiting(): boolean {
 /** True while Turbo or htmx waits for a response, which may lead to another page. */
 export function isSubmitting(): boolean {
   return selectAll(document, "form[aria-busy=true], .htmx-request").length > 0;
+}
+
+/** Some releases of Turbo capture `fetch` before the script can wrap it. */
+export function reportTurboWrites(): void {
+  const ends = new WeakMap<object, () => void>();
+  onEvents(["turbo:submit-start", "turbo:submit-end"], (event) => {
+    const submission = (event as CustomEvent).detail?.formSubmission;
+    if (event.type === "turbo:submit-end") ends.get(submission)?.();
+    else if (submission?.isSafe === false) ends.set(submission, startWrite());
+  });
 }
 
 /** `onSuccess` receives the element that sent a request. */

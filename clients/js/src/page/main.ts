@@ -3,10 +3,13 @@
  * when to refetch and to reload, and `view.ts`, which shows a response.
  */
 
+import { guardWrites } from "../refetch/write-guard.js";
+import { reportTurboWrites } from "./libraries.js";
 import { LivePage } from "./page.js";
 import { watchSubmittedForms } from "./reader/flash.js";
 import { watchInput } from "./reader/input.js";
 import { finishReload } from "./reload.js";
+import { untraced } from "./trace.js";
 
 /** Turbo and htmx run the script again with each page that they load. */
 const STARTED = Symbol.for("tidings.page");
@@ -18,6 +21,8 @@ if (!(STARTED in globalThis)) {
     finishReload();
     new LivePage(new URL("../..", src).href).start();
   };
+  untraced(guardWrites);
+  reportTurboWrites();
   watchInput();
   watchSubmittedForms();
   // This precedes deferred scripts and DOMContentLoaded, which may change the page.

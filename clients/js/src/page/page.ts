@@ -4,6 +4,7 @@
  */
 
 import { Follower } from "../refetch/follower.js";
+import { headersFor } from "../refetch/headers.js";
 import { type Reason, Scheduler } from "../refetch/scheduler.js";
 import { sharedSocket } from "../refetch/socket.js";
 import { childrenOf, dispatch, onEvents } from "./dom.js";
@@ -20,7 +21,6 @@ import { Reloader } from "./reloader.js";
 import {
   fetchAgain,
   parse,
-  REFETCH_HEADERS,
   type Result,
   recordingOf,
   reportFailure,
@@ -122,7 +122,7 @@ export class LivePage implements Host {
   #watchLibraries(): void {
     watchRequests(({ url, headers }) => {
       if (!this.#isTakenOver(url)) return;
-      Object.assign(headers, REFETCH_HEADERS, { "Tidings-Record": "1" });
+      Object.assign(headers, headersFor(true, this.#follower.signalled[0]));
     });
     const responses = currentTrace()?.responses ?? [];
     if (!currentTrace()) watchResponses(responses);
@@ -300,7 +300,8 @@ export class LivePage implements Host {
   async #load(reason: Reason): Promise<Result> {
     const request = new AbortController();
     this.#request = request;
-    const { response, text, isHtml, failure } = await fetchAgain(this.#url, request);
+    const [replaces] = this.#follower.signalled;
+    const { response, text, isHtml, failure } = await fetchAgain(this.#url, request, replaces);
     this.#advance();
     if (request.signal.aborted || isTurboVisiting() || !this.#view) return { outcome: "failed" };
 

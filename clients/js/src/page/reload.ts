@@ -1,5 +1,6 @@
 /** Reloads the page, and carries across what the next document needs to know. */
 
+import { onWrite } from "../refetch/write-guard.js";
 import { ancestorsOf, isElement, selectAll } from "./dom.js";
 import type { Pace } from "./reload-pace.js";
 import { load, store } from "./storage.js";
@@ -24,7 +25,11 @@ export function storedPace(): Pace | undefined {
 }
 
 /** Returns false if it does not, because without storage nothing would stop a loop. */
-export function reloadAsRefetch(pace: Pace, message: string, onInterrupt: () => void): boolean {
+export function reloadAsRefetch(
+  pace: Pace,
+  message: string,
+  onInterrupt: (isByReader: boolean) => void,
+): boolean {
   if (!store(PACE_KEY, pace)) return false;
   const setCookie = (maxAgeS: number) => {
     // biome-ignore lint/suspicious/noDocumentCookie: the Cookie Store API needs HTTPS, and waits.
@@ -34,13 +39,16 @@ export function reloadAsRefetch(pace: Pace, message: string, onInterrupt: () => 
   addEventListener("pagehide", () => setCookie(0), { once: true });
   // The old page stays usable until the response arrives, and input in it would be lost.
   const pending = new AbortController();
-  const interrupt = () => {
+  const interrupt = (input?: Event) => {
+    stopListening();
     pending.abort();
     window.stop();
     setCookie(0);
     store(HANDOVER_KEY, null);
-    onInterrupt();
+    onInterrupt(input !== undefined);
   };
+  // This tab can write because it is being left, as analytics do.
+  const stopListening = onWrite((isOtherTab) => isOtherTab && interrupt());
   for (const type of ["pointerdown", "keydown", "beforeinput"]) {
     addEventListener(type, interrupt, { capture: true, signal: pending.signal });
   }

@@ -1,6 +1,7 @@
 /** Chooses the moment at which a page with a hazard is reloaded, if there is one. */
 
 import type { Reason } from "../refetch/scheduler.js";
+import { isAnyTabWriting } from "../refetch/write-guard.js";
 import { dispatch } from "./dom.js";
 import { isSubmitting } from "./libraries.js";
 import type { Reader } from "./reader/state.js";
@@ -70,14 +71,18 @@ export class Reloader {
     const delayMs = Math.max(pacedMs, this.#reader.pauseMs);
     if (delayMs > 0) return delayMs;
     if (this.#reader.hasState) return Infinity;
-    return isSubmitting() ? RECHECK_MS : 0;
+    return isSubmitting() || isAnyTabWriting() ? RECHECK_MS : 0;
   }
 
   #reload(hazard: Hazard): void {
     this.#hasTried = true;
     if (!dispatch(document, "tidings:reload", hazard)) return;
     const pace = afterReload(storedPace(), Date.now(), this.#isConfirmed);
-    if (reloadAsRefetch(pace, hazard.message, () => this.#stay())) this.#leave();
+    const onInterrupt = (isByReader: boolean) => {
+      this.#hasTried &&= isByReader;
+      this.#stay();
+    };
+    if (reloadAsRefetch(pace, hazard.message, onInterrupt)) this.#leave();
   }
 
   #leave(): void {

@@ -1,5 +1,6 @@
 /** Fetches a page or a fragment again, and reads what the recorder has put into a response. */
 
+import { headersFor } from "../refetch/headers.js";
 import type { Outcome } from "../refetch/scheduler.js";
 import { selectAll } from "./dom.js";
 import { trustedPolicy } from "./trusted-types.js";
@@ -27,10 +28,12 @@ export interface Fetched {
 export async function fetchAgain(
   url: string,
   request: AbortController,
+  replaces: string | undefined,
   extraHeaders?: Record<string, string>,
 ): Promise<Fetched> {
   setTimeout(() => request.abort(), REFETCH_TIMEOUT_MS);
-  const headers = { Accept: "text/html", ...extraHeaders, ...REFETCH_HEADERS };
+  const own = replaces ? headersFor(true, replaces) : REFETCH_HEADERS;
+  const headers = { Accept: "text/html", ...extraHeaders, ...own };
   const options = { cache: "no-store", headers, signal: request.signal } as const;
   const response = await fetch(url, { ...options, redirect: "manual" });
   const { ok, status } = response;

@@ -20,6 +20,8 @@ export interface Exchange {
   readonly calls: Call[];
   readonly isCertain: boolean;
   readonly isRefetch: boolean;
+  /** The signalled recording of the request that it repeats. */
+  readonly replaces: string | undefined;
   readonly startedAt: number;
   /** True if it has shared a request with other operations. */
   isBatched?: boolean;
@@ -74,14 +76,17 @@ export class Call {
   ids: string[] = [];
   result: unknown;
   readonly isRefetch: boolean;
+  /** The last requests of its key and page whose recordings have been signalled. */
+  readonly outdated: Completed[];
   /** The last requests of its key and page that had a recording. */
   #recorded: Completed[];
 
   /** `previous` is the call that returned what the same key and page show now. */
-  constructor(previous: Call | undefined, isRefetch: boolean) {
+  constructor(previous: Call | undefined, isRefetch: boolean, signalled: unknown[] = []) {
     this.urls = previous?.urls;
     this.isRefetch = isRefetch;
     this.#recorded = previous ? previous.#recorded : [];
+    this.outdated = this.#recorded.filter(({ id }) => signalled.includes(id));
   }
 
   /** Returns what `work` does. `onEnd` precedes the caller's handlers of that result. */
@@ -181,16 +186,14 @@ export function startExchange(url: string): Exchange | undefined {
   const calls = [...(isCertain ? activity.stack : activity.inFlight)];
   const repeating = calls.filter((call) => call.urls?.includes(url));
   const isRefetch = (repeating[0] ? repeating : calls).every((call) => call.isRefetch);
-  return calls[0] && { url, calls, isCertain, isRefetch, startedAt: activity.clock++ };
+  const outdated = calls.flatMap((call) => call.outdated);
+  const replaces = outdated.find((exchange) => exchange.url === url)?.id ?? undefined;
+  return calls[0] && { url, calls, isCertain, isRefetch, replaces, startedAt: activity.clock++ };
 }
 
 export function endExchange(exchange: Exchange, reply: Reply): void {
   const completed = { ...exchange, ...reply, endedAt: activity.clock++ };
   for (const call of activity.inFlight) call.exchanges.push(completed);
-}
-
-export function headersFor(isRefetch: boolean): Record<string, string> {
-  return { "Tidings-Record": "1", ...(isRefetch && { "Tidings-Refetch": "1" }) };
 }
 
 export function replyOf(status: number, header: (name: string) => Reply["id"]): Reply {

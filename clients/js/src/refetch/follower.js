@@ -3,6 +3,8 @@
 import { sharedSocket } from "./socket.js";
 
 export class Follower {
+  /** @type {string[]} The current recordings that the server has signalled. */
+  signalled = [];
   /** @type {(() => void)[]} Ends the current subscriptions. */
   #current = [];
   /** @type {(() => void)[]} Ends the ones that keep their results followed in the meantime. */
@@ -25,6 +27,7 @@ export class Follower {
    * @param {string[]} ids
    */
   follow(ids) {
+    this.signalled = [];
     const waiting = new Set(ids);
     // Recordings can come faster than their acknowledgements, as during an outage.
     const superseded = this.#previous.length ? this.#current : [];
@@ -35,7 +38,9 @@ export class Follower {
         if (current !== this.#current) return;
         waiting.delete(id);
         if (!waiting.size) unsubscribeAll(this.#previous);
-        if (event !== "ack") this.#onSignal(event);
+        if (event === "ack") return;
+        this.signalled.push(id);
+        this.#onSignal(event);
       }),
     );
     this.#current = current;

@@ -1,10 +1,10 @@
 /** Wraps `fetch` and `XMLHttpRequest`, to ask for recordings and to report each response. */
 
-import { activity, endExchange, headersFor, type Reply, replyOf, startExchange } from "./calls.js";
+import { activity, endExchange, type Reply, replyOf, startExchange } from "./calls.js";
+import { headersFor } from "./headers.js";
 import { UNAVAILABLE } from "./refetcher.js";
+import { guardWrites, headOf, openedXhrs, WRITE_WAIT_MS } from "./write-guard.js";
 
-/** A slower write or mutation, such as an upload, no longer postpones refetches. */
-export const WRITE_WAIT_MS = 5000;
 /** The time for the application to read the response to a write, and to refetch by itself. */
 const AFTER_WRITE_MS = 100;
 
@@ -26,8 +26,9 @@ export function isWriting(): boolean {
 export function intercept(): void {
   if (typeof document === "undefined" || activity.isIntercepting) return;
   activity.isIntercepting = true;
+  guardWrites();
   interceptFetch();
-  if (typeof XMLHttpRequest !== "undefined") interceptXhr(XMLHttpRequest.prototype);
+  if (globalThis.XMLHttpRequest) interceptXhr(XMLHttpRequest.prototype);
 }
 
 function isOwn(url: URL): boolean {
@@ -45,7 +46,8 @@ function observe(method: string, target: string, headers: Headers): Observation 
     const exchange = isOwn(url) || isQuery ? startExchange(url.href) : undefined;
     if (!exchange) return undefined;
     // A POST can renew the session, which a refetch must not do.
-    const added = isOwn(url) ? headersFor(exchange.isRefetch && method === "GET") : undefined;
+    const isRefetch = exchange.isRefetch && method === "GET";
+    const added = isOwn(url) ? headersFor(isRefetch, exchange.replaces) : undefined;
     return { headers: added, end: (reply) => endExchange(exchange, reply) };
   }
   if (!isOwn(url)) return undefined;
@@ -86,10 +88,7 @@ async function observedFetch(
 ): Promise<Response> {
   // Spreading a request would lose its members.
   if (init instanceof Request) return observedFetch(fetch, new Request(input, init), undefined);
-  const request = input instanceof Request ? input : undefined;
-  const url = request?.url ?? `${input}`;
-  const method = (init?.method ?? request?.method ?? "GET").toUpperCase();
-  const headers = new Headers(init?.headers ?? request?.headers);
+  const [method, url, headers] = headOf(input, init);
   const observation = observe(method, url, headers);
   if (!observation) return fetch(input, init);
 
@@ -134,18 +133,9 @@ function reportBypass({ url, status }: Response): void {
 }
 
 function interceptXhr(prototype: XMLHttpRequest): void {
-  const { open, setRequestHeader, send } = prototype;
-  const opened = new WeakMap<XMLHttpRequest, [method: string, url: string, headers: Headers]>();
-  prototype.open = function (method: string, url: string | URL, ...rest: unknown[]) {
-    Reflect.apply(open, this, [method, url, ...rest]);
-    opened.set(this, [method.toUpperCase(), `${url}`, new Headers()]);
-  };
-  prototype.setRequestHeader = function (name, value) {
-    setRequestHeader.call(this, name, value);
-    opened.get(this)?.[2].set(name, "");
-  };
+  const { setRequestHeader, send } = prototype;
   prototype.send = function (body) {
-    const request = opened.get(this);
+    const request = openedXhrs.get(this)?.head;
     const observation = request && observe(...request);
     if (observation) {
       for (const [name, value] of Object.entries(observation.headers ?? {})) {

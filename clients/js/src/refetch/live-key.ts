@@ -3,6 +3,7 @@
 import { activity, Call } from "./calls.js";
 import { intercept, isWriting } from "./intercept.js";
 import { Refetcher } from "./refetcher.js";
+import { isAnyTabWriting, WRITE_WAIT_MS } from "./write-guard.js";
 
 /** How long one refetch can make others wait for their turn. */
 const TURN_MAX_MS = 2000;
@@ -49,13 +50,15 @@ export class LiveKey {
   /** True if it may follow the requests of other keys, so that it is refetched alone. */
   #isAmbiguous = false;
   #isActive = false;
+  /** When the refetch that is due stops waiting for writes, which can follow without a pause. */
+  #writeDeadline: number | undefined;
 
   constructor(url: string, source: Source) {
     this.#source = source;
     this.#refetcher = new Refetcher(
       url,
       () => void this.#refetch(),
-      () => source.isBusy() || isWriting() || this.#waitsForTurn(),
+      () => source.isBusy() || this.#waitsForWrite() || this.#waitsForTurn(),
     );
   }
 
@@ -71,7 +74,7 @@ export class LiveKey {
     work: () => Result,
     onEnd: (succeeded: Call | undefined) => void,
   ): Result {
-    const call = new Call(previous, this.isRefetching);
+    const call = new Call(previous, this.isRefetching, this.#refetcher.signalled);
     return call.run(work, (isFailed) => {
       this.#failure = isFailed ? call : undefined;
       onEnd(isFailed ? undefined : call);
@@ -119,10 +122,16 @@ export class LiveKey {
   }
 
   #follow(isChanged = true): void {
+    this.#writeDeadline = undefined;
     if (!this.#isActive) return;
     const ids = [...this.#calls, this.#refusal].flatMap((call) => call?.ids ?? []);
     this.#refetcher.follow(ids, isChanged);
     if (this.#calls.includes(undefined)) this.#refetcher.signal("unsure");
+  }
+
+  #waitsForWrite(): boolean {
+    this.#writeDeadline ??= performance.now() + WRITE_WAIT_MS;
+    return (isWriting() || isAnyTabWriting()) && performance.now() < this.#writeDeadline;
   }
 
   #waitsForTurn(): boolean {
@@ -135,6 +144,7 @@ export class LiveKey {
 
   async #refetch(): Promise<void> {
     turns.set(this, performance.now() + TURN_MAX_MS);
+    this.#writeDeadline = undefined;
     this.isRefetching = true;
     await this.#source.refetch().catch(() => undefined);
     this.isRefetching = false;

@@ -40,6 +40,11 @@ export class Refetcher {
     this.#isBusy = isBusy;
   }
 
+  /** The followed recordings that the server has signalled. */
+  get signalled(): string[] {
+    return this.#follower.signalled;
+  }
+
   /**
    * Takes the recordings of what is now shown, whether or not `refetch` has loaded it. Call it for
    * each response, even if its ID repeats, as `unavailable` does.

@@ -86,6 +86,7 @@ export class Site {
     if (path === "/favicon.ico") return response.writeHead(204).end();
     const request = { method, path, headers };
     this.requests.push(request);
+    response.on("close", () => Object.assign(request, { isClosed: true }));
     const [rendered, id] = await this.tidings.record(() => this.render(request));
     const page = typeof rendered === "string" ? { body: rendered } : rendered;
     const { status = 200, isLive = status === 200 && method === "GET", head = "" } = page;

@@ -159,7 +159,8 @@ class ScriptedSite {
     const isRecorded = headers.has("Tidings-Record");
     const isRefetch = headers.has("Tidings-Refetch");
     const id = this.isDown ? "unavailable" : `r${++this.#count}`;
-    this.requests.push({ url, path, method, id, isRecorded, isRefetch, cache });
+    const replaces = headers.get("Tidings-Record");
+    this.requests.push({ url, path, method, id, isRecorded, isRefetch, replaces, cache });
     const status = this.statuses[path] ?? 200;
     const value = this.values[path] ?? 0;
     await this.gate;

@@ -92,7 +92,8 @@ export class Fragment {
   async #load(reason: Reason): Promise<Result> {
     const { url, headers, kind } = this.swap;
     this.#request = new AbortController();
-    const { response, text, failure } = await fetchAgain(url, this.#request, headers);
+    const [replaces = "1"] = this.#follower.signalled;
+    const { response, text, failure } = await fetchAgain(url, this.#request, replaces, headers);
     if (!this.#isIdle()) return { outcome: "failed" };
     if (failure) return failure;
     this.#host.noteRefetch(reason);
