@@ -41,6 +41,7 @@ settings.configure(
         "django.contrib.sessions",
         "django.contrib.messages",
         "tidings.django",
+        *SITE.get("apps", []),
     ],
     MIDDLEWARE=[
         *SITE.get("outer_middleware", []),
@@ -78,6 +79,7 @@ from django.contrib import auth, messages  # noqa: E402
 from django.contrib.auth.decorators import login_required, permission_required  # noqa: E402
 from django.contrib.sessions.models import Session  # noqa: E402
 from django.core.asgi import get_asgi_application  # noqa: E402
+from django.core.cache import caches  # noqa: E402
 from django.core.management import call_command  # noqa: E402
 from django.core.wsgi import get_wsgi_application  # noqa: E402
 from django.db import DatabaseError, connection, connections, models, transaction  # noqa: E402
@@ -285,6 +287,21 @@ def count_visit(request):
     return render(request, "page", {"rows": [request.session["visits"]]})
 
 
+async def count_async(request):
+    visits = await request.session.aget("visits") + 1
+    await request.session.aset("visits", visits)
+    await request.session.asave()
+    return HttpResponse(visits)
+
+
+async def remembered(request):
+    await caches["default"].aget_or_set("attempts", 0, 300)
+    await caches["default"].aget_or_set("permanent", lambda: 1, None)
+    return HttpResponse(
+        await caches["default"].aget_or_set("total", default=lambda: 7, timeout=900)
+    )
+
+
 def api(request, name):
     response = JsonResponse({"rows": read("api")})
     response["Access-Control-Allow-Origin"] = "*"
@@ -319,7 +336,7 @@ def state(request):
 urlpatterns = [
     *(
         path(view.__name__, transaction.non_atomic_requests(view))
-        for view in [asynchronous, raw, threads]
+        for view in [asynchronous, count_async, raw, remembered, threads]
     ),
     *(
         path(view.__name__, view)
@@ -341,10 +358,18 @@ urlpatterns = [
     path("cached/<marker>", cache_page(600)(page)),
     path("cached-api/<name>", cache_page(600)(api)),
     path("etag", etag(lambda request: "same")(page)),
+    path("exempt-hidden", exempt(hidden)),
     path("exempt", exempt(page)),
     path("exempt-async", transaction.non_atomic_requests(exempt(asynchronous))),
     path("state", exempt(state)),
 ]
+
+if SITE.get("is_under_test"):
+    from django.test.utils import setup_test_environment
+    from tidings.recording import configuration
+
+    configuration.DEFAULT_URL = os.environ.pop("TIDINGS_URL")
+    setup_test_environment()
 
 call_command("migrate", verbosity=0)
 connections.close_all()

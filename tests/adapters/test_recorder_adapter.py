@@ -230,10 +230,11 @@ def test_writes_are_sent_without_their_values(site):
         {"sql": "delete from note where title = %s", "params": ["hunter2"]},
     )
     assert texts(recording) == [
-        ("insert into note values (?, ?)", None),
-        ("update note set title = ? where id = ?", None),
-        ("delete from note where title = ?", None),
+        ("insert into note values (NULL, NULL)", None),
+        ("update note set title = NULL where id = NULL", None),
+        ("delete from note where title = NULL", None),
     ]
+    assert [item["rows"] for item in recording["statements"]] == [2, 1, 2]
     assert site.app.select("select id from note") == [{"id": 1}]
 
 
@@ -265,6 +266,13 @@ def test_a_view_can_name_tables_and_an_age(site):
     assert (recording["tables"], recording["max_age_s"]) == (["note", "other"], 60)
     assert site.get("/hidden", RECORD).json() == {"is_refetch": False}
     assert site.get("/hidden", REFETCH).json() == {"is_refetch": True}
+    assert site.get("/exempt-hidden", REFETCH).json() == {"is_refetch": False}
+
+
+@variants("sqlite-asgi")
+def test_only_a_computed_value_that_expires_bounds_the_age(site):
+    ages = [site.record("/remembered", RECORD).get("max_age_s") for _view in range(2)]
+    assert ages == [None, 900]
 
 
 @pytest.mark.parametrize("variant", [name for name in VARIANTS if "postgres" in name])
@@ -356,16 +364,17 @@ def test_a_route_that_gains_the_tag_refetches_once(site):
 
 
 @variants("sqlite-wsgi", "sqlite-asgi")
-def test_a_refetch_leaves_the_session_and_its_messages_alone(site):
+def test_a_refetch_neither_renews_the_session_nor_consumes_its_messages(site):
     site.get("/sign_in")
     sessions = site.state("sessions")
-    for path, params in [("/count_visit", {}), ("/count_visit", {"cycle": 1}), ("/no-view", {})]:
-        response = site.get(path, REFETCH, **params)
+    for path in ["/page", "/no-view"]:
+        response = site.get(path, REFETCH)
         assert "Set-Cookie" not in response.headers
         assert "Welcome" not in response.text
         assert page_id(response).startswith("id-")
     assert site.state("sessions") == sessions
-    assert site.get("/count_visit").text.endswith("[Welcome]1")
+    assert site.get("/count_visit", REFETCH).text.endswith("</script>1")
+    assert site.get("/count_visit").text.endswith("[Welcome]2")
     assert site.state("sessions") != sessions
 
 
@@ -377,7 +386,7 @@ def test_a_refetch_with_an_outdated_cookie_does_not_replace_a_newer_one(site):
 
 
 @variants("sqlite-wsgi", "sqlite-asgi")
-def test_a_refetch_bypasses_the_page_cache_and_is_not_stored(site):
+def test_a_refetch_renews_the_page_cache(site):
     first = site.get("/cached/a")
     hit = site.get("/cached/a")
     assert page_id(hit) == page_id(first)
@@ -387,7 +396,7 @@ def test_a_refetch_bypasses_the_page_cache_and_is_not_stored(site):
     assert markers(site.mock.body(page_id(refetched))) == ["a"]
     assert page_id(refetched) != page_id(first)
     assert refetched.headers["Cache-Control"] == "no-store"
-    assert page_id(site.get("/cached/a")) == page_id(first)
+    assert page_id(site.get("/cached/a")) == page_id(refetched)
 
     site.get("/cached-api/a")
     assert site.get("/cached-api/a", RECORD).headers["Tidings-Recording"] == "unavailable"

@@ -6,6 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 LARAVEL = "clients/php/tests/application"
+PYTHON = "tests/recorders/python"
 
 
 @dataclass(frozen=True)
@@ -47,7 +48,7 @@ APPLICATIONS += [
         f"{name}-{driver}",
         database,
         [sys.executable, f"{name}.py", driver],
-        "tests/recorders/python",
+        PYTHON,
         has_page=True,
     )
     for name, driver, database in [
@@ -55,6 +56,9 @@ APPLICATIONS += [
         ("flask_app", "psycopg2", "postgres"),
         ("fastapi_sync", "pysqlite", "sqlite"),
     ]
+]
+APPLICATIONS += [
+    Application("django", "wsgi", "postgres", [sys.executable, "django_app.py"], PYTHON, True)
 ]
 APPLICATIONS += [
     Application("rails", variant, database, ["ruby", "app.rb", *flags], "clients/ruby/test", True)

@@ -203,6 +203,9 @@ def test_raw_sql_batches_and_failures(site, caplog):
     assert all(text.startswith("INSERT INTO notes") for text in texts[2:4])
     assert texts[4:] == ["select absent from visits where id = ?"]
     assert [entry.get("params") for entry in recording["statements"]] == [["e"], [], *[None] * 3]
+    # SQLite does not tell the rows of a statement with RETURNING in time.
+    returned = 2 if site.backend.app.is_postgres else 1
+    assert [entry["rows"] for entry in recording["statements"][2:4]] == [2, returned]
     assert "hunter2" not in json.dumps(recording)
     assert not caplog.messages
 

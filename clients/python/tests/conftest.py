@@ -7,9 +7,10 @@ from contextlib import ExitStack
 
 import httpx
 import pytest
+from recordings_mock import RecordingsMock
 from server_log import assert_quiet
 from tidings import Client
-from waiting import wait_for, wait_or_kill
+from waiting import PATIENCE_S, wait_for, wait_or_kill
 
 
 class Server:
@@ -98,3 +99,12 @@ def intercept(monkeypatch):
         monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle_request)
 
     return install
+
+
+@pytest.fixture
+def mock(monkeypatch):
+    mock = RecordingsMock()
+    monkeypatch.setenv("TIDINGS_URL", mock.url)
+    monkeypatch.setenv("TIDINGS_TIMEOUT_S", str(PATIENCE_S))
+    yield mock
+    mock.stop()

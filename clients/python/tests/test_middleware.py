@@ -22,7 +22,6 @@ from fastapi.responses import FileResponse, HTMLResponse, StreamingResponse
 from fastapi.staticfiles import StaticFiles
 from fastapi.testclient import TestClient
 from flask_caching import Cache
-from recordings_mock import RecordingsMock
 from starlette.applications import Starlette
 from starlette.authentication import SimpleUser
 from starlette.middleware.authentication import AuthenticationMiddleware
@@ -37,15 +36,6 @@ RECORD = {"Tidings-Record": "1"}
 REFETCH = {"Tidings-Refetch": "1"}
 HEADER = "Tidings-Recording"
 ENGINE = sa.create_engine("sqlite://", poolclass=sa.NullPool)
-
-
-@pytest.fixture
-def mock(monkeypatch):
-    mock = RecordingsMock()
-    monkeypatch.setenv("TIDINGS_URL", mock.url)
-    monkeypatch.setenv("TIDINGS_TIMEOUT_S", str(PATIENCE_S))
-    yield mock
-    mock.stop()
 
 
 def read(marker):
@@ -164,12 +154,12 @@ def test_a_refetch_of_a_file_is_recorded_and_is_not_304(client, mock):
     assert response.headers["Cache-Control"] == "no-store"
 
 
-def test_a_refetch_leaves_the_session_alone(client):
+def test_a_refetch_keeps_what_the_view_writes_to_the_session(client):
     assert client.get("/count").json() == [1, False]
     refetch = client.get("/count", headers=REFETCH)
     assert refetch.json() == [2, True]
-    assert "Set-Cookie" not in refetch.headers
-    assert client.get("/count").json() == [2, False]
+    assert "Set-Cookie" not in client.get("/pages/a", headers=REFETCH).headers
+    assert client.get("/count").json() == [3, False]
 
 
 def test_a_preflight_allows_our_headers_to_the_origins_that_the_application_allows(client):
@@ -289,7 +279,7 @@ def test_a_refetch_neither_shows_nor_consumes_flashed_messages(mock):
     assert shown == [[], ["saved"], []]
 
 
-def test_a_refetch_bypasses_flask_caching(mock):
+def test_a_refetch_renews_flask_caching(mock):
     app = create_flask()
     cache = Cache(app, config={"CACHE_TYPE": "SimpleCache"})
     fragment = "{% cache 60, 'key' %}{{ tidings_script() }}{{ read('fragment') }}{% endcache %}"
@@ -299,8 +289,9 @@ def test_a_refetch_bypasses_flask_caching(mock):
     )
     client = flask_client(app)
     first = client.get("/cached")
-    assert markers(mock, client.get("/cached", headers=REFETCH)) == ["page"]
-    assert page_id(client.get("/cached")) == page_id(first)
+    refetch = client.get("/cached", headers=REFETCH)
+    assert markers(mock, refetch) == ["page"]
+    assert page_id(client.get("/cached")) == page_id(refetch) != page_id(first)
     views = [client.get("/fragment", headers=headers) for headers in [{}, {}, REFETCH]]
     assert [markers(mock, view) for view in views] == [["fragment"], [], ["fragment"]]
 

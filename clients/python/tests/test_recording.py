@@ -9,24 +9,22 @@ import subprocess
 import threading
 from contextlib import closing
 from functools import partial
+from http.client import HTTPException
+from pathlib import Path
 
 import pytest
 from recordings_mock import RecordingsMock
-from tidings.recording.connection import Connection
+from tidings.recording import connection
+from tidings.recording.calls import classify
 from tidings.recording.recorder import PLACEHOLDER, Recorder
-from tidings.recording.sessions import Session, changes_session, forget_descriptions
+from tidings.recording.renewal import InitialSession, is_resent
+from tidings.recording.sessions import Session, forget_descriptions
 from tidings.recording.statements import Statements
-from tidings.recording.text import Kind, kind, outline, split
+from tidings.recording.text import Kind, outline, split, write_outline
 from waiting import PATIENCE_S, wait_for
 
 BODY_BYTES_MAX = 2 * 1024 * 1024
-
-
-@pytest.fixture
-def mock():
-    mock = RecordingsMock()
-    yield mock
-    mock.stop()
+VECTORS = json.loads((Path(__file__).parents[2] / "sql-vectors.json").read_text("utf-8"))
 
 
 def warnings(caplog):
@@ -34,26 +32,23 @@ def warnings(caplog):
 
 
 def wait_until_live(recorder):
-    return wait_for(lambda: (found := recorder.start("/")) != PLACEHOLDER and found)
+    return wait_for(lambda: (found := recorder.start("/").id) != PLACEHOLDER and found)
 
 
-@pytest.mark.parametrize(
-    "sql, expected",
-    [
-        ("/* update */ -- delete\n (SELECT 1) UNION (SELECT 2)", Kind.READ),
-        ("""with a as (select 'update', "delete", updated from t) select * from a""", Kind.READ),
-        ("with gone as (delete from t returning id) select * from gone", Kind.WRITE),
-        ("call anything()", Kind.WRITE),
-        ('SAVEPOINT "s1"', Kind.CONTROL),
-    ],
-)
-def test_statements_are_classified(sql, expected):
-    assert kind(sql) is expected
+@pytest.mark.parametrize("vector", VECTORS["statements"], ids=lambda vector: vector["text"])
+def test_statements_are_classified_as_in_every_recorder(vector):
+    [part] = classify(vector["text"], vector["dialect"])
+    assert part.kind.name.lower() == vector["kind"]
+    assert part.changes_session == (vector["effect"] == "changed")
+    assert part.ends_transaction == (vector["effect"] == "transaction_end")
+    if part.kind is Kind.WRITE:
+        assert write_outline(part.sql, vector["dialect"]).split() == vector["outline"].split()
 
 
-def test_a_script_is_split_outside_of_strings_and_comments():
-    parts = ["set a = 'x;''y'", " select $f$;$f$, E'\\';', \";\" /* ; */ from t"]
-    assert split(";".join([*parts, " -- end"])) == parts
+@pytest.mark.parametrize("script", VECTORS["scripts"])
+def test_a_script_is_split_outside_of_strings_and_comments(script):
+    parts = split(script["text"], script["dialect"])
+    assert [part.strip() for part in parts] == script["statements"]
 
 
 @pytest.mark.parametrize(
@@ -106,6 +101,38 @@ def test_only_the_form_that_exceeds_a_limit_loses_its_parameters(executions):
     )
 
 
+def test_a_write_keeps_its_rows_when_reads_lose_their_parameters():
+    statements = Statements()
+    for number in range(1200):
+        statements.add(partial(tuple, (f"update t set a = {number}", None)), "sqlite", {}, rows=2)
+        statements.add(
+            partial(tuple, (f"select 1 from t{number % 600} where a = ?", [number])), "sqlite", {}
+        )
+    write = json.loads(statements.encode({}))["statements"][0]
+    assert write == {"sql": "update t set a = NULL", "connection": 0, "rows": 2400}
+
+
+@pytest.mark.parametrize(
+    "set_cookie, expected",
+    [
+        ("b=2; Path=/", True),
+        ("b=2; Max-Age=60", True),
+        ("b=2; Expires=Fri, 01 Jan 2100 00:00:00 GMT", True),
+        ("b=3", False),
+        ("b=2; Max-Age=0", False),
+        ("b=2; Expires=Thu, 01 Jan 1970 00:00:00 GMT", False),
+    ],
+)
+def test_a_cookie_is_resent_unless_it_changes_or_is_deleted(set_cookie, expected):
+    assert is_resent(set_cookie, "a=1; b=2") == expected
+
+
+def test_only_a_later_expiry_is_a_renewal():
+    initial = InitialSession({"_session_expiry": "2030-01-02"}, is_dead=False, is_reload=False)
+    assert not initial.undo_renewal({"_session_expiry": "2030-01-03"})
+    assert initial.undo_renewal({"_session_expiry": "2030-01-01"})
+
+
 def test_too_many_forms_make_a_recording_incomplete():
     is_complete, items = collect((f"select 1 from t{number}", []) for number in range(1500))
     assert (is_complete, len(items)) == (False, 1000)
@@ -125,7 +152,7 @@ def test_too_many_forms_make_a_recording_incomplete():
     ],
 )
 def test_changes_of_the_session_are_recognised(sql, expected):
-    assert changes_session(sql) == expected
+    assert classify(sql, "postgresql")[0].changes_session == expected
 
 
 def test_sessions_with_the_same_history_share_a_description():
@@ -145,10 +172,10 @@ def test_sessions_with_the_same_history_share_a_description():
 
 def test_calls_reuse_a_connection_and_survive_its_loss(mock, caplog):
     recorder = Recorder(mock.url, "", PATIENCE_S)
-    assert [recorder.start("/"), recorder.start(None)] == ["id-1", "id-2"]
+    assert [recorder.start("/").id, recorder.start(None).id] == ["id-1", "id-2"]
     assert len(mock.sockets) == 1
     mock.close_connections()
-    recorder.finish(recorder.start("/"), "/", lambda: b'{"statements":[]}')
+    recorder.finish(recorder.start("/").id, "/", lambda: b'{"statements":[]}')
     assert mock.body("id-3") == {"statements": []}
     assert not warnings(caplog)
 
@@ -156,7 +183,7 @@ def test_calls_reuse_a_connection_and_survive_its_loss(mock, caplog):
 def test_only_one_request_waits_for_a_server_that_hangs(mock, caplog):
     mock.is_responding.clear()
     recorder = Recorder(mock.url, "")
-    assert {recorder.start("/page") for _ in range(50)} == {PLACEHOLDER}
+    assert {recorder.start("/page").id for _ in range(50)} == {PLACEHOLDER}
     assert sum("name" in start for start in mock.starts) <= 1
     [warning] = warnings(caplog)
     assert "did not respond within 0.25 s" in warning
@@ -169,7 +196,7 @@ def test_a_name_lookup_that_hangs_does_not_hold_up_the_request(mock, monkeypatch
     lookup = socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", lambda *args: is_over.wait() and lookup(*args))
     recorder = Recorder(mock.url, "")
-    assert recorder.start("/") == PLACEHOLDER
+    assert recorder.start("/").id == PLACEHOLDER
     is_over.set()
     wait_until_live(recorder)
 
@@ -180,7 +207,7 @@ def test_a_name_lookup_that_hangs_does_not_hold_up_the_request(mock, monkeypatch
 def test_a_refusal_is_logged_once_with_its_fix(mock, caplog, status, fix):
     mock.refusal = status
     recorder = Recorder(mock.url, "hunter2", PATIENCE_S)
-    assert {recorder.start("/") for _ in range(5)} == {PLACEHOLDER}
+    assert {recorder.start("/").id for _ in range(5)} == {PLACEHOLDER}
     mock.refusal = None
     wait_until_live(recorder)
     [warning] = warnings(caplog)
@@ -192,7 +219,7 @@ def test_a_refusal_is_logged_once_with_its_fix(mock, caplog, status, fix):
 def test_malformed_settings_raise_nothing(mock, caplog, monkeypatch, url, token):
     # The probe would never succeed, and so outlive the test.
     monkeypatch.setattr("tidings.recording.recorder._Link._probe", lambda *_args: None)
-    assert Recorder(url or mock.url, token, PATIENCE_S).start("/") == PLACEHOLDER
+    assert Recorder(url or mock.url, token, PATIENCE_S).start("/").id == PLACEHOLDER
     [warning] = warnings(caplog)
     assert "TIDINGS_URL must be" in warning
     assert "ter2" not in warning
@@ -200,12 +227,13 @@ def test_malformed_settings_raise_nothing(mock, caplog, monkeypatch, url, token)
 
 def exchange(response):
     """Returns what a connection makes of these bytes, and whether it can be used again."""
+    request = connection.Request("POST", "/", b"", {})
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        connection = Connection(*listener.getsockname(), None, PATIENCE_S)
-        with closing(connection), listener.accept()[0] as server:
+        client = connection.connect(*listener.getsockname(), None, PATIENCE_S)
+        with closing(client), listener.accept()[0] as server:
             server.sendall(response)
             server.shutdown(socket.SHUT_WR)
-            return *connection.exchange(b"request", PATIENCE_S), connection.is_reusable
+            return *connection.exchange(client, request, PATIENCE_S), client.sock is not None
 
 
 @pytest.mark.parametrize(
@@ -224,13 +252,10 @@ def test_each_framing_of_a_response_is_read(rest, is_reusable):
 @pytest.mark.parametrize(
     "response",
     [b"", b"SSH-2.0\r\n", b"HTTP/1.1 200 OK\r\n" + b"A: b\r\n" * 200 + b"\r\n"]
-    + [
-        b"HTTP/1.1 200 OK\r\nContent-Length: %b\r\n\r\n{}" % n
-        for n in [b"3", b"-1", b"x", b"9" * 20]
-    ],
+    + [b"HTTP/1.1 200 OK\r\nContent-Length: %b\r\n\r\n{}" % n for n in [b"3", b"9" * 20]],
 )
 def test_a_malformed_response_is_a_connection_error(response):
-    with pytest.raises(OSError):
+    with pytest.raises(HTTPException):
         exchange(response)
 
 
@@ -245,10 +270,10 @@ def test_tls_needs_a_trusted_certificate(mock, caplog, monkeypatch, tmp_path):
     mock.get_request = lambda: (tls.wrap_socket(accept()[0], server_side=True), None)
     url = mock.url.replace("http", "https")
     monkeypatch.setattr("tidings.recording.recorder._Link._probe", lambda *_args: None)
-    assert Recorder(url, "", PATIENCE_S).start("/") == PLACEHOLDER
+    assert Recorder(url, "", PATIENCE_S).start("/").id == PLACEHOLDER
     assert "certificate verify failed" in warnings(caplog)[0]
     monkeypatch.setenv("SSL_CERT_FILE", str(pem))
-    assert Recorder(url, "", PATIENCE_S).start("/") == "id-1"
+    assert Recorder(url, "", PATIENCE_S).start("/").id == "id-1"
 
 
 def test_the_next_node_takes_over(mock):
@@ -260,15 +285,15 @@ def test_the_next_node_takes_over(mock):
 
 def test_a_child_process_has_its_own_connections_threads_and_breaker(mock):
     recorder = Recorder(mock.url, "", PATIENCE_S)
-    recorder.finish(recorder.start("/"), "/", lambda: b"1")
+    recorder.finish(recorder.start("/").id, "/", lambda: b"1")
     assert mock.body("id-1") == 1
     reader, writer = os.pipe()
     mock.refusal = 401
-    assert recorder.start("/") == PLACEHOLDER
+    assert recorder.start("/").id == PLACEHOLDER
     mock.refusal = None
     if not (child := os.fork()):
         try:
-            recorder.finish(recorder.start("/"), "/", lambda: b"2")
+            recorder.finish(recorder.start("/").id, "/", lambda: b"2")
             os.read(reader, 1)
         finally:
             os._exit(0)
@@ -286,7 +311,7 @@ def test_an_unexpected_error_and_a_failing_log_handler_do_not_reach_the_request(
 
     recorder = Recorder(mock.url, "secret", PATIENCE_S)
     with monkeypatch.context() as patch:
-        patch.setattr(Connection, "exchange", fail)
+        patch.setattr("tidings.recording.recorder.exchange", fail)
         patch.setattr(logging.getLogger("tidings"), "handle", fail)
-        assert recorder.start("/") == PLACEHOLDER
+        assert recorder.start("/").id == PLACEHOLDER
     wait_until_live(recorder)

@@ -14,6 +14,17 @@ def respond(action, request, session, user):
         case "login":
             session["user_id"] = user
             return "", 302, {"Location": "/account/plain"}
+        case "logout":
+            session.clear()
+        case "renew":
+            session.modified = True
+        case "rotate":
+            session["token"] = session.get("token", 0) + 1
+            return f"{script_tag()}|{session['token']}", 200, {}
+        case "grant":
+            session["once"] = True
+        case "download":
+            return "", 200 if session.pop("once", False) else 403, {"Content-Type": "text/plain"}
         case "cart":
             session["cart"] = [*session.get("cart", []), "tea"]
         case "public":

@@ -19,11 +19,14 @@ from models import (
     WITH_VALUES,
     Note,
     Team,
+    count_view,
     database_url,
     titles_of,
+    write_literals,
 )
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from starlette.middleware.sessions import SessionMiddleware
+from texts import REPORT
 from tidings.asgi import LiveMiddleware, script_tag
 
 engine = create_async_engine(database_url(sys.argv[1]), **POOL)
@@ -100,6 +103,22 @@ async def write(team_id: int, session: Database):
     await session.execute(SET_SECRET)
     await session.commit()
     return await read_team(session, team_id)
+
+
+@app.get("/literal/{team_id}")
+async def literal(team_id: int, session: Database):
+    await session.run_sync(write_literals)
+    return await read_team(session, team_id)
+
+
+@app.get("/counted/{team_id}")
+async def counted(team_id: int, session: Database):
+    return await session.run_sync(count_view, team_id)
+
+
+@app.get("/report/{team_id}")
+async def report(team_id: int, session: Database):
+    return HTMLResponse(REPORT.format(**await read_team(session, team_id)))
 
 
 @app.get("/tenant/{team_id}")

@@ -19,12 +19,15 @@ from models import (
     WITH_VALUES,
     Note,
     Team,
+    count_view,
     database_url,
     titles_of,
+    write_literals,
 )
 from sqlalchemy import create_engine
 from sqlalchemy.orm import Session
 from starlette.middleware.sessions import SessionMiddleware
+from texts import REPORT
 from tidings.asgi import LiveMiddleware, script_tag
 
 engine = create_engine(database_url(sys.argv[1]), **POOL)
@@ -94,6 +97,22 @@ def write(team_id: int, session: Database):
     session.execute(SET_SECRET)
     session.commit()
     return read_team(session, team_id)
+
+
+@app.get("/literal/{team_id}")
+def literal(team_id: int, session: Database):
+    write_literals(session)
+    return read_team(session, team_id)
+
+
+@app.get("/counted/{team_id}")
+def counted(team_id: int, session: Database):
+    return count_view(session, team_id)
+
+
+@app.get("/report/{team_id}")
+def report(team_id: int, session: Database):
+    return HTMLResponse(REPORT.format(**read_team(session, team_id)))
 
 
 @app.get("/tenant/{team_id}")

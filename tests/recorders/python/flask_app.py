@@ -1,13 +1,13 @@
 """Flask with Flask-SQLAlchemy, under Gunicorn's threads. The argument is the driver."""
 
 import json
-import os
 import sys
 
 import account
 from flask import Flask, jsonify, render_template_string, request, session, stream_with_context
+from flask_caching import Cache
 from flask_sqlalchemy import SQLAlchemy
-from gunicorn.app.base import BaseApplication
+from gunicorn_server import Server
 from models import (
     PAGE,
     POOL,
@@ -17,15 +17,19 @@ from models import (
     Base,
     Note,
     Team,
+    count_view,
     database_url,
     titles_of,
+    write_literals,
 )
+from texts import REPORT
 from tidings.wsgi import LiveMiddleware, script_tag
 
 app = Flask(__name__)
 app.secret_key = "scenarios"
 app.config["SQLALCHEMY_DATABASE_URI"] = database_url(sys.argv[1])
 db = SQLAlchemy(app, metadata=Base.metadata, engine_options=POOL)
+cache = Cache(app, config={"CACHE_TYPE": "SimpleCache"})
 app.wsgi_app = LiveMiddleware(app.wsgi_app, db)
 app.jinja_env.globals["tidings_script"] = script_tag
 
@@ -82,6 +86,39 @@ def write(team_id):
     return read_team(team_id)
 
 
+@app.get("/literal/<int:team_id>")
+def literal(team_id):
+    write_literals(db.session)
+    return read_team(team_id)
+
+
+@app.get("/counted/<int:team_id>")
+def counted(team_id):
+    return count_view(db.session, team_id)
+
+
+@app.get("/report/<int:team_id>")
+@cache.cached(600)
+def report(team_id):
+    return REPORT.format(**read_team(team_id))
+
+
+@app.get("/cached/<int:team_id>")
+def cached(team_id):
+    page = "{{ tidings_script() }}{% cache 600, request.path %}{{ team().name }}{% endcache %}"
+    return render_template_string(page, team=lambda: read_team(team_id))
+
+
+@cache.memoize(600)
+def remembered_team(team_id, _secret):
+    return read_team(team_id)
+
+
+@app.get("/remembered/<int:team_id>")
+def remembered(team_id):
+    return render_template_string(PAGE, **remembered_team(team_id, "hunter2"))
+
+
 @app.get("/tenant/<int:team_id>")
 def tenant(team_id):
     db.session.execute(USE_TENANT)
@@ -103,14 +140,4 @@ def account_route(action):
     return account.respond(action, request, session, request.args.get("user"))
 
 
-class Server(BaseApplication):
-    def load_config(self):
-        self.cfg.set("bind", f"127.0.0.1:{os.environ['PORT']}")
-        self.cfg.set("threads", 8)
-        self.cfg.set("control_socket_disable", True)
-
-    def load(self):
-        return app
-
-
-Server().run()
+Server(app, threads=8).run()

@@ -5,6 +5,7 @@ from datetime import datetime
 
 from sqlalchemy import make_url, or_, select, text, update
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
+from texts import LITERAL_WRITES
 
 POOL = {"pool_size": 2, "max_overflow": 0}
 PAGE = """
@@ -39,6 +40,13 @@ class Visit(Base):
     secret: Mapped[str]
 
 
+class Counter(Base):
+    __tablename__ = "counters"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    views: Mapped[int]
+    label: Mapped[str]
+
+
 SET_SECRET = update(Visit).where(Visit.id == 1).values(secret="hunter2")
 WITH_VALUES = (
     Note.title.not_in(["it's ? $1 %s :a é", "x"]),
@@ -55,3 +63,16 @@ def database_url(driver):
 
 def titles_of(team_id, *conditions):
     return select(Note.title).where(Note.team_id == team_id, *conditions).order_by(Note.id)
+
+
+def write_literals(session):
+    for sql in LITERAL_WRITES:
+        session.execute(text(sql))
+    session.commit()
+
+
+def count_view(session, team_id):
+    session.execute(update(Counter).filter_by(id=team_id).values(views=Counter.views + 1))
+    session.commit()
+    counter = session.get(Counter, team_id)
+    return {"views": counter.views, "label": counter.label}

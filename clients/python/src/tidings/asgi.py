@@ -1,6 +1,7 @@
 """Makes the pages and endpoints of an ASGI application live, such as FastAPI's or Starlette's."""
 
-from collections.abc import Awaitable, Callable, MutableMapping
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, MutableMapping
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -10,13 +11,15 @@ from .gateway import visit as gateway
 from .gateway.engines import engine_filter
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
-from .gateway.starlette import find_user, is_outermost, request_header, without_session_cookie
-from .gateway.visit import Headers, allow_our_headers, remove_tag, without_our_headers
-from .recording.configuration import configured_recorder, public_url
+from .gateway.starlette import find_user, is_outermost, observe_sessions, request_header
+from .gateway.visit import Headers, allow_our_headers, without_our_headers
+from .recording.configuration import configured_recorder, is_off_for_tests, public_url, route_filter
 from .recording.context import propagate_to_threads, working_for
-from .recording.recorder import warn_once
+from .recording.recorder import PLACEHOLDER, warn_once
 from .recording.reload import is_reload
 from .recording.script import serve_loader
+from .recording.visit import has_our_headers
+from .recording.workers import observe_workers
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "script_tag"]
 
@@ -30,16 +33,26 @@ _BODY = "http.response.body"
 _BODY_TYPES = (_BODY, "http.response.pathsend", "http.response.zerocopysend")
 _PREFLIGHT_HEADER = b"access-control-request-headers"
 _CONDITIONS = (b"if-none-match", b"if-modified-since")
+# A page is not followed until its recording is sent, so a long background task cannot be awaited.
+_LATE_WRITES_WAIT_S = 1.0
 
 
 class LiveMiddleware:
     """Records what GET requests read through SQLAlchemy. It belongs outside other middleware."""
 
     def __init__(
-        self, app: Callable[[_Scope, _Receive, _Send], Awaitable[None]], engine: Any = None
+        self,
+        app: Callable[[_Scope, _Receive, _Send], Awaitable[None]],
+        engine: Any = None,
+        *,
+        routes: Iterable[str] | None = None,
     ) -> None:
-        """`engine` is an engine or several, sync or async. Without it, all are recorded."""
+        """`engine` is an engine or several, sync or async. Without it, all are recorded.
+
+        `routes` restricts recording to these paths, where `*` matches any text.
+        """
         self.app = app
+        self._is_listed = route_filter(routes)
         self._create_visit = partial(_Visit, configured_recorder(), Routes(), engine_filter(engine))
         propagate_to_threads()
 
@@ -58,18 +71,19 @@ class LiveMiddleware:
             await self._record(scope, receive, send)
 
     async def _record(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
-        names = (b"cookie", b"sec-fetch-mode", b"accept")
-        is_reloading = is_reload(*(request_header(scope, name) for name in names))
-        if is_reloading:
+        path = scope["path"].removeprefix(_application_root(scope))
+        header = partial(request_header, scope)
+        # Starlette's `TestClient` offers this extension.
+        is_off = is_off_for_tests("http.response.debug" in (scope.get("extensions") or ()))
+        if is_off and not has_our_headers(header) or not self._is_listed(path):
+            await self.app(scope, receive, send)
+            return
+        observe_sessions()
+        observe_workers()
+        is_reloading = is_reload(*map(header, ("cookie", "sec-fetch-mode", "accept")))
+        if is_reloading and not header("tidings-refetch"):
             scope["headers"] = [*scope["headers"], (b"tidings-refetch", b"1")]
-        headers = dict(scope["headers"])
-        visit = self._create_visit(
-            scope["path"].removeprefix(_application_root(scope)),
-            accepts_html=b"text/html" in headers.get(b"accept", b""),
-            is_refetch=headers.get(b"tidings-refetch") == b"1",
-            is_reload=is_reloading,
-            is_requested=headers.get(b"tidings-record") == b"1",
-        )
+        visit = self._create_visit(path, header, is_reloading)
         visit.attach(self, scope, send)
         if visit.needs_start:
             await visit.start_async()
@@ -77,7 +91,7 @@ class LiveMiddleware:
             with working_for(visit):
                 await self.app(scope, receive, visit.send)
         finally:
-            visit.is_over = True
+            visit.close()
 
     async def _preflight(self, scope: _Scope, receive: _Receive, send: _Send) -> None:
         requested = dict(scope["headers"]).get(_PREFLIGHT_HEADER, b"").decode("latin-1")
@@ -98,10 +112,9 @@ class _Visit(gateway.Visit):
         """Runs before the application. It keeps `scope`, where the router names the route."""
         self._is_outermost = is_outermost(middleware, scope)
         self._scope = scope
-        self.is_htmx = bool(request_header(scope, b"hx-request"))
         self._send_message = send
-        self._error_start: _Message | None = None
-        self._error_body = b""
+        self._held_start: _Message | None = None
+        self._held_body = b""
         if not self.is_refetch:
             return
         scope["headers"] = [pair for pair in scope["headers"] if pair[0] not in _CONDITIONS]
@@ -128,37 +141,59 @@ class _Visit(gateway.Visit):
         is_last = message["type"] in _BODY_TYPES and not message.get("more_body")
         if message["type"] == _START:
             await self._send_start(message)
-        elif self._error_start and message["type"] == _BODY:
-            self._error_body += message.get("body", b"")
-            if is_last:
-                headers, body = remove_tag(_decode(self._error_start), self._error_body)
-                await self._send_message({**self._error_start, "headers": _encode(headers)})
-                await self._send_message({**message, "body": body})
-        else:
-            if self._error_start and message["type"] in _BODY_TYPES:
-                await self._send_message(self._error_start)
-                self._error_start = None
-            if "body" in message:
-                message = {**message, "body": self.without_shared_user(message["body"])}
-            # Background tasks and the exit code of dependencies cannot change the response.
-            if is_last:
-                self.finish()
-            await self._send_message(message)
+            return
+        if self._held_start and message["type"] == _BODY:
+            self._held_body += message.get("body", b"")
+            if not is_last:
+                return
+            start = self._held_start
+            headers, body = self.respond_with(start["status"], _decode(start), self._held_body)
+            await self._send_message({**start, "headers": _encode(headers)})
+            message = {**message, "body": body}
+        elif self._held_start and message["type"] in _BODY_TYPES:
+            await self._send_headers(self._held_start)
+        elif "body" in message:
+            self.note_chunk(message["body"])
+            message = {**message, "body": self.without_shared_user(message["body"])}
+        if is_last:
+            self.finish()
+        await self._send_message(message)
+
+    def close(self) -> None:
+        """Runs after the application, or once it has had enough time after its response."""
+        self.is_over = True
+        if self.awaits_writes:
+            self.awaits_writes = False
+            self._deadline.cancel()
+            self._send_recording()
+
+    def _send(self, send_recording: Callable[[], None]) -> None:
+        """A dependency or a background task can commit after the response.
+
+        Unless the recording has those writes, each refetch would cause the next.
+        """
+        if self.id != PLACEHOLDER:
+            self._send_recording = send_recording
+            self._deadline = asyncio.get_running_loop().call_later(_LATE_WRITES_WAIT_S, self.close)
+            self.awaits_writes = True
 
     async def _send_start(self, message: _Message) -> None:
+        # The headers can be an iterator.
+        message = {**message, "headers": list(message.get("headers", ()))}
         # Another framework can use these keys of the scope differently.
         with suppress(AttributeError, LookupError, TypeError):
             self.route = self.route or _route(self._scope)
         if getattr(self._scope.get("session"), "modified", False):
             self.has_written = True
-        headers = self.respond(message["status"], _decode(message))
-        if self.is_refetch:
-            headers = without_session_cookie(headers, self._scope, self.is_reload)
-        message = {**message, "headers": _encode(headers)}
-        if self.is_over and self.has_tag and "html" in gateway.header(headers, "content-type"):
-            self._error_start = message
+        if self.needs_body(message["status"], _decode(message)):
+            self._held_start = message
         else:
-            await self._send_message(message)
+            await self._send_headers(message)
+
+    async def _send_headers(self, start: _Message) -> None:
+        self._held_start = None
+        headers = self.respond(start["status"], _decode(start))
+        await self._send_message({**start, "headers": _encode(headers)})
 
 
 def _application_root(scope: _Scope) -> str:

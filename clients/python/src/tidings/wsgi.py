@@ -8,14 +8,16 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from .gateway import visit as gateway
 from .gateway.engines import engine_filter
-from .gateway.flask import find_user, is_outermost, observe_flask
+from .gateway.flask import find_user, is_outermost, is_testing, observe_flask
 from .gateway.helpers import follow, is_loader_path, is_refetch, script_tag
 from .gateway.routes import Routes
-from .gateway.visit import Headers, allow_our_headers, remove_tag, without_our_headers
-from .recording.configuration import configured_recorder, public_url
+from .gateway.visit import Headers, allow_our_headers, without_our_headers
+from .recording.configuration import configured_recorder, is_off_for_tests, public_url, route_filter
 from .recording.context import propagate_to_threads, working_for
 from .recording.reload import mark_reload
 from .recording.script import serve_loader
+from .recording.visit import has_our_headers, wsgi_header
+from .recording.workers import observe_workers
 
 __all__ = ["LiveMiddleware", "follow", "is_refetch", "script_tag"]
 
@@ -26,9 +28,15 @@ _CONDITIONS = ("HTTP_IF_NONE_MATCH", "HTTP_IF_MODIFIED_SINCE")
 class LiveMiddleware:
     """Records what GET requests read through SQLAlchemy. It belongs outside other middleware."""
 
-    def __init__(self, app: WSGIApplication, engine: Any = None) -> None:
-        """`engine` is an engine, several, or Flask-SQLAlchemy's object. Without it, all count."""
+    def __init__(
+        self, app: WSGIApplication, engine: Any = None, *, routes: Iterable[str] | None = None
+    ) -> None:
+        """`engine` is an engine, several, or Flask-SQLAlchemy's object. Without it, all count.
+
+        `routes` restricts recording to these paths, where `*` matches any text.
+        """
         self.app = app
+        self._is_listed = route_filter(routes)
         self._create_visit = partial(_Visit, configured_recorder(), Routes(), engine_filter(engine))
         observe_flask()
         propagate_to_threads()
@@ -48,14 +56,13 @@ class LiveMiddleware:
         return self._record(environ, start_response)
 
     def _record(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
-        is_reload = mark_reload(environ)
-        visit = self._create_visit(
-            _text(environ.get("PATH_INFO", "")),
-            accepts_html="text/html" in environ.get("HTTP_ACCEPT", ""),
-            is_refetch=environ.get("HTTP_TIDINGS_REFETCH") == "1",
-            is_reload=is_reload,
-            is_requested=environ.get("HTTP_TIDINGS_RECORD") == "1",
-        )
+        path = _text(environ.get("PATH_INFO", ""))
+        header = partial(wsgi_header, environ)
+        is_off = is_off_for_tests(is_testing(self.app)) and not has_our_headers(header)
+        if is_off or not self._is_listed(path):
+            return self.app(environ, start_response)
+        observe_workers()
+        visit = self._create_visit(path, header, is_reload=mark_reload(environ))
         visit.attach(self, environ, start_response)
         if visit.needs_start:
             visit.start()
@@ -85,12 +92,11 @@ class _Visit(gateway.Visit):
         """Runs before the application."""
         self._middleware = middleware
         self._environ = environ
-        self.is_htmx = "HTTP_HX_REQUEST" in environ
         self._start_response = start_response
         self._has_returned = False
         self._has_responded = False
-        self._error_start: tuple[str, Headers] | None = None
-        self._error_chunks: list[bytes] = []
+        self._held_start: tuple[str, Headers] | None = None
+        self._held_chunks: list[bytes] = []
         if self.is_refetch:
             for name in _CONDITIONS:
                 environ.pop(name, None)
@@ -117,26 +123,28 @@ class _Visit(gateway.Visit):
     ) -> Callable[[bytes], object]:
         """Takes the application's status and headers."""
         self._has_responded = True
-        headers = self.respond(int(status[:3]), headers)
-        if self.is_over and self.has_tag and not self._has_returned and not any(error):
-            self._error_start = (status, headers)
-            return self._error_chunks.append
-        self._error_start = None
-        return self._start_response(status, headers, *error)
+        if not (self._has_returned or any(error)) and self.needs_body(int(status[:3]), headers):
+            self._held_start = (status, headers)
+            return self._held_chunks.append
+        self._held_start = None
+        return self._start_response(status, self.respond(int(status[:3]), headers), *error)
 
     def wrap_body(self, body: Iterable[bytes]) -> Iterable[bytes]:
         """Takes what the application has returned."""
         self._has_returned = True
-        if self._error_start:
-            status, headers = self._error_start
+        if self._held_start:
+            status, headers = self._held_start
             try:
-                content = b"".join([*self._error_chunks, *body])
+                content = b"".join([*self._held_chunks, *body])
             finally:
                 _close(body)
-            headers, content = remove_tag(headers, content)
+            headers, content = self.respond_with(int(status[:3]), headers, content)
+            self.finish()
             self._start_response(status, headers)
             return [content]
         if self._has_responded and not self._runs_code(body):
+            if isinstance(body, list | tuple) and body:
+                self.note_chunk(body[0])
             self.finish()
         return body if self.is_over else _Stream(self, body)
 

@@ -1,69 +1,146 @@
-"""Makes refetches bypass Django's page and fragment caches, and counts the hits of first views.
+"""Lets a refetch with a permit renew Django's page and fragment caches, and reports other hits.
 
 A cached page keeps the ID of the request that rendered it. That recording has exactly the page's
 statements, so it signals if the page is stale, or else has expired; either way the page refetches.
 """
 
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from copy import copy
-from functools import cache, wraps
+from inspect import getclosurevars
 from typing import Any
 
+from django.apps import apps
+from django.conf import settings
+from django.core.cache import caches
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.cache.utils import make_template_fragment_key
+from django.db.models import QuerySet
 from django.middleware.cache import FetchFromCacheMiddleware
 from django.templatetags.cache import CacheNode
 
-from .script import contains_tag, renew_tag
-from .visit import Visit, current_visit
+from ..recording.hooks import hook, hook_if_imported, imported, report_missing
+from .database import note_cached_read
+from .script import renew_tag, response_content
+from .visit import current_visit
+
+_Original = Callable[..., Any]
 
 
-@cache
 def observe_caches() -> None:
-    """Wraps `{% cache %}`, and the method that `cache_page` and the cache middleware share."""
-    fetch_page = FetchFromCacheMiddleware.process_request
-    render_fragment = CacheNode.render
-
-    @wraps(fetch_page)
-    def observed_fetch(middleware: Any, request: Any) -> Any:
-        visit = current_visit()
-        if visit and _bypasses_caches(visit):
-            request._cache_update_cache = False
-            return None
-        response = fetch_page(middleware, request)
-        if visit and response is not None:
-            visit.cache_hits += 1
-            visit.is_from_page_cache = True
-            visit.has_tag |= contains_tag(response)
-        return response
-
-    @wraps(render_fragment)
-    def observed_render(node: Any, context: Any) -> Any:
-        visit = current_visit()
-        if visit and _bypasses_caches(visit):
-            return node.nodelist.render(context)
-        # Threads share the template's nodes.
-        node = copy(node)
-        node.nodelist = body = _Body(node.nodelist)
-        fragment = render_fragment(node, context)
-        if body.is_rendered:
-            return fragment
-        if visit:
-            visit.cache_hits += 1
-        return renew_tag(fragment)
-
-    FetchFromCacheMiddleware.process_request = observed_fetch
-    CacheNode.render = observed_render
+    # `cache_page` and the cache middleware share this method.
+    hook(FetchFromCacheMiddleware, "process_request", _fetch_page)
+    hook(CacheNode, "render", _render_fragment)
+    hook(BaseCache, "get_or_set", _get_or_set)
+    hook(BaseCache, "aget_or_set", _aget_or_set)
+    hook_if_imported("cachalot.monkey_patch", "_get_result_or_execute_query", _fetch_query)
+    if apps.is_installed("cachalot") and not imported("cachalot.monkey_patch"):
+        report_missing("cachalot.monkey_patch")
+    if signals := imported("cacheops.signals"):
+        signals.cache_read.connect(_note_cacheops_read)
 
 
-class _Body:
-    """The content of a `{% cache %}` block, which is rendered only after a miss."""
+class _Computation:
+    """What a cache calls after a miss."""
 
-    def __init__(self, nodelist: Any) -> None:
-        self._nodelist = nodelist
-        self.is_rendered = False
+    def __init__(self, compute: Callable[..., Any]) -> None:
+        self._compute = compute
+        self.has_run = False
 
-    def render(self, context: Any) -> Any:
-        self.is_rendered = True
-        return self._nodelist.render(context)
+    def __call__(self, *args: Any) -> Any:
+        self.has_run = True
+        return self._compute(*args)
+
+    # It stands in for the content of a `{% cache %}` block.
+    render = __call__
 
 
-def _bypasses_caches(visit: Visit) -> bool:
-    return visit.is_refetch and not visit.is_exempt
+def _fetch_page(fetch: _Original, middleware: Any, request: Any) -> Any:
+    response = fetch(middleware, request)
+    visit = current_visit()
+    if visit and response is not None and visit.rejects_cached_page(response_content(response)):
+        request._cache_update_cache = True
+        return None
+    return response
+
+
+def _render_fragment(render: _Original, node: Any, context: Any) -> Any:
+    # Threads share the template's nodes.
+    node = copy(node)
+    node.nodelist = body = _Computation(node.nodelist.render)
+    fragment = render(node, context)
+    if body.has_run:
+        return fragment
+    if (visit := current_visit()) and visit.rejects_cached_fragment(fragment):
+        fragment = body(context)
+        _store_fragment(node, context, fragment)
+        return fragment
+    return renew_tag(fragment)
+
+
+def _store_fragment(node: Any, context: Any, fragment: str) -> None:
+    """Deleting the entry instead would make every visitor render it meanwhile."""
+    default_alias = "template_fragments" if "template_fragments" in settings.CACHES else "default"
+    cache = caches[node.cache_name.resolve(context) if node.cache_name else default_alias]
+    variants = [variable.resolve(context) for variable in node.vary_on]
+    key = make_template_fragment_key(node.fragment_name, variants)
+    timeout = node.expire_time_var.resolve(context)
+    cache.set(key, fragment, None if timeout is None else int(timeout))
+
+
+def _get_or_set(get: _Original, cache: Any, key: Any, default: Any, *rest: Any, **more: Any) -> Any:
+    with _noting_hit(cache, default, *rest, **more) as observed:
+        return get(cache, key, observed, *rest, **more)
+
+
+async def _aget_or_set(
+    get: _Original, cache: Any, key: Any, default: Any, *rest: Any, **more: Any
+) -> Any:
+    with _noting_hit(cache, default, *rest, **more) as observed:
+        return await get(cache, key, observed, *rest, **more)
+
+
+@contextmanager
+def _noting_hit(
+    cache: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, *_rest: Any, **_more: Any
+) -> Iterator[Any]:
+    visit = current_visit()
+    # A rate limiter starts from a constant, such as 0 or `list`.
+    is_computed = callable(default) and not isinstance(default, type)
+    if not (visit and (is_computed or isinstance(default, QuerySet))):
+        yield default
+        return
+    computation = _Computation(default if is_computed else lambda: default)
+    yield computation
+    if not computation.has_run:
+        timeout = cache.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
+        visit.note_cached_value("`cache.get_or_set`", timeout)
+
+
+def _fetch_query(fetch: _Original, execute: Callable[[], Any], *rest: Any, **more: Any) -> Any:
+    """Records the statement whose result django-cachalot has.
+
+    It invalidates after the commit, so a refetch can come too soon. For the same reason, storing
+    the refetch's result could undo an invalidation.
+    """
+    visit = current_visit()
+    if not (visit and visit.start()):
+        return fetch(execute, *rest, **more)
+    if visit.bypasses_caches():
+        return execute()
+    computation = _Computation(execute)
+    result = fetch(computation, *rest, **more)
+    if not computation.has_run:
+        visit.cache_hits += visit.is_refetch
+        try:
+            note_cached_read(visit, getclosurevars(execute).nonlocals["compiler"])
+        except Exception as error:
+            visit.note_lost_statement(error)
+    return result
+
+
+def _note_cacheops_read(hit: bool = False, **_details: Any) -> None:
+    if hit and (visit := current_visit()):
+        visit.warn(
+            "django-cacheops hides statements; use `nocache()` on the querysets of this page"
+        )

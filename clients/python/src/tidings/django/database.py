@@ -5,7 +5,7 @@ connections of every thread, and sees the SQL after the application's own wrappe
 """
 
 from collections.abc import Callable
-from functools import cache, partial, wraps
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -15,7 +15,8 @@ from django.db.backends.utils import CursorWrapper
 
 from ..orm.connection import commits_each_statement, describe_connection
 from ..orm.parameters import from_psycopg, from_sqlite
-from ..recording.calls import Bind, classify, converter
+from ..recording.calls import Bind, affected_rows, classify, converter
+from ..recording.hooks import hook
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
 from ..transport import Json
@@ -28,35 +29,38 @@ _CONNECTION_OPTIONS = ("HOST", "PORT", "NAME", "USER")
 _postgres_sessions: WeakKeyDictionary[Any, Session] = WeakKeyDictionary()
 
 
-@cache
 def observe_statements() -> None:
-    """Wraps `CursorWrapper`, once."""
-    execute = CursorWrapper._execute
-    execute_many = CursorWrapper._executemany
-    call_procedure = CursorWrapper.callproc
+    hook(CursorWrapper, "_execute", _execute)
+    hook(CursorWrapper, "_executemany", _execute_many)
+    hook(CursorWrapper, "callproc", _call_procedure)
 
-    @wraps(execute)
-    def observed_execute(cursor: Any, sql: Any, params: Any, *rest: Any) -> Any:
-        return _observe(cursor.db, sql, params, partial(execute, cursor, sql, params, *rest))
 
-    @wraps(execute_many)
-    def observed_execute_many(cursor: Any, sql: Any, param_list: Any, *rest: Any) -> Any:
-        run = partial(execute_many, cursor, sql, param_list, *rest)
-        return _observe(cursor.db, sql, (), run, has_values=False)
+def note_cached_read(visit: Visit, compiler: Any) -> None:
+    """Takes a query that a cache has answered."""
+    sql, params = compiler.as_sql()
+    # This connects, and lets a multi-tenant backend set its search path.
+    with compiler.connection.cursor() as cursor:
+        _note(visit, compiler.connection, cursor, sql, params, has_values=True)
 
-    @wraps(call_procedure)
-    def observed_call(cursor: Any, procname: Any, params: Any = None, kparams: Any = None) -> Any:
-        sql = f"SELECT * FROM {procname}({', '.join(['%s'] * len(params or ()))})"
-        run = partial(call_procedure, cursor, procname, params, kparams)
-        return _observe(cursor.db, sql, params, run)
 
-    CursorWrapper._execute = observed_execute
-    CursorWrapper._executemany = observed_execute_many
-    CursorWrapper.callproc = observed_call
+def _execute(execute: Any, cursor: Any, sql: Any, params: Any, *rest: Any) -> Any:
+    return _observe(cursor, sql, params, partial(execute, cursor, sql, params, *rest))
+
+
+def _execute_many(execute: Any, cursor: Any, sql: Any, param_list: Any, *rest: Any) -> Any:
+    run = partial(execute, cursor, sql, param_list, *rest)
+    return _observe(cursor, sql, (), run, has_values=False)
+
+
+def _call_procedure(
+    call: Any, cursor: Any, procname: Any, params: Any = None, kparams: Any = None
+) -> Any:
+    sql = f"SELECT * FROM {procname}({', '.join(['%s'] * len(params or ()))})"
+    return _observe(cursor, sql, params, partial(call, cursor, procname, params, kparams))
 
 
 def _observe(
-    db: Any, sql: Any, params: Any, run: Callable[[], Any], has_values: bool = True
+    cursor: Any, sql: Any, params: Any, run: Callable[[], Any], has_values: bool = True
 ) -> Any:
     visit = current_visit()
     if visit and not visit.start():
@@ -72,17 +76,20 @@ def _observe(
     finally:
         try:
             # A view can catch an error that depends on the rows, so a failed statement counts too.
-            _note(visit, db, sql, params, is_exact=has_values and has_succeeded)
+            _note(visit, cursor.db, cursor if has_succeeded else None, sql, params, has_values)
         except Exception as error:
             if visit:
                 visit.note_lost_statement(error)
 
 
-def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -> None:
+def _note(
+    visit: Visit | None, db: Any, cursor: Any, sql: Any, params: Any, has_values: bool
+) -> None:
+    """`cursor` is None if the call failed."""
     if not isinstance(sql, str):
         sql = sql.decode() if isinstance(sql, bytes) else sql.as_string(db.connection)
-    parts = classify(sql)
-    is_exact = is_exact and len(parts) == 1
+    parts = classify(sql, db.vendor)
+    is_exact = has_values and cursor is not None and len(parts) == 1
     for part in parts:
         if part.changes_session:
             is_final = db.vendor != "postgresql" or commits_each_statement(db.connection)
@@ -93,7 +100,8 @@ def _note(visit: Visit | None, db: Any, sql: Any, params: Any, is_exact: bool) -
             if part.kind is Kind.WRITE and not is_routine(part.sql):
                 visit.has_written = True
             bind = _binder(db) if is_exact and part.kind is Kind.READ else None
-            visit.statements.add(converter(part.sql, params, bind), db.vendor, _describe(db))
+            rows = affected_rows(cursor, parts, db.vendor) if part.kind is Kind.WRITE else None
+            visit.statements.add(converter(part.sql, params, bind), db.vendor, _describe(db), rows)
 
 
 def _binder(db: Any) -> Bind | None:

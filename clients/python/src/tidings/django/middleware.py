@@ -1,22 +1,34 @@
 """The middleware that records the statements of GET requests."""
 
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 
 from asgiref.sync import iscoroutinefunction, markcoroutinefunction, sync_to_async
+from django.conf import settings
 from django.utils.cache import patch_vary_headers
 
-from ..recording.configuration import configured_recorder
+from ..recording.configuration import configured_recorder, is_off_for_tests, route_filter
+from ..recording.content import Content
 from ..recording.context import propagate_to_threads, working_for
-from ..recording.recorder import PLACEHOLDER, warn_once
+from ..recording.hooks import imported
+from ..recording.recorder import warn_once
 from ..recording.reload import mark_reload
 from ..recording.user import is_shareable
-from ..recording.visit import REQUEST_HEADERS, RESPONSE_HEADER, WROTE_HEADER
+from ..recording.visit import (
+    RECORDER_HEADER,
+    REQUEST_HEADERS,
+    RESPONSE_HEADER,
+    WROTE_HEADER,
+    has_our_headers,
+    wsgi_header,
+)
+from ..recording.workers import observe_workers
 from . import refetch
 from .caches import observe_caches
 from .configuration import setting
 from .database import observe_statements
-from .script import loader_path, loader_response, remove_tag, remove_user
+from .script import loader_path, loader_response, remove_tag, remove_user, response_content
 from .visit import Visit, current_visit
 from .writes import has_changed_session, observe_session
 
@@ -30,7 +42,8 @@ class LiveMiddleware:
     def __init__(self, get_response: Callable[[Any], Any]) -> None:
         self._get_response = get_response
         self._recorder = configured_recorder(setting)
-        self._pages: dict[str | None, bool] = {}
+        self._pages: dict[str | None, Content] = {}
+        self._is_listed = route_filter(getattr(settings, "TIDINGS_ROUTES", None))
         self._is_async = iscoroutinefunction(get_response)
         # Django would call a plain function in a thread, even for requests that are not recorded.
         self.process_view = _start_async if self._is_async else _start
@@ -61,6 +74,14 @@ class LiveMiddleware:
     def _begin(self, request: Any) -> Visit | None:
         if request.method != "GET":
             return None
+        if not self._is_listed(request.path_info):
+            request._tidings_is_unlisted = True
+            return None
+        # Django's test runner creates the outbox.
+        is_off = is_off_for_tests(hasattr(imported("django.core.mail"), "outbox"), setting)
+        if is_off and not has_our_headers(partial(wsgi_header, request.META)):
+            return None
+        observe_workers()
         is_reload = mark_reload(request.META)
         visit = Visit(request, self._recorder, self._pages)
         if visit.is_refetch:
@@ -96,6 +117,8 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         if request.method == "OPTIONS" and response.has_header("Access-Control-Allow-Origin"):
             _append(response, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
         return response
+    if request.META.get("HTTP_TIDINGS_REFETCH") == "1":
+        response[RECORDER_HEADER] = "1"
     if visit.is_refetch:
         refetch.complete(request, response)
     if not 200 <= response.status_code < 300:
@@ -105,15 +128,18 @@ def _annotate(request: Any, response: Any, visit: Visit | None) -> Any:
         return response
     if not visit.has_tag or is_shareable(response.get("Cache-Control", "")):
         remove_user(response)
+    if not (visit.has_tag or response.streaming):
+        visit.body_content = response_content(response)
     if visit.is_live:
-        # The statements of a cached response are unknown, so its client must refetch.
-        is_recorded = not visit.is_from_page_cache and visit.start()
-        response[RESPONSE_HEADER] = visit.id if is_recorded else PLACEHOLDER
+        if not visit.is_from_page_cache:
+            visit.start()
+        response[RESPONSE_HEADER] = visit.response_id
         if visit.reports_write or has_changed_session(visit):
             response[WROTE_HEADER] = "1"
         _append(response, "Access-Control-Expose-Headers", RESPONSE_HEADER)
         patch_vary_headers(response, REQUEST_HEADERS)
     if _is_still_rendering(response, visit):
+        visit.is_html = "html" in response.get("Content-Type", "")
         chunks = response.streaming_content
         response.streaming_content = (
             _record_async_stream(chunks, visit)
@@ -143,6 +169,7 @@ async def _record_async_stream(chunks: AsyncIterator[bytes], visit: Visit) -> As
                 chunk = await anext(chunks, None)
             if chunk is None:
                 break
+            visit.note_chunk(chunk)
             yield chunk
         visit.finish()
     finally:

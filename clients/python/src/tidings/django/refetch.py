@@ -1,17 +1,16 @@
-"""Keeps a refetch from acting as a visit, and from being answered with 304.
+"""Keeps a refetch from renewing the session, from consuming messages, and from getting a 304.
 
-Its session is read-only, apart from deletion, and it sends no session cookie. Signing in or
-changing a password makes the user's other tabs refetch with the old cookie, so even a response that
-deletes that cookie could sign the user out.
+It never deletes the session's cookie. Signing in or changing a password makes the user's other tabs
+refetch with the old cookie, so that could sign the user out.
 """
 
 from functools import cache, partial
 from typing import Any
 
 from django.conf import settings
-from django.middleware.csrf import CSRF_SESSION_KEY
+from django.contrib.sessions.backends import signed_cookies
 
-from ..recording.visit import RECORDER_HEADER
+from ..recording.renewal import InitialSession, is_resent
 
 
 def prepare(request: Any, is_reload: bool) -> None:
@@ -20,20 +19,23 @@ def prepare(request: Any, is_reload: bool) -> None:
         request.META.pop(header, None)
     vars(request).pop("headers", None)
     request._tidings_is_reload = is_reload
-    request._tidings_has_saved = False
+    request._tidings_session_guard = None
     # The session and the messages do not exist yet, and middleware can respond without a view.
     request.__class__ = _refetch_class(request.__class__)
-    for name, value in vars(request).items():
-        _disarm(request, name, value)
+    for name, value in list(vars(request).items()):
+        _guard(request, name, value)
 
 
 def complete(request: Any, response: Any) -> None:
     """Runs after the other middleware."""
-    response[RECORDER_HEADER] = "1"
-    if not request._tidings_has_saved:
-        response.cookies.pop(settings.SESSION_COOKIE_NAME, None)
-    if settings.CSRF_COOKIE_NAME in request.COOKIES:
-        response.cookies.pop(settings.CSRF_COOKIE_NAME, None)
+    guard = request._tidings_session_guard
+    for name, cookie in list(response.cookies.items()):
+        if guard and name == settings.SESSION_COOKIE_NAME:
+            is_kept = guard.has_saved and cookie.value
+        else:
+            is_kept = not is_resent(cookie.OutputString(), request.META.get("HTTP_COOKIE", ""))
+        if not is_kept:
+            del response.cookies[name]
     response["Cache-Control"] = "no-store"
     del response["Expires"]
 
@@ -41,35 +43,72 @@ def complete(request: Any, response: Any) -> None:
 @cache
 def _refetch_class(base: Any) -> type:
     def set_attribute(request: Any, name: str, value: Any) -> None:
-        _disarm(request, name, value)
+        _guard(request, name, value)
         base.__setattr__(request, name, value)
 
     return type(base.__name__, (base,), {"__setattr__": set_attribute})
 
 
-def _disarm(request: Any, name: str, value: Any) -> None:
+def _guard(request: Any, name: str, value: Any) -> None:
     if name == "session" and hasattr(value, "cycle_key"):
-        needs_token = request._tidings_is_reload and settings.CSRF_USE_SESSIONS
-        lacks_token = needs_token and CSRF_SESSION_KEY not in value
-        value.save = partial(_save_new_token, request, value.save) if lacks_token else _skip
-        value.cycle_key = _skip
-        value.asave = value.acycle_key = _skip_async
+        request._tidings_session_guard = _SessionGuard(request, value)
     elif name == "_messages" and hasattr(value, "_queued_messages"):
         # Pending messages are for the next page that the user opens.
         value._loaded_data = []
-        value.update = _skip
+        value.update = lambda _response: None
 
 
-def _save_new_token(request: Any, save: Any, *args: Any, **kwargs: Any) -> None:
-    """The forms of a reloaded page would be refused if their CSRF token were discarded."""
-    if CSRF_SESSION_KEY in request.session:
-        request._tidings_has_saved = True
-        save(*args, **kwargs)
+class _SessionGuard:
+    """Skips a `save` that would only renew the session. It does not load the session itself."""
 
+    def __init__(self, request: Any, session: Any) -> None:
+        self.has_saved = False
+        self._session = session
+        self._key = session.session_key
+        self._has_cookie = bool(self._key or request.COOKIES.get(settings.SESSION_COOKIE_NAME))
+        self._is_reload = request._tidings_is_reload
+        self._initial: InitialSession | None = None
+        if hasattr(session, "_session_cache") or not self._key:
+            self._note(getattr(session, "_session_cache", {}))
+        session.load = partial(self._load, session.load)
+        session.aload = partial(self._load_async, session.aload)
+        session.save = partial(self._save, session.save)
+        session.asave = partial(self._save_async, session.asave)
 
-def _skip(*_args: Any, **_kwargs: Any) -> None:
-    return None
+    def _load(self, load: Any) -> dict[str, Any]:
+        return self._note(load())
 
+    async def _load_async(self, load: Any) -> dict[str, Any]:
+        return self._note(await load())
 
-async def _skip_async(*_args: Any, **_kwargs: Any) -> None:
-    return None
+    def _save(self, save: Any, must_create: bool = False) -> None:
+        if must_create or self._needs_save():
+            save(must_create=must_create)
+
+    async def _save_async(self, save: Any, must_create: bool = False) -> None:
+        if must_create or self._needs_save():
+            await save(must_create=must_create)
+
+    def _note(self, data: dict[str, Any]) -> dict[str, Any]:
+        if self._initial is None:
+            session = self._session
+            # That store keeps a key with a bad signature, and marks the session instead.
+            is_invalid = isinstance(session, signed_cookies.SessionStore) and session.modified
+            is_dead = self._has_cookie and not data and (is_invalid or not session.session_key)
+            self._initial = InitialSession(data, is_dead=is_dead, is_reload=self._is_reload)
+        return data
+
+    def _needs_save(self) -> bool:
+        data = getattr(self._session, "_session_cache", None)
+        key = self._session.session_key
+        if not self._has_cookie:
+            self.has_saved = True
+        elif self._initial is None:
+            # `clear` replaces the data without loading it.
+            self.has_saved |= data is not None
+        else:
+            # `flush` removes the key, as when the password has changed.
+            self._initial.is_dead |= not key
+            has_new_key = key != self._key and not self._initial.is_dead
+            self.has_saved |= self._initial.undo_renewal(data or {}) or has_new_key
+        return self.has_saved

@@ -9,7 +9,8 @@ from django.urls import get_script_prefix
 from django.utils.safestring import mark_safe
 
 from ..recording.configuration import public_url
-from ..recording.script import LOADER_PATH, TAG, TAG_BYTES, decompress, render_tag, serve_loader
+from ..recording.content import TAG, TAG_BYTES, Content, content_of, decompress
+from ..recording.script import LOADER_PATH, render_tag, serve_loader
 from ..recording.user import USER_ATTRIBUTE
 from .configuration import setting
 from .visit import current_visit
@@ -37,10 +38,10 @@ def renew_tag(fragment: Any) -> Any:
     return mark_safe(TAG.sub(lambda _tag: script_tag(), fragment))
 
 
-def contains_tag(response: Any) -> bool:
-    """True if the response's content is at hand, and has the tag."""
+def response_content(response: Any) -> Content:
+    """A stream counts as data."""
     is_html = "html" in response.get("Content-Type", "")
-    return is_html and TAG_BYTES.search(_plain_content(response)) is not None
+    return content_of(_plain_content(response)) if is_html else Content.DATA
 
 
 def remove_tag(response: Any) -> None:

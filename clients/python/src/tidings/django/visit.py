@@ -7,16 +7,16 @@ have so far lacked the tag. If that guess is wrong, the page gets the placeholde
 
 import threading
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, TypeVar, cast
 
 from asgiref.sync import iscoroutinefunction
 from django.conf import settings
 
 from ..recording import visit as recording
+from ..recording.content import Content
 from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder
-from ..recording.sessions import forget_descriptions
 from .configuration import MIDDLEWARE
 from .routes import find_route
 from .user import loaded_user_digest
@@ -29,7 +29,13 @@ def is_refetch(request: Any) -> bool:
     if visit := current_visit():
         # From here on, a first view could load a user that its refetches do not.
         visit.settle_user()
+    if getattr(request, "_tidings_is_unlisted", False) or is_exempt(request):
+        return False
     return bool(request.method == "GET" and request.META.get("HTTP_TIDINGS_REFETCH") == "1")
+
+
+def is_exempt(request: Any) -> bool:
+    return getattr(getattr(find_route(request), "func", None), "tidings_exempt", False) is True
 
 
 def exempt(view: _View) -> _View:
@@ -60,13 +66,11 @@ def follow(*tables: Any, max_age_s: int | None = None) -> None:
 class Visit(recording.Visit):
     """A GET request that Django handles."""
 
-    def __init__(self, request: Any, recorder: Recorder, pages: dict[str | None, bool]) -> None:
-        """`pages` has the routes that have responded, and whether they ever rendered the tag."""
-        is_requested = request.META.get("HTTP_TIDINGS_RECORD") == "1"
-        super().__init__(recorder, is_refetch=is_refetch(request), is_requested=is_requested)
+    def __init__(self, request: Any, recorder: Recorder, pages: dict[str | None, Content]) -> None:
+        """`pages` has the routes that have responded, and what they have returned."""
+        super().__init__(recorder, partial(recording.wsgi_header, request.META))
         self.request = request
-        self.is_htmx = "HTTP_HX_REQUEST" in request.META
-        self.is_from_page_cache = False
+        self.is_refetch = self.is_refetch and not self.is_exempt
         self._pages = pages
         self._lock = threading.Lock()
         self._is_decided = False
@@ -75,7 +79,11 @@ class Visit(recording.Visit):
 
     @property
     def is_exempt(self) -> bool:
-        return getattr(getattr(find_route(self.request), "func", None), "tidings_exempt", False)
+        return is_exempt(self.request)
+
+    @property
+    def route_content(self) -> Content | None:
+        return self._pages.get(self._route())
 
     @property
     def is_live(self) -> bool:
@@ -84,6 +92,11 @@ class Visit(recording.Visit):
     @property
     def is_outermost(self) -> bool:
         return MIDDLEWARE in settings.MIDDLEWARE[:1]
+
+    def bypasses_caches(self, content: Content | None = None) -> bool:
+        # The cache middleware runs before the view, and so before the recording would start.
+        may_have_permit = self.is_refetch and not self.is_exempt and self.start()
+        return may_have_permit and super().bypasses_caches(content)
 
     def settle_user(self) -> str:
         """Returns the digest of the user that was loaded before the first call, if any."""
@@ -95,7 +108,7 @@ class Visit(recording.Visit):
         """True if `start` would call Tidings."""
         if self._is_decided or self.is_exempt:
             return False
-        return self.is_requested or self._pages.get(self._route(), True)
+        return self.is_requested or self.route_content in (None, Content.PAGE)
 
     def start(self) -> bool:
         """Starts the recording on its first call, if at all. True if statements are wanted."""
@@ -107,19 +120,24 @@ class Visit(recording.Visit):
 
     def finish(self) -> None:
         self.is_over = True
-        if self.has_tag:
-            self._pages[self._decided_route] = self._pages[self._route()] = True
-        elif self._is_decided and not (self.is_requested or self.is_from_page_cache):
-            self._pages.setdefault(self._decided_route, False)
+        if self.content is Content.PAGE:
+            self._pages[self._decided_route] = self._pages[self._route()] = Content.PAGE
+        elif self._is_decided and not self.is_from_page_cache:
+            self._learn()
         if (self._id or self.is_from_page_cache) and self.is_live:
-            self._send(self._route())
+            self._sender(self._route())()
+
+    def _learn(self) -> None:
+        # A route that returns data on request can still return a page to a navigation.
+        is_telling = not self.is_requested or self.content is Content.DOCUMENT
+        for route in {self._decided_route, self._route()}:
+            if is_telling or route in self._pages:
+                self._pages[route] = max(self.content, self._pages.get(route, self.content))
 
     def _decide(self) -> None:
         self._decided_route = self._route()
         if self.needs_start():
-            self._id = self._recorder.start(self._decided_route)
-        if self._id == PLACEHOLDER:
-            forget_descriptions()
+            self._note_start(self._recorder.start(self._decided_route, **self._start_members()))
         self._is_decided = True
 
     def _route(self) -> str | None:

@@ -7,5 +7,7 @@
 | `helpers` | What views and templates call |
 | `engines` | Notes the statements of SQLAlchemy's engines |
 | `identity_map` | Follows objects that a `Session` holds from before the request |
-| `flask` | Names Flask's routes, and keeps a refetch from its session and its caches |
+| `flask` | Names Flask's routes, and keeps a refetch from renewing its session |
+| `flask_caching` | Renews or reports the entries of Flask-Caching |
+| `starlette` | Finds Starlette's user, and keeps a refetch from renewing its session |
 """

@@ -13,7 +13,8 @@ from weakref import ref
 from sqlalchemy import Engine, event
 
 from ..orm.connection import describe_connection
-from ..recording.calls import classify, converter
+from ..recording.calls import affected_rows, classify, converter
+from ..recording.context import current
 from ..recording.sessions import Session, forget_descriptions
 from ..recording.text import Kind
 from ..sqlalchemy.capture import StatementCaptured
@@ -54,12 +55,12 @@ def _database(engine: Any) -> tuple[str, str]:
 
 
 def _after_execute(
-    connection: Any, _cursor: Any, sql: str, params: Any, context: Any, is_many: bool
+    connection: Any, cursor: Any, sql: str, params: Any, context: Any, is_many: bool
 ) -> None:
     is_verbatim = not params and getattr(context, "no_parameters", False)
     visit = _visit_of(connection)
     try:
-        _note(visit, connection, sql, None if is_verbatim else params, has_values=not is_many)
+        _note(visit, connection, cursor, sql, None if is_verbatim else params, is_many)
     except Exception as error:
         if visit:
             visit.note_lost_statement(error)
@@ -75,7 +76,7 @@ def _after_error(failure: Any) -> None:
         # A view can catch an error that depends on the rows, so a failed statement counts too.
         visit = _visit_of(failure.connection)
         try:
-            _note(visit, failure.connection, failure.statement, (), has_values=False)
+            _note(visit, failure.connection, None, failure.statement, (), is_many=False)
         except Exception:
             # An aborted transaction cannot be inspected. Most likely, the request fails too.
             if visit:
@@ -83,16 +84,24 @@ def _after_error(failure: Any) -> None:
 
 
 def _visit_of(connection: Any) -> Visit | None:
-    visit = current_visit()
-    return visit if visit and visit.is_recording and visit.is_followed(connection.engine) else None
+    visit = current.get()
+    if isinstance(visit, Visit) and (visit.is_recording or visit.awaits_writes):
+        return visit if visit.is_followed(connection.engine) else None
+    return None
 
 
-def _note(visit: Visit | None, connection: Any, sql: str, params: Any, has_values: bool) -> None:
+def _note(
+    visit: Visit | None, connection: Any, cursor: Any, sql: str, params: Any, is_many: bool
+) -> None:
+    """`cursor` is None if the call failed."""
     dialect = connection.dialect
-    parts = classify(sql)
+    parts = classify(sql, dialect.name)
+    has_values = cursor is not None and not is_many
+    executions = len(params) if is_many and isinstance(params, list) else 1
     for part in parts:
+        is_write = part.kind is Kind.WRITE
         # A write counts even on an engine that is not recorded.
-        if part.kind is Kind.WRITE and (writer := current_visit()):
+        if is_write and (writer := current_visit()):
             writer.has_written = True
         if part.changes_session:
             # On Postgres, a rollback undoes it.
@@ -100,11 +109,12 @@ def _note(visit: Visit | None, connection: Any, sql: str, params: Any, has_value
             _session(connection).note_change(part.sql, params, is_committed)
         elif part.ends_transaction:
             _session(connection).note_end_of_transaction()
-        if visit and part.kind is not Kind.CONTROL:
+        if visit and (is_write or part.kind is Kind.READ and not visit.is_over):
             is_exact = has_values and len(parts) == 1 and part.kind is Kind.READ
             bind = partial(positional, dialect) if is_exact else None
             convert = converter(part.sql, params, bind, dialect.paramstyle.endswith("format"))
-            visit.statements.add(convert, dialect.name, _describe(connection))
+            rows = affected_rows(cursor, parts, dialect.name, executions) if is_write else None
+            visit.statements.add(convert, dialect.name, _describe(connection), rows)
             follow_objects_behind(visit, connection)
 
 

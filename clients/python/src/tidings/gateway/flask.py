@@ -1,24 +1,26 @@
-"""Names Flask's routes and users, and keeps a refetch from its session and from Flask-Caching."""
+"""Names Flask's routes and users, and keeps a refetch from renewing its session."""
 
 import sys
-from collections.abc import Callable
-from functools import cache, wraps
-from importlib import import_module
+from functools import partial
 from typing import Any
 
-from ..recording.context import current
-from ..recording.reload import has_csrf_token
-from ..recording.script import TAG
+from ..recording.hooks import hook
+from ..recording.renewal import InitialSession
 from ..recording.user import user_digest
 from ..recording.visit import session_snapshot
-from .helpers import is_refetch, script_tag
-from .visit import Visit, current_visit
+from .flask_caching import observe_caches
+from .visit import current_visit
 
 
 def observe_flask() -> None:
     """Does nothing unless the application has imported Flask."""
     if flask := sys.modules.get("flask"):
         flask.request_started.connect(_prepare)
+
+
+def is_testing(app: Any) -> bool:
+    """Takes a Flask application or its `wsgi_app`."""
+    return getattr(getattr(app, "__self__", app), "testing", False) is True
 
 
 def is_outermost(middleware: Any) -> bool:
@@ -55,84 +57,64 @@ def _prepare(app: Any, **_extra: Any) -> None:
         return
     flask = sys.modules["flask"]
     visit.route = getattr(flask.request.url_rule, "rule", None)
-    if "flask_caching" in sys.modules:
-        _observe_caches()
+    observe_caches(app)
+    if visit.is_htmx or visit.is_refetch:
+        hook(app.session_interface.__class__, "save_session", _save_session)
     if visit.is_htmx:
         visit.initial_session = session_snapshot(_session())
-        _observe_saving(app.session_interface.__class__)
-    if visit.is_refetch:
-        _skip_saving_on_refetches(app.session_interface.__class__)
-        visit.lacked_csrf_token = not has_csrf_token(flask.session)
-        # Pending messages are for the next page that the user opens, and stay in the saved session.
-        if "_flashes" in flask.session:
-            del flask.session["_flashes"]
+    if visit.is_refetch and visit.session_guard is None:
+        visit.session_guard = _SessionGuard(app, _request_context(), visit.is_reload)
 
 
-@cache
-def _observe_saving(interface: Any) -> None:
-    """Counts changed data as a write, but not the statements that store the session."""
-    save = interface.save_session
-
-    @wraps(save)
-    def observed_save(*args: Any, **kwargs: Any) -> Any:
-        visit = current_visit()
-        if not (visit and visit.is_htmx):
-            return save(*args, **kwargs)
-        has_written = visit.has_written or session_snapshot(_session()) != visit.initial_session
-        result = save(*args, **kwargs)
-        visit.has_written = has_written
-        return result
-
-    interface.save_session = observed_save
-
-
-@cache
-def _skip_saving_on_refetches(interface: Any) -> None:
-    save = interface.save_session
-
-    @wraps(save)
-    def save_unless_refetch(*args: Any, **kwargs: Any) -> Any:
-        return None if is_refetch() and not _has_new_csrf_token() else save(*args, **kwargs)
-
-    interface.save_session = save_unless_refetch
-
-
-def _has_new_csrf_token() -> bool:
-    visit = current.get()
-    is_needed = isinstance(visit, Visit) and visit.is_reload and visit.lacked_csrf_token
-    return is_needed and has_csrf_token(sys.modules["flask"].session)
-
-
-@cache
-def _observe_caches() -> None:
-    """Wraps what `cached` and `memoize` share, and `{% cache %}`."""
-    cache_class = sys.modules["flask_caching"].Cache
-    is_bypassed = cache_class._bypass_cache
-
-    @wraps(is_bypassed)
-    def observed_is_bypassed(*args: Any, **kwargs: Any) -> Any:
-        if _bypasses_caches() or is_bypassed(*args, **kwargs):
-            return True
-        if visit := current_visit():
-            visit.may_fill_cache = True
-        return False
-
-    cache_class._bypass_cache = observed_is_bypassed
-    extension = import_module("flask_caching.jinja2ext").CacheExtension
-    render = extension._cache
-
-    @wraps(render)
-    def observed_render(*args: Any, caller: Callable[[], str]) -> Any:
-        if _bypasses_caches():
-            return caller()
-        fragment = render(*args, caller=caller)
-        # A cached tag has the ID of another page.
-        return type(fragment)(TAG.sub(lambda _tag: script_tag(), fragment))
-
-    extension._cache = observed_render
-
-
-def _bypasses_caches() -> bool:
-    """A cached response would get a recording without statements, which never signals."""
+def _save_session(save: Any, interface: Any, app: Any, session: Any, response: Any) -> Any:
     visit = current_visit()
-    return bool(visit and visit.is_requested)
+    if visit is None:
+        return save(interface, app, session, response)
+    if visit.is_htmx and session_snapshot(_session()) != visit.initial_session:
+        visit.has_written = True
+    # A subrequest has another session.
+    if (guard := visit.session_guard) and guard.session is session:
+        # An interface can call that of its base class, which can be hooked too.
+        visit.session_guard = None
+        if not guard.undo_renewal():
+            return None
+        visit.saved_cookie_name = guard.cookie_name
+    # Changed data counts as a write, but not the statements that store the session.
+    has_written = visit.has_written
+    result = save(interface, app, session, response)
+    visit.has_written = has_written
+    return result
+
+
+class _SessionGuard:
+    """The session of a refetch. With a store such as Flask-Session's, it has a `sid`."""
+
+    def __init__(self, app: Any, context: Any, is_reload: bool) -> None:
+        self.session = session = context.session
+        self.cookie_name = app.session_interface.get_cookie_name(app)
+        self._reopen = partial(app.session_interface.open_session, app, context.request)
+        self._sid = getattr(session, "sid", None)
+        cookie = context.request.cookies.get(self.cookie_name, "")
+        self._is_stored = self._sid is not None and str(self._sid) in cookie
+        # Such a store starts a new session with `_permanent`.
+        has_data = bool(set(session) - {"_permanent"} if self._sid else len(session))
+        is_dead = bool(cookie) and not (has_data or self._is_stored)
+        # Pending messages are for the next page that the user opens.
+        self._flashes = session.pop("_flashes") if "_flashes" in session else None
+        self._initial = InitialSession(session, is_dead=is_dead, is_reload=is_reload)
+
+    def undo_renewal(self) -> bool:
+        """True if the session must still be saved."""
+        session = self.session
+        if "_flashes" in session:
+            del session["_flashes"]
+        is_changed = self._initial.undo_renewal(session)
+        if self._flashes:
+            session["_flashes"] = self._flashes
+        if getattr(session, "sid", None) != self._sid:
+            return is_changed or not self._initial.is_dead
+        return is_changed and not self._was_deleted()
+
+    def _was_deleted(self) -> bool:
+        """Saving a session would undo a sign-out during the refetch."""
+        return self._is_stored and getattr(self._reopen(), "sid", None) != self._sid

@@ -7,7 +7,6 @@ Which of those objects a request reads is unknown, so it follows the tables of a
 """
 
 from collections.abc import Iterator
-from functools import wraps
 from typing import Any
 from weakref import WeakKeyDictionary, ref
 
@@ -15,6 +14,7 @@ from sqlalchemy import Table, event
 from sqlalchemy.orm import Session
 from sqlalchemy.sql.util import find_tables
 
+from ..recording.hooks import hook
 from ..recording.recorder import warn_once
 from .visit import Visit, current_visit
 
@@ -29,7 +29,7 @@ def follow_objects_behind(visit: Visit, connection: Any) -> None:
 
 
 def _follow_objects(visit: Visit, session: Any) -> None:
-    if session in visit.orm_sessions:
+    if visit.is_over or session in visit.orm_sessions:
         return
     visit.orm_sessions.add(session)
     # An expired object loads each attribute again.
@@ -61,21 +61,15 @@ def _note_begin(session: Any, _transaction: Any, connection: Any) -> None:
     _sessions[connection] = ref(session)
 
 
-def _observe_lookups() -> None:
+def _look_up(look_up: Any, session: Any, /, *args: Any, **kwargs: Any) -> Any:
     """No event reports that `get` or a lazy load has found its object in the identity map."""
-    look_up = Session._identity_lookup
-
-    @wraps(look_up)
-    def observed_look_up(session: Any, *args: Any, **kwargs: Any) -> Any:
-        if (visit := current_visit()) and visit.is_recording:
-            try:
-                _follow_objects(visit, session)
-            except Exception as error:
-                visit.note_lost_statement(error)
-        return look_up(session, *args, **kwargs)
-
-    Session._identity_lookup = observed_look_up
+    if (visit := current_visit()) and visit.is_recording:
+        try:
+            _follow_objects(visit, session)
+        except Exception as error:
+            visit.note_lost_statement(error)
+    return look_up(session, *args, **kwargs)
 
 
 event.listen(Session, "after_begin", _note_begin)
-_observe_lookups()
+hook(Session, "_identity_lookup", _look_up)

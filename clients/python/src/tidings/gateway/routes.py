@@ -13,6 +13,8 @@ If the prediction is wrong, the page gets the placeholder and refetches.
 import re
 from typing import NamedTuple
 
+from ..recording.content import Content
+
 # Starlette's `{id:int}` and Flask's `<int:id>`.
 _PARAMETER = re.compile(r"(\{[^}]*\}|<[^>]*>)")
 _REST = re.compile(r":path\}|<path:")
@@ -31,24 +33,22 @@ class Routes:
 
     def __init__(self) -> None:
         self._patterns: dict[str, re.Pattern[str]] = {}
-        self._pages: set[str] = set()
+        self.contents: dict[str, Content] = {}
 
-    def learn(self, route: str, has_tag: bool) -> None:
+    def learn(self, route: str, content: Content) -> None:
         """Takes a successful response. A route that has once had the tag remains a page."""
         if route not in self._patterns and len(self._patterns) < _ROUTES_MAX:
             self._patterns = self._patterns | {route: _compile(route)}
-        if has_tag and route in self._patterns:
-            self._pages.add(route)
+        if route in self._patterns:
+            self.contents[route] = max(content, self.contents.get(route, content))
 
     def predict(self, path: str, accepts_html: bool) -> Prediction:
         """Errs towards a page if several routes match."""
         matches = [route for route, pattern in self._patterns.items() if pattern.fullmatch(path)]
+        pages = [route for route in matches if self.contents.get(route) is Content.PAGE]
         if accepts_html:
             # A catch-all, as for static files, also matches the pages that have not responded yet.
-            matches = [
-                route for route in matches if route in self._pages or not _REST.search(route)
-            ]
-        pages = [route for route in matches if route in self._pages]
+            matches = [route for route in matches if not _REST.search(route)]
         return Prediction(next(iter(pages or matches), None), bool(pages or not matches))
 
 

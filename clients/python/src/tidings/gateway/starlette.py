@@ -2,12 +2,14 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
+from copy import copy
 from typing import Any
 
 from ..recording.configuration import variable
-from ..recording.reload import has_csrf_token
+from ..recording.hooks import hook_if_imported
+from ..recording.renewal import InitialSession
 from ..recording.user import user_digest
-from .visit import Headers
+from .visit import current_visit
 
 _Scope = Mapping[str, Any]
 
@@ -36,28 +38,41 @@ def find_user(scope: _Scope) -> str:
     return user_digest(user_id, secrets[0])
 
 
-def without_session_cookie(headers: Headers, scope: _Scope, is_reload: bool) -> Headers:
-    """Takes the headers of a refetch's response."""
-    session = scope.get("session")
-    needs_token = is_reload and isinstance(session, dict) and has_csrf_token(session)
-
-    def is_dropped(cookie: str) -> bool:
-        # A timestamp and a signature follow the session's data.
-        if needs_token and cookie.partition(".")[0] not in request_header(scope, b"cookie"):
-            return False
-        name = cookie.partition("=")[0].strip()
-        return "session" in name.lower() or name in _options(scope, "session_cookie")
-
-    return [
-        (name, value)
-        for name, value in headers
-        if not (name.lower() == "set-cookie" and is_dropped(value))
-    ]
+def observe_sessions() -> None:
+    hook_if_imported("starlette.middleware.sessions", "SessionMiddleware.__call__", _guard_session)
 
 
-def request_header(scope: _Scope, name: bytes) -> str:
+async def _guard_session(call: Any, middleware: Any, scope: Any, receive: Any, send: Any) -> None:
+    """Runs around `SessionMiddleware`, and skips its cookie if a refetch has only renewed it."""
+    visit = current_visit()
+    if not (visit and visit.is_refetch and scope["type"] == "http"):
+        await call(middleware, scope, receive, send)
+        return
+    prefix = f"{middleware.session_cookie}="
+    cookies = request_header(scope, "cookie").split(";")
+    has_cookie = any(cookie.strip().startswith(prefix) for cookie in cookies)
+
+    async def app(scope: Any, receive: Any, send_with_cookie: Any) -> None:
+        is_dead = has_cookie and not scope["session"]
+        initial = InitialSession(scope["session"], is_dead=is_dead, is_reload=visit.is_reload)
+
+        async def send_guarded(message: Any) -> None:
+            is_start = message["type"] == "http.response.start"
+            is_renewal = is_start and not initial.undo_renewal(scope["session"])
+            await (send if is_renewal else send_with_cookie)(message)
+
+        await middleware.app(scope, receive, send_guarded)
+
+    # Requests share the middleware.
+    guarded = copy(middleware)
+    guarded.app = app
+    await call(guarded, scope, receive, send)
+
+
+def request_header(scope: _Scope, name: str) -> str:
     """Joins the values as those of `Cookie`, which HTTP/2 can split."""
-    return b"; ".join(value for key, value in scope["headers"] if key == name).decode("latin-1")
+    wanted = name.encode()
+    return b"; ".join(value for key, value in scope["headers"] if key == wanted).decode("latin-1")
 
 
 def _identity(user: Any) -> object:

@@ -6,10 +6,10 @@ from typing import Any
 from weakref import WeakSet
 
 from ..recording import visit as recording
+from ..recording.content import TAG_BYTES, Content, decompress
 from ..recording.context import current
 from ..recording.recorder import PLACEHOLDER, Recorder
-from ..recording.script import TAG_BYTES, decompress
-from ..recording.sessions import forget_descriptions
+from ..recording.renewal import is_resent
 from ..recording.user import blank_user, is_shareable
 from ..recording.visit import NAME_CHARS_MAX, RECORDER_HEADER, REQUEST_HEADERS, RESPONSE_HEADER
 from .routes import Routes
@@ -17,6 +17,8 @@ from .routes import Routes
 Headers = list[tuple[str, str]]
 
 _NOT_MODIFIED = 304
+# A larger document without the tag names a recording, which is then never sent.
+_HELD_BYTES_MAX = 1024 * 1024
 _OUR_REQUEST_HEADER = re.compile("|".join(REQUEST_HEADERS), re.IGNORECASE)
 
 
@@ -29,25 +31,30 @@ class Visit(recording.Visit):
         routes: Routes,
         is_followed: Callable[[Any], bool],
         path: str,
-        *,
-        accepts_html: bool,
-        is_refetch: bool,
+        request_header: Callable[[str], str],
         is_reload: bool,
-        is_requested: bool,
     ) -> None:
         """`is_followed` takes an engine. `path` is relative to the application's root."""
-        super().__init__(recorder, is_refetch=is_refetch, is_requested=is_requested)
+        super().__init__(recorder, request_header)
         self.is_followed = is_followed
         self.is_reload = is_reload
-        self.lacked_csrf_token = False
+        self.session_guard: Any = None
+        self.saved_cookie_name: str | None = None
+        """The cookie of a session that a refetch has saved."""
+        self.awaits_writes = False
+        """True while code that runs after the response can still add writes."""
         self.may_fill_cache = False
         self.route: str | None = None
         self.orm_sessions: WeakSet[Any] = WeakSet()
         """The sessions that the request has used."""
-        self._is_html = False
+        self._cookies = request_header("cookie")
         self._is_shareable = False
         self._routes = routes
-        self._prediction = routes.predict(path, accepts_html)
+        self._prediction = routes.predict(path, "text/html" in request_header("accept"))
+
+    @property
+    def route_content(self) -> Content | None:
+        return self._routes.contents.get(self.route or "")
 
     @property
     def root_path(self) -> str:
@@ -74,37 +81,62 @@ class Visit(recording.Visit):
 
     def start(self) -> None:
         """Waits for Tidings."""
-        self._take_id(self._recorder.start(_name(self._prediction.route)))
+        name = _name(self._prediction.route)
+        self._note_start(self._recorder.start(name, **self._start_members()))
 
     async def start_async(self) -> None:
         """Waits for Tidings, without blocking the event loop."""
-        self._take_id(await self._recorder.start_async(_name(self._prediction.route)))
+        name = _name(self._prediction.route)
+        self._note_start(await self._recorder.start_async(name, **self._start_members()))
+
+    def needs_body(self, status: int, headers: Headers) -> bool:
+        """True if the headers depend on the body, so that `respond_with` must get both."""
+        if "html" not in header(headers, "content-type"):
+            return False
+        if not 200 <= status < 300:
+            return self.has_tag
+        length = header(headers, "content-length")
+        is_small = length.isdecimal() and int(length) <= _HELD_BYTES_MAX
+        return self.is_requested and not self.has_tag and is_small
+
+    def respond_with(self, status: int, headers: Headers, body: bytes) -> tuple[Headers, bytes]:
+        """Like `respond`, for a complete HTML response."""
+        self.is_html = True
+        self.note_chunk(decompress(body, header(headers, "content-encoding")))
+        headers = self.respond(status, headers)
+        if self.is_over:
+            return _remove_tag(headers, body)
+        return headers, self.without_shared_user(body)
 
     def respond(self, status: int, headers: Headers) -> Headers:
         """Returns the headers to send. Afterwards, `is_over` is true if the body is irrelevant."""
         if self.is_refetch:
             headers = _without(headers, "cache-control", "expires", RECORDER_HEADER.lower())
+            headers = [pair for pair in headers if not self._renews_cookie(*pair)]
             headers += [("Cache-Control", "no-store"), (RECORDER_HEADER, "1")]
-        self._is_html = "html" in header(headers, "content-type")
+        self.is_html = "html" in header(headers, "content-type")
         self._is_shareable = is_shareable(header(headers, "cache-control"))
         if not 200 <= status < 300:
             self.is_over = True
-            if status == _NOT_MODIFIED:
+            if status == _NOT_MODIFIED and (self.has_tag or self.route_content is None):
                 self._learn()
         elif self.is_live:
-            headers = [*_without(headers, RESPONSE_HEADER.lower()), (RESPONSE_HEADER, self.id)]
+            headers = [
+                *_without(headers, RESPONSE_HEADER.lower()),
+                (RESPONSE_HEADER, self.response_id),
+            ]
             headers = _append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
             headers = _append(headers, "Vary", ", ".join(REQUEST_HEADERS))
             if self.reports_write:
                 headers.append((recording.WROTE_HEADER, "1"))
-        elif not self._is_html:
+        elif not self.is_html:
             self.finish()
         return headers
 
     def without_shared_user(self, chunk: bytes) -> bytes:
         """Removes the user from a page that came from a cache, or may go to a shared one."""
         is_shared = self._is_shareable or not self.has_tag
-        return blank_user(chunk) if self._is_html and is_shared else chunk
+        return blank_user(chunk) if self.is_html and is_shared else chunk
 
     def finish(self) -> None:
         if self.is_over:
@@ -112,16 +144,19 @@ class Visit(recording.Visit):
         self.is_over = True
         self._learn()
         if self._id and self.is_live:
-            self._send(_name(self.route))
+            self._send(self._sender(_name(self.route)))
+
+    def _send(self, send_recording: Callable[[], None]) -> None:
+        send_recording()
+
+    def _renews_cookie(self, name: str, value: str) -> bool:
+        if name.lower() != "set-cookie" or value.partition("=")[0] == self.saved_cookie_name:
+            return False
+        return is_resent(value, self._cookies)
 
     def _learn(self) -> None:
         if self.route:
-            self._routes.learn(self.route, self.has_tag)
-
-    def _take_id(self, recording_id: str) -> None:
-        self._id = recording_id
-        if recording_id == PLACEHOLDER:
-            forget_descriptions()
+            self._routes.learn(self.route, self.content)
 
 
 def current_visit() -> Visit | None:
@@ -148,7 +183,7 @@ def allow_our_headers(headers: Headers) -> Headers:
     return _append(headers, "Access-Control-Allow-Headers", ", ".join(REQUEST_HEADERS))
 
 
-def remove_tag(headers: Headers, body: bytes) -> tuple[Headers, bytes]:
+def _remove_tag(headers: Headers, body: bytes) -> tuple[Headers, bytes]:
     """Keeps an error page from subscribing. Its status was not known when the tag was rendered."""
     content, count = TAG_BYTES.subn(b"", decompress(body, header(headers, "content-encoding")))
     if not count:

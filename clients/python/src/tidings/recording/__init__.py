@@ -3,8 +3,12 @@
 | module | job |
 |---|---|
 | `context` | Knows which request a thread or task works for |
+| `workers` | Extends that to gevent, and reports jobs in other processes |
+| `hooks` | Wraps the functions of other libraries |
 | `configuration` | Reads the settings |
 | `visit` | Holds what one request has read, and sends it |
+| `content` | Tells live pages from other responses |
+| `renewal` | Tells a renewal of the user's session from its other changes |
 | `calls` | Takes the arguments of a driver's `execute` |
 | `text` | Tells reads from writes and settings, and removes values from SQL |
 | `sessions` | Describes the application's connections, without a statement per request |

@@ -11,7 +11,7 @@ from ..errors import UnsupportedQuery
 from ..orm.parameters import replace_placeholders
 from .sessions import changes_session, ends_transaction
 from .statements import Converted
-from .text import Kind, kind, split
+from .text import Kind, first_word, keywords, kind, split
 
 Bind = Callable[[str, Any], Converted]
 """Converts a driver's placeholders and values to those of the server."""
@@ -30,9 +30,20 @@ class Part(NamedTuple):
     ends_transaction: bool
 
 
-def classify(sql: str) -> list[Part]:
+def classify(sql: str, vendor: str) -> list[Part]:
     """Returns the statements of a call."""
-    return _classify_cached(sql) if len(sql) <= _CACHED_SQL_CHARS_MAX else _classify(sql)
+    return (_classify_cached if len(sql) <= _CACHED_SQL_CHARS_MAX else _classify)(sql, vendor)
+
+
+def affected_rows(cursor: Any, parts: list[Part], vendor: str, executions: int = 1) -> int:
+    """Takes the cursor of a write, or None if it failed. Returns `executions` if it cannot tell."""
+    if cursor is None:
+        return 0
+    if len(parts) > 1 or cursor.rowcount < 0:
+        return executions
+    # SQLite counts the rows of RETURNING once they are fetched, and WITH can end in a SELECT.
+    is_doubtful = vendor == "sqlite" or first_word(parts[0].sql) == "with"
+    return executions if is_doubtful and cursor.description else int(cursor.rowcount)
 
 
 def converter(
@@ -64,10 +75,12 @@ def _convert(sql: str, bind: Bind | None, is_percent_style: bool, params: Any) -
     return replace_placeholders(sql, "$1") if is_percent_style else sql, None
 
 
-def _classify(sql: str) -> list[Part]:
-    return [
-        Part(part, kind(part), changes_session(part), ends_transaction(part)) for part in split(sql)
-    ]
+def _classify(sql: str, vendor: str) -> list[Part]:
+    parts = []
+    for text in split(sql, vendor):
+        words = keywords(text, vendor)
+        parts.append(Part(text, kind(words), changes_session(words), ends_transaction(words)))
+    return parts
 
 
 _classify_cached = lru_cache(maxsize=1024)(_classify)

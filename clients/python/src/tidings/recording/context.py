@@ -37,7 +37,7 @@ def propagate_to_threads() -> None:
         if (request := current.get()) is not None:
             run = thread.run
             # Tracing libraries wrap `run` too, and expect a method.
-            thread.run = MethodType(lambda _thread: _call(request, run), thread)
+            thread.run = MethodType(lambda _thread: call_for(request, run), thread)
         start(thread)
 
     @wraps(submit)
@@ -48,12 +48,12 @@ def propagate_to_threads() -> None:
             return submit(pool, job, *args, **kwargs)
         # A worker that this call starts will also run the jobs of other requests.
         with working_for(None):
-            return submit(pool, partial(_call, request, job), *args, **kwargs)
+            return submit(pool, partial(call_for, request, job), *args, **kwargs)
 
     threading.Thread.start = start_for_request  # type: ignore[method-assign,assignment]
     ThreadPoolExecutor.submit = submit_for_request  # type: ignore[method-assign,assignment]
 
 
-def _call(request: object, job: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+def call_for(request: object, job: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
     with working_for(request):
         return job(*args, **kwargs)

@@ -17,12 +17,14 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import cached_property, partial
+from http.client import HTTPConnection, HTTPException
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import httpx
 
 from ..process_local import ProcessLocal
-from .connection import Connection
+from .connection import Request, connect, exchange
 from .context import working_for
 
 PLACEHOLDER = "unavailable"
@@ -52,6 +54,7 @@ _FIXES = {
     404: "check TIDINGS_URL, and that tidings.toml has a `[recordings]` section",
 }
 
+_Members = dict[str, object]
 _Body = Callable[[], bytes]
 
 _logger = logging.getLogger("tidings")
@@ -71,6 +74,13 @@ def _log(level: int, message: str) -> None:
         _logger.log(level, "%s", message)
 
 
+class Started(NamedTuple):
+    """The response to the `POST`. By default, that of an outage."""
+
+    id: str = PLACEHOLDER
+    may_bypass_caches: bool = False
+
+
 class _CallFailed(Exception):
     """Its message names the cause and the fix, and contains no token or ID."""
 
@@ -86,15 +96,15 @@ class Recorder:
         urls = [part.strip() for part in url.split(",")]
         self._link = ProcessLocal(lambda: _Link(urls, token.strip(), timeout_s))
 
-    def start(self, name: str | None) -> str:
-        """Returns the ID of a new recording, or the placeholder."""
+    def start(self, name: str | None, **members: object) -> Started:
+        """Starts a recording, with further members in the body."""
         with working_for(None):
-            return self._link.get().start(name)
+            return self._link.get().start({"name": name, **members})
 
-    async def start_async(self, name: str | None) -> str:
+    async def start_async(self, name: str | None, **members: object) -> Started:
         """Like `start`, without blocking the event loop."""
         with working_for(None):
-            return await self._link.get().start_async(name)
+            return await self._link.get().start_async({"name": name, **members})
 
     def finish(self, recording_id: str | None, name: str | None, body: _Body) -> None:
         """Calls `body` and sends it, in the background. Without an ID, it starts a recording."""
@@ -115,24 +125,25 @@ class _Link:
         self._starters = ThreadPoolExecutor(_STARTERS, "tidings-starter")
         self._queue = threading.BoundedSemaphore(_QUEUE_LEN_MAX)
 
-    def start(self, name: str | None) -> str:
+    def start(self, members: _Members) -> Started:
         if self._outage.locked():
-            return PLACEHOLDER
+            return Started()
         try:
-            return self._post(name)
+            return self._post(members)
         except _CallFailed as error:
             self._open_breaker(error)
-            return PLACEHOLDER
+            return Started()
 
-    async def start_async(self, name: str | None) -> str:
+    async def start_async(self, members: _Members) -> Started:
         if self._outage.locked():
-            return PLACEHOLDER
+            return Started()
         try:
-            started = asyncio.get_running_loop().run_in_executor(self._starters, self.start, name)
+            loop = asyncio.get_running_loop()
+            started = loop.run_in_executor(self._starters, self.start, members)
         except RuntimeError as error:
             # The loop is not asyncio's, or the interpreter cannot start a thread.
             warn_once(f"pages are served, but are not live: {error}")
-            return PLACEHOLDER
+            return Started()
         return await started
 
     def finish(self, recording_id: str | None, name: str | None, body: _Body) -> None:
@@ -151,17 +162,19 @@ class _Link:
             # The interpreter is exiting, or cannot start a thread.
             self._queue.release()
 
-    def _post(self, name: str | None) -> str:
+    def _post(self, members: _Members) -> Started:
         server = self._servers[0]
-        body = json.dumps({"name": name} if name else {}).encode()
+        body = json.dumps({key: value for key, value in members.items() if value}).encode()
         response = server.call("POST", "/v1/recordings", body, self._timeout_s)
         with suppress(ValueError, LookupError, TypeError):
-            if match := _ID.fullmatch(json.loads(response)["id"]):
-                return match[0]
+            started = json.loads(response)
+            if _ID.fullmatch(started["id"]):
+                # Earlier servers lack this member, and expect every refetch to bypass caches.
+                return Started(started["id"], started.get("bypass_cache", True) is True)
         raise _CallFailed(f"the response of {server.address} is not from Tidings; set TIDINGS_URL")
 
     def _put(self, recording_id: str | None, name: str | None, body: _Body) -> None:
-        recording_id = recording_id or self.start(name)
+        recording_id = recording_id or self.start({"name": name}).id
         if recording_id == PLACEHOLDER or self._outage.locked():
             return
         try:
@@ -192,7 +205,7 @@ class _Link:
             self._servers.rotate(-1)
             time.sleep(_REFUSED_PROBE_INTERVAL_S if status in _FIXES else _PROBE_INTERVAL_S)
             try:
-                self._post(None)
+                self._post({})
                 break
             except _CallFailed as error:
                 # A server that comes back with another configuration needs another fix.
@@ -211,7 +224,7 @@ class _Server:
         self._url = url
         self.address = url.rpartition("@")[2]
         self._token = token
-        self._idle: deque[tuple[Connection, float]] = deque()
+        self._idle: deque[tuple[HTTPConnection, float]] = deque()
 
     def call(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
         """Returns the body of a successful response, or raises `_CallFailed`."""
@@ -222,7 +235,7 @@ class _Server:
                 f"{self.address} did not respond within {timeout_s:g} s; {_URL_FIX} or "
                 "TIDINGS_TIMEOUT_S"
             ) from None
-        except (OSError, RuntimeError) as error:
+        except (HTTPException, OSError, RuntimeError) as error:
             cause = getattr(error, "strerror", None) or type(error).__name__
             raise _CallFailed(f"cannot reach {self.address} ({cause}); {_URL_FIX}") from None
         except ValueError:
@@ -244,26 +257,23 @@ class _Server:
         is_valid = url.scheme in ("http", "https") and _WORD.fullmatch(self._url + self._token)
         if not (is_valid and url.hostname):
             raise ValueError
-        authorization = f"Authorization: Bearer {self._token}\r\n" if self._token else ""
-        head = (
-            f"{method} {url.path.rstrip('/')}{path} HTTP/1.1\r\n"
-            f"Host: {url.netloc.rpartition('@')[2]}\r\n{authorization}"
-            f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
-        )
-        request = head.encode() + body
+        headers = {"Content-Type": "application/json"}
+        if self._token:
+            headers["Authorization"] = f"Bearer {self._token}"
+        request = Request(method, url.path.rstrip("/") + path, body, headers)
         if connection := self._take_idle():
             # The server may have closed it. Both calls are safe to repeat.
             with suppress(ConnectionError, ssl.SSLError):
                 return self._exchange(connection, request, timeout_s)
         tls = self._tls if url.scheme == "https" else None
-        connection = Connection(url.hostname, url.port or (443 if tls else 80), tls, timeout_s)
+        connection = connect(url.hostname, url.port or (443 if tls else 80), tls, timeout_s)
         return self._exchange(connection, request, timeout_s)
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
         return httpx.create_ssl_context()
 
-    def _take_idle(self) -> Connection | None:
+    def _take_idle(self) -> HTTPConnection | None:
         with suppress(IndexError):
             while True:
                 connection, used_at = self._idle.pop()
@@ -273,14 +283,10 @@ class _Server:
         return None
 
     def _exchange(
-        self, connection: Connection, request: bytes, timeout_s: float
+        self, connection: HTTPConnection, request: Request, timeout_s: float
     ) -> tuple[int, bytes]:
-        try:
-            response = connection.exchange(request, timeout_s)
-        except BaseException:
-            connection.close()
-            raise
-        if connection.is_reusable and len(self._idle) < _IDLE_CONNECTIONS_MAX:
+        response = exchange(connection, request, timeout_s)
+        if connection.sock and len(self._idle) < _IDLE_CONNECTIONS_MAX:
             self._idle.append((connection, time.monotonic()))
         else:
             connection.close()

@@ -1,7 +1,5 @@
 """Recognises a reload by the page's script, which counts as a refetch but cannot send a header."""
 
-import re
-from collections.abc import Iterable
 from typing import Any
 
 
@@ -18,8 +16,3 @@ def mark_reload(environ: dict[str, Any]) -> bool:
         return False
     environ["HTTP_TIDINGS_REFETCH"] = "1"
     return True
-
-
-def has_csrf_token(session_keys: Iterable[object]) -> bool:
-    """A reload that creates the token must save the session, or its forms would be refused."""
-    return any(re.search("(?i)[cx]srf", str(key)) for key in session_keys)

@@ -4,11 +4,7 @@ The application serves the loader, so a page that opens while Tidings is down st
 retries. It is not inline, so a Content Security Policy can allow it by origin or by nonce.
 """
 
-import gzip
 import json
-import re
-import zlib
-from contextlib import suppress
 from functools import cache
 from hashlib import sha256
 from html import escape
@@ -17,12 +13,10 @@ from importlib.resources import files
 from .visit import Visit
 
 LOADER_PATH = "/_tidings/loader"
-TAG = re.compile(r'<meta name="tidings-recording" content="[\w-]+"><script [^>]*></script>')
-TAG_BYTES = re.compile(TAG.pattern.encode())
 
 
 def render_tag(visit: Visit, loader_path: str, server_url: str, nonce: str, user: str) -> str:
-    """Returns the HTML that `TAG` matches."""
+    """Returns the HTML that `content.TAG` matches."""
     source = f"{escape(loader_path)}?v={_loader(server_url)[1]}"
     attributes = " data-tidings-recorder" if visit.is_outermost else ""
     attributes += f' data-tidings-user="{user}"' if user else ""
@@ -43,14 +37,6 @@ def serve_loader(server_url: str, version: str | None) -> tuple[dict[str, str], 
         "X-Content-Type-Options": "nosniff",
     }
     return headers, source
-
-
-def decompress(content: bytes, encoding: str | None) -> bytes:
-    """Undoes the `Content-Encoding`, if it is gzip."""
-    if encoding == "gzip":
-        with suppress(OSError, EOFError, zlib.error):
-            return gzip.decompress(content)
-    return content
 
 
 @cache

@@ -16,7 +16,7 @@ from time import monotonic
 from typing import NamedTuple
 
 from ..transport import Json
-from .text import first_word
+from .text import first_word, keywords
 
 # A description names the time at which Postgres started, so a restart outdates it. The server then
 # still follows the statements, but warns of them.
@@ -27,7 +27,8 @@ _HISTORY_LEN_MAX = 8
 _CHANGE_WORDS = {"attach", "create", "discard", "load", "pragma", "reset", "set"}
 _HARMLESS = re.compile(
     r"\s*(?:re)?set\s+(?:local\s+|session\s+)?"
-    r"(?:\w+_timeout|application_name|characteristics|constraints|transaction|work_mem)\b"
+    r"(?:\w+_timeout|application_name|characteristics|constraints|transaction|work_mem"
+    r"|client_min_messages|intervalstyle|standard_conforming_strings\s*(?:=|to)\s*on)\b"
     r"|\s*pragma\s++(?!case_sensitive_like|reverse_unordered_selects)|\s*create\s++(?!temp)",
     re.IGNORECASE,
 )
@@ -43,16 +44,16 @@ class _Description(NamedTuple):
 _shared: dict[Hashable, _Description] = {}
 
 
-def changes_session(sql: str) -> bool:
-    """True if this statement can change what later ones on its connection return."""
-    if first_word(sql) in _CHANGE_WORDS:
-        return not _HARMLESS.match(sql)
-    return "set_config" in sql.lower()
+def changes_session(words: str) -> bool:
+    """True if a statement with these `keywords` can change what later ones return."""
+    if first_word(words) in _CHANGE_WORDS:
+        return not _HARMLESS.match(words)
+    return "set_config" in words
 
 
-def ends_transaction(sql: str) -> bool:
-    """True if this statement can undo a `SET`."""
-    return first_word(sql) in ("abort", "commit", "end", "rollback")
+def ends_transaction(words: str) -> bool:
+    """True if a statement with these `keywords` can undo a `SET`."""
+    return first_word(words) in ("abort", "commit", "end", "rollback")
 
 
 def forget_descriptions() -> None:
@@ -76,7 +77,7 @@ class Session:
         change = f"{sql} {params!r}"
         if not _IDENTITY.search(change):
             return
-        is_assignment = first_word(sql) in ("set", "reset")
+        is_assignment = first_word(keywords(sql, "postgresql")) in ("set", "reset")
         if change != self._last_assignment:
             self._own.clear()
         self._last_assignment = change if is_assignment else ""

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from ..live import encode_parameter
 from ..transport import Json
-from .text import outline
+from .text import outline, write_outline
 
 STATEMENTS_MAX = 1000
 # The server accepts 2 MiB. The remainder is for the other members of the body.
@@ -39,20 +39,27 @@ class Statements:
         self.is_complete = True
         """False if a statement is missing."""
         self._lock = threading.Lock()
-        self._deferred: deque[tuple[Callable[[], Converted], str, Json]] = deque()
+        self._deferred: deque[tuple[Callable[[], Converted], str, Json, int | None]] = deque()
         self._connections: list[Json] = []
         self._entries: dict[bytes, _Text] = {}
+        self._rows: dict[bytes, int] = {}
         self._bytes = 0
         self._outlines: dict[_Text, _Text] = {}
         self._coarse: set[_Text] = set()
 
-    def add(self, convert: Callable[[], Converted], vendor: str, connection: Json) -> None:
+    def add(
+        self,
+        convert: Callable[[], Converted],
+        vendor: str,
+        connection: Json,
+        rows: int | None = None,
+    ) -> None:
         """Notes a statement. The work is left to `flush`, which need not delay the response.
 
         `convert` returns its SQL with the server's placeholders, and its values. Without values,
-        its outline is sent.
+        its outline is sent. A write has the number of `rows` that it affected.
         """
-        self._deferred.append((convert, vendor, connection))
+        self._deferred.append((convert, vendor, connection, rows))
         if len(self._deferred) >= _DEFERRED_LEN_MAX:
             self.flush()
 
@@ -60,18 +67,27 @@ class Statements:
         """Converts the statements so far, after which `is_complete` covers them."""
         with self._lock:
             while self._deferred:
-                convert, vendor, connection = self._deferred.popleft()
-                self._add(*convert(), vendor, connection)
+                convert, vendor, connection, rows = self._deferred.popleft()
+                self._add(*convert(), vendor, connection, rows)
 
     def encode(self, members: Json) -> bytes:
         """Returns the body of the `PUT`, with these further members."""
         self.flush()
         with self._lock:
             rest = _to_json(members | {"connections": self._connections}).encode()
-            return b'{"statements":[%b],%b' % (b",".join(self._entries), rest[1:])
+            entries = (
+                b'{"rows":%d,%b' % (self._rows[entry], entry[1:]) if entry in self._rows else entry
+                for entry in self._entries
+            )
+            return b'{"statements":[%b],%b' % (b",".join(entries), rest[1:])
 
     def _add(
-        self, sql: str, params: Sequence[object] | None, vendor: str, connection: Json
+        self,
+        sql: str,
+        params: Sequence[object] | None,
+        vendor: str,
+        connection: Json,
+        rows: int | None,
     ) -> None:
         if not self.is_complete and len(self._entries) >= STATEMENTS_MAX:
             return
@@ -79,9 +95,12 @@ class Statements:
             self._connections.append(connection)
             self._bytes += len(_to_json(connection).encode())
         text = _Text(sql, vendor, self._connections.index(connection))
-        if self._coarse and self._outline(text) in self._coarse:
+        if rows is not None:
+            write = self._insert_outline(text._replace(sql=write_outline(sql, vendor)))
+            self._rows[write] = self._rows.get(write, 0) + rows
+        elif self._coarse and self._outline(text) in self._coarse:
             return
-        if params is not None and (entry := _exact_entry(text, params)):
+        elif params is not None and (entry := _exact_entry(text, params)):
             self._insert(entry, text)
         else:
             self._insert_outline(self._outline(text))
@@ -103,19 +122,21 @@ class Statements:
             self._entries[entry] = text
             self._bytes += len(entry) + 1
 
-    def _insert_outline(self, form: _Text) -> None:
-        entry = _to_json({"sql": form.sql, "connection": form.connection})
-        self._insert(entry.encode(errors="replace"), form)
+    def _insert_outline(self, form: _Text) -> bytes:
+        entry = _to_json({"sql": form.sql, "connection": form.connection}).encode(errors="replace")
+        self._insert(entry, form)
+        return entry
 
     def _remove(self, entry: bytes) -> None:
         del self._entries[entry]
+        self._rows.pop(entry, None)
         self._bytes -= len(entry) + 1
 
     def _shrink(self) -> None:
         """Replaces the largest forms by their outlines, until half of the room is free."""
         forms: dict[_Text, list[bytes]] = defaultdict(list)
         for entry, text in self._entries.items():
-            if text not in self._coarse:
+            if text not in self._coarse and entry not in self._rows:
                 forms[self._outline(text)].append(entry)
         loads = {form: _load(len(group), sum(map(len, group))) for form, group in forms.items()}
         for form in sorted(forms, key=loads.__getitem__, reverse=True):

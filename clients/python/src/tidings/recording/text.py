@@ -19,16 +19,45 @@ class Kind(Enum):
     """Not at all, because it returns nothing from a table."""
 
 
-_COMMENT = r"--[^\n]*|/\*.*?\*/"
+def _nested_comment(depth: int) -> str:
+    """A comment that is nested more deeply, or is not closed, extends to the end of the text."""
+    inner = _nested_comment(depth - 1) if depth else r"/\*.*"
+    return rf"/\*(?:[^*/]++|{inner}|/|\*(?!/))*+(?:\*/|\Z)"
+
+
+_COMMENT = r"--[^\n]*|/\*.*?(?:\*/|\Z)"
 _IDENTIFIER = r'"[^"]*"'
-_STRING = r"\be'(?:[^'\\]|\\.|'')*+'|(?:\b[bx])?(?:'[^']*')++|\$(?P<tag>\w*)\$.*?\$(?P=tag)\$"
+_PLAIN_STRING = r"(?:\b(?:[bnx]|u&))?(?:'[^']*+'?)++"
+_STRING = (
+    rf"\be'(?:[^'\\]|\\.|'')*+'?|{_PLAIN_STRING}"
+    r"|(?<![\w$])\$(?P<tag>(?!\d)\w*)\$.*?(?:\$(?P=tag)\$|\Z)"
+)
 _FLAGS = re.IGNORECASE | re.DOTALL
-_FIRST_WORD = re.compile(rf"(?:[\s(]|{_COMMENT})*+(\w*)", _FLAGS)
-_TOKEN = re.compile(
-    rf"{_COMMENT}|{_IDENTIFIER}|{_STRING}|(?P<end>;)"
-    r"|\b(?P<write>insert|update|delete|merge|replace\s+into)\b",
+_TOKEN = "(?P<comment>{})|(?P<name>{})|(?P<value>{})|(?P<end>;)"
+_NUMBER = r"(?<![\w$])(?:[$.]?\d(?:e[+-]\d|[\w.])*+|(?:true|false)(?![\w$]))"
+# The numbers in `numeric(8, 2)` are part of a type's name.
+_SIZED_TYPE = r"(?:::\s*|\bas\s+)\w+(?:\s+varying)?\s*\(\d+(?:,\s*\d+)?\)"
+_TYPE_PREFIX = r"\b(?:date|interval|jsonb?|uuid|time(?:stamp)?(?:tz|\s+with(?:out)? time zone)?)\s*"
+_POSTGRES_TOKEN = re.compile(
+    _TOKEN.format(
+        rf"--[^\n]*|{_nested_comment(8)}",
+        f"{_IDENTIFIER}|{_SIZED_TYPE}",
+        f"(?:{_TYPE_PREFIX})?(?:{_STRING})|{_NUMBER}",
+    ),
     _FLAGS,
 )
+_SQLITE_TOKEN = re.compile(
+    _TOKEN.format(
+        _COMMENT,
+        rf"{_IDENTIFIER}|`[^`]*`|\[[^\]]*\]|{_SIZED_TYPE}",
+        rf"{_PLAIN_STRING}|{_NUMBER}|\?\d*",
+    ),
+    _FLAGS,
+)
+_FIRST_WORD = re.compile(r"[\s(]*+(\w*)")
+_NESTED_WRITE = re.compile(r"(?<!\bfor )(?<!\bkey )\b(?:insert|update|delete|merge|replace into)\b")
+_REPEATED_ITEMS = re.compile(r"(\bin\s*\(\s*(NULL(?:::[\w ]+)?))(?:\s*,\s*\2)++(?=\s*\))", _FLAGS)
+_REPEATED_ROWS = re.compile(r"(\bvalues\s*(\((?:[^()]|\([^()]*\))*+\)))(?:\s*,\s*\2)++", _FLAGS)
 _READ_WORDS = {"select", "table", "values", "with"}
 _CONTROL_WORDS = {
     *("abort", "begin", "commit", "end", "release", "rollback", "savepoint", "start"),
@@ -52,37 +81,70 @@ _IN_LIST = re.compile(rf"\bin\s*(?:{_LIST}|{_HOLE})", _FLAGS)
 _ROWS = re.compile(rf"(\bvalues\s*{_LIST})(?:\s*,\s*{_LIST})++", _FLAGS)
 
 
-def split(sql: str) -> list[str]:
+def _tokens(vendor: str) -> re.Pattern[str]:
+    return _SQLITE_TOKEN if vendor == "sqlite" else _POSTGRES_TOKEN
+
+
+def split(sql: str, vendor: str) -> list[str]:
     """Returns the statements of a script, without empty ones."""
     if ";" not in sql:
         return [sql]
-    ends = [token.start() for token in _TOKEN.finditer(sql) if token["end"]]
+    ends = [token.start() for token in _tokens(vendor).finditer(sql) if token["end"]]
     bounds = zip([-1, *ends], [*ends, len(sql)], strict=True)
     parts = [sql[start + 1 : end] for start, end in bounds]
-    return [part for part in parts if first_word(part)]
+    return [part for part in parts if first_word(keywords(part, vendor))]
+
+
+def keywords(sql: str, vendor: str) -> str:
+    """Returns what decides a statement's kind, in lower case: no comment, value or quoted name."""
+    word = first_word(sql)
+    if word in ("select", "insert", "update", "delete") and "set_config" not in sql.lower():
+        return word
+    # Some query builders quote the name of a function.
+    unquoted = sql.replace('"set_config"', "set_config")
+    return " ".join(_tokens(vendor).sub(" ", unquoted).lower().split())
 
 
 def first_word(sql: str) -> str:
-    """Returns the first keyword, in lower case."""
+    """Returns the first keyword in lower case, or an empty string if a comment precedes it."""
     match = _FIRST_WORD.match(sql)
     return match[1].lower() if match else ""
 
 
-def kind(sql: str) -> Kind:
-    """Classifies one statement."""
-    word = first_word(sql)
-    if word == "with" and any(token["write"] for token in _TOKEN.finditer(sql)):
+def kind(words: str) -> Kind:
+    """Takes the `keywords` of one statement."""
+    word = first_word(words)
+    if word == "with" and _NESTED_WRITE.search(words):
         return Kind.WRITE
     if word in _READ_WORDS:
         return Kind.READ
     return Kind.CONTROL if word in _CONTROL_WORDS else Kind.WRITE
 
 
-def outline(sql: str, vendor: str) -> str:
-    """Keeps a statement's tables and columns, and drops its comments, strings and lists.
+def write_outline(sql: str, vendor: str) -> str:
+    """Keeps a write's tables and columns, and drops every literal, placeholder and comment.
 
-    UPDATE users SET password = 'hunter2' WHERE id IN ($1, $2, $3)
-    UPDATE users SET password = $1 WHERE id IN ($2)
+    UPDATE users SET password = 'hunter2' WHERE id IN ($1, $2, 3)
+    UPDATE users SET password = NULL WHERE id IN (NULL)
+    """
+
+    def remove_value(token: re.Match[str]) -> str:
+        if not token["value"]:
+            return " " if token["comment"] else token[0]
+        # A string needs no space to separate it from a keyword.
+        before = " " * sql[token.start() - 1 : token.start()].isalnum()
+        after = " " * sql[token.end() : token.end() + 1].isalnum()
+        return f"{before}NULL{after}"
+
+    text = _tokens(vendor).sub(remove_value, sql)
+    return _REPEATED_ROWS.sub(r"\1", _REPEATED_ITEMS.sub(r"\1", text)).strip()
+
+
+def outline(sql: str, vendor: str) -> str:
+    """Keeps a read's tables and columns, and drops its comments, strings and lists.
+
+    SELECT * FROM users WHERE name = 'Ann' AND id IN ($1, $2, $3)
+    SELECT * FROM users WHERE name = $1 AND id IN ($2)
     """
 
     def remove_value(token: re.Match[str]) -> str:

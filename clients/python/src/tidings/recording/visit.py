@@ -1,13 +1,17 @@
 """One GET request, from its start to its recording."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from math import ceil, inf
 from time import monotonic
 from typing import Any
 
+from . import hooks
+from .content import TAG, Content, content_of
 from .context import current, working_for
-from .recorder import PLACEHOLDER, Recorder, warn_once
+from .recorder import PLACEHOLDER, Recorder, Started, warn_once
+from .sessions import forget_descriptions
 from .statements import Statements
 
 RESPONSE_HEADER = "Tidings-Recording"
@@ -18,17 +22,27 @@ NAME_CHARS_MAX = 200
 
 # Bounds how long a page stays stale if one of its statements could not be sent.
 _INCOMPLETE_MAX_AGE_S = 60
+_WARNINGS_MAX = 20
+_RECORDING_ID = re.compile("[A-Za-z0-9_-]{2,128}")
 _ROUTINE_KEY = re.compile("_(flashes|fresh|messages|permanent|session_expiry)|_?csrf_?token")
 
 
 class Visit:
     """What a request has read. Its threads and tasks share it, and a subclass starts it."""
 
-    def __init__(self, recorder: Recorder, *, is_refetch: bool, is_requested: bool) -> None:
-        self.is_refetch = is_refetch
-        self.is_requested = is_refetch or is_requested
+    def __init__(self, recorder: Recorder, header: Callable[[str], str]) -> None:
+        """`header` returns a request header by its lower-case name, or an empty string."""
+        self._record_header = header("tidings-record")
+        self.is_refetch = header("tidings-refetch") == "1"
+        self.is_requested = self.is_refetch or bool(self._record_header)
+        self.is_htmx = bool(header("hx-request"))
+        # These libraries can select their fragment from a whole document.
+        self._wants_fragment = self.is_htmx or bool(header("turbo-frame"))
         self.has_tag = False
-        self.is_htmx = False
+        """True if this request has rendered the tag."""
+        self.is_html = False
+        self.body_content: Content | None = None
+        self.is_from_page_cache = False
         self.has_written = False
         self.initial_session: str | None = None
         self.is_over = False
@@ -39,11 +53,29 @@ class Visit:
         self._max_age_s: int | None = None
         self._recorder = recorder
         self._id: str | None = None
+        self._has_permit = False
+        self._warnings: set[str] = set()
+
+    @property
+    def content(self) -> Content:
+        """What the response is, as far as that is known yet."""
+        return Content.PAGE if self.has_tag else self.body_content or Content.DATA
+
+    @property
+    def route_content(self) -> Content | None:
+        """What this route has returned before, in this process."""
+        raise NotImplementedError
 
     @property
     def is_live(self) -> bool:
         """True if a successful response names a recording."""
-        return self.has_tag or self.is_requested
+        is_cached_page = self.is_from_page_cache and self.content is Content.PAGE
+        return self.has_tag or is_cached_page or self.is_requested and self._accepts(self.content)
+
+    @property
+    def response_id(self) -> str:
+        """The statements of a cached response are unknown, so its client must refetch."""
+        return PLACEHOLDER if self.is_from_page_cache and not self.is_refetch else self.id
 
     @property
     def is_outermost(self) -> bool:
@@ -62,6 +94,42 @@ class Visit:
     def limit_age(self, max_age_s: int) -> None:
         self._max_age_s = min(max_age_s, self._max_age_s or max_age_s)
 
+    def warn(self, message: str) -> None:
+        """Names something that is not followed, and bounds how long it can stay stale."""
+        self._warnings.add(message)
+        self.limit_age(_INCOMPLETE_MAX_AGE_S)
+
+    def bypasses_caches(self, content: Content | None = None) -> bool:
+        """True if the server permits it, and the response, as far as it is known, is live."""
+        content = Content.PAGE if self.has_tag else content or self.route_content
+        is_wanted = content is Content.PAGE or bool(self._record_header) and self._accepts(content)
+        return self._has_permit and is_wanted
+
+    def rejects_cached_page(self, content: Content) -> bool:
+        """Takes a hit. True if the entry must be renewed instead."""
+        if self.bypasses_caches(content):
+            return True
+        self.cache_hits += 1
+        self.is_from_page_cache = True
+        self.body_content = content
+        return False
+
+    def rejects_cached_fragment(self, fragment: object) -> bool:
+        """Takes a hit. True if the entry must be renewed instead."""
+        if self.bypasses_caches(Content.PAGE if TAG.search(str(fragment)) else None):
+            return True
+        self.cache_hits += 1
+        return False
+
+    def note_cached_value(self, source: str, timeout_s: object) -> None:
+        """Takes a hit in a cache that is never bypassed, since it can hold a token or a limit."""
+        self._warnings.add(
+            f"a value from {source} is not followed until its entry expires; to see changes at "
+            "once, delete the entry when its rows change, and name their tables with `follow`"
+        )
+        if isinstance(timeout_s, int | float) and 0 < timeout_s < inf:
+            self.limit_age(max(ceil(timeout_s), 1 if self.is_refetch else _INCOMPLETE_MAX_AGE_S))
+
     def note_lost_statement(self, error: Exception) -> None:
         """Takes an error of the recorder itself, whose message could quote a parameter."""
         self.statements.is_complete = False
@@ -70,6 +138,11 @@ class Visit:
     def finish(self) -> None:
         """Ends a request whose successful response is complete."""
         raise NotImplementedError
+
+    def note_chunk(self, chunk: bytes) -> None:
+        """Takes each part of the response's body. The first shows whether it is a document."""
+        if self.is_html and not (self.has_tag or self.body_content) and chunk:
+            self.body_content = content_of(chunk)
 
     def record_stream(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
         """Yields the chunks of a response, and finishes after the last."""
@@ -80,31 +153,70 @@ class Visit:
                     chunk = next(chunks, None)
                 if chunk is None:
                     break
+                self.note_chunk(chunk)
                 yield chunk
             self.finish()
         finally:
             self.is_over = True
 
-    def _send(self, name: str | None) -> None:
+    def _accepts(self, content: Content | None) -> bool:
+        return self._wants_fragment or content is not Content.DOCUMENT
+
+    def _start_members(self) -> dict[str, object]:
+        is_named = self.is_refetch and _RECORDING_ID.fullmatch(self._record_header)
+        return {"refetch": self.is_refetch, "replaces": self._record_header if is_named else None}
+
+    def _note_start(self, started: Started) -> None:
+        self._id = started.id
+        self._has_permit = self.is_refetch and started.may_bypass_caches
+        if started.id == PLACEHOLDER:
+            forget_descriptions()
+
+    def _sender(self, name: str | None) -> Callable[[], None]:
+        """Ends the request's duration, and returns the function that sends its recording."""
         duration_ms = max(1, round((monotonic() - self._started_at) * 1000))
-        self._recorder.finish(self._id, name, partial(self._body, name, duration_ms))
+        body = partial(self._body, name, duration_ms)
+        return partial(self._recorder.finish, self._id, name, body)
 
     def _body(self, name: str | None, duration_ms: int) -> bytes:
         self.statements.flush()
         if not self.statements.is_complete:
-            self.limit_age(_INCOMPLETE_MAX_AGE_S)
+            self.warn("some statements cannot be recorded; name their tables with `follow`")
             warn_once(
                 f"some statements of {name or 'a request'} cannot be recorded, so its pages also "
                 f"refetch every {_INCOMPLETE_MAX_AGE_S} s; name their tables with `follow`"
             )
+        if self.content is Content.PAGE and not (self.has_tag or self.is_from_page_cache):
+            self.warn(
+                "an earlier request rendered this page, so its statements are not followed; cache "
+                "it with the framework's page cache, or not at all"
+            )
+        for message in list(hooks.missing):
+            self.warn(message)
+            warn_once(message)
+        # No permit would help a request that may not use it, so the server must not repeat it.
+        may_use_permit = self.content is Content.PAGE or bool(self._record_header)
+        if self.cache_hits and not may_use_permit:
+            self.warn("a cache hides statements; also send `Tidings-Record` with a refetch")
         members = {
             "name": name,
             "duration_ms": duration_ms,
             "tables": sorted(self.tables),
             "max_age_s": self._max_age_s,
-            "cache_hits": self.cache_hits,
+            "cache_hits": may_use_permit and self.cache_hits,
+            "refetch": self.is_refetch,
+            "warnings": sorted(self._warnings)[:_WARNINGS_MAX],
         }
         return self.statements.encode({key: value for key, value in members.items() if value})
+
+
+def wsgi_header(environ: dict[str, Any], name: str) -> str:
+    """Returns a request header, or an empty string."""
+    return str(environ.get(f"HTTP_{name.upper().replace('-', '_')}", ""))
+
+
+def has_our_headers(header: Callable[[str], str]) -> bool:
+    return any(header(name.lower()) for name in REQUEST_HEADERS)
 
 
 def follow_tables(names: Iterable[str], max_age_s: int | None) -> None:

@@ -1,0 +1,248 @@
+"""Django on Postgres, under two of Gunicorn's threads, each with one connection."""
+
+import json
+import os
+from datetime import UTC, datetime
+from functools import cache as memoize
+
+import django
+from django.conf import settings
+from django.contrib import auth
+from django.core.cache import cache
+from django.core.wsgi import get_wsgi_application
+from django.db import connection, models, transaction
+from django.http import HttpResponse, JsonResponse, StreamingHttpResponse
+from django.middleware.csrf import get_token
+from django.shortcuts import get_object_or_404, redirect
+from django.template import Context, Template
+from django.urls import path
+from django.views.decorators.cache import cache_page
+from django.views.decorators.csrf import csrf_protect
+from gunicorn_server import Server
+from psycopg.conninfo import conninfo_to_dict
+from texts import LITERAL_WRITES, REPORT
+from tidings.django import script_tag
+
+OPTIONS = conninfo_to_dict(os.environ["DATABASE_URL"])
+settings.configure(
+    ALLOWED_HOSTS=["127.0.0.1"],
+    AUTHENTICATION_BACKENDS=[f"{__name__}.AnyUser"],
+    CSRF_HEADER_NAME="HTTP_X_CSRF_TOKEN",
+    CSRF_USE_SESSIONS=True,
+    DATABASES={
+        "default": {
+            "CONN_MAX_AGE": None,
+            "ENGINE": "django.db.backends.postgresql",
+            "NAME": OPTIONS["dbname"],
+            "OPTIONS": OPTIONS,
+        }
+    },
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "tidings.django"],
+    MIDDLEWARE=[
+        "tidings.django.LiveMiddleware",
+        "django.middleware.http.ConditionalGetMiddleware",
+        "django.contrib.sessions.middleware.SessionMiddleware",
+        "django.contrib.auth.middleware.AuthenticationMiddleware",
+    ],
+    ROOT_URLCONF=__name__,
+    SECRET_KEY="scenarios",
+    SESSION_ENGINE="django.contrib.sessions.backends.cache",
+    TEMPLATES=[{"BACKEND": "django.template.backends.django.DjangoTemplates"}],
+    TIME_ZONE=os.environ["TZ"],
+)
+django.setup()
+auth.user_logged_in.disconnect(dispatch_uid="update_last_login")
+cached_tag = memoize(script_tag)
+urlpatterns = []
+
+
+class AnyUser:
+    """The database has no table of users."""
+
+    def get_user(self, user_id):
+        return auth.get_user_model()(pk=user_id)
+
+
+class Team(models.Model):
+    name = models.TextField()
+
+    class Meta:
+        app_label = "site"
+        db_table = "teams"
+
+
+class Note(models.Model):
+    team_id = models.IntegerField()
+    title = models.TextField()
+    is_done = models.BooleanField()
+    created_at = models.DateTimeField(null=True)
+
+    class Meta:
+        app_label = "site"
+        db_table = "notes"
+
+
+class Visit(models.Model):
+    secret = models.TextField()
+
+    class Meta:
+        app_label = "site"
+        db_table = "visits"
+
+
+class Counter(models.Model):
+    views = models.IntegerField()
+    label = models.TextField()
+
+    class Meta:
+        app_label = "site"
+        db_table = "counters"
+
+
+def route(view):
+    urlpatterns.append(path(f"{view.__name__}/<int:team_id>", view))
+    return view
+
+
+def read_team(team_id, *conditions):
+    team = get_object_or_404(Team, pk=team_id)
+    notes = Note.objects.filter(*conditions, team_id=team_id).order_by("id")
+    return {"name": team.name, "titles": list(notes.values_list("title", flat=True))}
+
+
+def render(body, **context):
+    template = Template("{% load cache tidings %}{% tidings_script %}" + body)
+    return HttpResponse(template.render(Context(context)))
+
+
+@route
+def teams(request, team_id):
+    return JsonResponse(read_team(team_id))
+
+
+@route
+def stream(request, team_id):
+    def chunks():
+        yield " "
+        yield json.dumps(read_team(team_id))
+
+    return StreamingHttpResponse(chunks(), content_type="application/json")
+
+
+@route
+def error(request, team_id):
+    read_team(team_id)
+    raise RuntimeError("on purpose")
+
+
+@route
+def many(request, team_id):
+    for note_id in range(1, 1101):
+        Note.objects.filter(pk=note_id).first()
+    return teams(request, team_id)
+
+
+@route
+def values(request, team_id):
+    has_title = models.Q(title__in=["it's ? $1 %s :a é", "x"])
+    has_time = models.Q(created_at=datetime(2020, 1, 2, 3, 4, 5, tzinfo=UTC))
+    return JsonResponse(read_team(team_id, ~has_title, models.Q(is_done=True) | has_time))
+
+
+@route
+def write(request, team_id):
+    Visit.objects.filter(pk=1).update(secret="hunter2")
+    return teams(request, team_id)
+
+
+@route
+def literal(request, team_id):
+    with connection.cursor() as cursor:
+        for sql in LITERAL_WRITES:
+            cursor.execute(sql)
+    return teams(request, team_id)
+
+
+@route
+def counted(request, team_id):
+    counter = Counter.objects.filter(pk=team_id)
+    counter.update(views=models.F("views") + 1)
+    return JsonResponse(counter.values("views", "label").get())
+
+
+@route
+def tenant(request, team_id):
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("SET LOCAL search_path = tenant, public")
+        return teams(request, team_id)
+
+
+@route
+def page(request, team_id):
+    return render("{{ name }}", **read_team(team_id))
+
+
+@route
+def fragment(request, team_id):
+    return HttpResponse(read_team(team_id)["name"], "text/vnd.turbo-stream.html")
+
+
+@route
+@cache_page(600)
+def report(request, team_id):
+    return HttpResponse(REPORT.format(**read_team(team_id)))
+
+
+@route
+def cached(request, team_id):
+    body = "{% cache 600 team team_id %}{{ team.name }}{% endcache %}"
+    return render(body, team_id=team_id, team=lambda: read_team(team_id))
+
+
+@route
+def remembered(request, team_id):
+    team = cache.get_or_set(f"hunter2-{team_id}", lambda: read_team(team_id), 600)
+    return render("{{ name }}", **team)
+
+
+@csrf_protect
+def account(request, action):
+    session = request.session
+    # The tag has only a user who is loaded. `Vary` should show what the recorder does afterwards.
+    str(request.user)
+    session.accessed = False
+    match action:
+        case "login":
+            auth.login(request, AnyUser().get_user(request.GET["user"]))
+            return redirect("/account/plain")
+        case "logout":
+            auth.logout(request)
+        case "renew":
+            session.modified = True
+        case "rotate":
+            session["token"] = session.get("token", 0) + 1
+            return render(f"|{session['token']}")
+        case "grant":
+            session["once"] = True
+        case "download":
+            return HttpResponse("", "text/plain", 200 if session.pop("once", False) else 403)
+        case "cart":
+            session["cart"] = [*session.get("cart", []), "tea"]
+        case "public":
+            return HttpResponse(script_tag(), headers={"Cache-Control": "public, max-age=60"})
+        case "cached":
+            return HttpResponse(cached_tag())
+        case "form":
+            context = {
+                "token": get_token(request),
+                "refetch": request.headers.get("Tidings-Refetch", ""),
+            }
+            return render("|{{ token }}|{{ refetch }}", **context)
+    return render("")
+
+
+urlpatterns += [
+    path("transaction/<int:team_id>", transaction.atomic(teams)),
+    path("account/<action>", account),
+]
+Server(get_wsgi_application(), threads=2).run()

@@ -1,0 +1,8 @@
+"""The raw SQL and the HTML that all applications in Python share."""
+
+LITERAL_WRITES = [
+    "update counters set label = 'hunter2' /* hunter2 */ where id <= 70002",
+    "update counters set label = 'hunter2' /* hunter2 */ where id <= 70003",
+    "delete from counters where id = 0",
+]
+REPORT = "<!doctype html><html><body>{name}</body></html>"
