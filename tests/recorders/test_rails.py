@@ -35,6 +35,20 @@ def site(shared_site):
     return shared_site
 
 
+@pytest.fixture(scope="module")
+def stored_site(postgres_backend, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("rails")
+    with running(application("postgres", "stored"), postgres_backend, folder) as site:
+        yield site
+
+
+@pytest.fixture(scope="module")
+def devise_site(postgres_backend, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("rails")
+    with running(application("postgres", "devise"), postgres_backend, folder) as site:
+        yield site
+
+
 def tag_ids(response):
     return re.findall(r'<meta name="tidings-recording" content="(.+?)"', response.text)
 
@@ -109,18 +123,55 @@ def test_a_second_database_and_followed_tables_are_named(site):
 
 
 def test_a_refetch_bypasses_caches_and_a_cached_tag_is_renewed(site):
-    site.http.get(f"/cached/{TEAM}")
+    site.http.get(f"/collection/{TEAM}")
     name = site.backend.change("teams", "name", TEAM)
     title = site.backend.change("notes", "title", TEAM)
-    cached = site.http.get(f"/cached/{TEAM}")
+    cached = site.http.get(f"/collection/{TEAM}")
     assert name not in cached.text
     assert tag_ids(cached) == [cached.headers[HEADER]]
     assert site.proxy.body(cached.headers[HEADER])["cache_hits"] == 3
-    refetch = site.http.get(f"/cached/{TEAM}", headers=REFETCH)
+    refetch = site.http.get(f"/collection/{TEAM}", headers=REFETCH)
     assert name in refetch.text
     assert title in refetch.text
     assert refetch.headers["Cache-Control"] == "no-store"
-    assert name not in site.http.get(f"/cached/{TEAM}").text
+    renewed = site.http.get(f"/collection/{TEAM}").text
+    assert name in renewed
+    assert title in renewed
+
+
+@pytest.mark.parametrize("method", ["single", "multi"])
+def test_only_a_hit_on_a_value_that_expires_bounds_the_age(site, method):
+    def max_age_s(query):
+        _, recording_id = site.record(f"/fetched/{TEAM}?{method}=1&{query}", REFETCH)
+        return site.proxy.body(recording_id).get("max_age_s")
+
+    assert [max_age_s(query) for query in ["", "", "ttl=900"]] == [None] * 3
+    assert 60 < max_age_s("ttl=900") <= 900
+
+
+def test_an_own_cache_is_bypassed_only_with_a_permit(stored_site, monkeypatch):
+    site = stored_site
+
+    def get(headers, has_permit):
+        monkeypatch.setattr(site.proxy, "overrides", {"bypass_cache": has_permit})
+        response, recording_id = site.record(f"/own_cache/{TEAM}", headers)
+        body = site.proxy.body(recording_id)
+        return *response.json(), body.get("cache_hits", 0), body.get("max_age_s")
+
+    assert get(RECORD, True) == (False, 1, None)
+    assert get(RECORD | REFETCH, False) == (False, 1, None)
+    assert get(RECORD | REFETCH, True) == (True, 0, None)
+    assert get(REFETCH, True) == (False, 0, 60)
+
+
+def test_a_fork_and_a_missing_hook_warn_and_bound_the_age(sqlite_backend, tmp_path):
+    with running(application("sqlite"), sqlite_backend, tmp_path) as site:
+        for route, cause in [("forked", "forked a process"), ("unhooked", "Comparable#post")]:
+            body = site.proxy.body(site.record(f"/{route}/{TEAM}")[1])
+            [warning] = body["warnings"]
+            assert cause in warning
+            assert body["max_age_s"] == 60
+            assert warning in (tmp_path / "application.log").read_text()
 
 
 def test_a_page_cannot_be_revived_by_a_304(site):
@@ -133,11 +184,61 @@ def test_a_page_cannot_be_revived_by_a_304(site):
     assert tag_ids(site.http.get(f"/fresh/{TEAM}", headers=condition | REFETCH))
 
 
-def test_a_refetch_leaves_the_flash_and_the_session_alone(site):
+def test_a_remembered_member_is_signed_in_once(devise_site):
+    http = devise_site.http
+    http.cookies.clear()
+    http.get("/members/login?remember").raise_for_status()
+    http.cookies.delete("_scenarios_session")
+    refetches = [http.get(f"/members/page?minutes={at}", headers=REFETCH) for at in [1, 2, 3]]
+    assert [refetch.text.split("|")[1] for refetch in refetches] == ["2"] * 3
+    assert ["Set-Cookie" in refetch.headers for refetch in refetches] == [True, False, False]
+
+
+@pytest.mark.parametrize(("headers", "is_active"), [({}, True), (REFETCH, False)])
+def test_only_a_visit_postpones_the_timeout_of_devise(devise_site, headers, is_active):
+    http = devise_site.http
+    http.cookies.clear()
+    http.get("/members/login").raise_for_status()
+    http.get("/members/page?minutes=15&token=rotated", headers=headers)
+    assert http.get("/members/page?minutes=20", headers=headers).text.endswith("|rotated")
+    assert http.get("/members/page?minutes=35").is_success == is_active
+
+
+def test_a_refetch_keeps_what_another_request_did_to_its_session(stored_site):
+    http = stored_site.http
+
+    def rotate(during):
+        query = {"during": str(http.base_url.join(during))}
+        return http.get("/account/rotate", params=query, headers=REFETCH).raise_for_status()
+
+    http.get("/account/login?user=7")
+    rotate("/account/grant")
+    assert http.get("/account/download").status_code == 200
+    assert http.get("/account/rotate").text.endswith("|2")
+    assert "Set-Cookie" not in rotate("/account/logout").headers
+    assert "Set-Cookie" not in http.get("/account/rotate", headers=REFETCH).headers
+    assert http.get("/account/rotate").text.endswith("|1")
+
+
+def test_a_refetch_sends_only_cookies_that_have_changed(site):
+    refetches = [site.http.get("/account/renew?theme=1", headers=REFETCH) for _refetch in range(2)]
+    assert [dict(refetch.cookies) for refetch in refetches] == [{"theme": "dark"}, {}]
+
+
+def test_a_refetch_of_a_document_without_the_tag_is_a_visit(site):
+    path = f"/document/{TEAM}"
+    site.http.get(path)
     site.http.get(f"/sign_in/{TEAM}")
-    refetch = site.http.get(f"/count/{TEAM}", headers=REFETCH)
-    assert "Welcome" not in refetch.text
-    assert "Set-Cookie" not in refetch.headers
+    assert site.http.get(path, headers=REFETCH).text.endswith("Welcome false")
+    assert site.record(path, REFETCH | {"Turbo-Frame": "team"})[0].text.endswith("> true")
+
+
+def test_a_refetch_leaves_the_flash_alone_even_if_it_saves_the_session(site):
+    site.http.get(f"/sign_in/{TEAM}")
+    for route, is_saved in [("page", False), ("count", True)]:
+        refetch = site.http.get(f"/{route}/{TEAM}", headers=REFETCH)
+        assert "Welcome" not in refetch.text
+        assert ("Set-Cookie" in refetch.headers) == is_saved
     visit = site.http.get(f"/count/{TEAM}")
     assert "Welcome" in visit.text
     assert "Set-Cookie" in visit.headers
@@ -154,7 +255,7 @@ def test_each_convention_gives_a_user_the_same_digest(site):
 
 def test_finding_the_user_does_not_load_the_session(site):
     site.http.get("/account/login?user=7")
-    response = site.http.get(f"/cached/{TEAM}")
+    response = site.http.get(f"/collection/{TEAM}")
     assert tag_ids(response)
     assert "Set-Cookie" not in response.headers
 

@@ -1,6 +1,7 @@
 # frozen_string_literal: true
 
 require "concurrent"
+require "delegate"
 require "digest"
 require "json"
 require "net/http"
@@ -20,11 +21,23 @@ module Tidings
   # @param request [ActionDispatch::Request, Rack::Request]
   # @return [Boolean] true if no person asked for this request, so that it is not a visit
   def self.refetch?(request)
-    request.env.values_at("REQUEST_METHOD", "HTTP_TIDINGS_REFETCH") == %w[GET 1]
+    request.env.values_at("REQUEST_METHOD", "HTTP_TIDINGS_REFETCH") == %w[GET 1] &&
+      !request.env[Refetch::IS_IGNORED]
+  end
+
+  # Call it when your own cache of pages or fragments has an entry for this request.
+  #
+  # @return [Boolean] true if Tidings permits this refetch to render afresh. Otherwise the call
+  #   counts as a hit, and the page refetches later.
+  def self.bypass_cache?
+    return true if Caches.bypass?
+
+    Caches.note_hits(1)
+    false
   end
 
   # Makes the current page refetch after any write to these tables, or at that age. It is for
-  # what the recorder cannot see, such as a cache, another service or the time.
+  # what the recorder cannot see, such as a raw connection, another service or the time.
   #
   # @param tables [Array<Class, String, Symbol>] models or the names of tables
   # @param max_age_s [Integer, ActiveSupport::Duration, nil]
@@ -35,7 +48,10 @@ module Tidings
     end
 
     names = tables.flatten.map { |table| table.try(:table_name) || table.to_s }
-    Context.visit&.follow(names, max_age_s&.to_i)
+    return unless (visit = Context.visit)
+
+    visit.start
+    visit.gaps.follow(names, max_age_s&.to_i)
     nil
   end
 end
@@ -44,19 +60,24 @@ require_relative "tidings/body"
 require_relative "tidings/caches"
 require_relative "tidings/context"
 require_relative "tidings/database/description"
+require_relative "tidings/database/lexer"
 require_relative "tidings/database/parameters"
 require_relative "tidings/database/session"
 require_relative "tidings/database/subscriber"
 require_relative "tidings/database/text"
+require_relative "tidings/hooks"
 require_relative "tidings/log"
 require_relative "tidings/middleware"
 require_relative "tidings/railtie"
+require_relative "tidings/recording/gaps"
 require_relative "tidings/recording/node"
 require_relative "tidings/recording/recorder"
 require_relative "tidings/recording/statements"
 require_relative "tidings/refetch"
+require_relative "tidings/routes"
 require_relative "tidings/schema_dump"
 require_relative "tidings/script"
-require_relative "tidings/session_changes"
+require_relative "tidings/sessions/snapshot"
+require_relative "tidings/sessions/store"
 require_relative "tidings/user"
 require_relative "tidings/visit"

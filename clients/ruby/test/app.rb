@@ -1,8 +1,9 @@
 # frozen_string_literal: true
 
 # The application of the shared scenarios, and the further routes of test_rails.py, under Puma.
-# Arguments: `inline` turns prepared statements off, `api` leaves out the browser's middleware, and
-# `fork` serves from a worker that is forked after the first recording.
+# Arguments: `inline` turns prepared statements off, `api` leaves out the browser's middleware,
+# `stored` keeps sessions in the cache, and `fork` serves from a worker that is forked after the
+# first recording. `devise` adds members.rb.
 
 require "logger"
 require "rails"
@@ -10,6 +11,7 @@ require "active_record/railtie"
 require "action_controller/railtie"
 require "puma"
 require "puma/configuration"
+require "devise" if ARGV.include?("devise")
 
 ENV["BUNDLE_GEMFILE"] ? Bundler.require : require_relative("../lib/tidings")
 
@@ -44,6 +46,7 @@ class Scenarios < Rails::Application
   config.logger = Logger.new($stdout, level: :warn)
   config.log_level = :warn
   config.cache_store = :memory_store
+  config.session_store :cache_store, key: "session" if ARGV.include?("stored")
   config.action_controller.default_protect_from_forgery = false
   config.active_record.async_query_executor = :global_thread_pool if Rails::VERSION::MAJOR >= 7
   config.content_security_policy { |policy| policy.script_src :self, :http }
@@ -56,6 +59,7 @@ Scenarios.initialize!
 
 class Team < ActiveRecord::Base; end
 class Note < ActiveRecord::Base; end
+class Counter < ActiveRecord::Base; end
 class Visit < ActiveRecord::Base; end
 
 # The routes of the shared scenarios.
@@ -67,6 +71,10 @@ class TeamsController < ActionController::Base
       <% cache "head" do %><%= tidings_script %><% end %>
       <% cache "name" do %><%= Team.find(params[:id]).name %><% end %>
       <%= render partial: "/note", collection: [params[:id]], cached: true %>
+    ERB
+    "name.html.erb" => <<~ERB,
+      <%= action_name == "report" ? raw("<!doctype html><html><body>") : tidings_script %>
+      <% cache action_name, expires_in: 600 do %><%= Team.find(params[:id]).name %><% end %>
     ERB
     "_note.html.erb" => "<%= Note.find(note).title %>"
   }.freeze
@@ -101,6 +109,29 @@ class TeamsController < ActionController::Base
   def write
     Visit.where(id: 1).update_all(secret: "hunter2")
     show
+  end
+
+  def literal
+    [70_002, 70_003].each do |id|
+      Team.connection.execute("update counters set label = 'hunter2' /* hunter2 */ " \
+                              "where id <= #{id}")
+    end
+    Team.connection.execute("delete from counters where id = 0")
+    show
+  end
+
+  def counted
+    Counter.increment_counter(:views, params[:id])
+    render json: Counter.select(:views, :label).find(params[:id])
+  end
+
+  def cached = render("/name", layout: false)
+
+  def report = cached
+
+  def remembered
+    name = Rails.cache.fetch("hunter2", expires_in: 600) { read_team[:name] }
+    render html: helpers.tidings_script + name
   end
 
   def tenant
@@ -140,6 +171,28 @@ class AccountController < ActionController::Base
 
   # Only the flash loads the session, and a refetch does not read that.
   def plain = render(inline: "<%= notice %><%= tidings_script %>")
+
+  def logout
+    reset_session
+    head :ok
+  end
+
+  def renew
+    session.update({})
+    cookies.permanent[:theme] = "dark" if params[:theme]
+    plain
+  end
+
+  def rotate
+    session[:number] = session[:number].to_i + 1
+    # Another request of this session runs meanwhile.
+    Net::HTTP.get(URI(params[:during]), "Cookie" => request.headers["Cookie"]) if params[:during]
+    render html: helpers.tidings_script + "|#{session[:number]}"
+  end
+
+  def grant = (session[:once] = true) && head(:ok)
+
+  def download = session.delete(:once) ? render(plain: "file") : head(:forbidden)
 
   def cart
     (session[:cart] ||= []) << "tea"
@@ -243,7 +296,21 @@ class RailsController < TeamsController
     show
   end
 
-  def cached = render("/cached", layout: false)
+  def fetched
+    options = { expires_in: params[:ttl]&.to_i }
+    key = request.fullpath
+    Rails.cache.public_send(params[:multi] ? :fetch_multi : :fetch, key, options) { read_team }
+    page
+  end
+
+  def forked = Process.wait(fork { exit! }) && page
+
+  def unhooked
+    Tidings::Hooks.attach(Comparable, Tidings::Context::Pool)
+    page
+  end
+
+  def collection = render("/cached", layout: false)
 
   def fresh = stale?(etag: "same", last_modified: Time.utc(2020)) && page
 
@@ -256,7 +323,10 @@ class RailsController < TeamsController
 
   def gone = page && (self.status = 410)
 
-  def schema = render(plain: ActiveRecord::SchemaDumper.dump(Team.connection, StringIO.new).string)
+  def schema
+    source = Rails::VERSION::STRING.to_f >= 7.2 ? Team.connection_pool : Team.connection
+    render plain: ActiveRecord::SchemaDumper.dump(source, StringIO.new).string
+  end
 
   def sign_in = redirect_to("/", notice: "Welcome")
 
@@ -264,6 +334,10 @@ class RailsController < TeamsController
     session[:views] = session[:views].to_i + 1
     page
   end
+
+  def document = render(inline: "<!doctype html><%= notice %> <%= Tidings.refetch?(request) %>")
+
+  def own_cache = render(json: [Tidings.bypass_cache?])
 
   private
 
@@ -283,6 +357,8 @@ class LiveController < TeamsController
   end
 end
 
+require_relative "members" if ARGV.include?("devise")
+
 Scenarios.routes.draw do
   AccountController.action_methods.each do |action|
     match "account/#{action}", to: "account##{action}", via: %i[get post]
@@ -292,7 +368,7 @@ Scenarios.routes.draw do
     get "#{action}/:id", to: "rails##{action}"
   end
   match "teams/:id", to: "teams#show", via: %i[get post]
-  %w[transaction stream error many values write tenant page fragment].each do |action|
+  TeamsController.action_methods.each do |action|
     get "#{action}/:id", to: "teams##{action}"
   end
 end

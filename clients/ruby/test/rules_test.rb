@@ -6,6 +6,7 @@ require "rack"
 require "set"
 require_relative "../lib/tidings/body"
 require_relative "../lib/tidings/context"
+require_relative "../lib/tidings/database/lexer"
 require_relative "../lib/tidings/database/text"
 require_relative "../lib/tidings/recording/statements"
 require_relative "../lib/tidings/user"
@@ -13,6 +14,8 @@ require_relative "../lib/tidings/user"
 # The classification of statements, the limits of a recording, and its end.
 class RulesTest < Minitest::Test
   Text = Tidings::Database::Text
+  Lexer = Tidings::Database::Lexer
+  VECTORS = JSON.parse(File.read("#{__dir__}/../../sql-vectors.json", encoding: "UTF-8"))
   EFFECTS = {
     %(/* app's */ SET search_path TO "a;b", public) => :search_path,
     "SET LOCAL search_path = a" => :described,
@@ -27,12 +30,24 @@ class RulesTest < Minitest::Test
   }.freeze
 
   def test_only_code_affects_a_connection
-    assert_equal(EFFECTS, EFFECTS.to_h { |sql, _effect| [sql, Text.effect(sql)] })
+    effects = EFFECTS.keys.to_h { |sql| [sql, Text.split(sql, Lexer::POSTGRES).last.effect] }
+    assert_equal EFFECTS, effects
   end
 
-  def test_a_write_within_with_is_not_a_read
-    assert Text.read?("/* a */ (WITH a AS (SELECT 'delete') TABLE a)")
-    refute Text.read?("WITH a AS (\nDELETE FROM notes RETURNING *) TABLE a")
+  def test_the_shared_statements
+    effects = { nil => "none", transaction_end: "transaction_end" }
+    VECTORS["statements"].each do |vector|
+      split(vector) => [text]
+      assert_equal vector["kind"], text.kind.to_s, text.sql
+      assert_equal vector["effect"], effects.fetch(text.effect, "changed"), text.sql
+      assert_equal squash(vector["outline"]), squash(text.outline) if vector["outline"]
+    end
+  end
+
+  def test_the_shared_scripts
+    VECTORS["scripts"].each do |vector|
+      assert_equal vector["statements"], split(vector).map(&:sql).map(&:strip)
+    end
   end
 
   def test_long_lists_become_one_outline_and_other_statements_keep_their_values
@@ -61,6 +76,10 @@ class RulesTest < Minitest::Test
   end
 
   private
+
+  def split(vector) = Text.split(vector["text"], Lexer.const_get(vector["dialect"].upcase))
+
+  def squash(sql) = sql.downcase.gsub(/\s/, "")
 
   def record(*reads)
     statements = Tidings::Recording::Statements.new

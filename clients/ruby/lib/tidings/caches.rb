@@ -1,22 +1,85 @@
 # frozen_string_literal: true
 
 module Tidings
-  # Counts a first view's hits in the fragment and collection caches, which hide statements.
+  # A cache hit hides statements. With the server's permit, a refetch misses the fragment and
+  # collection caches, and so renews their entries. Other values can be tokens or limits, so a hit
+  # on those only makes the page refetch when the entry expires.
   module Caches
-    # @return [void]
-    def self.install
-      ActiveSupport.on_load(:action_controller_base) { prepend Fragments }
-      ActiveSupport::Notifications.subscribe("render_collection.action_view") do |*, payload|
-        Context.visit&.note_cache_hits(payload[:cache_hits].to_i)
+    class << self
+      # @return [void]
+      def install
+        Hooks.attach(ActiveSupport::Cache::Store, Values)
+        ActiveSupport.on_load(:action_controller, run_once: true) do
+          Hooks.attach(AbstractController::Caching::Fragments, Fragments)
+        end
+        ActiveSupport.on_load(:action_view) do
+          Hooks.attach(ActionView::PartialRenderer, Collections)
+        end
+      end
+
+      # @return [Boolean, nil]
+      def bypass? = Context.visit&.bypass_cache?
+
+      # @param count [Integer]
+      # @return [void]
+      def note_hits(count)
+        Context.visit&.gaps&.cache_hits += count
+      end
+    end
+
+    # For all cache stores.
+    module Values
+      # @return [Hash]
+      def fetch_multi(*names)
+        return super unless block_given? && (visit = Context.visit)
+
+        ttl = options.to_h.merge(names.dup.extract_options!)[:expires_in]
+        misses = 0
+        values = super(*names) { |name| yield(name).tap { misses += 1 } }
+        visit.gaps.note_cached_value(ttl&.to_f) if values.size > misses
+        values
+      end
+
+      private
+
+      # Only a hit of `fetch` calls this. A raw entry does not know when it expires.
+      def get_entry_value(entry, *arguments)
+        if (visit = Context.visit)
+          life = entry.expires_at&.then { |time| time.to_f - Time.now.to_f }
+          visit.gaps.note_cached_value((life || arguments.last[:expires_in])&.to_f)
+        end
+        super
+      end
+    end
+
+    # For the renderers of partials.
+    module Collections
+      # @return [#read_multi]
+      def collection_cache = Context.visit ? CollectionCache.new(super) : super
+    end
+
+    # The store of `render collection:, cached: true`.
+    class CollectionCache < SimpleDelegator
+      # @return [Hash]
+      def read_multi(...)
+        Caches.bypass? ? {} : super.tap { |hits| Caches.note_hits(hits.size) }
       end
     end
 
     # For controllers.
     module Fragments
+      # Templates, action caching and Jbuilder all access the cache within this method.
+      #
+      # @return [Object] the block's value
+      def instrument_fragment_cache(operation, *)
+        return if %i[read_fragment exist_fragment?].include?(operation) && Caches.bypass?
+
+        super.tap { |fragment| Caches.note_hits(1) if fragment && operation == :read_fragment }
+      end
+
       # @return [Object, nil] the fragment, in which a tag no longer has the ID of another page
       def read_fragment(...)
         fragment = super
-        Context.visit&.note_cache_hits(1) if fragment
         return fragment unless fragment.is_a?(String) && fragment.valid_encoding?
         return fragment unless Script::TAG.match?(fragment)
 

@@ -34,7 +34,8 @@ module Tidings
 
       # @return [void]
       def install
-        Concurrent::RubyExecutorService.prepend(Pool)
+        Hooks.attach(Concurrent::RubyExecutorService, Pool)
+        Process.singleton_class.prepend(Fork)
         [Thread, Fiber].each { |kind| kind.prepend(Inheritance) } unless HAS_FIBER_STORAGE
       end
 
@@ -66,6 +67,15 @@ module Tidings
         job = Context.bind(job)
         # A worker that this call starts will also run the jobs of other requests.
         Context.with(nil) { super(*arguments, &job) }
+      end
+    end
+
+    # Ruby calls this for each `fork`, but not for `spawn` or `system`.
+    module Fork
+      # @return [Integer]
+      def _fork
+        Context.visit&.gaps&.note_missing("the request has forked a process")
+        super
       end
     end
 

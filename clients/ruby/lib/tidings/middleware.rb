@@ -16,7 +16,8 @@ module Tidings
 
     def initialize(app)
       @app = app
-      @pages = Concurrent::Map.new
+      @routes = Routes.new(Rails.configuration.tidings.routes || ENV["TIDINGS_ROUTES"].presence)
+      @has_rack_cache = Rails.application.middleware.any? { |layer| layer.name == "Rack::Cache" }
     end
 
     # @param env [Hash]
@@ -27,12 +28,18 @@ module Tidings
       method = env["REQUEST_METHOD"]
       return pass(env, method) if method != "GET"
       return Script.loader_response(request) if request.path_info.end_with?(Script::LOADER_PATH)
+      return ignore(request) unless @routes.listed?(request.path)
 
       Refetch.mark_reload(env)
-      record(request, Visit.new(request, @pages))
+      record(request, Visit.new(request, @routes))
     end
 
     private
+
+    def ignore(request)
+      Refetch.ignore(request)
+      Context.with(nil) { @app.call(request.env) }
+    end
 
     def pass(env, method)
       response = Context.with(nil) { @app.call(env) }
@@ -47,11 +54,11 @@ module Tidings
     end
 
     def record(request, visit)
-      bypass_http_caches(request.env) if visit.requested?
-      Refetch.prepare_request(request) if visit.refetch?
+      prepare(request, visit) if visit.requested?
       status, headers, body = Context.with(visit) { @app.call(request.env) }
       headers = Headers[headers.to_hash]
-      mark_refetch(headers) if visit.refetch?
+      visit.note_response(headers)
+      mark_refetch(request, headers) if visit.refetch?
       is_successful = (200..299).cover?(status.to_i)
       return [status, headers, visit.page? ? Script.remove_tag(body) : body] unless is_successful
 
@@ -61,21 +68,26 @@ module Tidings
       visit.abandon unless is_successful
     end
 
-    def bypass_http_caches(env)
-      env.delete("HTTP_IF_NONE_MATCH")
-      env.delete("HTTP_IF_MODIFIED_SINCE")
-      env["rack-cache.force-pass"] = true
+    def prepare(request, visit)
+      request.delete_header("HTTP_IF_NONE_MATCH")
+      request.delete_header("HTTP_IF_MODIFIED_SINCE")
+      return unless visit.refetch?
+
+      Refetch.prepare_request(request)
+      request.env["rack-cache.force-pass"] = true if @has_rack_cache && visit.permitted?
     end
 
-    def mark_refetch(headers)
+    def mark_refetch(request, headers)
       headers["Tidings-Recorder"] = "1"
+      return unless Tidings.refetch?(request)
+
+      Refetch.remove_unchanged_cookies(request, headers)
       headers["Cache-Control"] = "no-store"
       headers.delete("Expires")
     end
 
     def announce(headers, visit, request)
-      has_written = visit.has_written || request.env["rack.session"].try(:tidings_changed?)
-      headers["Tidings-Wrote"] = "1" if has_written && request.has_header?("HTTP_HX_REQUEST")
+      headers["Tidings-Wrote"] = "1" if visit.has_written && request.has_header?("HTTP_HX_REQUEST")
       headers[RESPONSE_HEADER] = visit.start
       append(headers, "Access-Control-Expose-Headers", RESPONSE_HEADER)
       append(headers, "Vary", REQUEST_HEADERS)

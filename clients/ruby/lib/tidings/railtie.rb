@@ -3,6 +3,8 @@
 module Tidings
   # Installs the recorder. In the test environment it is off, unless TIDINGS_URL is set.
   class Railtie < Rails::Railtie
+    config.tidings = ActiveSupport::OrderedOptions.new
+
     initializer "tidings" do |app|
       ActiveSupport.on_load(:action_view) { include Script::Helper }
       ActiveSupport.on_load(:active_record) { ActiveRecord::SchemaDumper.prepend(SchemaDump) }
@@ -11,7 +13,7 @@ module Tidings
       app.middleware.unshift(Middleware)
       # Rails applies moves after the application's own insertions, such as that of Rack::Cors.
       app.middleware.move_before(0, Middleware)
-      [Caches, Context, Database::Subscriber, Refetch, SessionChanges].each(&:install)
+      [Caches, Context, Database::Subscriber, Sessions].each(&:install)
       ActiveSupport::Notifications.subscribe("start_processing.action_controller") do |*, payload|
         Railtie.enter_action(payload[:request].controller_instance) if Context.visit
       end
@@ -22,9 +24,7 @@ module Tidings
     # @param controller [ActionController::Metal]
     # @return [void]
     def self.enter_action(controller)
-      visit = Context.visit
-      Refetch.prepare_controller(controller) if visit.refetch?
-      visit.enter_action("#{controller.controller_path}##{controller.action_name}")
+      Context.visit.enter_action("#{controller.controller_path}##{controller.action_name}")
     end
   end
 end

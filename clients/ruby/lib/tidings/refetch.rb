@@ -1,16 +1,11 @@
 # frozen_string_literal: true
 
 module Tidings
-  # Keeps a refetch from acting as a visit, and from being served by a cache.
+  # Keeps a refetch from acting as a visit.
   module Refetch
     IS_RELOAD = "tidings.is_reload"
+    IS_IGNORED = "tidings.is_ignored"
     RELOAD_COOKIE = /(\A|[;,])\s*tidings-reload=1\s*([;,]|\z)/
-
-    # @return [void]
-    def self.install
-      require "rack/session/abstract/id"
-      Rack::Session::Abstract::Persisted.prepend(SessionStore)
-    end
 
     # A reload by the page's script counts as a refetch, but can send only a cookie.
     #
@@ -31,33 +26,39 @@ module Tidings
       request.flash = ActionDispatch::Flash::FlashHash.new if request.respond_to?(:flash=)
     end
 
-    # @param controller [ActionController::Metal]
+    # Makes a refetch of a route that is not live an ordinary request.
+    #
+    # @param request [ActionDispatch::Request]
     # @return [void]
-    def self.prepare_controller(controller)
-      return unless controller.respond_to?(:perform_caching)
-
-      # Fragments, collections, Jbuilder and action caching all check this. Its setter can affect
-      # other requests.
-      controller.define_singleton_method(:perform_caching) { false }
+    def self.ignore(request)
+      request.flash = nil if Tidings.refetch?(request) && request.try(:flash_hash)&.empty?
+      request.env[IS_IGNORED] = true
     end
 
-    # A refetch saves no session, and sends no session cookie. Signing in makes the user's other
-    # tabs refetch with the old cookie, and their responses must not bring it back.
-    module SessionStore
-      # @return [void]
-      def commit_session(request, _response)
-        super if !Tidings.refetch?(request) || reload_created_token?(request)
-      end
+    # A cookie that is sent again unchanged would be renewed, and could overwrite a newer one.
+    #
+    # @param request [ActionDispatch::Request]
+    # @param headers [Hash] of its response
+    # @return [void]
+    def self.remove_unchanged_cookies(request, headers)
+      return unless (header = headers.delete("Set-Cookie"))
 
-      private
-
-      # The forms of a reloaded page would be refused if their CSRF token were discarded.
-      def reload_created_token?(request)
-        return false unless request.env[IS_RELOAD] && loaded_session?(request.session)
-
-        token = request.session["_csrf_token"]
-        token && token != load_session(request).last["_csrf_token"]
-      end
+      received = request.get_header("HTTP_COOKIE").to_s.b.split(/;\s*/)
+      kept = Array(header).join("\n").lines(chomp: true).reject { |line| repeats?(line, received) }
+      headers["Set-Cookie"] = header.is_a?(Array) ? kept : kept.join("\n") if kept.any?
     end
+
+    # @param line [String] a value of `Set-Cookie`
+    # @param received [Array<String>] the request's cookies, each as `name=value`
+    # @return [Boolean] true if it neither changes nor deletes its cookie
+    def self.repeats?(line, received)
+      return false if !received.include?(line.b[/[^;]*/]) || line.b.match?(/;\s*max-age=[0-]/i)
+
+      expires = line.b[/;\s*expires=([^;]+)/i, 1]
+      expires.nil? || Time.parse(expires) > Time.now
+    rescue ArgumentError
+      false
+    end
+    private_class_method :repeats?
   end
 end

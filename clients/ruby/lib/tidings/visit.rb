@@ -7,9 +7,10 @@ module Tidings
   # recording must start before the first statement. So one starts unless the action's responses
   # have so far lacked the tag. If that guess is wrong, the page gets the placeholder and refetches.
   class Visit
-    # Bounds how long a page stays stale if one of its statements could not be sent.
-    INCOMPLETE_MAX_AGE_S = 60
+    REPLACED_ID = /\A[A-Za-z0-9_-]{2,128}\z/
 
+    # @return [Recording::Gaps]
+    attr_reader :gaps
     # @return [Recording::Statements]
     attr_reader :statements
     # @return [String] the path at which the application is mounted
@@ -18,18 +19,17 @@ module Tidings
     attr_accessor :has_written
 
     # @param request [ActionDispatch::Request]
-    # @param pages [Concurrent::Map] for each action that has responded, whether it had the tag
-    def initialize(request, pages)
-      @pages = pages
+    # @param routes [Routes]
+    def initialize(request, routes)
+      @request = request
+      @routes = routes
       @root_path = request.script_name.presence || Rails.configuration.relative_url_root.to_s
       @is_refetch = Tidings.refetch?(request)
-      @is_requested = @is_refetch || request.get_header("HTTP_TIDINGS_RECORD") == "1"
+      @record_header = request.get_header("HTTP_TIDINGS_RECORD")&.b
       @is_outermost = Middleware.outermost?(request.env)
       @started_at_ms = now_ms
       @statements = Recording::Statements.new
-      @tables = Concurrent::Set.new
-      @max_ages_s = Concurrent::Set.new
-      @cache_hits = 0
+      @gaps = Recording::Gaps.new(@is_refetch)
       @lock = Mutex.new
     end
 
@@ -40,13 +40,21 @@ module Tidings
     def outermost? = @is_outermost
 
     # @return [Boolean] true if the client has asked for a recording
-    def requested? = @is_requested
+    def requested? = refetch? || @record_header == "1"
 
     # @return [Boolean] true if `tidings_script` has been rendered
     def page? = @is_page
 
     # @return [Boolean] true if a successful response names a recording
-    def live? = page? || requested?
+    def live? = page? || (requested? && !@is_document)
+
+    # @return [Boolean] true if the server lets this refetch bypass caches
+    def permitted? = refetch? && start && @has_permit
+
+    # It does not change during an action, where `fragment_exist?` must agree with `cache`.
+    #
+    # @return [Boolean, nil]
+    def bypass_cache? = @can_be_live && permitted?
 
     # @return [Boolean] true if statements are wanted
     def recording? = id != Recording::PLACEHOLDER
@@ -67,7 +75,13 @@ module Tidings
     # @param name [String] `controller#action`
     # @return [void]
     def enter_action(name)
-      @name ||= name
+      return if @name
+
+      @name = name
+      kind = @routes.kind(name)
+      is_ignored = kind == :document && !fragment?
+      Refetch.ignore(@request) if is_ignored
+      @can_be_live = !is_ignored && (kind != :data || @record_header)
       start
     end
 
@@ -77,30 +91,11 @@ module Tidings
       start
     end
 
-    # @param count [Integer]
+    # @param headers [Hash]
     # @return [void]
-    def note_cache_hits(count)
-      @cache_hits += count
-    end
-
-    # @param cause [String] completes "because"
-    # @return [void]
-    def note_missing(cause)
-      return unless recording?
-
-      @max_ages_s.add(INCOMPLETE_MAX_AGE_S)
-      Log.warn_once("a statement of #{@name || "a request"} was not recorded because #{cause}, " \
-                    "so its pages also refetch every #{INCOMPLETE_MAX_AGE_S} s; name its tables " \
-                    "with `Tidings.follow`")
-    end
-
-    # @param tables [Array<String>]
-    # @param max_age_s [Integer, nil]
-    # @return [void]
-    def follow(tables, max_age_s)
-      start
-      @tables.merge(tables)
-      @max_ages_s.add(max_age_s) if max_age_s
+    def note_response(headers)
+      @is_document = !page? && !fragment? && Routes.document?(@request)
+      gaps.cache_hits += 1 if headers["X-Rack-Cache"]&.match?(/\b(?:fresh|valid)\b/)
     end
 
     # Ends a request whose response is not live, or is incomplete.
@@ -120,27 +115,47 @@ module Tidings
       learn
       return unless live? && recording?
 
-      note_missing("of the limits of a recording") unless statements.complete?
-      members = { name: @name, duration_ms: now_ms - @started_at_ms, tables: @tables.sort,
-                  max_age_s: @max_ages_s.min, cache_hits: @cache_hits }.compact
+      note_gaps
+      members = { name: @name, duration_ms: now_ms - @started_at_ms, refetch: refetch?,
+                  **gaps.report(@name) }.compact
       Recording::Recorder.current.finish(id, @name) { statements.encode(members) }
     end
 
     private
 
+    # htmx and Turbo can take a fragment from a whole document.
+    def fragment? = @request.env.values_at("HTTP_HX_REQUEST", "HTTP_TURBO_FRAME").any?
+
     # Middleware can run a statement before the action is known. Those requests share the key nil.
     def decide
       @name_at_start = @name
-      is_wanted = requested? || page? || @pages.fetch(@name) { !Rails.configuration.api_only }
-      is_wanted ? Recording::Recorder.current.start(@name) : Recording::PLACEHOLDER
+      return Recording::PLACEHOLDER unless requested? || page? || page_expected?
+
+      members = { name: @name }
+      members.update(refetch: true, replaces: @record_header.to_s[REPLACED_ID]) if refetch?
+      id, @has_permit = Recording::Recorder.current.start(members.compact)
+      id
+    end
+
+    def page_expected?
+      kind = @routes.kind(@name)
+      kind ? kind == :page : !Rails.configuration.api_only
     end
 
     def learn
-      if page?
-        @pages[@name_at_start] = @pages[@name] = true
-      elsif @id && !requested?
-        @pages.put_if_absent(@name_at_start, false)
-      end
+      return unless @id
+
+      kind = @is_document ? :document : :data
+      [@name_at_start, @name].each { |name| @routes.learn(name, page? ? :page : kind) }
+    end
+
+    def note_gaps
+      gaps.note_missing("of the limits of a recording") unless statements.complete?
+      # After hits, the server signals again, which is futile if no permit would be used.
+      return if page? || @record_header || gaps.cache_hits.zero?
+
+      gaps.cache_hits = 0
+      gaps.note_missing("a cache served a refetch without `Tidings-Record`", "update the client")
     end
 
     def now_ms

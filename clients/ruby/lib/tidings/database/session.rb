@@ -36,13 +36,24 @@ module Tidings
         @adapter.adapter_name == "SQLite"
       end
 
-      # @param sql [String] a statement that has just run
+      # @return [Boolean] true if Tidings can follow this kind of database
+      def supported? = sqlite? || postgres?
+
+      # @return [Lexer]
+      def lexer = sqlite? ? Lexer::SQLITE : Lexer::POSTGRES
+
+      # @return [Integer, nil] the rows that the last write has affected
+      def affected_rows
+        sqlite? ? driver.changes : @adapter.instance_variable_get(:@tidings_affected_rows)
+      end
+
+      # @param text [Text] a statement that has just run
       # @param has_failed [Boolean]
       # @return [void]
-      def note(sql, has_failed)
-        case Text.effect(sql)
+      def note(text, has_failed)
+        case text.effect
         when :search_path
-          has_failed || transaction_status != :idle ? forget : @search_path = sql.dup
+          has_failed || transaction_status != :idle ? forget : @search_path = text.sql.dup
         when :described then forget
         when :other
           @is_changed = true

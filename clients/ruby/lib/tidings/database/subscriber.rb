@@ -7,7 +7,7 @@ module Tidings
       EVENT = "sql.active_record"
       # Solid Cache is a cache store like any other, and by default is in another database.
       SKIPPED_NAME = /\A(?:SCHEMA\z|SolidCache::)/
-      ROUTINE_NAME = /#{SKIPPED_NAME}|\AActiveRecord::SessionStore::/
+      ROUTINE_NAME = /\AActiveRecord::SessionStore::/
 
       class << self
         # @return [void]
@@ -15,6 +15,11 @@ module Tidings
           ActiveSupport::Notifications.subscribe(EVENT, self)
           event = ActiveSupport::Notifications::Event
           event.prepend(DeferredEvent) if event.method_defined?(:record)
+          return if Rails.gem_version >= Gem::Version.new("8.1")
+
+          ActiveSupport.on_load(:active_record) do
+            Hooks.attach(ActiveRecord::ConnectionAdapters::AbstractAdapter, AffectedRows)
+          end
         end
 
         # Runs before each statement, and before BEGIN.
@@ -29,42 +34,76 @@ module Tidings
         # @param payload [Hash]
         # @return [void]
         def finish(_event, _id, payload)
-          return unless payload[:connection]
+          return note_missing("`#{EVENT}` named no connection") unless payload[:connection]
 
           session = Session.of(payload[:connection])
-          text = Parameters.text(payload[:sql])
-          sql = text || payload[:sql].dup.force_encoding("UTF-8").scrub
-          has_failed = payload.key?(:exception)
-          session.note(sql, has_failed)
-          note_write(sql, payload[:name].to_s)
-          record(session, sql, payload, text && !has_failed)
+          texts, is_exact = split(payload[:sql], session)
+          texts.each { |text| session.note(text, payload.key?(:exception)) }
+          return if !(visit = Context.visit) || SKIPPED_NAME.match?(payload[:name].to_s)
+
+          texts.each { |text| record(visit, session, text, payload, is_exact) }
         rescue StandardError => e
           # The error's message could quote a value.
-          Context.visit&.note_missing("of #{e.class}")
+          note_missing("of #{e.class}")
         end
 
         private
 
-        def note_write(sql, name)
-          visit = Context.visit
-          visit.has_written = true if visit && !ROUTINE_NAME.match?(name) && Text.write?(sql)
+        def note_missing(cause) = Context.visit&.gaps&.note_missing(cause)
+
+        # An event's values and row count apply only to a single statement in a valid encoding.
+        def split(sql, session)
+          valid = Parameters.text(sql)
+          texts = Text.split(valid || sql.dup.force_encoding("UTF-8").scrub, session.lexer)
+          [texts, valid && texts.one?]
         end
 
-        # An action can rescue an error that depends on the rows, so a failed statement counts too.
-        def record(session, sql, payload, is_exact)
-          visit = Context.visit
-          return if !visit&.recording? || SKIPPED_NAME.match?(payload[:name].to_s)
-          # Inspecting the connection now could precede `SET TRANSACTION`, which would then fail.
-          return if Text.control?(sql)
+        # Inspecting the connection after BEGIN could make a later `SET TRANSACTION` fail.
+        def record(visit, session, text, payload, is_exact)
+          kind = text.kind
+          return record_write(visit, session, text, payload, is_exact) if kind == :write
+          return unless kind == :read && visit.recording?
 
-          params = encode_parameters(payload, session) if is_exact && Text.read?(sql)
-          visit.statements.add(sql, params, session.sqlite?, session.describe)
+          # An action can rescue an error that depends on the rows, so a failed read counts too.
+          params = encode_parameters(payload, session) if is_exact && !payload.key?(:exception)
+          visit.statements.add(text.sql, params, session.sqlite?, session.describe)
+        end
+
+        def record_write(visit, session, text, payload, is_exact)
+          visit.has_written = true unless ROUTINE_NAME.match?(payload[:name].to_s)
+          # Another kind of database quotes differently, so an outline could keep a value.
+          return unless visit.recording? && session.supported?
+
+          rows = affected_rows(session, payload, is_exact && text.counts_rows?)
+          visit.statements.add_write(text.outline, rows, session.describe)
+        end
+
+        def affected_rows(session, payload, is_counted)
+          return 0 if payload.key?(:exception)
+          return 1 unless is_counted
+
+          payload[:affected_rows] || session.affected_rows || 1
         end
 
         def encode_parameters(payload, session)
           values = payload[:type_casted_binds] || []
           Parameters.encode(values.respond_to?(:call) ? values.call : values, session.sqlite?)
         end
+      end
+
+      # Before Rails 8.1, the event lacks the row count.
+      module AffectedRows
+        private
+
+        def log(*)
+          super do |*arguments|
+            yield(*arguments).tap do |result|
+              has_count = result.respond_to?(:cmd_tuples) && !result.cleared?
+              @tidings_affected_rows = (result.cmd_tuples if has_count)
+            end
+          end
+        end
+        ruby2_keywords :log
       end
 
       # `load_async` publishes its event later, when another thread may hold the connection.

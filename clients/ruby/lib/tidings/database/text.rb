@@ -3,69 +3,72 @@
 module Tidings
   module Database
     # The little that a recorder must know of a statement's text. The server does the analysis.
-    module Text
-      QUOTE_OR_COMMENT = %r{\bE'(?:[^'\\]|\\.|'')*+'|'[^']*+'|"[^"]*+"|--[^\n]*+|/\*.*?\*/}im
+    class Text
       PLAIN_READ = /\A\s*SELECT\b/i
-      READ = /\A[\s(]*+(?:SELECT|TABLE|VALUES|WITH(?!.*\b(?:INSERT|UPDATE|DELETE|MERGE)\b))\b/im
-      WRITE = /(?:\A|[;()])\s*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE\s+INTO)\b/i
+      READ = /\A[\s(]*+(?:SELECT|TABLE|VALUES|WITH)\b/i
+      WRITE = /(?:\A|[()])\s*+(?:INSERT|UPDATE|DELETE|MERGE|REPLACE\s+INTO)\b/i
       CONTROL = /
-        \A(?:\s*+(?:ABORT|BEGIN|COMMIT|DISCARD|END|LOCK|PRAGMA|RELEASE|RESET|ROLLBACK|SAVEPOINT|SET
-          |SHOW|START)\b[^;]*+;?)++\s*\z
+        \A\s*+(?:ABORT|ANALYZE|ATTACH|BEGIN|CLOSE|COMMIT|DEALLOCATE|DETACH|DISCARD|END|FETCH|LISTEN
+          |LOAD|LOCK|MOVE|NOTIFY|PRAGMA|RELEASE|RESET|ROLLBACK|SAVEPOINT|SET|SHOW|START|UNLISTEN
+          |VACUUM)\b
       /ix
 
       SET = /(?:RE)?SET\s+(?:LOCAL\s+|SESSION\s+)?/i
       HARMLESS = /
         #{SET}(?:\w+_timeout|application_name|characteristics|client_min_messages|constraints
-          |intervalstyle|standard_conforming_strings|transaction|work_mem)\b
+          |intervalstyle|standard_conforming_strings\s*(?:=|TO)\s*on|transaction|work_mem)\b
       /ix
       EFFECTS = {
-        search_path: /\A\s*SET\s+(?:SESSION\s+)?search_path\b[^;]*+;?\s*\z/i,
-        described: /\A\s*#{SET}(?:search_path|time\s*zone)\b[^;]*+;?\s*\z/i,
+        search_path: /\A\s*SET\s+(?:SESSION\s+)?search_path\b/i,
+        described: /\A\s*#{SET}(?:search_path|time\s*zone)\b/i,
         other: /
-          (?:\A|;)\s*+(?!#{HARMLESS})(?:ATTACH|DISCARD|LOAD|RESET|SET|CREATE\s+TEMP(?:ORARY)?
+          \A\s*+(?!#{HARMLESS})(?:ATTACH|DISCARD|LOAD|RESET|SET|CREATE\s+TEMP(?:ORARY)?
             |PRAGMA\s+(?:case_sensitive_like|reverse_unordered_selects))\b
           | \bset_config\s*\(
         /ix,
-        transaction_end: /(?:\A|;)\s*+(?:ABORT|COMMIT|END|ROLLBACK)\b/i
+        transaction_end: /\A\s*+(?:ABORT|COMMIT|END|ROLLBACK)\b/i
       }.freeze
 
-      class << self
-        # @param sql [String]
-        # @return [Boolean] true if it is sent with its values
-        def read?(sql)
-          PLAIN_READ.match?(sql) || READ.match?(code(sql))
-        end
+      # @param script [String]
+      # @param lexer [Lexer]
+      # @return [Array<Text>] its statements
+      def self.split(script, lexer) = lexer.split(script).map { |sql| new(sql, lexer) }
 
-        # @param sql [String]
-        # @return [Boolean] true if it changes rows
-        def write?(sql)
-          (sql.include?(";") || !PLAIN_READ.match?(sql)) && WRITE.match?(code(sql))
-        end
+      # @return [String]
+      attr_reader :sql
 
-        # @param sql [String]
-        # @return [Boolean] true if it neither reads nor writes rows
-        def control?(sql)
-          !PLAIN_READ.match?(sql) && CONTROL.match?(code(sql))
-        end
-
-        # @param sql [String]
-        # @return [Symbol, nil] how it affects its connection: it sets the `:search_path` of the
-        #   session, something else that is `:described`, an `:other` setting, or it is a
-        #   `:transaction_end`
-        def effect(sql)
-          return if PLAIN_READ.match?(sql) && !sql.include?(";") && !sql.match?(/set_config/i)
-
-          code = code(sql)
-          EFFECTS.keys.find { |effect| EFFECTS[effect].match?(code) }
-        end
-
-        private
-
-        # A user's text, such as "broken; reset it", must not count as a statement.
-        def code(sql)
-          sql.gsub(QUOTE_OR_COMMENT, " ")
-        end
+      def initialize(sql, lexer)
+        @sql = sql
+        @lexer = lexer
       end
+
+      # @return [Symbol] a `:read` is sent with its values, a `:control` statement not at all, and
+      #   anything else is a `:write`
+      def kind
+        return :read if PLAIN_READ.match?(sql)
+        return :control if CONTROL.match?(code)
+
+        READ.match?(code) && !WRITE.match?(code) ? :read : :write
+      end
+
+      # @return [Boolean] true if the driver's row count is that of the changed rows
+      def counts_rows? = code.match?(/\A\s*(?:INSERT|UPDATE|DELETE|MERGE|REPLACE)\b/i)
+
+      # @return [String] the statement without its values and comments
+      def outline = @lexer.outline(sql)
+
+      # @return [Symbol, nil] how it affects its connection: it sets the `:search_path` of the
+      #   session, something else that is `:described`, an `:other` setting, or it is a
+      #   `:transaction_end`
+      def effect
+        return if PLAIN_READ.match?(sql) && !sql.match?(/set_config/i)
+
+        EFFECTS.keys.find { |effect| EFFECTS[effect].match?(code) }
+      end
+
+      private
+
+      def code = @code ||= @lexer.code(sql)
     end
   end
 end

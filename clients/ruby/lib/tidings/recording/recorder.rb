@@ -47,13 +47,14 @@ module Tidings
         )
       end
 
-      # @param name [String, nil]
-      # @return [String] the ID of a new recording, or the placeholder
-      def start(name)
-        @is_down.true? ? PLACEHOLDER : Context.with(nil) { post(name) }
+      # @param members [Hash] of the POST
+      # @return [Array(String, Boolean)] the ID of a new recording or the placeholder, and whether
+      #   a refetch may bypass caches
+      def start(members)
+        @is_down.true? ? [PLACEHOLDER, false] : Context.with(nil) { post(members) }
       rescue CallError => e
         open_breaker(e)
-        PLACEHOLDER
+        [PLACEHOLDER, false]
       end
 
       # Sends a recording in the background.
@@ -73,15 +74,17 @@ module Tidings
 
       private
 
-      def post(name)
+      def post(members)
         node = @nodes.first
-        response = node.call("POST", "/v1/recordings", JSON.generate({ name: }.compact), @timeout_s)
-        parse_id(response) ||
+        response = node.call("POST", "/v1/recordings", JSON.generate(members), @timeout_s)
+        parse_start(response) ||
           raise(CallError, "the response of #{node.address} is not from Tidings; set TIDINGS_URL")
       end
 
-      def parse_id(response)
-        JSON.parse(response).fetch("id")[ID]
+      # An older server issues no permits.
+      def parse_start(response)
+        members = JSON.parse(response)
+        [members["id"], members["bypass_cache"] != false] if ID.match?(members["id"])
       rescue StandardError
         nil
       end
@@ -111,7 +114,7 @@ module Tidings
       def probe(status)
         @nodes = @nodes.rotate
         sleep(Node::FIXES.key?(status) ? REFUSED_PROBE_INTERVAL_S : PROBE_INTERVAL_S)
-        post(nil)
+        post({})
         @is_down.make_false
         Log.write(:info, "pages are live again")
       rescue CallError => e

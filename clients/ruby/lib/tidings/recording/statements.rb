@@ -29,6 +29,8 @@ module Tidings
         @connections = {}
         # The JSON of each statement, and its `Text`.
         @entries = {}
+        # The rows that each entry of a write has affected.
+        @rows = {}
         @bytes = 0
         @outlines = Set.new
         @is_complete = true
@@ -54,12 +56,27 @@ module Tidings
         end
       end
 
+      # @param outline [String]
+      # @param rows [Integer]
+      # @param description [Hash] of its connection
+      # @return [void]
+      def add_write(outline, rows, description)
+        @lock.synchronize do
+          entry = insert(Text.new(outline, nil, connection_index(description)), nil)
+          @rows[entry] = @rows.fetch(entry, 0) + rows
+          shrink if load > 1
+        end
+      end
+
       # @param members [Hash] the further members
       # @return [String] the body of the PUT
       def encode(members)
         @lock.synchronize do
           rest = JSON.generate(members.merge(connections: @connections.keys))
-          %({"statements":[#{@entries.keys.join(",")}],#{rest.delete_prefix("{")})
+          entries = @entries.keys.map do |entry|
+            @rows.key?(entry) ? %(#{entry.chop},"rows":#{@rows[entry]}}) : entry
+          end
+          %({"statements":[#{entries.join(",")}],#{rest.delete_prefix("{")})
         end
       end
 
@@ -76,10 +93,12 @@ module Tidings
         entry = JSON.generate({ sql: text.sql, params:, connection: text.connection }.compact)
         @bytes += entry.bytesize + 1 unless @entries.key?(entry)
         @entries[entry] = text
+        entry
       end
 
       def remove(entry)
         @entries.delete(entry)
+        @rows.delete(entry)
         @bytes -= entry.bytesize + 1
       end
 
@@ -104,7 +123,7 @@ module Tidings
       end
 
       def forms_by_load
-        exact = @entries.reject { |_entry, text| @outlines.include?(text) }
+        exact = @entries.reject { |entry, text| @rows.key?(entry) || @outlines.include?(text) }
         forms = exact.keys.group_by { |entry| outline(exact[entry]) }
         forms.sort_by { |_form, entries| load(entries.size, entries.sum(&:bytesize)) }
       end

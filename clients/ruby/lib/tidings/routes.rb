@@ -1,0 +1,49 @@
+# frozen_string_literal: true
+
+module Tidings
+  # Which routes can be live: those that the application lists, and what this process has learned
+  # from the successful responses of each action.
+  class Routes
+    # A `:document` is a whole HTML document without the tag, a `:page` has the tag, and `:data` is
+    # anything else, such as JSON. An action with several kinds keeps the last in this list.
+    KINDS = %i[document data page].freeze
+    DOCUMENT_START = /\A(?:\xEF\xBB\xBF|\s|<!--.*?-->)*+<(?:!doctype\s+)?html\b/imn
+
+    # @param request [ActionDispatch::Request] whose action has run
+    # @return [Boolean] true if it has rendered a whole HTML document without the tag
+    def self.document?(request)
+      chunks = request.controller_instance&.response_body
+      return false unless chunks.is_a?(Array)
+
+      html = chunks.first.to_s.b
+      DOCUMENT_START.match?(html) && !Script::TAG.match?(html)
+    end
+
+    # @param paths [Array<String>, String, nil] in which `*` matches any text; nil lists all
+    def initialize(paths)
+      paths = paths.split(",") if paths.is_a?(String)
+      @patterns = paths&.map { |path| /\A#{Regexp.escape(path.strip).gsub("\\*", ".*")}\z/m }
+      @kinds = Concurrent::Map.new
+    end
+
+    # @param path [String] as in the URL
+    # @return [Boolean]
+    def listed?(path)
+      return true unless @patterns
+
+      decoded = Rack::Utils.unescape_path(path.b).force_encoding("UTF-8").scrub
+      @patterns.any? { |pattern| pattern.match?(decoded) }
+    end
+
+    # @param name [String, nil] `controller#action`
+    # @return [Symbol, nil]
+    def kind(name) = @kinds[name]
+
+    # @param name [String, nil]
+    # @param kind [Symbol]
+    # @return [void]
+    def learn(name, kind)
+      @kinds.compute(name) { |known| (KINDS & [known, kind]).last }
+    end
+  end
+end

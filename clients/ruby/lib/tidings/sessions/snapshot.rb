@@ -1,0 +1,81 @@
+# frozen_string_literal: true
+
+module Tidings
+  module Sessions
+    # A session as a request has loaded it.
+    class Snapshot
+      LOGIN_KEY = /\Awarden\.user\..+\.key\z|(?:user|account)(?:_id)?\z|_credentials\z/
+      # The times of the last activity, as Sorcery and Devise store them.
+      SORCERY_STAMP = "last_action_time"
+      DEVISE_STAMP = "last_request_at"
+      DEVISE_SCOPE = /\Awarden\.user\..+\.session\z/
+
+      # @return [Symbol] `:stored`; `:new` without a cookie; or `:dead` if that names no session
+      attr_reader :state
+
+      def initialize(id, data, sent_id, has_cookie)
+        @id = public_id(id)
+        # A store responds to an unknown ID with another one.
+        @state = :stored if id?(sent_id)
+        @state ||= has_cookie ? :dead : :new
+        @values = comparable(data)
+        @restorable = data.slice("flash", SORCERY_STAMP, *data.keys.grep(DEVISE_SCOPE)).deep_dup
+      end
+
+      # @return [Boolean] true if the session had this ID
+      def id?(id) = public_id(id) == @id
+
+      # @param session [#to_hash]
+      # @return [Array<String>]
+      def changed_keys(session)
+        values = comparable(session.to_hash)
+        (values.keys | @values.keys).reject { |key| values[key] == @values[key] } - ["session_id"]
+      end
+
+      # @param session [#to_hash]
+      # @return [Boolean] true if more has changed than any request changes
+      def data_changed?(session) = (changed_keys(session) - %w[flash _csrf_token]).any?
+
+      # Puts back the pending messages, beside any new ones.
+      #
+      # @return [void]
+      def restore_flash(session)
+        pending = @restorable["flash"]
+        return unless pending.is_a?(Hash) && id?(session.id)
+
+        session["flash"] = pending.deep_merge(session["flash"].to_h)
+      end
+
+      # @return [void]
+      def restore_stamps(session)
+        @restorable.except("flash").each do |key, value|
+          next unless session[key]
+
+          is_scope = value.is_a?(Hash)
+          session[key] = is_scope ? session[key].merge(value.slice(DEVISE_STAMP)) : value
+        end
+      end
+
+      private
+
+      def public_id(id) = id.respond_to?(:public_id) ? id.public_id : id
+
+      # A deep copy without the stamps. JSON stores a symbol as a string, so those are equal.
+      def comparable(data)
+        copy(data).except(SORCERY_STAMP).to_h do |key, value|
+          [key, DEVISE_SCOPE.match?(key) ? value.try(:except, DEVISE_STAMP).presence : value]
+        end
+      end
+
+      def copy(value)
+        case value
+        when Hash then value.to_h { |key, item| [key.to_s, copy(item)] }
+        when Array then value.map { |item| copy(item) }
+        when String, Symbol then value.to_s.dup
+        when nil then nil
+        else [value.class, value.inspect]
+        end
+      end
+    end
+  end
+end

@@ -1,0 +1,108 @@
+# frozen_string_literal: true
+
+module Tidings
+  # Saves what a refetch changes in its session, but nothing for the mere visit.
+  #
+  #   it only reads, or Devise stamps `last_request_at`    nothing is saved, and no cookie is sent
+  #   it deletes `:once`, while another tab sets `:cart`   both changes are kept
+  #   its session has ended, before or during it           nothing is saved
+  #   it signs in a remembered user                        the session is saved as usual
+  #
+  # Signing in makes the user's other tabs refetch with the old cookie. A new session in their
+  # responses would replace the login.
+  module Sessions
+    class << self
+      # @return [void]
+      def install
+        require "rack/session/abstract/id"
+        Hooks.attach(Rack::Session::Abstract::Persisted, Store)
+      end
+
+      # @param request [Rack::Request]
+      # @return [Hash] the `Snapshot` of each store that has loaded a session
+      def snapshots(request) = request.env["tidings.sessions"] ||= {}.compare_by_identity
+
+      # Prepares the session of a refetch for saving.
+      #
+      # @param snapshot [Snapshot, nil]
+      # @param request [Rack::Request]
+      # @yieldreturn [Array] the ID and data that the store has now
+      # @return [Boolean] false if it must not be saved
+      def reconcile(snapshot, request, &)
+        session = request.session
+        is_replaced = session.options.values_at(:renew, :drop).any?
+        return is_replaced unless snapshot
+
+        snapshot.restore_flash(session)
+        return replace_dead?(snapshot, request) if snapshot.state == :dead
+        return true if is_replaced || !snapshot.id?(session.id)
+
+        snapshot.restore_stamps(session)
+        merge(snapshot, session, &)
+      end
+
+      private
+
+      # The forms of a reloaded page would be refused if their CSRF token were discarded.
+      def replace_dead?(snapshot, request)
+        return true if request.env[Refetch::IS_RELOAD] || request.session.options[:renew]
+
+        snapshot.changed_keys(request.session).any?(Snapshot::LOGIN_KEY)
+      end
+
+      def merge(snapshot, session, &)
+        changed = snapshot.changed_keys(session)
+        return changed.any? if changed.empty? || snapshot.state == :new
+
+        id, stored = uncached(&)
+        return false unless snapshot.id?(id)
+
+        (snapshot.changed_keys(stored) - changed).each do |key|
+          session[key] = stored.stringify_keys[key]
+        end
+        true
+      end
+
+      # The request's query cache and local cache still have a session that was deleted.
+      def uncached(&)
+        ActiveRecord::Base.clear_query_caches_for_current_thread if defined?(ActiveRecord::Base)
+        Rails.cache.respond_to?(:with_local_cache) ? Rails.cache.with_local_cache(&) : yield
+      end
+    end
+
+    # For the base class of all session stores.
+    module Store
+      def initialize(...)
+        super
+        # The cookie store overrides `load_session` without calling `super`.
+        Hooks.attach(singleton_class, Loading)
+      end
+
+      # @return [void]
+      def commit_session(request, _response)
+        visit = Context.visit
+        return super unless visit&.requested?
+
+        snapshot = Sessions.snapshots(request)[self]
+        visit.has_written ||= snapshot&.data_changed?(request.session)
+        return super unless Tidings.refetch?(request)
+
+        super if Sessions.reconcile(snapshot, request) { load_session(request) }
+      end
+    end
+
+    # For each session store.
+    module Loading
+      # @return [Array] the session's ID and data
+      def load_session(request)
+        return super unless Context.visit&.requested?
+
+        sent_id = request.session.id
+        super.tap do |id, data|
+          has_cookie = request.cookies.key?(key)
+          Sessions.snapshots(request)[self] ||= Snapshot.new(id, data, sent_id, has_cookie)
+        end
+      end
+    end
+  end
+end
